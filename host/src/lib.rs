@@ -57,6 +57,7 @@ mod component_info;
 pub mod config;
 pub mod envelope;
 pub mod error;
+mod fallback;
 mod former_names;
 pub mod glob;
 #[cfg(feature = "component")]
