@@ -162,6 +162,12 @@ impl<R> WaitQueue<R> {
         self.timer.is_listening()
     }
 
+    /// The token of a waiter that had a place before its latest request, so that a notification should announce its turn.
+    pub(super) fn expects_notification(&mut self, id: WaiterId) -> Option<Token> {
+        let waiter = self.waiter(id).filter(|waiter| waiter.requests > 1 && !waiter.offered)?;
+        Some(waiter.request.token.clone())
+    }
+
     /// Handles the answer to the [`QueueAction::Ask`] of `sent`. Returns the waiter to wake.
     pub(super) fn on_answer(&mut self, id: WaiterId, answer: Attempt, sent: Instant, now: Instant) -> Option<(R, Wakeup)> {
         match answer {
@@ -300,6 +306,7 @@ impl<R> WaitQueue<R> {
     fn ask(&mut self, at: usize, now: Instant, random: u64) -> QueueAction {
         let Some(waiter) = self.waiters.get_mut(at) else { return QueueAction::Idle };
         waiter.position = QueuePosition::Queued;
+        waiter.requests = waiter.requests.saturating_add(self.timer.is_listening().into());
         let (id, lock, request) = (waiter.id, waiter.lock.clone(), waiter.request.clone());
         let queueing = QueueMode { joins: true, fair: waiter.fair, brief: true };
         self.timer.ask(waiter.poll_interval, now, random);
@@ -449,6 +456,8 @@ pub(super) struct Waiter<R> {
     pub(super) places: usize,
     pub(super) poll_interval: Millis,
     pub(super) position: QueuePosition,
+    /// How often it has asked for its place while grants were received.
+    requests: u8,
     /// A release that hands the lock to it is under way.
     pub(super) offered: bool,
     pub(super) reply: R,
@@ -487,7 +496,7 @@ impl<R> Waiter<R> {
     pub(super) fn new(id: WaiterId, arrival: NewWaiter<R>) -> Self {
         let NewWaiter { lock, request, fair, places, poll_interval, queued, reply } = arrival;
         let position = if queued { QueuePosition::Queued } else { QueuePosition::NotAsked };
-        Self { id, lock, request, fair, places, poll_interval, position, offered: false, reply }
+        Self { id, lock, request, fair, places, poll_interval, position, requests: queued.into(), offered: false, reply }
     }
 
     pub(super) fn is_queued(&self) -> bool {

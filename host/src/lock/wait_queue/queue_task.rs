@@ -11,10 +11,11 @@ use super::queue::{PLACES, QueueAction, WaiterId, Wakeup};
 use super::{ServedQueue, WaitQueues, is_in_use};
 use crate::backoff::random;
 use crate::error::Error;
+use crate::fallback::Fallback;
 use crate::lock::background::release_unclaimed_grant;
 use crate::lock::metrics;
 use crate::names::LockKeys;
-use crate::store::{Attempt, Notification, Watch};
+use crate::store::{Attempt, Notification, Token, Watch};
 
 /// How long the task runs on without waiters.
 const LINGER: Duration = Duration::from_secs(1);
@@ -31,8 +32,10 @@ pub(super) async fn run_queue(mut ending: QueueTaskEnd) {
     // One at a time where the order is made by this process.
     let max_requests = if lock.share().is_alone() { 1 } else { PLACES };
     let mut lingers_until = None;
+    let mut polled = PolledGrants::default();
     loop {
         let now = Instant::now();
+        polled.count_unannounced(now);
         if watch.is_none() && listening.is_none() && listen_from <= now {
             queues.with(&lock, |served| served.queue.begin_listening(now));
             listening = Some(listen(&queues, &lock));
@@ -63,6 +66,7 @@ pub(super) async fn run_queue(mut ending: QueueTaskEnd) {
         tokio::select! {
             biased;
             notification = next_notification(watch.as_mut()) => {
+                polled.on_notification(&notification);
                 if let Notification::Granted { token, .. } = &notification
                     && !is_in_use(token)
                 {
@@ -75,6 +79,10 @@ pub(super) async fn run_queue(mut ending: QueueTaskEnd) {
                 ServedQueue::wake_waiter(woken);
             }
             Some((id, sent, answer)) = asking.next() => {
+                if matches!(answer, Ok(Attempt::Acquired { .. })) {
+                    let token = queues.with(&lock, |served| served.queue.expects_notification(id));
+                    polled.0.extend(token.map(|token| (token, Instant::now())));
+                }
                 record_answer(&queues, &lock, id, sent, answer);
             }
             Some(listened) = OptionFuture::from(listening.as_mut()) => {
@@ -86,6 +94,22 @@ pub(super) async fn run_queue(mut ending: QueueTaskEnd) {
             () = changed.notified() => {}
             Some(()) = OptionFuture::from(until.map(sleep_until)) => {}
         }
+    }
+}
+
+/// Tokens that got the lock by polling, and when. A poll can overtake a notification, so it is a fallback only if none follows.
+#[derive(Default)]
+struct PolledGrants(Vec<(Token, Instant)>);
+
+impl PolledGrants {
+    fn on_notification(&mut self, notification: &Notification) {
+        if let Notification::Granted { token, .. } = notification {
+            self.0.retain(|(polled, _)| polled != token);
+        }
+    }
+
+    fn count_unannounced(&mut self, now: Instant) {
+        self.0.extract_if(.., |(_, since)| *since + LINGER <= now).for_each(|_| Fallback::LockPoll.count());
     }
 }
 

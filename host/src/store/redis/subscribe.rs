@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::connection::request_error::{RequestError, unexpected_reply};
 use super::connection::{ClosedFlag, Connection, OpenConnection};
 use super::topology::{RetryAction, Topology};
+use crate::fallback::Fallback;
 use crate::migrating_task::{self, MigratingTask};
 use crate::store::{Notification, Token, Watch};
 
@@ -173,7 +174,12 @@ impl Subscriptions {
             );
             Arc::new(connection.with_monitor(self.0.topology.monitor()))
         };
-        feeds.entry(connector.target.to_string()).or_insert_with(new).clone()
+        let server = connector.target.to_string();
+        if !feeds.contains_key(&server) {
+            // Nodes that are replaced often come back under another address.
+            feeds.retain(|_, feed| Arc::strong_count(feed) > 1 || feed.open().is_some());
+        }
+        feeds.entry(server).or_insert_with(new).clone()
     }
 }
 
@@ -187,7 +193,25 @@ struct Subscription {
 impl Subscription {
     /// Ends it at the server. If that fails, the connection is lost, which ends it too.
     async fn end(self, channel: String, timeout: Duration) {
-        let _ = self.live.send(redis::cmd(self.end).arg(channel), Instant::now() + timeout).await;
+        /// Set if the program was built with a version of the driver that returns the confirmation of `SUNSUBSCRIBE`.
+        static DRIVER_CONFIRMS: AtomicBool = AtomicBool::new(false);
+        let deadline = Instant::now() + timeout;
+        if self.end != "SUNSUBSCRIBE" || DRIVER_CONFIRMS.load(Ordering::Relaxed) {
+            let _ = self.live.send(redis::cmd(self.end).arg(channel), deadline).await;
+            return;
+        }
+        // The driver discards that confirmation (redis-rs#2533), and would give this request the reply to the next one. So a `PING`
+        // supplies the reply.
+        let replies = self.live.send_expecting(redis::pipe().cmd(self.end).arg(channel).cmd("PING"), 1, deadline).await;
+        match replies.as_deref() {
+            Ok([Value::SimpleString(_)]) => {}
+            other => {
+                DRIVER_CONFIRMS
+                    .fetch_or(matches!(other, Ok([Value::Push { kind: PushKind::SUnsubscribe, .. }])), Ordering::Relaxed);
+                // Both commands have a reply, so later replies would be shifted.
+                self.live.close();
+            }
+        }
     }
 }
 
@@ -206,8 +230,18 @@ impl Topic {
 
     fn listen(&self, runtime: Handle) -> mpsc::UnboundedReceiver<Notification> {
         let (notifications, heard) = mpsc::unbounded_channel();
-        self.listeners().push(Listener { notifications, runtime });
+        let mut listeners = self.listeners();
+        // A channel can be watched for weeks without a message.
+        listeners.retain(|listener| !listener.notifications.is_closed());
+        listeners.push(Listener { notifications, runtime });
         heard
+    }
+
+    /// Counts a subscription that is missing while somebody relies on it.
+    fn count_loss(&self) {
+        if *self.watches.borrow() > 0 {
+            Fallback::Resubscribe.count();
+        }
     }
 
     fn listeners(&self) -> MutexGuard<'_, Vec<Listener>> {
@@ -295,10 +329,11 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
                     topic.notify(&Notification::Doubt);
                 }
                 tokio::select! {
-                    () = subscription.live.closed() => {}
+                    () = subscription.live.closed() => topic.count_loss(),
                     // The server does not always end the subscription: after a failover, the old primary goes on to serve clients
                     // that are subscribed.
                     () = subscriptions.moved(&topic.channel, &subscription.feed, &mut changes) => {
+                        topic.count_loss();
                         tokio::spawn(subscription.end(topic.channel.clone(), subscriptions.0.timeout));
                     }
                     () = topic.unwatched() => {
@@ -312,6 +347,7 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
             }
             Err(fault) => {
                 tracing::debug!(channel = topic.channel, ?fault, "not subscribed");
+                topic.count_loss();
                 topic.state.send_replace(State::Failed(fault));
                 tokio::select! {
                     () = sleep(pause) => {}

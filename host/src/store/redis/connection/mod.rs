@@ -273,8 +273,18 @@ impl OpenConnection {
 
     /// Sends many commands at once and waits for all replies.
     pub(super) async fn send_all(&self, commands: &Pipeline, deadline: Instant) -> Result<Vec<Value>, RequestError> {
+        self.send_expecting(commands, commands.len(), deadline).await
+    }
+
+    /// The same for commands of which only `count` have a reply.
+    pub(super) async fn send_expecting(
+        &self,
+        commands: &Pipeline,
+        count: usize,
+        deadline: Instant,
+    ) -> Result<Vec<Value>, RequestError> {
         let mut connection = self.connection.clone();
-        let replies = in_time(deadline, pin!(connection.send_packed_commands(commands, 0, commands.len()))).await;
+        let replies = in_time(deadline, pin!(connection.send_packed_commands(commands, 0, count))).await;
         self.settle(replies)
     }
 
