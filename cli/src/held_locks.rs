@@ -16,7 +16,7 @@ use crate::{output, prompt, time};
 /// There is a row for each holder of a lock under the prefix: the lock's name and type; the holder's label (see `bellwether lock --holder`)
 /// and, in brackets, its fingerprint; whether it holds the whole lock, reads, writes, or has a permit; its fence; the time left of its
 /// lease; and how many places in the lock's queue are taken. A lock that only another program holds is listed if a bellwether client has
-/// used it within a day.
+/// used it within five minutes.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -58,7 +58,7 @@ impl Locks {
     /// The locks under the prefix that are held, by name.
     ///
     /// They are inspected one after the other while they change, in bounded batches on every node. A plain lock that only other
-    /// programs have acquired within the last day is not found; [`Locks::inspect`] finds it.
+    /// programs have acquired within the last five minutes is not found; [`Locks::inspect`] finds it.
     ///
     /// # Errors
     /// [`Error::Unavailable`] if the store cannot be reached.

@@ -11,6 +11,10 @@ use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::names::LockMode;
 use crate::names::{LockKeys, Prefix};
 
+/// How long the fence of a lock is kept after its lease. The clock gives larger ones by then. Programs lock each order or user by a
+/// name of its own, so this decides how much the store holds.
+pub(super) const FENCE_RETENTION: Millis = Millis::seconds(300);
+
 /// The operations on locks.
 ///
 /// Read-write locks and semaphores can have several holders. [`LockKeys::share`] says how the caller uses such a lock: as a reader, as a
@@ -41,7 +45,7 @@ pub trait LockStore: Send + Sync {
     fn adopt<'a>(&'a self, lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Reply<'a, Option<Adopted>>;
 
     /// Releases the lock if this token holds it, remembers that the token was released, and grants the lock to the next waiter: all in one
-    /// step. Repeating it is harmless and has the same answer. The last eight released tokens are remembered for a day.
+    /// step. Repeating it is harmless and has the same answer. The last eight released tokens are remembered for five minutes.
     ///
     /// If the next waiter cannot be notified, the release still succeeds: the lock is free then, the store logs the reason, and the waiters
     /// poll. This happens when the user has lost the right to look for subscribers. The same holds for [`LockStore::break_lock`].
@@ -67,7 +71,7 @@ pub trait LockStore: Send + Sync {
 
     /// Reads all held locks of every type under a prefix, in no particular order: on every node, in bounded batches, while they change. A
     /// lock that stays held during the scan is found exactly once, also if a node fails over or keys move to another node. Not found are
-    /// plain locks that only other programs have taken within the last day.
+    /// plain locks that only other programs have taken within the last five minutes.
     fn sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<LockInfo>>;
 
     /// Takes the lock away from the given holder, if it still holds it in whatever way: its token cannot be used again, the fence rises above

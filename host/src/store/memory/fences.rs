@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::expiring::Expiring;
 use crate::clock::after;
 use crate::names::LockKeys;
+use crate::store::locks::FENCE_RETENTION;
 use crate::store::{Fingerprint, Token};
 
 /// The fences and released tokens of all locks.
@@ -33,7 +34,7 @@ struct ReleasedToken {
 }
 
 /// How long a fence is remembered. After that time the wall clock gives larger ones.
-pub(super) const FENCE_KEPT: Duration = Duration::from_hours(24);
+pub(super) const FENCE_KEPT: Duration = FENCE_RETENTION.duration();
 
 /// How many released tokens are remembered for each lock. They are needed only for repeated and late requests.
 const MOST_RELEASED: usize = 8;
@@ -90,6 +91,13 @@ impl Fences {
     /// Whether this is the last holder that lost the lock by force.
     pub(super) fn was_broken(&self, lock: &LockKeys, holder: &Fingerprint, now: Instant) -> bool {
         self.0.get(lock.fence(), now).is_some_and(|slot| slot.value.broken.as_ref() == Some(holder))
+    }
+
+    /// Keeps the fence of a lock that is held until `ends`, or without an end.
+    pub(super) fn outlast(&mut self, lock: &LockKeys, ends: Option<Instant>, now: Instant) {
+        if let Some(slot) = self.0.get_mut(lock.fence(), now) {
+            slot.ends = ends.map(|end| after(end, FENCE_KEPT));
+        }
     }
 
     fn remember(&mut self, lock: &LockKeys, fence: Fence, now: Instant) {

@@ -65,7 +65,9 @@ impl LockTable {
             None => ends,
         };
         self.held.insert(lock.key(), token.clone(), ends, now);
-        Some(Attempt::Acquired { fence: fence.unwrap_or_else(|| self.fences.next(lock, now)) })
+        let fence = fence.unwrap_or_else(|| self.fences.next(lock, now));
+        self.keep_fence(lock, now);
+        Some(Attempt::Acquired { fence })
     }
 
     /// `None` for a token that was released before.
@@ -100,6 +102,7 @@ impl LockTable {
                 None => ends,
             };
             self.held.insert(lock.key(), token.clone(), ends, now);
+            self.keep_fence(lock, now);
         }
         Some(AttemptAll::Acquired { fence })
     }
@@ -117,7 +120,16 @@ impl LockTable {
         slot.value = new.clone();
         let lease_left = slot.left(now);
         self.fences.note_release(lock, old, false, now);
-        Some(Adopted { fence: self.fences.next(lock, now), lease_left })
+        let fence = self.fences.next(lock, now);
+        self.keep_fence(lock, now);
+        Some(Adopted { fence, lease_left })
+    }
+
+    /// Makes the fence outlast the lease of the lock's holder.
+    fn keep_fence(&mut self, lock: &LockKeys, now: Instant) {
+        if let Some(slot) = self.held.get(lock.key(), now) {
+            self.fences.outlast(lock, slot.ends, now);
+        }
     }
 
     pub(super) fn release(&mut self, lock: &LockKeys, release: Release<'_>, notify: Notify<'_>, now: Instant) -> ReleaseOutcome {
@@ -133,6 +145,7 @@ impl LockTable {
         }
         self.fences.note_release(lock, token, held, now);
         if !held {
+            self.keep_fence(lock, now);
             return ReleaseOutcome::NotHeld;
         }
         self.held.remove(lock.key(), now);
@@ -193,13 +206,17 @@ impl LockTable {
     pub(super) fn extend(&mut self, lock: &LockKeys, token: &Token, by: Millis, now: Instant) -> LeaseStatus {
         let Some(slot) = self.held_by(lock, token, now) else { return LeaseStatus::No };
         slot.ends = slot.ends.map(|end| after(end, by.duration()));
-        holding(slot, now)
+        let status = holding(slot, now);
+        self.keep_fence(lock, now);
+        status
     }
 
     pub(super) fn renew(&mut self, lock: &LockKeys, token: &Token, lease: Option<Millis>, now: Instant) -> LeaseStatus {
         let Some(slot) = self.held_by(lock, token, now) else { return LeaseStatus::No };
         slot.ends = lease.map(|lease| after(now, lease.duration()));
-        holding(slot, now)
+        let status = holding(slot, now);
+        self.keep_fence(lock, now);
+        status
     }
 
     pub(super) fn holding(&mut self, lock: &LockKeys, token: &Token, now: Instant) -> LeaseStatus {

@@ -20,7 +20,7 @@ const RENEW: &str = lua!("extend_fence_ttl" "renew");
 const EXTEND: &str = lua!("extend_fence_ttl" "extend");
 
 /// How long a fence is remembered after the lease, in milliseconds.
-const DAY: u64 = 86_400_000;
+const RETENTION: u64 = 300_000;
 
 /// The first two subscribe to grants, and the third is dead.
 const CLIENTS: [&str; 3] = ["here", "there", "dead"];
@@ -62,7 +62,7 @@ impl ScriptedLock {
         match *step {
             Step::Attempt { user, anew, lease, joins, fair } => {
                 self.tokens[user] += u32::from(anew);
-                let remembered = lease.map_or(0, |lease| lease * 1_000 + DAY).to_string();
+                let remembered = lease.map_or(0, |lease| lease * 1_000 + RETENTION).to_string();
                 let (token, lease) = (self.token(user), millis(lease));
                 let mut arguments = vec![&*token, &lease, &remembered];
                 let place = self.place(user);
@@ -100,7 +100,7 @@ impl ScriptedLock {
             Step::LeaseEnds => plain(connection, &["DEL", &lock]),
             Step::OtherProgram => plain(connection, &["SET", &lock, "another program's", "NX", "PX", "80000"]),
             Step::Fence(None) => plain(connection, &["DEL", &fence]),
-            Step::Fence(Some(kept)) => plain(connection, &["SET", &fence, kept, "PX", "86400000"]),
+            Step::Fence(Some(kept)) => plain(connection, &["SET", &fence, kept, "PX", "300000"]),
             Step::ClockMoves(seconds) => {
                 self.now += seconds * 1_000_000;
                 String::new()

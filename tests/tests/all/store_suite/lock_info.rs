@@ -316,28 +316,35 @@ async fn lock_list_skips_keys_that_are_not_locks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fence_outlasts_the_lock_however_long_it_is_held() {
     const DAY: i64 = 86_400_000;
+    const RETENTION: i64 = 300_000;
     let store = opened(&SERVER.url()).await;
     let [endless, long, renewed] = ["endless", "long", "renewed"].map(|name| lock(&format!("sightings-{name}")));
     let [mine, next] = [token(), token()];
     let left = |lock: &LockKeys| SERVER.command::<i64>(&["PTTL", lock.fence()]).unwrap();
     fence(store.acquire(&endless, &mine, None).await.unwrap());
     assert_eq!(left(&endless), -1, "the fence of a lock without a lease should not expire");
+    store.release(&endless, Release::of(&token())).await.unwrap();
+    assert_eq!(left(&endless), -1, "a waiter that gives up should not give it an expiry");
     store.adopt(&endless, &mine, &next).await.unwrap().unwrap();
     assert_eq!(left(&endless), -1);
     assert_eq!(store.release(&endless, Release::of(&next)).await.unwrap(), ReleaseOutcome::Now);
-    assert!((DAY / 2..=DAY).contains(&left(&endless)), "the fence of a free lock should expire");
+    assert!((RETENTION / 2..=RETENTION).contains(&left(&endless)), "the fence of a free lock should expire");
 
     let week = Millis::new("lease", Duration::from_hours(7 * 24)).unwrap();
     fence(store.acquire(&long, &mine, Some(week)).await.unwrap());
     assert!(left(&long) > 7 * DAY);
     store.extend(&long, &mine, week).await.unwrap();
     assert!(left(&long) > 14 * DAY);
+    store.release(&long, Release::of(&token())).await.unwrap();
+    assert!(left(&long) > 14 * DAY, "a waiter that gives up should not shorten it");
+    fence(store.acquire(&long, &mine, Some(ms(LONG))).await.unwrap());
+    assert!(left(&long) > 14 * DAY, "a late attempt should not shorten it");
 
     fence(store.acquire(&renewed, &mine, Some(ms(LONG))).await.unwrap());
     SERVER.command::<()>(&["PEXPIRE", renewed.fence(), "1000"]).unwrap();
     let renewal = |lease| [Renewal { lock: renewed.clone(), token: mine.clone(), lease }];
     store.renew(&renewal(Some(ms(LONG)))).await.pop().unwrap().unwrap();
-    assert!(left(&renewed) > DAY / 2);
+    assert!(left(&renewed) > RETENTION);
     store.renew(&renewal(None)).await.pop().unwrap().unwrap();
     assert_eq!(left(&renewed), -1);
 }

@@ -15,7 +15,8 @@ async fn lock_and_locks_of_other_programs_exclude_each_other() {
     assert_eq!(SERVER.command::<String>(&["GET", free.key()]).unwrap(), ours.as_str());
     assert_eq!(SERVER.command::<Option<String>>(&["SET", free.key(), "another", "NX"]).unwrap(), None);
     assert!(SERVER.command::<i64>(&["PTTL", free.key()]).unwrap() > 0);
-    assert!(SERVER.command::<i64>(&["PTTL", free.fence()]).unwrap() > 80_000_000, "the fence should last a day");
+    let left = SERVER.command::<i64>(&["PTTL", free.fence()]).unwrap();
+    assert!((240_000..=300_000 + LONG.cast_signed()).contains(&left), "the fence should last five minutes longer: {left} ms");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -244,7 +244,8 @@ async fn dead_waiter_leaves_no_permanent_key() {
             sleep(Duration::from_millis(5)).await;
         }
     }
-    assert!(SERVER.command::<i64>(&["PTTL", one.fence()]).unwrap() > 80_000_000, "the fence should last a day");
+    let left = SERVER.command::<i64>(&["PTTL", one.fence()]).unwrap();
+    assert!((240_000..=300_000 + LONG.cast_signed()).contains(&left), "the fence should last five minutes longer: {left} ms");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

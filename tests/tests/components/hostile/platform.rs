@@ -74,7 +74,7 @@ impl Platform {
         for key in self.server.command::<Vec<String>>(&["KEYS", "*"]).unwrap() {
             let name = key.strip_prefix('{').unwrap_or(&key);
             if let Some(name) = name.strip_prefix(HOSTILE) {
-                // The fence of a lock is kept for a day.
+                // The fence of a lock is kept for five minutes.
                 assert!(name.starts_with("cache:") || name.contains(":bellwether:"), "{kind}: {key} is still locked");
             } else {
                 let own = ["guarded", "guarded}:bellwether:fence", "cache:shared:key"];

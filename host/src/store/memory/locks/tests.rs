@@ -143,3 +143,14 @@ fn lock_data_does_not_pile_up() {
     }
     assert_eq!((table.held.len(), table.fences.len(), table.queues.len()), (600, 600, 600));
 }
+
+#[test]
+fn fence_is_kept_while_the_lock_is_held_and_for_minutes_after() {
+    let (mut table, lock, _, [holder, waiter], now) = setup();
+    let given = fence(table.acquire(&lock, &holder, None, now));
+    table.release_token(&lock, &waiter, now);
+    let later = now + Duration::from_hours(48);
+    assert_eq!(table.fences.last(&lock, later), given);
+    table.release_token(&lock, &holder, later);
+    assert_eq!(table.fences.last(&lock, later + Duration::from_mins(5)), 0);
+}

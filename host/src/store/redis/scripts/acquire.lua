@@ -40,7 +40,7 @@ if not taken then
     if others_first and not holder then
       local announced = hand_on(KEYS[1], KEYS[3], KEYS[4], KEYS[5], ARGV[7], fence)
       if announced > fence then
-        redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', 86400000)
+        redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', RETENTION)
       end
     end
     -- If it is still free, the first waiter will ask for it, and there is no lease to wait for.
@@ -52,6 +52,8 @@ if not taken then
     redis.call('PERSIST', KEYS[1])
   elseif left >= 0 and left < tonumber(lease) then
     redis.call('PEXPIRE', KEYS[1], lease)
+  else
+    lease = left < 0 and '' or left
   end
 end
 if joins then

@@ -39,6 +39,7 @@ end
 -- A repetition after a lost reply gets the same fence.
 local fence = all_held and same and highest > 0 and highest or next_fence(highest)
 for at = 1, #KEYS, 4 do
+  local lasts = lease
   if lease == '' then
     redis.call('SET', KEYS[at], token)
   else
@@ -47,8 +48,10 @@ for at = 1, #KEYS, 4 do
     local left = held and redis.call('PTTL', KEYS[at])
     if not left or left >= 0 and left < tonumber(lease) then
       redis.call('SET', KEYS[at], token, 'PX', lease)
+    else
+      lasts = left < 0 and '' or left
     end
   end
-  write_fence(KEYS[at + 1], digits(fence), kept[(at + 3) / 4], lease)
+  write_fence(KEYS[at + 1], digits(fence), kept[(at + 3) / 4], lasts)
 end
 return {1, fence}

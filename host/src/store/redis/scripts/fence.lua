@@ -7,8 +7,9 @@ local DIGITS, OLDER = '%-16.16s', 7 * 18
 -- The largest integer that Lua numbers hold exactly.
 local MOST = 9007199254740991
 
--- How long the fence is kept after the lease, in ms. Held locks are found by the keys of their fences.
-local DAY = 86400000
+-- How long the fence is kept after the lease, in ms. By then the clock has passed it, unless the clock was set back by more.
+-- release_fast.lua, extend_fence_ttl.lua and FENCE_RETENTION in Rust have the same number.
+local RETENTION = 300000
 
 -- Returns the fence and the notes, or no fence and the error to return. The error names this key rather than the lock's.
 local function read_fence(key)
@@ -60,11 +61,12 @@ local function digits(fence)
   return string.format('%.0f', fence)
 end
 
--- Stores the fence and notes of a lock that is held for a lease in ms, or '' for no end.
+-- Stores the fence and notes of a lock that is held for a lease in ms, or '' for no end. Held locks are found by the keys of
+-- their fences.
 local function write_fence(key, fence, notes, lease)
   if lease == '' then
     redis.call('SET', key, fence .. notes)
   else
-    redis.call('SET', key, fence .. notes, 'PX', digits(DAY + lease))
+    redis.call('SET', key, fence .. notes, 'PX', digits(RETENTION + lease))
   end
 end

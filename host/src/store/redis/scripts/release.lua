@@ -29,7 +29,14 @@ if holder ~= token then
   -- Noted as refused: the attempt that is being given up may still be in transit on a connection that was given up, and must find
   -- that it comes too late. The '!' keeps a repetition of this call from taking the note for a release. A server that is out of
   -- memory cannot store the note, nor grant that attempt, so the answer stays right.
-  local noted = redis.pcall('SET', KEYS[2], last .. with_note(notes, '!', token), 'PX', 86400000)
+  local kept, noted = last .. with_note(notes, '!', token)
+  -- The holder needs the key for as long as its lease lasts, which may be for ever.
+  local left = holder and redis.call('PTTL', KEYS[2]) or 0
+  if left == -1 or left > RETENTION then
+    noted = redis.pcall('SET', KEYS[2], kept, 'KEEPTTL')
+  else
+    noted = redis.pcall('SET', KEYS[2], kept, 'PX', RETENTION)
+  end
   if noted.err and not string.find(noted.err, 'OOM', 1, true) then
     return noted
   end
@@ -58,7 +65,7 @@ else
   local last_announced, _, failure = hand_on_if_possible(KEYS[1], KEYS[3], KEYS[4], KEYS[5], ARGV[2], fence, unreachable)
   fence, why = last_announced, failure or why
 end
-redis.call('SET', KEYS[2], digits(fence) .. notes, 'PX', 86400000)
+redis.call('SET', KEYS[2], digits(fence) .. notes, 'PX', RETENTION)
 if passes then
   return {3, fence}
 end

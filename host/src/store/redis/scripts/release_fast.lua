@@ -15,7 +15,7 @@ if not ARGV[3] and #ARGV[1] >= 16 then
     local place = first[1]
     if not place and not first.err then
       redis.call('DEL', KEYS[1])
-      redis.call('SET', KEYS[2], string.sub(kept, 1, 16) .. notes, 'PX', '86400000')
+      redis.call('SET', KEYS[2], string.sub(kept, 1, 16) .. notes, 'PX', '300000')
       return {1}
     end
     local token, lease, brief, client = string.match(place or '', '^(%S+) (%S+) (%S+) (%S+) %S+$')
@@ -29,7 +29,7 @@ if not ARGV[3] and #ARGV[1] >= 16 then
           brief = lease
         end
         redis.call('SET', KEYS[1], token, 'PX', brief)
-        redis.call('SET', KEYS[2], fence .. notes, 'PX', '86400000')
+        redis.call('SET', KEYS[2], fence .. notes, 'PX', '300000')
         return {1}
       end
       if type(heard) == 'number' then

@@ -10,6 +10,7 @@ use super::{LockScript, Script, time_or_none};
 use crate::clock::Millis;
 use crate::names::{LockKeys, LockMode};
 use crate::store::browse::HEAD;
+use crate::store::locks::FENCE_RETENTION;
 use crate::store::redis::connection::request_error::BAD_FENCE;
 use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, Release, Token};
 
@@ -97,9 +98,6 @@ const PROBE: &str = ":bellwether:probe";
 
 /// The number of a lock's keys that an acquire without queueing needs.
 const LOCK_AND_FENCE: usize = 2;
-
-/// How long a lock's fence is kept after the lease, in ms. `fence.lua` has the same number.
-const REMEMBERED: u64 = 86_400_000;
 
 impl<'a> Request<'a> {
     /// The key that selects the server in a cluster.
@@ -276,7 +274,7 @@ fn run(script: &Script, lock: &LockKeys, token: &Token, argument: Argument<'_>) 
         Argument::Queueing(waiter, queueing @ QueueMode { joins, fair, .. }, request) => {
             let lease = request.taken(queueing);
             time_or_none(&mut command, lease);
-            command.arg(lease.map_or(0, |lease| lease.millis().saturating_add(REMEMBERED)));
+            command.arg(lease.map_or(0, |lease| lease.millis().saturating_add(FENCE_RETENTION.millis())));
             if !alone || joins || fair {
                 command.arg(waiter.place(lock, (joins || fair).then_some(request)));
                 command.arg(if joins { "join" } else { "" }).arg(if fair { "fair" } else { "" }).arg(waiter.publish);

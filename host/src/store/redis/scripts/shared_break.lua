@@ -32,5 +32,5 @@ if string.find(token, '^[!-~]+$') then
   notes = with_note(notes, '!', token)
 end
 local announced, given, why = hand_out_if_possible(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, stale)
-redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', 86400000)
+redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', RETENTION)
 return {1, stale, given and 1 or 0, why}
