@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::pin::pin;
 
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, FutureExt, select};
 
 use crate::{Error, Guard, MultiGuard, Result};
 
@@ -19,9 +19,9 @@ macro_rules! methods {
         /// Runs `work`, and drops it unfinished as soon as a lock is known to be lost.
         ///
         /// # Errors
-        /// [`Error::NotHeld`] if a lock was lost first.
+        /// [`Error::NotHeld`] if a lock was lost before the work ended, even during its last step.
         pub async fn while_held<F: Future>(&self, work: F) -> Result<F::Output> {
-            while_not_lost(work, self.lost()).await
+            while_not_lost(work, || self.lost()).await
         }
     };
 }
@@ -35,10 +35,11 @@ impl MultiGuard {
 }
 
 /// The output of the work, unless the lock is lost first.
-async fn while_not_lost<F: Future>(work: F, lost: impl Future<Output = ()>) -> Result<F::Output> {
-    let (work, lost) = (pin!(work), pin!(lost));
-    match select(work, lost).await {
-        Either::Left((output, _)) => Ok(output),
-        Either::Right(((), _)) => Err(Error::NotHeld),
-    }
+async fn while_not_lost<F: Future, L: Future<Output = ()>>(work: F, lost: impl Fn() -> L) -> Result<F::Output> {
+    let output = match select(pin!(lost()), pin!(work)).await {
+        Either::Left(_) => return Err(Error::NotHeld),
+        Either::Right((output, _)) => output,
+    };
+    // A guest gets no answers while it computes. The host answers a new call at once if it knows of a loss.
+    lost().now_or_never().map_or(Ok(output), |()| Err(Error::NotHeld))
 }

@@ -157,6 +157,10 @@ macro_rules! guard {
 
         impl $guard<Asynchronous> {
             pub(crate) async fn lost(&self) {
+                // As the host does, this answers at once for a known loss.
+                if self.native.loss().is_some() {
+                    return;
+                }
                 let guard = Arc::clone(&self.native);
                 let lost = Asynchronous::call(async move {
                     guard.lost().await;

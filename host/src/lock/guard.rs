@@ -1,10 +1,13 @@
 //! A held lock.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -12,7 +15,7 @@ use super::LossReport;
 use super::background::release_and_hand_off;
 use super::lease::held::HeldState;
 use crate::clock::Millis;
-use crate::error::{Error, Invalid, LossReason, NotHeld};
+use crate::error::{Error, Invalid, LossReason};
 use crate::store::{LeaseStatus, ReleaseOutcome, check_adoptable};
 
 /// A held lock. Dropping it releases the lock in the background, on the runtime where it was acquired. If that runtime is gone,
@@ -133,9 +136,9 @@ impl Guard {
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotHeld`] if the lock was lost first.
+    /// [`Error::NotHeld`] if the lock was lost before the work ended, even during its last step.
     pub async fn while_held<F: Future>(&self, work: F) -> Result<F::Output, Error> {
-        while_not_lost(work, async { NotHeld { lock: self.name().to_owned(), why: self.lost().await } }).await
+        while_not_lost(work, std::slice::from_ref(self)).await
     }
 
     /// Reports how the lock was lost, with the errors of its renewals; `None` while it is held, as far as is known. Sends
@@ -207,13 +210,28 @@ impl Guard {
     }
 }
 
-/// The output of `work`, unless `lost` comes first. `work` is not polled any longer once the lock is lost.
-pub(super) async fn while_not_lost<F: Future>(work: F, lost: impl Future<Output = NotHeld>) -> Result<F::Output, Error> {
-    let (lost, work) = (pin!(lost), pin!(work));
-    match select(lost, work).await {
-        Either::Left((not_held, _)) => Err(not_held.into()),
-        Either::Right((output, _)) => Ok(output),
-    }
+/// The output of `work`, unless one of the guards loses its lock first. `work` is not polled any longer then.
+pub(super) async fn while_not_lost<F: Future>(work: F, guards: &[Guard]) -> Result<F::Output, Error> {
+    // The clock is read around each step, because no timer fires while a step blocks the thread.
+    let known_loss = || {
+        let now = Instant::now();
+        guards.iter().find_map(|guard| Some((guard, guard.held.check_lease(now).err()?)))
+    };
+    let mut losses: FuturesUnordered<_> = guards.iter().map(Guard::lost).collect();
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        // Only to be woken.
+        let _ = losses.poll_next_unpin(context);
+        if let Some((guard, why)) = known_loss() {
+            return Poll::Ready(Err(guard.held.not_held(why)));
+        }
+        work.as_mut().poll(context).map(|output| match known_loss() {
+            // The work may end by giving the lock up.
+            None | Some((_, LossReason::Released | LossReason::HandedOver)) => Ok(output),
+            Some((guard, why)) => Err(guard.held.not_held(why)),
+        })
+    })
+    .await
 }
 
 impl Drop for Guard {

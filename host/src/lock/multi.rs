@@ -18,7 +18,7 @@ use super::wait_queue::TokenInUse;
 use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, WaitReason, metrics, runtime};
 use crate::backoff::{back_off, random};
 use crate::clock::{Millis, Wait, after};
-use crate::error::{Error, Invalid, Limit, LossReason, NotHeld};
+use crate::error::{Error, Invalid, Limit, LossReason};
 use crate::names::{LockKeys, LockMode};
 use crate::store::{AcquireRequest, AttemptAll, Token};
 
@@ -183,11 +183,7 @@ impl MultiGuard {
     /// # Errors
     /// [`Error::NotHeld`] if a lock was lost first.
     pub async fn while_held<F: Future>(&self, work: F) -> Result<F::Output, Error> {
-        while_not_lost(work, async {
-            let (why, index, _) = select_all(self.guards.iter().map(|guard| Box::pin(guard.lost()))).await;
-            NotHeld { lock: self.names().nth(index).unwrap_or_default().to_owned(), why }
-        })
-        .await
+        while_not_lost(work, &self.guards).await
     }
 
     /// Reports how the locks were lost; `None` while all are held. See [`Guard::loss`].

@@ -208,3 +208,14 @@ async fn adoption_has_a_larger_fence() {
     lease_less.extend(30 * SECOND).await.unwrap();
     assert_eq!(lease_less.remaining().await.unwrap(), Some(60 * SECOND));
 }
+
+#[tokio::test]
+async fn while_held_reports_a_loss_during_the_last_step() {
+    let (_, locks) = setup();
+    let lease = SECOND / 2;
+    let last_step = || async { std::thread::sleep(lease) };
+    let one = locks.lock("one").lease(lease).renew(false).acquire().await.unwrap();
+    assert!(matches!(one.while_held(last_step()).await, Err(Error::NotHeld(_))));
+    let both = locks.multi_lock(["a", "b"]).lease(lease).renew(false).acquire().await.unwrap();
+    assert!(matches!(both.while_held(last_step()).await, Err(Error::NotHeld(_))));
+}

@@ -75,6 +75,11 @@ pub(crate) async fn losing() -> Result<()> {
     let guard = lock.acquire().await?;
     assert_eq!(guard.while_held(pending::<()>()).await, Err(Error::NotHeld));
     assert_eq!(guard.renew().await, Err(Error::NotHeld));
+    assert_eq!(guard.while_held(async {}).await, Err(Error::NotHeld), "work should not start after a loss");
+
+    let guard = lock.acquire().await?;
+    let last_step = async { std::thread::sleep(Duration::from_millis(120)) };
+    assert_eq!(guard.while_held(last_step).await, Err(Error::NotHeld));
     Ok(())
 }
 
