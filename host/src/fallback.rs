@@ -15,6 +15,9 @@ pub(crate) enum Fallback {
     /// A subscription was lost while somebody waited on it.
     #[cfg(feature = "redis")]
     Resubscribe,
+    /// A renewal used the shared connection, because the server refused a separate one.
+    #[cfg(feature = "redis")]
+    SharedRenewal,
     /// A waiter got a lock by polling, and no notification came.
     LockPoll,
     /// A waiter found a value by polling, and no notification came.
@@ -35,6 +38,8 @@ impl Fallback {
             Self::Reconnect => "reconnect",
             #[cfg(feature = "redis")]
             Self::Resubscribe => "resubscribe",
+            #[cfg(feature = "redis")]
+            Self::SharedRenewal => "shared_renewal",
             Self::LockPoll => "lock_poll",
             Self::CachePoll => "cache_poll",
             Self::ComputeWithoutStore => "compute_without_store",

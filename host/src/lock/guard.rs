@@ -64,9 +64,10 @@ impl Guard {
         if self.held.lease()?.ends().is_none() {
             return Ok(());
         }
-        let (sent, route) = (Instant::now(), self.held.route());
-        let status = self.held.shared.queues.store().extend(&self.held.lock, &self.held.token, by).await?;
-        let status = self.held.confirm_with_replicas(status, sent, route).await?;
+        let store = self.held.lease_store().await;
+        let (sent, route) = (Instant::now(), self.held.route(store));
+        let status = store.extend(&self.held.lock, &self.held.token, by).await?;
+        let status = self.held.confirm_with_replicas(store, status, sent, route).await?;
         self.held.record_status(status, sent)
     }
 
@@ -192,18 +193,20 @@ impl Guard {
     async fn renew_to(&self, lease: Option<Millis>) -> Result<(), Error> {
         let held = &self.held;
         let renewal = held.renewal_request(lease);
-        let (sent, route) = (Instant::now(), held.route());
+        let store = held.lease_store().await;
+        let (sent, route) = (Instant::now(), held.route(store));
         let mut uncertain = UncertainRenewal { held, sent, known: false };
-        let Some(answer) = held.shared.queues.store().renew(std::slice::from_ref(&renewal)).await.pop() else { return Ok(()) };
-        let status = held.confirm_with_replicas(answer?, sent, route).await?;
+        let Some(answer) = store.renew(std::slice::from_ref(&renewal)).await.pop() else { return Ok(()) };
+        let status = held.confirm_with_replicas(store, answer?, sent, route).await?;
         uncertain.known = true;
         held.record_renewal(status, sent)
     }
 
     async fn query_lease(&self) -> Result<LeaseStatus, Error> {
         self.confirm().await?;
+        let store = self.held.lease_store().await;
         let sent = Instant::now();
-        let status = self.held.shared.queues.store().holding(&self.held.lock, &self.held.token).await?;
+        let status = store.holding(&self.held.lock, &self.held.token).await?;
         let status = self.held.cap_to_known_lease(status, sent)?;
         self.held.record_status(status, sent)?;
         Ok(status)

@@ -13,6 +13,7 @@
 use std::fmt;
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 
 use crate::error::Error;
 
@@ -28,6 +29,7 @@ mod notifications;
 mod open;
 #[cfg(feature = "redis")]
 pub mod redis;
+mod renewal_thread;
 mod replicas;
 mod token;
 pub mod unreliable;
@@ -63,6 +65,19 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     /// The store's replicas, for locks of kind quorum. `None` for a store that cannot have any.
     fn replicas(&self) -> Option<&dyn Replicas> {
         None
+    }
+
+    /// The runtime that renews the leases and claims of a holder on the runtime `holder`. By default it is the same one, which the
+    /// holder can block. A store that wraps another one should pass this on.
+    fn renewal_runtime(&self, holder: &Handle) -> Handle {
+        holder.clone()
+    }
+
+    /// The same store with connections that only carry requests about leases and claims, for such a request about `key`. It is the
+    /// same one for all keys. `None`: use this store.
+    fn renewal_store<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Option<&'a dyn Store>> {
+        let _ = key;
+        Box::pin(std::future::ready(None))
     }
 
     /// This process's estimate of the store's clock, in milliseconds since 1970.

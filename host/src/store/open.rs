@@ -158,6 +158,8 @@ impl StoreBuilder {
         self.security = Some(security);
         Millis::new("connect timeout", self.options.connect_timeout)?;
         Millis::new("response timeout", self.options.response_timeout)?;
+        // Started now, because a thread inherits its priority, and the first holder may be a guest with a low one.
+        super::renewal_thread::runtime();
         match address {
             Address::Memory => Ok(Arc::new(MemoryStore::new())),
             #[cfg(feature = "redis")]

@@ -20,7 +20,7 @@ use crate::lock::quorum::{ConfirmTarget, Quorum, confirm, confirm_deadline, rout
 use crate::lock::wait_queue::TokenInUse;
 use crate::lock::{Lock, Shared, metrics};
 use crate::names::LockKeys;
-use crate::store::{LeaseStatus, Renewal, Route, Token};
+use crate::store::{LeaseStatus, Renewal, Route, Store, Token};
 
 /// How late the notification of a grant may arrive at most.
 const LATE_GRANT: Duration = Duration::from_secs(10);
@@ -153,15 +153,27 @@ impl HeldState {
         self.record(|lease, now| lease.record_status(status, sent, now))
     }
 
-    /// The route of a request that is sent now, if replicas are to be asked about it.
-    pub(in crate::lock) fn route(&self) -> Option<Route> {
-        route(self.shared.queues.store(), &self.lock, self.quorum)
+    /// The store for requests about the lease. All of them take the same path, so that they keep their order.
+    pub(in crate::lock) async fn lease_store(&self) -> &dyn Store {
+        let store = self.shared.queues.store();
+        store.renewal_store(self.lock.key()).await.unwrap_or(store)
+    }
+
+    /// The runtime that renews the lease.
+    pub(super) fn renewal_runtime(&self) -> Handle {
+        self.shared.queues.store().renewal_runtime(&self.runtime)
+    }
+
+    /// The route of a request that is sent to `store` now, if replicas are to be asked about it.
+    pub(in crate::lock) fn route(&self, store: &dyn Store) -> Option<Route> {
+        route(store, &self.lock, self.quorum)
     }
 
     /// Checks an answer to a request of `sent` that was to add time. For a lock of kind quorum, added time counts only if enough
     /// replicas know of it too: a primary that is cut off from them still renews what its successor has given to another holder.
     pub(in crate::lock) async fn confirm_with_replicas(
         &self,
+        store: &dyn Store,
         status: LeaseStatus,
         sent: Instant,
         route: Option<Route>,
@@ -172,7 +184,6 @@ impl HeldState {
         if ends <= known {
             return Ok(status);
         }
-        let store = self.shared.queues.store();
         let target = ConfirmTarget { store, lock: &self.lock, quorum: Some(quorum), route };
         if confirm(target, &self.token, ends, confirm_deadline(Wait::None, None, known, now)).await? {
             return Ok(status);

@@ -1,14 +1,14 @@
 //! Renews leases while their guards live, and confirms locks that were granted by a handoff, many in one request.
 //!
-//! One task serves all locks of a store. It starts with the first guard that needs it, and ends when there is none left. If its
-//! runtime ends before, it continues on the runtime of another guard. A request that hangs delays only the guards in it: others
-//! that become due meanwhile get a request of their own.
+//! One task serves all locks of a store, on the runtime that the store chooses. It starts with the first guard that needs it, and
+//! ends when there is none left. If its runtime ends before, it continues on that of another guard. A request that hangs delays
+//! only the guards in it: others that become due meanwhile get a request of their own.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::{Handle, Id};
 use tokio::sync::Notify;
@@ -19,10 +19,10 @@ use super::Lease;
 use super::held::HeldState;
 use super::schedule::{Schedule, ScheduleEntry};
 use crate::clock::Millis;
-use crate::error::{Error, Unavailable, UnavailableReason};
+use crate::error::{Error, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::lock::{Shared, metrics};
 use crate::migrating_task::{self, MigratingTask};
-use crate::store::{LeaseStatus, Route};
+use crate::store::{LeaseStatus, Route, Store};
 
 /// The guards to renew.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl Watchdog {
             (entry, starts)
         };
         if starts {
-            migrating_task::start(&RenewalTask(Arc::clone(&held.shared)), held.runtime.clone());
+            migrating_task::start(&RenewalTask(Arc::clone(&held.shared)), held.renewal_runtime());
         }
         entry
     }
@@ -114,7 +114,7 @@ impl MigratingTask for RenewalTask {
 
     fn another(&self, ended: &[Id]) -> Option<Handle> {
         let mut state = self.0.watchdog.state();
-        let another = state.schedule.items().map(|held| &held.runtime).find(|runtime| !ended.contains(&runtime.id())).cloned();
+        let another = state.schedule.items().map(|held| held.renewal_runtime()).find(|runtime| !ended.contains(&runtime.id()));
         if another.is_none() {
             // The remaining guards lose their locks when the leases end.
             state.task = None;
@@ -150,8 +150,19 @@ impl Drop for DueRenewals {
     }
 }
 
-/// Renews what is due in one request, and puts it back on the schedule.
+/// Renews what is due, over the store's path for renewals where it has one.
 async fn renew(shared: &Shared, mut due: DueRenewals) {
+    let store = shared.queues.store();
+    let locks: Vec<_> = due.guards.iter().map(|held| Arc::clone(&held.lock)).collect();
+    let paths = join_all(locks.iter().map(|lock| store.renewal_store(lock.key()))).await;
+    let mut has_path = paths.iter().map(Option::is_some);
+    let with_path = DueRenewals { guards: due.guards.extract_if(.., |_| has_path.next() == Some(true)).collect(), sent: None };
+    let path = paths.into_iter().flatten().next().unwrap_or(store);
+    join(renew_at(path, with_path), renew_at(store, due)).await;
+}
+
+/// Renews leases in one request, and puts them back on the schedule.
+async fn renew_at(store: &dyn Store, mut due: DueRenewals) {
     let sent = Instant::now();
     let mut renewals = Vec::with_capacity(due.guards.len());
     due.guards.retain(|held| {
@@ -164,13 +175,13 @@ async fn renew(shared: &Shared, mut due: DueRenewals) {
         return;
     }
     due.sent = Some(sent);
-    let routes: Vec<_> = due.guards.iter().map(|held| held.route()).collect();
+    let routes: Vec<_> = due.guards.iter().map(|held| held.route(store)).collect();
     let span = tracing::debug_span!("renew", guards = renewals.len());
-    let answers = shared.queues.store().renew(&renewals).instrument(span).await;
+    let answers = store.renew(&renewals).instrument(span).await;
     // A store that returns fewer answers than there were requests has not answered the rest.
     let missing = || {
         let why = UnavailableReason::Failed("no answer to a renewal".to_owned());
-        Err(Error::from(Unavailable { store: shared.queues.store().address().to_owned(), why }))
+        Err(Error::from(Unavailable { store: store.address().to_owned(), why }))
     };
     // Concurrently, as some may have to ask replicas that are slow to answer.
     join_all(
@@ -178,18 +189,27 @@ async fn renew(shared: &Shared, mut due: DueRenewals) {
             .iter()
             .zip(routes)
             .zip(answers.into_iter().chain(std::iter::repeat_with(missing)))
-            .map(|((held, route), answer)| record_answer(held, answer, sent, route)),
+            .map(|((held, route), answer)| record_answer(store, held, answer, sent, route)),
     )
     .await;
     due.guards.clear();
 }
 
-async fn record_answer(held: &Arc<HeldState>, answer: Result<LeaseStatus, Error>, sent: Instant, route: Option<Route>) {
+async fn record_answer(
+    store: &dyn Store,
+    held: &Arc<HeldState>,
+    answer: Result<LeaseStatus, Error>,
+    sent: Instant,
+    route: Option<Route>,
+) {
     let confirmed = match answer {
-        Ok(status) => held.confirm_with_replicas(status, sent, route).await,
+        Ok(status) => held.confirm_with_replicas(store, status, sent, route).await,
         Err(error) => Err(error),
     };
     match confirmed {
+        // A release takes another connection, and can overtake the renewal.
+        Ok(LeaseStatus::No) | Err(_)
+            if matches!(held.lease(), Err(Error::NotHeld(NotHeld { why: LossReason::Released, .. }))) => {}
         Ok(status) => {
             metrics::renewed(Some(status != LeaseStatus::No));
             // The guard reports a loss itself.

@@ -5,6 +5,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
 use self::entries::Entries;
@@ -57,6 +58,12 @@ impl Store for MemoryStore {
 
     fn check(&self) -> Reply<'_, ()> {
         Box::pin(async { Ok(()) })
+    }
+
+    fn renewal_runtime(&self, holder: &Handle) -> Handle {
+        // Leases run on the caller's clock. A runtime with one thread may have paused it, as tests do.
+        let has_real_time = holder.runtime_flavor() == RuntimeFlavor::MultiThread;
+        has_real_time.then(super::renewal_thread::runtime).flatten().unwrap_or(holder).clone()
     }
 
     fn now(&self) -> u64 {

@@ -69,7 +69,7 @@ impl Breaker {
         let begun = connection.health().begin_probe(due);
         if let Some(number) = begun {
             let probe = RecoveryProbe { connection: Arc::downgrade(connection), number };
-            tokio::spawn(probe.run(self.cluster.clone(), self.timeout, self.round()));
+            connection.connector().spawn(probe.run(self.cluster.clone(), self.timeout, self.round()));
         }
     }
 

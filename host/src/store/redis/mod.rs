@@ -1,18 +1,19 @@
 //! Stores on Redis: a single server, the primary that Sentinels watch, or a cluster.
 //!
 //! Each server that keeps data has one connection for requests, shared by all callers. Each server that has a watched lock has one
-//! more, for subscriptions. A lost connection is opened again.
+//! more, for subscriptions, and each one that renews a lease or a claim has one for that. A lost connection is opened again.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use futures_util::future::FutureExt;
+use futures_util::future::{BoxFuture, FutureExt};
 use redis::Value;
+use tokio::runtime::Handle;
 
 use crate::error::Error;
 use crate::names::LockKeys;
 use crate::store::address::{RedisAddress, Topology as Kind};
-use crate::store::{Replicas, Reply, Store, StoreBuilder, StoreOptions, Token};
+use crate::store::{Replicas, Reply, Store, StoreBuilder, StoreOptions, Token, renewal_thread};
 
 mod breaker;
 mod clock;
@@ -21,6 +22,7 @@ mod entries;
 mod executor;
 mod locks;
 pub mod metrics;
+mod renewal_path;
 mod scripts;
 mod sentinel;
 mod subscribe;
@@ -52,6 +54,8 @@ pub struct RedisStore {
     replicas: RedisReplicas,
     /// Whether the store has checked, or is about to, if its servers may delete locks.
     eviction_checked: Arc<AtomicBool>,
+    /// The same servers over separate connections, which are opened when the first renewal is due.
+    renewals: Option<Box<RedisStore>>,
 }
 
 impl RedisStore {
@@ -66,22 +70,38 @@ impl RedisStore {
 
     /// The same, with all settings of a builder. Its address has been parsed already.
     pub(super) async fn build(address: &RedisAddress, builder: &StoreBuilder) -> Result<Self, Error> {
-        let options = &builder.options;
-        let shown = address.to_string();
         let connector = Connector::new(address, builder)?;
         metrics::describe();
-        let (topology, outage) = connected(connector, address, builder).await.map_err(|fault| fault.into_error(&shown, ""))?;
+        let renewals = Self::unconnected(connector.driven_by(renewal_thread::runtime()), address, &builder.options)?;
+        let store = Self { renewals: Some(Box::new(renewals)), ..Self::unconnected(connector, address, &builder.options)? };
+        let deadline = tokio::time::Instant::now() + builder.options.connect_timeout;
+        let reached = match store.executor.topology() {
+            Topology::One(primary) => primary.connection().connect(deadline).await.map(drop),
+            Topology::Many(cluster) => cluster.load(deadline).await,
+        };
+        match reached {
+            Ok(()) => store.clock.ask().await,
+            Err(fault) if builder.lazy && may_come_up(&fault) => store.executor.begins_without(&fault),
+            Err(fault) => return Err(store.error(fault, "")),
+        }
+        Ok(store)
+    }
+
+    /// A store that connects when it is used.
+    fn unconnected(connector: Connector, address: &RedisAddress, options: &StoreOptions) -> Result<Self, Error> {
+        let shown = address.to_string();
+        let topology = match address.topology {
+            Kind::Server | Kind::Sentinel { .. } => Topology::One(Primary::new(connector, options.response_timeout)),
+            Kind::Cluster => Topology::Many(Cluster::new(connector, address.endpoints.clone(), options.response_timeout)),
+        };
         let client = Token::random()?.as_str().to_owned();
         let subscriptions = Subscriptions::new(topology.clone(), options.response_timeout);
         let replicas = RedisReplicas::new(shown.clone(), topology.clone(), options.response_timeout);
         let tracker = Tracker::new(topology.clone(), options.response_timeout);
         let clock = ServerClock::new(topology.clone(), options.response_timeout);
         let executor = Executor::new(topology, options.response_timeout, options.connect_timeout);
-        match outage {
-            None => clock.ask().await,
-            Some(fault) => executor.begins_without(&fault),
-        }
-        Ok(Self { address: shown, executor, subscriptions, tracker, clock, client, replicas, eviction_checked: Arc::default() })
+        let eviction_checked = Arc::default();
+        Ok(Self { address: shown, executor, subscriptions, tracker, clock, client, replicas, eviction_checked, renewals: None })
     }
 
     /// This process as a waiter.
@@ -126,35 +146,6 @@ impl RedisStore {
     }
 }
 
-/// Connects to the servers of an address. A store that may be opened without them gets them even if they cannot be reached yet, and
-/// the reason.
-async fn connected(
-    connector: Connector,
-    address: &RedisAddress,
-    builder: &StoreBuilder,
-) -> Result<(Topology, Option<RequestError>), RequestError> {
-    let options = &builder.options;
-    let deadline = tokio::time::Instant::now() + options.connect_timeout;
-    let timeout = options.response_timeout;
-    let (topology, reached) = match address.topology {
-        Kind::Server | Kind::Sentinel { .. } => {
-            let primary = Primary::new(connector, timeout);
-            let reached = primary.connection().connect(deadline).await.map(drop);
-            (Topology::One(primary), reached)
-        }
-        Kind::Cluster => {
-            let cluster = Cluster::new(connector, address.endpoints.clone(), timeout);
-            let reached = cluster.load(deadline).await;
-            (Topology::Many(cluster), reached)
-        }
-    };
-    match reached {
-        Ok(()) => Ok((topology, None)),
-        Err(fault) if builder.lazy && may_come_up(&fault) => Ok((topology, Some(fault))),
-        Err(fault) => Err(fault),
-    }
-}
-
 /// Whether servers that cannot be reached may just not be up yet. Waiting does not help if the address or a certificate is wrong.
 fn may_come_up(fault: &RequestError) -> bool {
     match fault {
@@ -183,6 +174,14 @@ impl Store for RedisStore {
 
     fn replicas(&self) -> Option<&dyn Replicas> {
         Some(&self.replicas)
+    }
+
+    fn renewal_runtime(&self, holder: &Handle) -> Handle {
+        renewal_thread::runtime().unwrap_or(holder).clone()
+    }
+
+    fn renewal_store<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Option<&'a dyn Store>> {
+        self.renewal_path(key).map(|store| store.map(|store| store as &dyn Store)).boxed()
     }
 
     fn now(&self) -> u64 {

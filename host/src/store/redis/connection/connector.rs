@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Pipeline, ProtocolVersion, PushInfo, RedisConnectionInfo, Value};
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::login::{Authenticator, Renewals};
@@ -31,6 +33,8 @@ pub(crate) struct Connector {
     /// Whether to read from a replica. Nodes of a cluster refuse that unless the client sends `READONLY`.
     replica: bool,
     access: Arc<Access>,
+    /// The runtime that drives the connections; `None`: that of the caller who needs one.
+    runtime: Option<&'static Handle>,
 }
 
 /// The server to connect to.
@@ -109,12 +113,25 @@ impl Connector {
             (_, Some(endpoint)) => Target::Server(endpoint.clone()),
             (_, None) => return Err(unusable("names no host".into())),
         };
-        Ok(Self { target, replica: false, access: servers })
+        Ok(Self { target, replica: false, access: servers, runtime: None })
+    }
+
+    /// A connector to the same servers, whose connections this runtime drives.
+    pub(crate) fn driven_by(&self, runtime: Option<&'static Handle>) -> Self {
+        Self { runtime, ..self.clone() }
+    }
+
+    /// Starts a task that the connections depend on.
+    pub(crate) fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+        match self.runtime {
+            Some(runtime) => runtime.spawn(task),
+            None => tokio::spawn(task),
+        }
     }
 
     /// A connector to another server of the same store.
     pub(crate) fn to(&self, endpoint: Endpoint) -> Self {
-        Self { target: Target::Server(endpoint), replica: false, access: self.access.clone() }
+        Self { target: Target::Server(endpoint), replica: false, access: self.access.clone(), runtime: self.runtime }
     }
 
     /// A connector to a replica of the same cluster, to read from it.
@@ -134,7 +151,7 @@ impl Connector {
     /// Sentinels.
     pub(crate) fn sentinels(&self) -> Option<(Vec<Self>, &Arc<str>, &Arc<AtomicU64>)> {
         let Target::Primary { sentinels, service, access, latest } = &self.target else { return None };
-        let to = |sentinel: &Endpoint| Self { target: Target::Server(sentinel.clone()), replica: false, access: access.clone() };
+        let to = |sentinel: &Endpoint| Self { access: access.clone(), ..self.to(sentinel.clone()) };
         Some((sentinels.iter().map(to).collect(), service, latest))
     }
 

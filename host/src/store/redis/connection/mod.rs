@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::metrics;
 use crate::clock::millis;
+use crate::fallback::Fallback;
 use crate::store::address::Endpoint;
 
 pub(super) mod connector;
@@ -134,6 +135,11 @@ impl Connection {
         }
     }
 
+    /// Whether an attempt to connect has yet to fail.
+    pub(super) fn is_connecting(&self) -> bool {
+        !matches!(&*self.state.read().unwrap_or_else(PoisonError::into_inner), State::Idle)
+    }
+
     /// The connection, if it is open.
     pub(super) fn open(&self) -> Option<Arc<OpenConnection>> {
         match &*self.state.read().unwrap_or_else(PoisonError::into_inner) {
@@ -207,8 +213,11 @@ impl Connection {
         let number = self.number.fetch_add(1, Ordering::Relaxed) + 1;
         let (connector, on_push, timeout) = (self.connector.clone(), self.on_push.clone(), self.timeout);
         let monitor = self.monitor.clone();
+        if matches!(*state, State::Open(_)) {
+            Fallback::Reconnect.count();
+        }
         // A task of its own, because the first caller may be gone before the others have their answer.
-        let task = tokio::spawn(async move {
+        let task = self.connector.spawn(async move {
             let live = OpenConnection::open(&connector, number, timeout, on_push).await?;
             if let Some(monitor) = monitor {
                 tokio::spawn(watch_over(live.closed.clone(), monitor(live.clone())));

@@ -140,7 +140,7 @@ impl Cluster {
             return;
         }
         let refreshing = MapRefresh { cluster: self.clone(), answered: false };
-        tokio::spawn(async move {
+        self.0.connector.spawn(async move {
             let mut refreshing = refreshing;
             let deadline = Instant::now() + refreshing.cluster.0.timeout;
             if let Err(fault) = refreshing.cluster.refresh(deadline).await {

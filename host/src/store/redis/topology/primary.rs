@@ -127,7 +127,7 @@ impl Primary {
             return;
         }
         let refreshing = ReplicaRefresh { primary: self.clone(), answered: false };
-        tokio::spawn(async move {
+        self.0.connection.connector().spawn(async move {
             let mut refreshing = refreshing;
             let outcome = refreshing.primary.ask().await;
             let rest = refreshing.primary.apply(outcome);
