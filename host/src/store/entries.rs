@@ -32,7 +32,7 @@ pub trait EntryStore: Send + Sync {
         Box::pin(async move { Ok(self.get_many(keys).await?.into_iter().zip(sizes).map(within).collect()) })
     }
 
-    /// Stores the bytes of an entry. Without `expire` it stays until it is deleted.
+    /// Stores the bytes of an entry. Without `expire` it stays until it is deleted. Not repeated on a lost connection.
     fn set<'a>(&'a self, entry: &'a Entry, expire: Option<Millis>) -> Reply<'a, ()>;
 
     /// Stores several entries in one round trip per node. After an error some may have been stored.
@@ -61,8 +61,8 @@ pub trait EntryStore: Send + Sync {
     }
 
     /// Stores values, independently of each other, in one round trip per node, and notifies clients that wait for them. False for a value
-    /// that may not replace what is stored ([`WriteCondition`]): nothing has changed then. Repeating it is harmless and has the same
-    /// answer.
+    /// that may not replace what is stored ([`WriteCondition`]): nothing has changed then. It is repeated on a lost connection
+    /// only for [`WriteCondition::Claimed`], which cannot undo a later write.
     fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>>;
 
     /// Extends a claim. False if the entry no longer has it.
@@ -93,8 +93,8 @@ pub trait EntryStore: Send + Sync {
     /// an entry of envelope version 1, which cannot be claimed. Repeating it is harmless.
     fn discard<'a>(&'a self, key: &'a str, seen: &'a Bytes) -> Reply<'a, ()>;
 
-    /// The version of each tag, in one round trip per node. A tag without a generation gets a new one. Repeating it is harmless. The stored
-    /// value of a tag's key, a [`TagState`](crate::envelope::TagState), is read by [`EntryStore::get_many`].
+    /// The version of each tag, in one round trip per node. A tag without a generation gets a new one. Not repeated on a lost
+    /// connection. The stored value of a tag's key, a [`TagState`](crate::envelope::TagState), is read by [`EntryStore::get_many`].
     fn tag<'a>(&'a self, tags: &'a [TagRequest]) -> Reply<'a, Vec<TagVersion>>;
 
     /// Ends the current generation of a tag, in one round trip, and remembers the time for [`INVALIDATION_RETENTION`]. False if it had no

@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::breaker::Breaker;
 use super::connection::request_error::RequestError;
-use super::connection::{Connection, OpenConnection, overdue_after};
+use super::connection::{Connection, Effect, OpenConnection, overdue_after};
+use super::metrics;
 use super::scripts::request::Request;
 use super::topology::{RetryAction, Topology};
 
@@ -110,9 +111,13 @@ impl Executor {
     pub(super) async fn call(&self, request: &Request<'_>) -> Result<Value, RequestError> {
         let begun = Instant::now();
         let owner = self.topology.owner(request.key());
+        if let Some(fault) = write_refusal(&owner, request, begun) {
+            return Err(fault);
+        }
+        let effect = if request.reads() { Effect::Reads } else { Effect::Writes };
         let mut pending = match owner.open().filter(|live| !live.is_idle(begun)) {
             None => [Pending::new(*request)],
-            Some(live) => match live.ask(&owner, &request.command(), begun, request.reads()).await {
+            Some(live) => match live.ask(&owner, &request.command(), begun, effect).await {
                 Ok(reply) if !matches!(reply, Value::ServerError(_)) => return Ok(reply),
                 reply => {
                     self.note_timeout(&reply, &owner, begun);
@@ -161,6 +166,10 @@ impl Executor {
             for pending in pending.iter_mut().filter(|pending| pending.answer.is_none()) {
                 pending.last = None;
                 let connection = pending.to.take().unwrap_or_else(|| self.topology.owner(pending.request.key()).clone());
+                if let Some(fault) = write_refusal(&connection, &pending.request, begun) {
+                    pending.answer = Some(Err(pending.first_cause(fault)));
+                    continue;
+                }
                 match groups.iter_mut().rfind(|(known, _)| Arc::ptr_eq(known, &connection)) {
                     Some((_, group)) if group.len() < PIPELINE => group.push(pending),
                     _ => groups.push((connection, vec![pending])),
@@ -183,9 +192,13 @@ impl Executor {
             }
         };
         let loads = loads(&group);
-        let reads = group.len() <= FEW && group.iter().all(|pending| pending.request.reads());
+        let effect = match group.iter().all(|pending| pending.request.reads()) {
+            true if group.len() <= FEW => Effect::Reads,
+            true => Effect::ReadsMuch,
+            false => Effect::Writes,
+        };
         let sent = Instant::now();
-        let replies = live.ask_all(&connection, &pipeline(&group, &loads), (sent, begun + self.timeout), reads).await;
+        let replies = live.ask_all(&connection, &pipeline(&group, &loads), (sent, begun + self.timeout), effect).await;
         self.note_timeout(&replies, &connection, sent);
         match replies {
             Ok(mut replies) => {
@@ -330,6 +343,13 @@ impl<'a> Pending<'a> {
             _ => fault,
         }
     }
+}
+
+/// The error with which a request fails at once, if the server is known to hold it back.
+fn write_refusal(connection: &Connection, request: &Request<'_>, begun: Instant) -> Option<RequestError> {
+    let fault = connection.write_refusal(begun).filter(|_| request.fails_during_pause())?;
+    metrics::refused(&connection.connector().target, 1);
+    Some(fault)
 }
 
 /// Which requests are preceded by `SCRIPT LOAD`. Each script is loaded once for all requests that need it.

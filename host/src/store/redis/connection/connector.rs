@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use super::login::{Authenticator, Renewals};
 use super::request_error::{RequestError, unexpected_reply};
-use super::stream::{self, MonitoredStream, Stream};
+use super::socket::Socket;
+use super::stream::{self, Stream};
 use super::tls::TlsConnector;
 use crate::error::{Error, Invalid};
 use crate::store::StoreBuilder;
@@ -24,6 +25,13 @@ use crate::store::redis::topology::role::Role;
 
 /// Handles push messages of a connection, including the message that it is closed. It must not block.
 pub(super) type OnPush = Box<dyn Fn(PushInfo) + Send + Sync>;
+
+/// A connection that has logged in.
+pub(super) struct Dialed {
+    pub(super) connection: MultiplexedConnection,
+    pub(super) socket: Arc<Socket>,
+    pub(super) endpoint: Endpoint,
+}
 
 /// How to connect to the servers of a store. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -155,22 +163,21 @@ impl Connector {
         Some((sentinels.iter().map(to).collect(), service, latest))
     }
 
-    /// Opens a connection within the time limit. Also returns its server.
-    pub(crate) async fn connect(&self, on_push: OnPush) -> Result<(MultiplexedConnection, Endpoint), RequestError> {
+    /// Opens a connection within the time limit.
+    pub(super) async fn connect(&self, on_push: OnPush) -> Result<Dialed, RequestError> {
         let attempt = async {
             match &self.target {
                 Target::Server(endpoint) => {
-                    let mut connection = self.access.dial(endpoint, Some(on_push)).await?;
+                    let mut dialed = self.access.dial(endpoint, Some(on_push)).await?;
                     if self.replica {
-                        allow_reading(endpoint, &mut connection).await?;
+                        allow_reading(endpoint, &mut dialed.connection).await?;
                     }
-                    Ok((connection, endpoint.clone()))
+                    Ok(dialed)
                 }
                 Target::Primary { sentinels, service, access, latest } => {
                     let asked = sentinels.iter().map(|sentinel| access.ask_sentinel(sentinel, service));
                     let primary = discover_primary(asked, |primary| self.confirmed(primary), latest).await?;
-                    let connection = self.access.dial(&primary, Some(on_push)).await?;
-                    Ok((connection, primary))
+                    self.access.dial(&primary, Some(on_push)).await
                 }
             }
         };
@@ -183,7 +190,7 @@ impl Connector {
 
     /// Checks that a server named as the primary considers itself one.
     async fn confirmed(&self, primary: Endpoint) -> Result<Endpoint, RequestError> {
-        let mut connection = self.access.dial(&primary, None).await?;
+        let mut connection = self.access.dial(&primary, None).await?.connection;
         confirm_primary(&primary, &mut connection).await?;
         Ok(primary)
     }
@@ -191,7 +198,7 @@ impl Connector {
 
 impl Access {
     /// Connects to a server and logs in.
-    async fn dial(&self, endpoint: &Endpoint, on_push: Option<OnPush>) -> Result<MultiplexedConnection, RequestError> {
+    async fn dial(&self, endpoint: &Endpoint, on_push: Option<OnPush>) -> Result<Dialed, RequestError> {
         // Earlier than the limit for the whole attempt, so that the error names a handshake that hangs.
         let handshake = Instant::now() + self.timeout.saturating_sub((self.timeout / 10).min(Duration::from_millis(100)));
         let stream = match (endpoint.socket().filter(|_| self.sockets), &self.tls) {
@@ -222,22 +229,22 @@ impl Access {
         if let Some(password) = &login.password {
             settings = settings.set_password(password);
         }
-        let (stream, progress) = MonitoredStream::new(stream);
+        let (socket, stream) = Socket::new(stream);
         match MultiplexedConnection::new_with_config(&settings, stream, config).await {
             Ok((connection, driver)) => {
-                let stall_timeout = self.stall_timeout;
+                let (driven, stall_timeout) = (socket.clone(), self.stall_timeout);
                 tokio::spawn(async move {
                     // The driver ends when all handles of the connection are dropped and all replies have arrived. The replies of a
                     // server that hangs never arrive.
                     tokio::select! {
                         biased;
                         () = driver => {}
-                        () = progress.stalled(stall_timeout) => {}
+                        () = driven.ended(stall_timeout) => {}
                     }
                 });
-                Ok(connection)
+                Ok(Dialed { connection, socket, endpoint: endpoint.clone() })
             }
-            Err(error) => Err(match (&self.tls, progress.tls_failure()) {
+            Err(error) => Err(match (&self.tls, socket.tls_failure()) {
                 (Some(tls), Some(why)) => tls.explain(endpoint, why),
                 (None, _) if error.is_connection_dropped() && endpoint.socket().is_none() => RequestError::Unreachable(format!(
                     "{endpoint}: {error} before its first answer: if this server speaks TLS, write rediss:// in place of redis://"
@@ -252,7 +259,7 @@ impl Access {
 
     /// Asks a Sentinel for the primary.
     async fn ask_sentinel(&self, sentinel: &Endpoint, service: &str) -> Result<NamedPrimary, RequestError> {
-        let mut connection = self.dial(sentinel, None).await?;
+        let mut connection = self.dial(sentinel, None).await?.connection;
         let mut questions = Pipeline::with_capacity(2);
         // The second reply has the epoch. It still names the old primary for a while when the first already names the new one.
         questions.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(service).cmd("SENTINEL").arg("MASTER").arg(service);

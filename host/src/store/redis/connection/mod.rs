@@ -3,7 +3,7 @@
 use std::fmt;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -23,12 +23,16 @@ pub(super) mod connector;
 pub(super) mod health;
 mod login;
 pub(super) mod request_error;
+mod socket;
 mod stream;
 mod tls;
+mod write_pause;
 
-use connector::Connector;
+use connector::{Connector, Dialed};
 use health::ServerHealth;
 use request_error::RequestError;
+use socket::{InFlight, Socket};
+use write_pause::WritePause;
 
 /// How long a connection may be idle, in ms, before it is checked: firewalls and load balancers forget idle connections after some
 /// minutes without notice.
@@ -51,6 +55,7 @@ pub(super) struct Connection {
     health: Mutex<ServerHealth>,
     /// Whether there ever was a connection.
     reached: AtomicBool,
+    write_pause: Arc<WritePause>,
 }
 
 /// How many of them were made. Each numbers its attempts in a range of its own.
@@ -74,6 +79,7 @@ enum State {
 /// A connection that is open, or was a moment ago.
 pub(super) struct OpenConnection {
     connection: MultiplexedConnection,
+    socket: Arc<Socket>,
     endpoint: Endpoint,
     number: u64,
     closed: Arc<ClosedFlag>,
@@ -94,6 +100,19 @@ pub(super) struct OpenConnection {
 pub(super) struct ClosedFlag {
     flag: AtomicBool,
     notify: Notify,
+    /// The socket to retire before any request takes another connection.
+    socket: OnceLock<Arc<Socket>>,
+}
+
+/// What a request does, as far as it matters when its reply is late.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// It reads little, and can be sent again over another connection.
+    Reads,
+    /// It reads so much that it may just be slow.
+    ReadsMuch,
+    /// It must not arrive after later requests.
+    Writes,
 }
 
 impl Connection {
@@ -101,7 +120,7 @@ impl Connection {
     pub(super) fn new(connector: Connector, timeout: Duration, on_push: Option<PushHandler>) -> Self {
         let number = AtomicU64::new(CONNECTIONS.fetch_add(1, Ordering::Relaxed) << 32);
         let (state, health, reached) = (RwLock::new(State::Idle), Mutex::default(), AtomicBool::new(false));
-        Self { connector, on_push, monitor: None, timeout, state, number, health, reached }
+        Self { connector, on_push, monitor: None, timeout, state, number, health, reached, write_pause: Arc::default() }
     }
 
     /// The same, with a monitor that decides when an open connection has to be replaced.
@@ -244,7 +263,7 @@ impl OpenConnection {
         let closed = Arc::new(ClosedFlag::default());
         let on_drop = CloseOnDrop(closed.clone());
         let handler = on_push.clone();
-        let (connection, endpoint) = connector
+        let Dialed { connection, socket, endpoint } = connector
             .connect(Box::new(move |push| {
                 if push.kind == PushKind::Disconnection {
                     on_drop.closed().close();
@@ -253,10 +272,22 @@ impl OpenConnection {
                 }
             }))
             .await?;
+        closed.socket.get_or_init(|| socket.clone());
         let overdue_after = overdue_after(timeout);
         let (opened, used, examined, silent) = (Instant::now(), AtomicU64::new(0), AtomicBool::new(false), ClosedFlag::default());
-        let live =
-            Arc::new(Self { connection, endpoint, number, closed, timeout, overdue_after, opened, used, examined, silent });
+        let live = Arc::new(Self {
+            connection,
+            socket,
+            endpoint,
+            number,
+            closed,
+            timeout,
+            overdue_after,
+            opened,
+            used,
+            examined,
+            silent,
+        });
         if on_push.is_some() {
             tokio::spawn(keep_alive(Arc::downgrade(&live), live.closed.clone()));
         }
@@ -305,17 +336,18 @@ impl OpenConnection {
         owner: &Arc<Connection>,
         command: &Cmd,
         begun: Instant,
-        reads: bool,
+        effect: Effect,
     ) -> Result<Value, RequestError> {
         let mut connection = self.connection.clone();
+        let request = self.socket.request(effect == Effect::Writes);
         let mut reply = pin!(connection.send_packed_command(command));
         if let Ok(reply) = timeout_at(begun + self.overdue_after, reply.as_mut()).await {
-            return self.settle(Ok(reply));
+            return self.settle(Ok(reply)).inspect(|_| request.answered());
         }
         let deadline = begun + self.timeout;
         let again = async |live: Arc<Self>| live.send(command, deadline).await;
         // Boxed, because nearly all replies come much earlier.
-        Box::pin(self.late(owner, reply, deadline, reads.then_some(again))).await
+        Box::pin(self.late(owner, request, reply, deadline, (effect == Effect::Reads).then_some(again))).await
     }
 
     /// The same for many commands at once. They are sent at `sent` and have until `deadline`.
@@ -324,26 +356,52 @@ impl OpenConnection {
         owner: &Arc<Connection>,
         commands: &Pipeline,
         (sent, deadline): (Instant, Instant),
-        reads: bool,
+        effect: Effect,
     ) -> Result<Vec<Value>, RequestError> {
         let mut connection = self.connection.clone();
+        let request = self.socket.request(effect == Effect::Writes);
         let mut replies = pin!(connection.send_packed_commands(commands, 0, commands.len()));
         if let Ok(replies) = timeout_at(deadline.min(sent + self.overdue_after), replies.as_mut()).await {
-            return self.settle(Ok(replies));
+            return self.settle(Ok(replies)).inspect(|_| request.answered());
         }
         let again = async |live: Arc<Self>| live.send_all(commands, deadline).await;
-        Box::pin(self.late(owner, replies, deadline, reads.then_some(again))).await
+        Box::pin(self.late(owner, request, replies, deadline, (effect == Effect::Reads).then_some(again))).await
     }
 
     /// Waits for a late reply.
     async fn late<T>(
         self: &Arc<Self>,
         owner: &Arc<Connection>,
+        request: InFlight<'_>,
+        reply: Pin<&mut impl Future<Output = redis::RedisResult<T>>>,
+        deadline: Instant,
+        again: Option<impl AsyncFnOnce(Arc<Self>) -> Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        self.examine(owner, deadline);
+        let progress = self.socket.progress();
+        let reply = pin!(async { reply.await.inspect(|_| request.answered()) });
+        match self.first_reply(owner, reply, deadline, again).await {
+            // Another request has timed out a moment earlier, and closed the socket.
+            Err(RequestError::Lost(_)) if Instant::now() + self.timeout / 10 >= deadline => {
+                Err(RequestError::TimedOut(self.timeout))
+            }
+            Err(fault @ RequestError::TimedOut(_)) if self.socket.progress() != progress => {
+                // The link is too slow for this request, but the server is not down.
+                owner.answered();
+                Err(fault)
+            }
+            reply => reply,
+        }
+    }
+
+    /// The reply, or that to the same request over a new connection if this one is silent.
+    async fn first_reply<T>(
+        self: &Arc<Self>,
+        owner: &Arc<Connection>,
         mut reply: Pin<&mut impl Future<Output = redis::RedisResult<T>>>,
         deadline: Instant,
         again: Option<impl AsyncFnOnce(Arc<Self>) -> Result<T, RequestError>>,
     ) -> Result<T, RequestError> {
-        self.examine(owner);
         let Some(again) = again else { return self.settle(in_time(deadline, reply).await) };
         tokio::select! {
             biased;
@@ -363,21 +421,40 @@ impl OpenConnection {
 
     /// Finds out in the background why a reply is late: whether the server still answers, and whether it does over this connection.
     /// If it does not, requests use another connection.
-    fn examine(self: &Arc<Self>, owner: &Arc<Connection>) {
+    fn examine(self: &Arc<Self>, owner: &Arc<Connection>, deadline: Instant) {
         if self.examined.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (live, owner) = (Arc::clone(self), Arc::clone(owner));
-        tokio::spawn(async move {
-            // If this reply is late too, the connection is closed.
-            if live.send(&redis::cmd("PING"), Instant::now() + live.overdue_after).await.is_ok() {
+        let (live, connector, owner) = (Arc::clone(self), &owner.connector, Arc::clone(owner));
+        connector.spawn(async move {
+            if live.is_alive().await {
                 owner.answered();
                 live.examined.store(false, Ordering::Release);
             } else if owner.connect(Instant::now() + live.timeout).await.is_ok() {
                 owner.answered();
                 live.silent.close();
+                drop(live);
+                owner.probe_writes(deadline).await;
             }
         });
+    }
+
+    /// Whether it answers a `PING`, or bytes move until it is closed for another reason. Otherwise it takes no more requests.
+    async fn is_alive(&self) -> bool {
+        let (mut connection, ping) = (self.connection.clone(), redis::cmd("PING"));
+        let mut reply = pin!(connection.send_packed_command(&ping));
+        loop {
+            let progress = self.socket.progress();
+            match in_time(Instant::now() + self.overdue_after, reply.as_mut()).await {
+                // The reply is behind large values.
+                Err(_) if self.socket.progress() != progress => {
+                    if self.closed.is() {
+                        return true;
+                    }
+                }
+                reply => return self.settle(reply).is_ok(),
+            }
+        }
     }
 
     /// Whether the connection was idle for so long before `now` that its other end may be gone.
@@ -498,6 +575,9 @@ impl ClosedFlag {
 
     /// Marks the connection as closed.
     pub(super) fn close(&self) {
+        if let Some(socket) = self.socket.get() {
+            socket.retire();
+        }
         self.flag.store(true, Ordering::Release);
         self.notify.notify_waiters();
     }
@@ -508,6 +588,15 @@ impl ClosedFlag {
         notified.as_mut().enable();
         if !self.is() {
             notified.await;
+        }
+    }
+}
+
+impl Drop for OpenConnection {
+    /// Replies that nobody waits for must not fill the link.
+    fn drop(&mut self) {
+        if self.closed.is() {
+            self.socket.reset();
         }
     }
 }

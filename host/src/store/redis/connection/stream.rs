@@ -1,16 +1,12 @@
 //! The transport of a connection: TCP, TLS over TCP, or a Unix socket.
 
 use std::io;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::client::TlsStream;
 
@@ -23,6 +19,34 @@ pub(super) enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
     #[cfg(unix)]
     Unix(tokio::net::UnixStream),
+}
+
+/// What all transports can do.
+pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Transport for T {}
+
+impl Stream {
+    pub(super) fn transport(&mut self) -> &mut (dyn Transport + 'static) {
+        match self {
+            Self::Tcp(stream) => stream,
+            Self::Tls(stream) => stream,
+            #[cfg(unix)]
+            Self::Unix(stream) => stream,
+        }
+    }
+
+    /// Closes it, and discards what was not sent yet. After an ordinary close, the system would go on sending megabytes.
+    pub(super) fn reset(self) {
+        let socket = match &self {
+            Self::Tcp(stream) => stream,
+            Self::Tls(stream) => stream.get_ref().0,
+            #[cfg(unix)]
+            Self::Unix(_) => return,
+        };
+        // This fails only for a socket that is broken already.
+        let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+    }
 }
 
 /// Connects to a Unix socket.
@@ -66,101 +90,4 @@ fn keepalive() -> TcpKeepalive {
     #[cfg(any(target_os = "linux", target_os = "android", target_os = "macos", target_os = "ios", target_os = "freebsd"))]
     let keepalive = keepalive.with_interval(Duration::from_secs(5)).with_retries(3);
     keepalive
-}
-
-/// A stream that records its state.
-pub(super) struct MonitoredStream {
-    stream: Stream,
-    progress: Arc<StreamProgress>,
-}
-
-/// The state of a stream, for tasks that do not read from it.
-#[derive(Debug, Default)]
-pub(super) struct StreamProgress {
-    waits: AtomicU8,
-    tls: OnceLock<rustls::Error>,
-}
-
-/// Nothing was sent since the last bytes were received.
-const CALM: u8 = 0;
-const WAITING: u8 = 1;
-const WAITING_LONG: u8 = 2;
-
-impl MonitoredStream {
-    pub(super) fn new(stream: Stream) -> (Self, Arc<StreamProgress>) {
-        let progress = Arc::<StreamProgress>::default();
-        (Self { stream, progress: progress.clone() }, progress)
-    }
-}
-
-impl StreamProgress {
-    /// The TLS error, if there was one. It may come after the handshake, if a server rejects the client's certificate.
-    pub(super) fn tls_failure(&self) -> Option<&rustls::Error> {
-        self.tls.get()
-    }
-
-    /// Returns when nothing was received for at least this time although something was sent.
-    pub(super) async fn stalled(&self, timeout: Duration) {
-        loop {
-            tokio::time::sleep(timeout).await;
-            match self.waits.load(Ordering::Relaxed) {
-                CALM => {}
-                WAITING => self.waits.store(WAITING_LONG, Ordering::Relaxed),
-                _ => return,
-            }
-        }
-    }
-}
-
-impl AsyncRead for MonitoredStream {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let read = ready!(match &mut self.stream {
-            Stream::Tcp(stream) => Pin::new(stream).poll_read(context, buffer),
-            Stream::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
-            #[cfg(unix)]
-            Stream::Unix(stream) => Pin::new(stream).poll_read(context, buffer),
-        });
-        match &read {
-            Ok(()) => self.progress.waits.store(CALM, Ordering::Relaxed),
-            Err(why) => {
-                if let Some(why) = why.get_ref().and_then(|why| why.downcast_ref::<rustls::Error>()) {
-                    // The first error is the cause of the later ones.
-                    let _ = self.progress.tls.set(why.clone());
-                }
-            }
-        }
-        Poll::Ready(read)
-    }
-}
-
-impl AsyncWrite for MonitoredStream {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        if self.progress.waits.load(Ordering::Relaxed) == CALM {
-            self.progress.waits.store(WAITING, Ordering::Relaxed);
-        }
-        match &mut self.stream {
-            Stream::Tcp(stream) => Pin::new(stream).poll_write(context, bytes),
-            Stream::Tls(stream) => Pin::new(stream).poll_write(context, bytes),
-            #[cfg(unix)]
-            Stream::Unix(stream) => Pin::new(stream).poll_write(context, bytes),
-        }
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.stream {
-            Stream::Tcp(stream) => Pin::new(stream).poll_flush(context),
-            Stream::Tls(stream) => Pin::new(stream).poll_flush(context),
-            #[cfg(unix)]
-            Stream::Unix(stream) => Pin::new(stream).poll_flush(context),
-        }
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.stream {
-            Stream::Tcp(stream) => Pin::new(stream).poll_shutdown(context),
-            Stream::Tls(stream) => Pin::new(stream).poll_shutdown(context),
-            #[cfg(unix)]
-            Stream::Unix(stream) => Pin::new(stream).poll_shutdown(context),
-        }
-    }
 }

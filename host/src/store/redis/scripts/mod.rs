@@ -74,7 +74,7 @@ script!(ENTRY_DISCARD, "entry_discard.lua" after "entry.lua", 1, true);
 script!(ENTRY_TTL, "entry_ttl.lua" after "entry.lua", 1, true);
 script!(ENTRY_INCREMENT, "entry_increment.lua", 1, false);
 script!(ENTRY_REPLACE, "entry_replace.lua", 1, false);
-script!(TAG_BEGIN, "tag_begin.lua" after "clock.lua" "tag.lua", 1, true);
+script!(TAG_BEGIN, "tag_begin.lua" after "clock.lua" "tag.lua", 1, false);
 script!(TAG_INVALIDATE, "tag_invalidate.lua" after "clock.lua" "tag.lua", 1, false);
 
 /// Operations on a lock that have one script for exclusive locks and another for shared ones.

@@ -12,7 +12,7 @@ use crate::names::{LockKeys, LockMode};
 use crate::store::browse::HEAD;
 use crate::store::locks::FENCE_RETENTION;
 use crate::store::redis::connection::request_error::BAD_FENCE;
-use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, Release, Token};
+use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, Release, Token, WriteCondition};
 
 /// A request. It borrows its parts, so that it can be sent again without a copy.
 #[derive(Debug, Clone, Copy)]
@@ -131,9 +131,19 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Whether repeating it after a lost reply leaves the same state and gives the same reply.
+    /// Whether repeating it after a lost reply gives the same reply, and cannot undo what another client has written in between.
     pub(crate) fn repeatable(&self) -> bool {
-        self.script().is_none_or(|script| script.repeatable)
+        match self {
+            Self::Set(..) => false,
+            Self::Entry(EntryScript::Fill(fill, _)) => matches!(fill.replaces, WriteCondition::Claimed(_)),
+            _ => self.script().is_none_or(|script| script.repeatable),
+        }
+    }
+
+    /// Whether it fails at once while the server holds back writes and scripts. Renewals wait, to run as soon as the pause ends.
+    pub(crate) fn fails_during_pause(&self) -> bool {
+        let renews = matches!(self, Self::Run(.., Argument::Time(_)) | Self::Entry(EntryScript::Renew(_)));
+        !renews && (!self.reads() || self.script().is_some())
     }
 
     /// Whether it only reads. Then it does no harm if the server gets it twice, however late.

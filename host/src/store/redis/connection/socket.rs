@@ -1,0 +1,179 @@
+//! The socket of a connection, shared by the driver and the requests: whether bytes move, and when it has to be reset.
+//!
+//! A server runs the requests of one connection in their order. So a write that its caller has abandoned does no harm until later
+//! requests take another connection. Then the socket is reset, which also discards what the system has not sent yet.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Notify;
+
+use super::stream::{Stream, Transport};
+
+/// A socket and its state.
+#[derive(Default)]
+pub(super) struct Socket {
+    /// Shared, so that a reset takes effect at once, whenever the driver runs next.
+    stream: Mutex<Option<Stream>>,
+    /// Rises when the other end sends bytes, or makes room for more.
+    progress: AtomicU64,
+    /// Whether something was sent since the last bytes were received.
+    waits: AtomicBool,
+    /// How many writes were abandoned, and how many of those the server is known to be done with.
+    abandoned: AtomicU64,
+    passed: AtomicU64,
+    /// Whether new requests take another connection.
+    retired: AtomicBool,
+    was_reset: Notify,
+    tls: OnceLock<rustls::Error>,
+}
+
+/// The driver's side of a socket. Dropping it closes the socket.
+pub(super) struct DriverStream {
+    socket: Arc<Socket>,
+    /// Whether the last write found the system's buffer full.
+    was_full: bool,
+}
+
+/// A request without a reply. Dropping it abandons the request.
+pub(super) struct InFlight<'a> {
+    socket: &'a Socket,
+    writes: bool,
+    abandoned_before: u64,
+}
+
+impl Socket {
+    pub(super) fn new(stream: Stream) -> (Arc<Self>, DriverStream) {
+        let socket = Arc::new(Self { stream: Mutex::new(Some(stream)), ..Self::default() });
+        (socket.clone(), DriverStream { socket, was_full: false })
+    }
+
+    /// Records a request that is about to be sent.
+    pub(super) fn request(&self, writes: bool) -> InFlight<'_> {
+        InFlight { socket: self, writes, abandoned_before: self.abandoned.load(Ordering::SeqCst) }
+    }
+
+    /// Records that new requests take another connection.
+    pub(super) fn retire(&self) {
+        self.retired.store(true, Ordering::SeqCst);
+        if self.abandoned.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst) {
+            self.reset();
+        }
+    }
+
+    /// Closes it now, without sending or receiving the rest.
+    pub(super) fn reset(&self) {
+        if let Some(stream) = self.stream().take() {
+            stream.reset();
+        }
+        self.was_reset.notify_one();
+    }
+
+    /// A number that changes while bytes move.
+    pub(super) fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
+    }
+
+    /// The TLS error, if there was one. It may come after the handshake, if a server rejects the client's certificate.
+    pub(super) fn tls_failure(&self) -> Option<&rustls::Error> {
+        self.tls.get()
+    }
+
+    /// Returns after a reset. It resets the socket itself if something was sent and no bytes move for `stall_timeout`.
+    pub(super) async fn ended(&self, stall_timeout: Duration) {
+        loop {
+            let waits_at = self.waits.load(Ordering::Relaxed).then(|| self.progress());
+            if tokio::time::timeout(stall_timeout, self.was_reset.notified()).await.is_ok() {
+                return;
+            }
+            if waits_at == Some(self.progress()) {
+                self.reset();
+            }
+        }
+    }
+
+    fn stream(&self) -> MutexGuard<'_, Option<Stream>> {
+        self.stream.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn poll<T>(&self, step: impl FnOnce(Pin<&mut dyn Transport>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        match &mut *self.stream() {
+            Some(stream) => step(Pin::new(stream.transport())),
+            None => Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "closed after a request had no reply"))),
+        }
+    }
+}
+
+impl InFlight<'_> {
+    /// Records that the reply has come. So the server is done with all earlier requests too.
+    pub(super) fn answered(mut self) {
+        self.writes = false;
+        if self.abandoned_before > self.socket.passed.load(Ordering::Relaxed) {
+            self.socket.passed.fetch_max(self.abandoned_before, Ordering::SeqCst);
+        }
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        if self.writes {
+            self.socket.abandoned.fetch_add(1, Ordering::SeqCst);
+            if self.socket.retired.load(Ordering::SeqCst) {
+                self.socket.reset();
+            }
+        }
+    }
+}
+
+impl Drop for DriverStream {
+    fn drop(&mut self) {
+        self.socket.retire();
+        self.socket.stream().take();
+    }
+}
+
+impl AsyncRead for DriverStream {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let socket = &self.socket;
+        let read = ready!(socket.poll(|stream| stream.poll_read(context, buffer)));
+        match &read {
+            Ok(()) => {
+                socket.waits.store(false, Ordering::Relaxed);
+                socket.progress.fetch_add(1, Ordering::Relaxed);
+            }
+            Err(why) => {
+                if let Some(why) = why.get_ref().and_then(|why| why.downcast_ref::<rustls::Error>()) {
+                    // The first error is the cause of the later ones.
+                    let _ = socket.tls.set(why.clone());
+                }
+            }
+        }
+        Poll::Ready(read)
+    }
+}
+
+impl AsyncWrite for DriverStream {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.socket.waits.store(true, Ordering::Relaxed);
+        // Without the budget of the task, so that `Pending` means a full buffer.
+        let write = std::future::poll_fn(|context| self.socket.poll(|stream| stream.poll_write(context, bytes)));
+        let written = Pin::new(&mut tokio::task::unconstrained(write)).poll(context);
+        if std::mem::replace(&mut self.was_full, written.is_pending()) && written.is_ready() {
+            self.socket.progress.fetch_add(1, Ordering::Relaxed);
+        }
+        written
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.poll(|stream| stream.poll_flush(context))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.poll(|stream| stream.poll_shutdown(context))
+    }
+}
