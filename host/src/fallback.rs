@@ -18,6 +18,9 @@ pub(crate) enum Fallback {
     /// A renewal used the shared connection, because the server refused a separate one.
     #[cfg(feature = "redis")]
     SharedRenewal,
+    /// A connection logged in with earlier credentials, because their source was slow or failed.
+    #[cfg(feature = "redis")]
+    LastCredentials,
     /// A waiter got a lock by polling, and no notification came.
     LockPoll,
     /// A waiter found a value by polling, and no notification came.
@@ -40,6 +43,8 @@ impl Fallback {
             Self::Resubscribe => "resubscribe",
             #[cfg(feature = "redis")]
             Self::SharedRenewal => "shared_renewal",
+            #[cfg(feature = "redis")]
+            Self::LastCredentials => "last_credentials",
             Self::LockPoll => "lock_poll",
             Self::CachePoll => "cache_poll",
             Self::ComputeWithoutStore => "compute_without_store",

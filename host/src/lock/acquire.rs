@@ -15,7 +15,7 @@ use super::wait_queue::{DirectAttempt, TokenInUse, WaiterHandle, Wakeup};
 use super::{Lock, metrics, runtime};
 use crate::backoff::{back_off, random};
 use crate::clock::{Millis, Wait, after};
-use crate::error::{Error, LossReason, NotHeld, Unavailable, UnavailableReason};
+use crate::error::{Error, Limit, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::names::LockKeys;
 use crate::store::{AcquireRequest, Attempt, QueueMode, Renewal, Route, Token};
 
@@ -36,7 +36,7 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
         pending.release_now().await;
         let is_over = is_over(wait, deadline);
         match confirmed {
-            Err(error) if is_over || !error.is_transient() => return Err(error),
+            Err(error) if is_over || !may_pass(&error) => return Err(error),
             Ok(_) if is_over => return Ok(None),
             Ok(_) | Err(_) => {}
         }
@@ -44,6 +44,11 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
         let pause = after(Instant::now(), back_off(failures, random()));
         sleep_until(deadline.map_or(pause, |deadline| deadline.min(pause))).await;
     }
+}
+
+/// Whether a wait continues after this error. A full store has room again when entries or leases expire.
+pub(super) fn may_pass(error: &Error) -> bool {
+    error.is_transient() || matches!(error, Error::Limit(Limit::StoreFull { .. }))
 }
 
 pub(super) fn is_over(wait: Wait, deadline: Option<Instant>) -> bool {
@@ -133,7 +138,7 @@ impl<'a> PendingAcquire<'a> {
                     Ok(Attempt::Acquired { fence }) => return Ok(Some((fence, self.full_lease(Instant::now())))),
                     Ok(Attempt::Busy { .. }) if is_over(wait, deadline) => return Ok(None),
                     Ok(Attempt::Busy { .. }) => {}
-                    Err(error) if error.is_transient() && !is_over(wait, deadline) => direct.record_failure(&error),
+                    Err(error) if may_pass(&error) && !is_over(wait, deadline) => direct.record_failure(&error),
                     Err(error) => return Err(error),
                 }
             }
@@ -148,7 +153,7 @@ impl<'a> PendingAcquire<'a> {
                         }
                         match self.confirm_grant(lease).await {
                             Ok(Some(lease)) => return Ok(Some((fence, lease))),
-                            Err(error) if !error.is_transient() || is_over(wait, deadline) => return Err(error),
+                            Err(error) if !may_pass(&error) || is_over(wait, deadline) => return Err(error),
                             // Asks again with the same token. It may still hold the lock, and otherwise joins the queue again.
                             Ok(None) | Err(_) => {}
                         }

@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-use super::acquire::{PendingAcquire, is_over};
+use super::acquire::{PendingAcquire, is_over, may_pass};
 use super::guard::while_not_lost;
 use super::lease::Lease;
 use super::lease::held::HeldState;
@@ -213,7 +213,7 @@ async fn acquire(locks: &[Lock], wait: Wait) -> Result<Option<MultiGuard>, Error
         match pending.acquire_all().await {
             Ok(Some((fence, lease))) => return Ok(Some(pending.into_guard(fence, lease))),
             Ok(None) if is_over(wait, deadline) => return Ok(None),
-            Err(error) if !error.is_transient() || is_over(wait, deadline) => return Err(error),
+            Err(error) if !may_pass(&error) || is_over(wait, deadline) => return Err(error),
             Ok(None) | Err(_) => {}
         }
         if !pending.acquire_each(wait, deadline).await? {
@@ -228,7 +228,7 @@ async fn acquire(locks: &[Lock], wait: Wait) -> Result<Option<MultiGuard>, Error
                 Ok(None) => break,
                 Err(error) if is_over(wait, deadline) => return Err(error),
                 // The token of a lock that was broken cannot be used again.
-                Err(error) if !error.is_transient() => {
+                Err(error) if !may_pass(&error) => {
                     if !pending.has_lost_one().await {
                         return Err(error);
                     }

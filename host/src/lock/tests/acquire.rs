@@ -237,3 +237,14 @@ fn acquire_outside_a_runtime_is_invalid() {
     let answer = lock(&locks).acquire(Wait::None).now_or_never().unwrap();
     assert_eq!(answer.unwrap_err(), Error::Invalid(crate::error::Invalid::NoRuntime));
 }
+
+#[tokio::test(start_paused = true)]
+async fn wait_outlasts_a_full_store_and_names_it_if_it_stays_full() {
+    let (store, locks) = setup();
+    store.fail(Op::Attempt, Fault::Full, 3);
+    drop(locks.lock("one").acquire().await.unwrap());
+    store.fail(Op::AttemptAll, Fault::Full, 3);
+    drop(locks.multi_lock(["a", "b"]).acquire().await.unwrap());
+    store.fail(Op::Attempt, Fault::Full, usize::MAX);
+    assert!(matches!(locks.lock("other").acquire_within(SECOND).await, Err(Error::Limit(_))));
+}

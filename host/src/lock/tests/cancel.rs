@@ -172,8 +172,8 @@ async fn failed_waiter_leaves_no_place_behind() {
     while waiting().await != Some(1) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    store.fail(Op::Attempt, Fault::Full, usize::MAX);
-    assert!(matches!(waiter.await.unwrap(), Err(Error::Limit(_))));
+    store.fail(Op::Attempt, Fault::Refused, usize::MAX);
+    assert!(matches!(waiter.await.unwrap(), Err(Error::Unavailable(_))));
     locks.wait_idle().await;
     assert_eq!(waiting().await, Some(0));
     guard.release().await.unwrap();

@@ -136,3 +136,24 @@ async fn metrics_count_a_quorum_that_is_not_reached() {
         assert_eq!(told.get(name).map(|(count, _)| *count), Some(count), "{told:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn fallback_is_counted_only_for_a_turn_without_notification() {
+    let recorder = TestRecorder::of("bellwether_");
+    let _installed = ::metrics::set_default_local_recorder(&recorder);
+    let (store, here) = setup();
+    let there = Locks::new(store);
+    for (releases, counted) in [(true, None), (false, Some(&(1, 0)))] {
+        let holder = passing(&there).acquire(Wait::None).await.unwrap().unwrap();
+        let end = async {
+            tokio::time::sleep(SECOND).await;
+            if releases {
+                holder.release().await.unwrap();
+            }
+        };
+        let (guard, ()) = tokio::join!(async { here.lock("lock").acquire().await }, end);
+        guard.unwrap().release().await.unwrap();
+        tokio::time::sleep(5 * SECOND).await;
+        assert_eq!(recorder.all().get("fallbacks_total kind=lock_poll"), counted);
+    }
+}

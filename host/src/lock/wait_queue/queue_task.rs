@@ -12,6 +12,7 @@ use super::{ServedQueue, WaitQueues, is_in_use};
 use crate::backoff::random;
 use crate::error::Error;
 use crate::fallback::Fallback;
+use crate::lock::acquire::may_pass;
 use crate::lock::background::release_unclaimed_grant;
 use crate::lock::metrics;
 use crate::names::LockKeys;
@@ -133,7 +134,7 @@ fn record_answer(queues: &WaitQueues, lock: &LockKeys, id: WaiterId, sent: Insta
     ServedQueue::wake_waiter(queues.with(lock, |served| match answer {
         Ok(answer) => served.queue.on_answer(id, answer, sent, now),
         Err(error) => {
-            let may_pass = error.is_transient();
+            let may_pass = may_pass(&error);
             if may_pass && served.queue.last_error().is_none() {
                 tracing::warn!(lock = lock.name(), %error, "cannot be acquired yet, will retry");
             }

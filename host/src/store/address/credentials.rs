@@ -68,7 +68,8 @@ impl fmt::Debug for Credentials {
 /// A source of credentials. It is read at each login, so a password can change while a program runs.
 ///
 /// A store logs in once per connection: to a server, to each node of a cluster, and to Sentinels. Reading the credentials counts towards the
-/// store's `connect_timeout`.
+/// store's `connect_timeout`. A slower source is still read to its end, for the next attempt. While it is slow or fails, logins try its
+/// last answer.
 ///
 /// ```
 /// use std::time::Duration;
@@ -111,8 +112,9 @@ impl CredentialsProvider {
         Self(Source::Command(words.into_iter().map(Into::into).collect()))
     }
 
-    /// The result of a function, for example the short-lived token of a cloud service. While it fails, the store counts as unreachable. The
-    /// store's errors contain the text of the function's errors, so that text must not contain a secret.
+    /// The result of a function, for example the short-lived token of a cloud service. While it fails and its last answer is no longer
+    /// valid, the store counts as unreachable. The store's errors contain the text of the function's errors, so that text
+    /// must not contain a secret.
     pub fn from_fn<F, G, E>(function: F) -> Self
     where
         F: Fn() -> G + Send + Sync + 'static,

@@ -1,6 +1,7 @@
 //! Opens connections to a server, or to the server that the Sentinels name as the primary.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Pipeline, ProtocolVersion, PushInfo, RedisConnectionInfo, Value};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::login::{Authenticator, Renewals};
 use super::request_error::{RequestError, unexpected_reply};
@@ -17,14 +18,18 @@ use super::socket::Socket;
 use super::stream::{self, Stream};
 use super::tls::TlsConnector;
 use crate::error::{Error, Invalid};
+use crate::fallback::Fallback;
 use crate::store::StoreBuilder;
-use crate::store::address::{Encryption, Endpoint, RedisAddress, Security, Topology, Verify};
+use crate::store::address::{Encryption, Endpoint, Login, RedisAddress, Security, Topology, Verify};
 use crate::store::redis::sentinel::discovery::{NamedPrimary, discover_primary};
 use crate::store::redis::sentinel::reply::PrimaryInfo;
 use crate::store::redis::topology::role::Role;
 
 /// Handles push messages of a connection, including the message that it is closed. It must not block.
-pub(super) type OnPush = Box<dyn Fn(PushInfo) + Send + Sync>;
+pub(super) type OnPush = Arc<dyn Fn(PushInfo) + Send + Sync>;
+
+/// How long a login waits for the source of credentials before it tries the last ones.
+const SLOW_CREDENTIALS: Duration = Duration::from_millis(200);
 
 /// A connection that has logged in.
 pub(super) struct Dialed {
@@ -181,11 +186,19 @@ impl Connector {
                 }
             }
         };
-        tokio::time::timeout(self.access.timeout, attempt).await.unwrap_or_else(|_| Err(self.too_slow()))
+        // Kept until the error is made, which says what the attempt waits for.
+        let mut attempt = pin!(attempt);
+        timeout(self.access.timeout, attempt.as_mut()).await.unwrap_or_else(|_| Err(self.too_slow(self.access.timeout)))
     }
 
-    fn too_slow(&self) -> RequestError {
-        RequestError::Unreachable(format!("{}: no connection within {:?}", self.target, self.access.timeout))
+    /// The error of an attempt that takes longer than `limit`.
+    pub(super) fn too_slow(&self, limit: Duration) -> RequestError {
+        let delay = self.access.authenticator.delay().or_else(|| match &self.target {
+            Target::Primary { access, .. } => access.authenticator.delay(),
+            Target::Server(_) => None,
+        });
+        let cause = delay.map(|delay| format!(", because {delay}")).unwrap_or_default();
+        RequestError::Unreachable(format!("{}: no connection within {limit:?}{cause}", self.target))
     }
 
     /// Checks that a server named as the primary considers itself one.
@@ -199,14 +212,43 @@ impl Connector {
 impl Access {
     /// Connects to a server and logs in.
     async fn dial(&self, endpoint: &Endpoint, on_push: Option<OnPush>) -> Result<Dialed, RequestError> {
-        // Earlier than the limit for the whole attempt, so that the error names a handshake that hangs.
+        // Earlier than the limit for the whole attempt, so that the error names the step that hangs.
         let handshake = Instant::now() + self.timeout.saturating_sub((self.timeout / 10).min(Duration::from_millis(100)));
-        let stream = match (endpoint.socket().filter(|_| self.sockets), &self.tls) {
-            (Some(path), _) => stream::unix(path).await.map_err(|why| no_socket(path, &why))?,
-            (None, Some(tls)) => tls.connect(endpoint, handshake).await?,
-            (None, None) => Stream::Tcp(stream::tcp(endpoint).await?),
+        let mut stream = self.open(endpoint, handshake).await?;
+        let mut fresh = pin!(self.authenticator.login(endpoint));
+        let early = timeout(SLOW_CREDENTIALS.min(self.timeout / 10), fresh.as_mut()).await;
+        // While the source is slow or fails, its last answer is likely to be valid still.
+        if !matches!(early, Ok(Ok(_)))
+            && let Some(last) = self.authenticator.last_login()
+        {
+            match self.log_in(endpoint, stream, last, on_push.clone()).await {
+                Err(RequestError::Refused(_)) => stream = self.open(endpoint, handshake).await?,
+                done => return done.inspect(|_| Fallback::LastCredentials.count()),
+            }
+        }
+        let login = match early {
+            Ok(login) => login?,
+            Err(_) => fresh.await?,
         };
-        let (login, lifetime) = self.authenticator.login(endpoint).await?;
+        self.log_in(endpoint, stream, login, on_push).await
+    }
+
+    /// Opens the transport to a server.
+    async fn open(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Stream, RequestError> {
+        match (endpoint.socket().filter(|_| self.sockets), &self.tls) {
+            (Some(path), _) => stream::unix(path).await.map_err(|why| no_socket(path, &why)),
+            (None, Some(tls)) => tls.connect(endpoint, deadline).await,
+            (None, None) => stream::tcp(endpoint, deadline).await.map(Stream::Tcp),
+        }
+    }
+
+    async fn log_in(
+        &self,
+        endpoint: &Endpoint,
+        stream: Stream,
+        (login, lifetime): (Login, Option<Duration>),
+        on_push: Option<OnPush>,
+    ) -> Result<Dialed, RequestError> {
         // Callers enforce the time limits: one timer for an operation, not one for each of its steps.
         let mut config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
         if let Some(on_push) = on_push {
@@ -247,7 +289,8 @@ impl Access {
             Err(error) => Err(match (&self.tls, socket.tls_failure()) {
                 (Some(tls), Some(why)) => tls.explain(endpoint, why),
                 (None, _) if error.is_connection_dropped() && endpoint.socket().is_none() => RequestError::Unreachable(format!(
-                    "{endpoint}: {error} before its first answer: if this server speaks TLS, write rediss:// in place of redis://"
+                    "{endpoint}: {error} before its first answer: if this server speaks TLS, write rediss:// in place of redis://; \
+                     if it is a proxy, it has to support HELLO 3 (RESP3) and reach its server"
                 )),
                 _ if error.code() == Some("NOAUTH") && login.password.is_none() => RequestError::Refused(format!(
                     "{endpoint} requires a password, and none was given: write it into the address, or pass it separately (NOAUTH)"

@@ -1,34 +1,24 @@
 //! The user and password of each login. The password may change between logins.
 
 use std::fmt;
-use std::path::Path;
 use std::pin::Pin;
-use std::process::Stdio;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use redis::RedisResult;
 use redis::auth::{BasicAuth, StreamingCredentialsProvider};
 
+use super::credentials::{CredentialsSource, NoCredentials, read};
 use super::request_error::RequestError;
 use crate::error::{Error, Invalid};
-use crate::store::address::{Credentials, CredentialsProvider, Login, Source, password_of};
+use crate::store::address::{Credentials, CredentialsProvider, Login, Source};
 
 /// The login for servers of one kind.
 #[derive(Debug, Clone)]
 pub(super) struct Authenticator {
     login: Login,
-    provider: Option<CredentialsProvider>,
-}
-
-/// Why there are no credentials.
-#[derive(Debug, PartialEq, Eq)]
-enum NoCredentials {
-    /// Temporary: there may be some soon.
-    Now(String),
-    /// Permanent: their source does not exist.
-    Ever(String),
+    source: Option<Arc<CredentialsSource>>,
 }
 
 impl Authenticator {
@@ -38,8 +28,10 @@ impl Authenticator {
         // An address that was built from parts has an empty password if there was none.
         let is_whole = login.password.as_ref().is_some_and(|password| !password.is_empty());
         match provider {
-            Some(provider) if !is_whole => Self { login: Login { user, password: None }, provider: Some(provider.clone()) },
-            _ => Self { login: Login { user, password: login.password.clone() }, provider: None },
+            Some(provider) if !is_whole => {
+                Self { login: Login { user, password: None }, source: Some(CredentialsSource::new(provider)) }
+            }
+            _ => Self { login: Login { user, password: login.password.clone() }, source: None },
         }
     }
 
@@ -48,7 +40,7 @@ impl Authenticator {
     /// # Errors
     /// [`Invalid::Config`] for a file that cannot be read or has no password in it.
     pub(super) fn check(&self) -> Result<(), Error> {
-        let Some(CredentialsProvider(Source::File(path))) = &self.provider else { return Ok(()) };
+        let Some(Source::File(path)) = self.source.as_deref().map(CredentialsSource::kind) else { return Ok(()) };
         match read(path) {
             Ok(_) => Ok(()),
             Err(why) => Err(Invalid::Config { what: format!("the password file {}", path.display()), why }.into()),
@@ -57,63 +49,32 @@ impl Authenticator {
 
     /// The user and password for a login now, and how long they are valid.
     pub(super) async fn login(&self, to: &(dyn fmt::Display + Sync)) -> Result<(Login, Option<Duration>), RequestError> {
-        let Some(CredentialsProvider(source)) = &self.provider else { return Ok((self.login.clone(), None)) };
-        match ask(source).await {
-            Ok(credentials) => {
-                let user = credentials.user().map(str::to_owned).or_else(|| self.login.user.clone());
-                Ok((Login { user, password: Some(credentials.password().to_owned()) }, credentials.lifetime()))
-            }
+        let Some(source) = &self.source else { return Ok((self.login.clone(), None)) };
+        match source.fresh().await {
+            Ok(credentials) => Ok(self.login_with(&credentials)),
             Err(NoCredentials::Now(why)) => Err(RequestError::Unreachable(format!("{to}: {why}"))),
             Err(NoCredentials::Ever(why)) => Err(RequestError::Refused(format!("{to}: {why}"))),
         }
     }
-}
 
-async fn ask(source: &Source) -> Result<Credentials, NoCredentials> {
-    match source {
-        Source::Fixed(credentials) => Ok(credentials.clone()),
-        Source::File(path) => {
-            let file = path.clone();
-            // The file may be on a network disk.
-            let read = tokio::task::spawn_blocking(move || read(&file)).await.unwrap_or_else(|why| Err(why.to_string()));
-            // A program that replaces the file may have removed the old one just now.
-            read.map(Credentials::new).map_err(|why| NoCredentials::Now(format!("the password file {} {why}", path.display())))
-        }
-        Source::Command(words) => {
-            let Some((program, arguments)) = words.split_first() else {
-                return Err(NoCredentials::Ever("the password command is empty: give a program".into()));
-            };
-            let name = program.to_string_lossy();
-            let run = tokio::process::Command::new(program).args(arguments).stdin(Stdio::null()).kill_on_drop(true).output();
-            let done =
-                run.await.map_err(|why| NoCredentials::Ever(format!("the password command {name:?} cannot be run: {why}")))?;
-            if !done.status.success() {
-                let said = String::from_utf8_lossy(&done.stderr);
-                let said = said.trim().lines().next_back().unwrap_or("no error message").to_owned();
-                return Err(NoCredentials::Now(format!("the password command {name:?} failed ({}): {said}", done.status)));
-            }
-            match password(done.stdout) {
-                Ok(password) => Ok(Credentials::new(password)),
-                Err(why) => Err(NoCredentials::Now(format!("what the password command {name:?} printed {why}"))),
-            }
-        }
-        Source::Function(function) => {
-            function().await.map_err(|why| NoCredentials::Now(format!("there are no credentials: {why}")))
-        }
+    /// The same from the source's last answer, unless that has expired.
+    pub(super) fn last_login(&self) -> Option<(Login, Option<Duration>)> {
+        Some(self.login_with(&self.source.as_ref()?.last()?))
+    }
+
+    /// Says so if a login waits for the source.
+    pub(super) fn delay(&self) -> Option<String> {
+        self.source.as_ref()?.delay()
+    }
+
+    fn login_with(&self, credentials: &Credentials) -> (Login, Option<Duration>) {
+        let user = credentials.user().map(str::to_owned).or_else(|| self.login.user.clone());
+        (Login { user, password: Some(credentials.password().to_owned()) }, credentials.lifetime())
     }
 }
 
-fn read(path: &Path) -> Result<String, String> {
-    password(std::fs::read(path).map_err(|why| format!("cannot be read: {why}"))?)
-}
-
-fn password(bytes: Vec<u8>) -> Result<String, String> {
-    let text = String::from_utf8(bytes).map_err(|_| "is not UTF-8")?;
-    match password_of(&text) {
-        "" => Err("is empty: write the password into it".into()),
-        password => Ok(password.to_owned()),
-    }
-}
+/// How long the renewal of a login waits at least for one answer of the source.
+const SLOW_SOURCE: Duration = Duration::from_secs(10);
 
 /// Renews the login of an open connection before its credentials expire.
 pub(super) struct Renewals {
@@ -141,9 +102,11 @@ impl StreamingCredentialsProvider for Renewals {
             let mut pause = renew_after(lifetime);
             loop {
                 tokio::time::sleep(pause).await;
-                match authenticator.login(&server).await {
-                    Ok((login, lifetime)) => return Some((Ok(basic(&login)), (authenticator, server, lifetime))),
-                    Err(fault) => tracing::warn!(server, ?fault, "no new credentials for an open connection: trying again"),
+                // A source that hangs is asked again while the old credentials last.
+                match tokio::time::timeout((lifetime / 20).max(SLOW_SOURCE), authenticator.login(&server)).await {
+                    Ok(Ok((login, lifetime))) => return Some((Ok(basic(&login)), (authenticator, server, lifetime))),
+                    Ok(Err(fault)) => tracing::warn!(server, ?fault, "no new credentials for an open connection: trying again"),
+                    Err(_) => tracing::warn!(server, "the source of credentials does not answer: trying again"),
                 }
                 pause = retry_after(lifetime);
             }
@@ -169,7 +132,6 @@ fn retry_after(lifetime: Duration) -> Duration {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use super::*;

@@ -20,6 +20,7 @@ use crate::fallback::Fallback;
 use crate::store::address::Endpoint;
 
 pub(super) mod connector;
+mod credentials;
 pub(super) mod health;
 mod login;
 pub(super) mod request_error;
@@ -187,12 +188,7 @@ impl Connection {
         let begun = Instant::now();
         loop {
             let (attempt, since) = self.attempt();
-            let opened = match in_time(deadline, pin!(attempt)).await {
-                Ok(opened) => opened,
-                Err(_) => {
-                    Err(RequestError::Unreachable(format!("{}: no connection within {:?}", self.connector.target, self.timeout)))
-                }
-            };
+            let opened = in_time(deadline, pin!(attempt)).await.unwrap_or_else(|_| Err(self.connector.too_slow(self.timeout)));
             self.conclude();
             // The failure of an earlier attempt does not tell whether a new one would fail.
             if opened.is_ok() || since >= begun || Instant::now() >= deadline {
@@ -264,7 +260,7 @@ impl OpenConnection {
         let on_drop = CloseOnDrop(closed.clone());
         let handler = on_push.clone();
         let Dialed { connection, socket, endpoint } = connector
-            .connect(Box::new(move |push| {
+            .connect(Arc::new(move |push| {
                 if push.kind == PushKind::Disconnection {
                     on_drop.closed().close();
                 } else if let Some(handler) = &handler {

@@ -40,7 +40,9 @@ impl RequestError {
             (ErrorKind::AuthenticationFailed, _) | (_, Some("WRONGPASS" | "NOAUTH" | "NOPERM")) => {
                 Self::Refused(format!("{to}: {}", text(error)))
             }
-            (ErrorKind::RESP3NotSupported, _) => Self::Unexpected(format!("{to} does not support RESP3: use Redis 6.0 or later")),
+            (ErrorKind::RESP3NotSupported, _) => {
+                Self::Unexpected(format!("{to} does not support RESP3: use Redis 6.0 or later, and no proxy without HELLO"))
+            }
             (_, Some(code)) if !passes(code) && !error.detail().is_some_and(is_crowded) => {
                 Self::Unexpected(format!("{to}: {}", text(error)))
             }

@@ -8,6 +8,7 @@ use futures_util::future::select_ok;
 use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::client::TlsStream;
 
 use super::request_error::RequestError;
@@ -61,15 +62,17 @@ pub(super) async fn unix(_path: &str) -> io::Result<Stream> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "there are no Unix sockets here: use redis://"))
 }
 
-/// Opens a TCP connection to a server.
-pub(super) async fn tcp(endpoint: &Endpoint) -> Result<TcpStream, RequestError> {
-    connect_tcp(endpoint).await.map_err(|why| RequestError::no_tcp(endpoint, &why))
+/// Opens a TCP connection to a server, whose name has to be resolved by the deadline.
+pub(super) async fn tcp(endpoint: &Endpoint, deadline: Instant) -> Result<TcpStream, RequestError> {
+    connect_tcp(endpoint, deadline).await.map_err(|why| RequestError::no_tcp(endpoint, &why))
 }
 
 /// Connects to all addresses of a host at once and uses the first that answers, because some may lead nowhere.
-async fn connect_tcp(endpoint: &Endpoint) -> io::Result<TcpStream> {
-    let attempts: Vec<_> =
-        lookup_host((endpoint.host.as_str(), endpoint.port)).await?.map(|address| TcpStream::connect(address).boxed()).collect();
+async fn connect_tcp(endpoint: &Endpoint, deadline: Instant) -> io::Result<TcpStream> {
+    let addresses = timeout_at(deadline, lookup_host((endpoint.host.as_str(), endpoint.port))).await.map_err(|_| {
+        io::Error::new(io::ErrorKind::TimedOut, "the name was not resolved in time: check DNS, or raise `connect_timeout`")
+    })??;
+    let attempts: Vec<_> = addresses.map(|address| TcpStream::connect(address).boxed()).collect();
     if attempts.is_empty() {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
     }

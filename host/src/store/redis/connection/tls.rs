@@ -4,7 +4,8 @@
 //! provider for the process, it is used here too.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
@@ -15,16 +16,19 @@ use rustls::server::ParsedCertificate;
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, RootCertStore, SignatureScheme,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::request_error::RequestError;
 use super::stream::{Stream, tcp};
 use crate::store::address::{Encryption, Endpoint, Verify};
 
 /// The TLS settings for servers of one kind.
-#[derive(Clone)]
 pub(super) struct TlsConnector {
-    connector: tokio_rustls::TlsConnector,
+    settings: Encryption,
+    /// From the last time that the files could be used.
+    config: Arc<Mutex<Arc<ClientConfig>>>,
+    /// Held while the files are read, so that a disk that hangs takes only one thread.
+    reading: Arc<tokio::sync::Mutex<()>>,
     server_name: Option<ServerName<'static>>,
     shows_certificate: bool,
 }
@@ -32,8 +36,6 @@ pub(super) struct TlsConnector {
 impl TlsConnector {
     /// Reads the certificates. The error continues a sentence about the address.
     pub(super) fn new(settings: &Encryption) -> Result<Self, String> {
-        #[allow(deprecated, reason = "the other provider compiles C for minutes, and a program can install it as its default")]
-        let provider = CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()));
         let server_name = match &settings.server_name {
             Some(name) => Some(
                 certified_name(name)
@@ -41,24 +43,29 @@ impl TlsConnector {
             ),
             None => None,
         };
-        let verifier: Arc<dyn ServerCertVerifier> = if settings.verify == Verify::Nothing {
-            Arc::new(NoVerification(provider.clone()))
-        } else {
-            Arc::new(ServerVerifier::new(settings, &provider)?)
+        let config = Arc::new(Mutex::new(client_config(settings)?));
+        let shows_certificate = settings.files.client.is_some();
+        Ok(Self { settings: settings.clone(), config, reading: Arc::default(), server_name, shows_certificate })
+    }
+
+    /// Reads the files again, because certificates are replaced while a service runs. The last ones stay if that fails or is slow.
+    async fn current_config(&self) -> Arc<ClientConfig> {
+        let reload = async {
+            let (settings, config, reading) =
+                (self.settings.clone(), self.config.clone(), self.reading.clone().lock_owned().await);
+            let read = move || {
+                match client_config(&settings) {
+                    Ok(new) => *config.lock().unwrap_or_else(PoisonError::into_inner) = new,
+                    Err(why) => tracing::warn!("the earlier certificates stay in use, because the store's address {why}"),
+                }
+                drop(reading);
+            };
+            tokio::task::spawn_blocking(read).await
         };
-        let unusable = |why: TlsError| format!("has certificates that cannot be used: {why}");
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(unusable)?;
-        let config = config.dangerous().with_custom_certificate_verifier(verifier);
-        let config = match &settings.files.client {
-            None => config.with_no_client_auth(),
-            Some((chain, key)) => {
-                let key = PrivateKeyDer::from_pem_slice(&read(key)?)
-                    .map_err(|why| format!("names a file {} with no private key in PEM format: {why}", key.display()))?;
-                config.with_client_auth_cert(certificates(chain)?, key).map_err(unusable)?
-            }
-        };
-        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-        Ok(Self { connector, server_name, shows_certificate: settings.files.client.is_some() })
+        if self.settings.files.roots.is_some() || self.shows_certificate {
+            let _ = timeout(SLOW_FILES, reload).await;
+        }
+        self.config.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Connects to a server. The TLS handshake has to end by the deadline.
@@ -71,9 +78,10 @@ impl TlsConnector {
                 ))
             })?,
         };
-        let socket = tcp(endpoint).await?;
+        let connector = tokio_rustls::TlsConnector::from(self.current_config().await);
+        let socket = tcp(endpoint, deadline).await?;
         // A Redis server without TLS takes the handshake for a command and waits for its end.
-        let Ok(greeted) = timeout_at(deadline, self.connector.connect(name, socket)).await else {
+        let Ok(greeted) = timeout_at(deadline, connector.connect(name, socket)).await else {
             return Err(RequestError::Unreachable(format!(
                 "{endpoint} accepts connections, but does not answer the TLS handshake in time: {PLAIN}"
             )));
@@ -103,11 +111,48 @@ impl std::fmt::Debug for TlsConnector {
     }
 }
 
+/// Reads the certificates. The error continues a sentence about the address.
+fn client_config(settings: &Encryption) -> Result<Arc<ClientConfig>, String> {
+    #[allow(deprecated, reason = "the other provider compiles C for minutes, and a program can install it as its default")]
+    let provider = CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()));
+    let verifier: Arc<dyn ServerCertVerifier> = if settings.verify == Verify::Nothing {
+        Arc::new(NoVerification(provider.clone()))
+    } else {
+        Arc::new(ServerVerifier::new(settings, &provider)?)
+    };
+    let unusable = |why: TlsError| {
+        if is_version_1(&why) { format!("names {VERSION_1}") } else { format!("has certificates that cannot be used: {why}") }
+    };
+    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(unusable)?;
+    let config = config.dangerous().with_custom_certificate_verifier(verifier);
+    let config = match &settings.files.client {
+        None => config.with_no_client_auth(),
+        Some((chain, key)) => {
+            let key = PrivateKeyDer::from_pem_slice(&read(key)?)
+                .map_err(|why| format!("names a file {} with no private key in PEM format: {why}", key.display()))?;
+            config.with_client_auth_cert(certificates(chain)?, key).map_err(unusable)?
+        }
+    };
+    Ok(Arc::new(config))
+}
+
+/// How long a new connection waits for the files of certificates.
+const SLOW_FILES: Duration = Duration::from_millis(200);
+
+const VERSION_1: &str = "a certificate of X.509 version 1, which is not supported: issue one of version 3, for example by \
+                         `openssl x509 -req -extfile FILE` with a subjectAltName in that file";
+
+/// rustls has no variant for this error of its parser.
+fn is_version_1(why: &TlsError) -> bool {
+    matches!(why, TlsError::InvalidCertificate(CertificateError::Other(why)) if format!("{why:?}").contains("UnsupportedCertVersion"))
+}
+
 const PLAIN: &str = "if this server does not speak TLS, write redis:// in place of rediss://";
 
 /// The problem and its remedy, as the rest of a sentence about the server.
 fn remedy(why: &TlsError, shows_certificate: bool) -> String {
     match why {
+        why if is_version_1(why) => format!("has {VERSION_1}"),
         TlsError::InvalidCertificate(why) => match why {
             // `BadSignature`: the issuer has the same name as a trusted one but another key, as after a CA was created again.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -333,6 +378,23 @@ mod tests {
             &TlsError::InvalidCertificate(CertificateError::UnknownIssuer),
         );
         assert!(matches!(fault, RequestError::Unusable(_)), "{fault:?}");
+    }
+
+    #[test]
+    fn certificate_of_version_1_is_named() {
+        // Made by `openssl x509 -req` without extensions.
+        let pem = "-----BEGIN CERTIFICATE-----
+MIIBGjCBwQIUAygJCFJDyxK/T11h7P/Gt5xznAIwCgYIKoZIzj0EAwIwEDEOMAwG
+A1UEAwwFcmVkaXMwHhcNMjYxMjI1MDMzNjM3WhcNMjYxMjI3MDMzNjM3WjAQMQ4w
+DAYDVQQDDAVyZWRpczBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABGTsys48S8tL
+JdeLIzARZOr5pEgDXFBFZbFNwje68tRm6H54SFnwVyZQTKoLoTcfr0aiTxZkIBS1
+cwODtjUANtEwCgYIKoZIzj0EAwIDSAAwRQIgBdZJ9FPcPYvbMcc0HYl9uYHVn0rE
+O3EIlvADjYmf0+YCIQD9bRUpeyfZ/9kf6EPVLdVXolEEfFIwPo2XqqRjZfwTgw==
+-----END CERTIFICATE-----
+";
+        let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+        let why = ParsedCertificate::try_from(&certificate).err().unwrap();
+        assert!(remedy(&why, false).contains("version 1"), "{why}");
     }
 
     #[test]

@@ -1,0 +1,197 @@
+//! Asks a file, a command or a function for credentials.
+//!
+//! The tool of a cloud can take longer than an attempt to connect may. So a query outlives the attempt, concurrent logins share it,
+//! and its answer is kept for later ones.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use crate::store::address::{Credentials, CredentialsProvider, Source, password_of};
+use crate::store::renewal_thread;
+
+/// After this time a query may be stuck, and the next login starts another one beside it.
+const ASK_AGAIN: Duration = Duration::from_secs(3);
+
+/// After this time a query is ended, unless a login still waits for it.
+const GIVE_UP: Duration = Duration::from_secs(30);
+
+/// A source of credentials, and its last answer.
+#[derive(Debug)]
+pub(super) struct CredentialsSource {
+    provider: CredentialsProvider,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The newest query, and when it began.
+    query: Option<(watch::Sender<Option<Answer>>, Instant)>,
+    /// The last credentials, and when they came.
+    last: Option<(Credentials, Instant)>,
+}
+
+type Answer = Result<Credentials, NoCredentials>;
+
+/// Why there are no credentials.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum NoCredentials {
+    /// Temporary: there may be some soon.
+    Now(String),
+    /// Permanent: their source does not exist.
+    Ever(String),
+}
+
+impl CredentialsSource {
+    pub(super) fn new(provider: &CredentialsProvider) -> Arc<Self> {
+        Arc::new(Self { provider: provider.clone(), state: Mutex::default() })
+    }
+
+    pub(super) fn kind(&self) -> &Source {
+        &self.provider.0
+    }
+
+    /// The answer to a query that is under way, or to a new one.
+    pub(super) async fn fresh(self: &Arc<Self>) -> Answer {
+        if let Source::Fixed(credentials) = self.kind() {
+            return Ok(credentials.clone());
+        }
+        let mut query = self.query();
+        let answer = query.wait_for(Option::is_some).await.ok().and_then(|answer| answer.clone());
+        answer.unwrap_or_else(|| Err(self.no_answer()))
+    }
+
+    /// The last credentials with the rest of their lifetime, unless that is over.
+    pub(super) fn last(&self) -> Option<Credentials> {
+        let (credentials, came) = self.state().last.clone()?;
+        let Some(lifetime) = credentials.lifetime() else { return Some(credentials) };
+        Some(credentials.valid_for(lifetime.checked_sub(came.elapsed())?))
+    }
+
+    /// Says so if logins have to wait for an answer.
+    pub(super) fn delay(&self) -> Option<String> {
+        let has_last = self.last().is_some();
+        let is_needed = |query: &watch::Sender<Option<Answer>>| query.borrow().is_none() && !(has_last && query.is_closed());
+        let waits = self.state().query.as_ref().is_some_and(|(query, _)| is_needed(query));
+        waits.then(|| format!("{} has not answered yet: make it faster, or raise `connect_timeout`", self.name()))
+    }
+
+    fn query(self: &Arc<Self>) -> watch::Receiver<Option<Answer>> {
+        let mut state = self.state();
+        if let Some((query, began)) = &state.query
+            && query.borrow().is_none()
+            && began.elapsed() < ASK_AGAIN
+        {
+            return query.subscribe();
+        }
+        let (answer, receiver) = watch::channel(None);
+        state.query = Some((answer.clone(), Instant::now()));
+        drop(state);
+        let (query, runtime) = (Query { source: Arc::clone(self), answer }, Handle::current());
+        if renewal_thread::runtime().is_some_and(|renewals| renewals.id() == runtime.id()) {
+            // The program's function may block.
+            tokio::task::spawn_blocking(move || runtime.block_on(query.run()));
+        } else {
+            runtime.spawn(query.run());
+        }
+        receiver
+    }
+
+    fn name(&self) -> String {
+        match self.kind() {
+            Source::File(path) => format!("the password file {}", path.display()),
+            Source::Command(words) => {
+                format!("the password command {:?}", words.first().map(|word| word.to_string_lossy()).unwrap_or_default())
+            }
+            Source::Fixed(_) | Source::Function(_) => "the function for credentials".into(),
+        }
+    }
+
+    fn no_answer(&self) -> NoCredentials {
+        NoCredentials::Now(format!("{} ended without an answer", self.name()))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A query under way. It has an answer when it is dropped, also after a panic or with its runtime.
+struct Query {
+    source: Arc<CredentialsSource>,
+    answer: watch::Sender<Option<Answer>>,
+}
+
+impl Query {
+    async fn run(self) {
+        let mut asking = std::pin::pin!(ask(self.source.kind()));
+        let answer = loop {
+            match timeout(GIVE_UP, asking.as_mut()).await {
+                Ok(answer) => break answer,
+                Err(_) if self.answer.is_closed() => return,
+                Err(_) => {}
+            }
+        };
+        if let Ok(credentials) = &answer {
+            self.source.state().last = Some((credentials.clone(), Instant::now()));
+        }
+        self.answer.send_replace(Some(answer));
+    }
+}
+
+impl Drop for Query {
+    fn drop(&mut self) {
+        self.answer.send_modify(|answer| _ = answer.get_or_insert_with(|| Err(self.source.no_answer())));
+    }
+}
+
+async fn ask(source: &Source) -> Answer {
+    match source {
+        Source::Fixed(credentials) => Ok(credentials.clone()),
+        Source::File(path) => {
+            let file = path.clone();
+            // The file may be on a network disk.
+            let read = tokio::task::spawn_blocking(move || read(&file)).await.unwrap_or_else(|why| Err(why.to_string()));
+            // A program that replaces the file may have removed the old one just now.
+            read.map(Credentials::new).map_err(|why| NoCredentials::Now(format!("the password file {} {why}", path.display())))
+        }
+        Source::Command(words) => {
+            let Some((program, arguments)) = words.split_first() else {
+                return Err(NoCredentials::Ever("the password command is empty: give a program".into()));
+            };
+            let name = program.to_string_lossy();
+            let run = tokio::process::Command::new(program).args(arguments).stdin(Stdio::null()).kill_on_drop(true).output();
+            let done =
+                run.await.map_err(|why| NoCredentials::Ever(format!("the password command {name:?} cannot be run: {why}")))?;
+            if !done.status.success() {
+                let said = String::from_utf8_lossy(&done.stderr);
+                let said = said.trim().lines().next_back().unwrap_or("no error message").to_owned();
+                return Err(NoCredentials::Now(format!("the password command {name:?} failed ({}): {said}", done.status)));
+            }
+            match password(done.stdout) {
+                Ok(password) => Ok(Credentials::new(password)),
+                Err(why) => Err(NoCredentials::Now(format!("what the password command {name:?} printed {why}"))),
+            }
+        }
+        Source::Function(function) => {
+            function().await.map_err(|why| NoCredentials::Now(format!("there are no credentials: {why}")))
+        }
+    }
+}
+
+pub(super) fn read(path: &Path) -> Result<String, String> {
+    password(std::fs::read(path).map_err(|why| format!("cannot be read: {why}"))?)
+}
+
+fn password(bytes: Vec<u8>) -> Result<String, String> {
+    let text = String::from_utf8(bytes).map_err(|_| "is not UTF-8")?;
+    match password_of(&text) {
+        "" => Err("is empty: write the password into it".into()),
+        password => Ok(password.to_owned()),
+    }
+}
