@@ -2,8 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
@@ -22,6 +23,8 @@ struct State {
     /// The port to which new connections are forwarded.
     behind: u16,
     lines: Vec<Line>,
+    /// The pause after each 16 KiB of a connection.
+    pace: Duration,
 }
 
 /// A connection through the proxy.
@@ -30,6 +33,9 @@ struct Line {
     /// The bytes that the client has sent. Tests send little.
     sent: Vec<u8>,
     silent: bool,
+    loses_replies: bool,
+    /// The socket to the client, while anything is forwarded.
+    near: Weak<TcpStream>,
 }
 
 impl Proxy {
@@ -39,7 +45,7 @@ impl Proxy {
     /// If no port is free.
     pub fn start(behind: u16) -> Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
-        let network = Arc::new(Network(Mutex::new(State { behind, lines: Vec::new() })));
+        let network = Arc::new(Network(Mutex::new(State { behind, lines: Vec::new(), pace: Duration::ZERO })));
         let (port, accepting) = (listener.local_addr()?.port(), network.clone());
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
@@ -59,6 +65,30 @@ impl Proxy {
     /// Forwards new connections to another port. Existing connections stay, as when a host name changes.
     pub fn lead_to(&self, behind: u16) {
         self.network.state().behind = behind;
+    }
+
+    /// Limits each connection to about this many bytes a second, in each direction.
+    pub fn throttle(&self, rate: u32) {
+        self.network.state().pace = Duration::from_secs(16 * 1024) / rate;
+    }
+
+    /// Drops the server's replies on all present connections.
+    pub fn lose_replies(&self) {
+        self.network.state().lines.iter_mut().for_each(|line| line.loses_replies = true);
+    }
+
+    /// Closes all present connections.
+    pub fn disconnect(&self) {
+        for near in self.network.state().lines.iter().filter_map(|line| line.near.upgrade()) {
+            // The client may have closed it already.
+            let _ = near.shutdown(Shutdown::Both);
+        }
+    }
+
+    /// For each connection so far, whether it is still open.
+    #[must_use]
+    pub fn connections(&self) -> Vec<bool> {
+        self.network.state().lines.iter().map(|line| line.near.strong_count() > 0).collect()
     }
 
     /// Stops forwarding on all connections over which a client has sent this text, as if the other end had disappeared. New
@@ -89,25 +119,30 @@ impl Network {
         let far = TcpStream::connect(("127.0.0.1", behind))?;
         near.set_nodelay(true)?;
         far.set_nodelay(true)?;
+        let (near, far) = (Arc::new(near), Arc::new(far));
         let number = {
             let mut state = self.state();
-            state.lines.push(Line::default());
+            state.lines.push(Line { near: Arc::downgrade(&near), ..Line::default() });
             state.lines.len() - 1
         };
-        for (from, to, sends) in [(near.try_clone()?, far.try_clone()?, true), (far, near, false)] {
+        for (from, to, sends) in [(near.clone(), far.clone(), true), (far, near, false)] {
             let network = self.clone();
-            thread::spawn(move || network.pass(number, from, to, sends));
+            thread::spawn(move || network.pass(number, &from, &to, sends));
         }
         Ok(())
     }
 
     /// Forwards one direction until either end closes the connection.
-    fn pass(&self, number: usize, mut from: TcpStream, mut to: TcpStream, sends: bool) {
+    fn pass(&self, number: usize, mut from: &TcpStream, mut to: &TcpStream, sends: bool) {
         let mut buffer = [0; 16 * 1024];
         while let Ok(size @ 1..) = from.read(&mut buffer) {
             let bytes = &buffer[..size];
             if self.forwards(number, bytes, sends) && to.write_all(bytes).is_err() {
                 break;
+            }
+            if size == buffer.len() {
+                let pace = self.state().pace;
+                thread::sleep(pace);
             }
         }
         if !self.state().lines[number].silent {
@@ -119,7 +154,7 @@ impl Network {
     /// Records the client's bytes, and returns whether to forward them.
     fn forwards(&self, number: usize, bytes: &[u8], sends: bool) -> bool {
         let line = &mut self.state().lines[number];
-        if line.silent {
+        if line.silent || line.loses_replies && !sends {
             return false;
         }
         if sends {

@@ -82,6 +82,41 @@ async fn open_connection_authenticates_again_before_its_token_expires() {
     assert_eq!(of_app(&mut admin), before, "the connection should stay open");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn password_command_that_is_slow_is_named_and_waited_for() {
+    let server = guarded();
+    let command = CredentialsProvider::password_command(["sh", "-c", &format!("sleep 1.5; echo '{PASSWORD}'")]);
+    let slow = builder(&url(&server)).connect_timeout(Duration::from_secs(1)).credentials(command);
+    let why = refusal(slow.clone()).await.to_string();
+    assert!(why.contains("password command \"sh\"") && why.contains("connect_timeout"), "{why}");
+    tokio::time::timeout(SOON, works(slow.lazy(true))).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_credentials_are_used_while_their_source_hangs_until_they_are_refused() {
+    let server = guarded();
+    let (password, source) = tokio::sync::watch::channel(Some(PASSWORD));
+    let provider = CredentialsProvider::from_fn(move || {
+        let mut source = source.clone();
+        async move { source.wait_for(Option::is_some).await.map(|password| Credentials::new(password.unwrap())) }
+    });
+    let store = works(builder(&url(&server)).credentials(provider)).await;
+    let mut admin = server.connection().unwrap();
+    password.send_replace(None);
+    run(&mut admin, &["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
+    store.check().await.unwrap();
+
+    run(&mut admin, &["CONFIG", "SET", "requirepass", "next"]);
+    run(&mut admin, &["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
+    let answer = async {
+        while redis::cmd("ACL").arg("LOG").query::<Vec<redis::Value>>(&mut admin).unwrap().is_empty() {
+            sleep(Duration::from_millis(20)).await;
+        }
+        password.send_replace(Some("next"));
+    };
+    tokio::time::timeout(SOON, async { tokio::join!(store.check(), answer) }).await.unwrap().0.unwrap();
+}
+
 /// Whether a client has sent AUTH, as it does on an open connection.
 fn has_logged_in_again(admin: &mut redis::Connection) -> bool {
     let statistics: String = redis::cmd("INFO").arg("commandstats").query(admin).unwrap();

@@ -11,6 +11,7 @@ use bellwether_tests::{Server, ServerOptions};
 use tokio::time::{Instant, sleep};
 
 mod credentials;
+mod subscriptions;
 mod tls;
 
 /// How long something may take that happens in the background.
@@ -50,4 +51,11 @@ async fn server_is_reached_by_its_unix_socket() {
     assert!(matches!(why, UnavailableReason::Refused(_)), "{why}");
     let why = refusal(builder(&format!("unix://{path}.not"))).await;
     assert!(matches!(&why, UnavailableReason::Unreachable(text) if text.contains(&path)), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proxy_that_hangs_up_is_named_as_a_cause() {
+    let proxy = bellwether_tests::Proxy::start(bellwether_tests::process::free_port().unwrap()).unwrap();
+    let why = refusal(builder(&format!("redis://127.0.0.1:{}", proxy.port()))).await.to_string();
+    assert!(why.contains("proxy") && why.contains("HELLO"), "{why}");
 }

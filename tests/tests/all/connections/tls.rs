@@ -86,3 +86,23 @@ async fn sentinels_can_have_their_own_tls_and_password() {
     works(builder(&url).sentinel_credentials(Credentials::new("sentinels"))).await;
     refusal(builder(&format!("{url}&sentinel_password=sentinels").replace("sentinel_tls=yes&sentinel_verify=none&", ""))).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificates_that_are_replaced_are_read_again() {
+    let [old, new] = [(); 2].map(|()| Server::start_with(ServerOptions { tls: true, ..ServerOptions::default() }).unwrap());
+    let proxy = bellwether_tests::Proxy::start(old.port()).unwrap();
+    let store = works(builder(&old.url().replacen(&format!(":{}", old.port()), &format!(":{}", proxy.port()), 1))).await;
+    std::fs::write(old.file("key.pem"), "half written").unwrap();
+    proxy.disconnect();
+    store.check().await.unwrap();
+    for file in ["ca.pem", "cert.pem", "key.pem"] {
+        std::fs::copy(new.file(file), old.file(file)).unwrap();
+    }
+    proxy.lead_to(new.port());
+    proxy.disconnect();
+    let begun = Instant::now();
+    while let Err(why) = store.check().await {
+        assert!(begun.elapsed() < SOON, "{why}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}

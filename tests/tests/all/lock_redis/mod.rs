@@ -16,6 +16,7 @@ mod many_clients;
 mod many_waiters;
 mod outage;
 mod redis_py;
+mod renewals;
 mod runtimes;
 
 const MS: Duration = Duration::from_millis(1);

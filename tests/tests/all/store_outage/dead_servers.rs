@@ -58,18 +58,31 @@ async fn lock_requests_are_sent_during_an_outage_and_end_it_for_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn server_with_a_late_reply_stays_available_if_it_answers_others() {
+async fn paused_writes_cost_one_timeout_and_reads_continue() {
     let server = Server::start().unwrap();
     let store = open(&server.url()).await;
     assert_eq!(store.get("key").await.unwrap(), None);
     // A failover begins in the same way: only writes are blocked.
     server.command::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
     assert_eq!(outage(store.set(&entry("key"), None).await), UnavailableReason::TimedOut(LIMIT));
-    for _ in 0..10 {
+    // Over several rounds of the probe. On a busy machine, its first result can be too late for the next write.
+    let (begun, mut timeouts) = (Instant::now(), 0);
+    while begun.elapsed() < 4 * LIMIT {
         assert_eq!(store.get("key").await.unwrap(), None);
+        match outage(store.set(&entry("key"), None).await) {
+            UnavailableReason::TimedOut(_) => timeouts += 1,
+            why => assert!(why.to_string().contains("holds back writes"), "{why}"),
+        }
+        sleep(Duration::from_millis(10)).await;
     }
+    assert!(timeouts <= 1, "{timeouts} more writes waited");
     server.command::<()>(&["CLIENT", "UNPAUSE"]).unwrap();
-    store.set(&entry("key"), None).await.unwrap();
+    let begun = Instant::now();
+    while let Err(why) = store.set(&entry("other"), None).await {
+        assert!(begun.elapsed() < BACK, "{why}");
+        sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(store.get("key").await.unwrap(), None, "a write that has failed should not be carried out later");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,7 @@
 
 use super::*;
 
-async fn behind_proxy() -> (Server, Proxy, Arc<dyn Store>) {
+pub(super) async fn behind_proxy() -> (Server, Proxy, Arc<dyn Store>) {
     let server = Server::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();
     let store = open(&format!("redis://127.0.0.1:{}", proxy.port())).await;
@@ -37,4 +37,16 @@ async fn connection_is_tested_before_use_after_a_long_idle_time() {
     let (set, attempt) = tokio::join!(store.set(&entry, None), store.acquire(&lock, &token, None));
     set.unwrap();
     assert!(matches!(attempt.unwrap(), Attempt::Acquired { .. }));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_whose_reply_is_lost_does_not_undo_a_later_write() {
+    let (server, proxy, store) = behind_proxy().await;
+    proxy.lose_replies();
+    let set = tokio::spawn(async move { store.set(&entry("twice"), None).await });
+    until("the first write", || server.command::<Option<String>>(&["GET", "twice"])).unwrap();
+    server.command::<()>(&["SET", "twice", "later"]).unwrap();
+    proxy.disconnect();
+    outage(set.await.unwrap());
+    assert_eq!(server.command::<String>(&["GET", "twice"]).unwrap(), "later");
 }

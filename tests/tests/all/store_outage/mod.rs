@@ -15,6 +15,7 @@ mod dead_servers;
 mod dropped_connections;
 mod late_servers;
 mod runtimes;
+mod slow_links;
 mod temporary_states;
 
 use crate::attempts::Attempts;

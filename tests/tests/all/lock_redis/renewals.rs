@@ -1,0 +1,75 @@
+//! A healthy holder keeps its lock or its claim, whatever else its process does.
+
+use bellwether::Caches;
+use bellwether::cache::{Found, Herd};
+use bellwether::lock::Quorum;
+use bellwether::store::StoreBuilder;
+use bellwether_tests::{Cluster, Proxy, Sentinel};
+
+use super::*;
+
+const LEASE: Duration = Duration::from_secs(2);
+
+/// Blocks the caller's thread for two leases while it holds locks and a claim.
+async fn block_while_holding(url: &str, quorum: bool) {
+    let store = StoreBuilder::new(url).open().await.unwrap();
+    let locks = Locks::new(store.clone());
+    let mut guards = Vec::new();
+    if quorum {
+        guards.push(locks.lock("quorum").lease(LEASE).quorum(Quorum::Majority).acquire().await.unwrap());
+    }
+    for name in ["a", "b", "c"] {
+        guards.push(locks.lock(name).lease(LEASE).acquire().await.unwrap());
+        guards.push(locks.permit(name, 2).lease(LEASE).acquire().await.unwrap());
+    }
+    let cache = Caches::new(store).cache("c").herd(Herd { herd_timeout: 60 * SECOND, extend_timeout: LEASE }).open().unwrap();
+    let Found::Vacant(vacancy) = cache.lookup::<u8>("key", Duration::ZERO).await.unwrap() else { panic!("it has a value") };
+    std::thread::sleep(2 * LEASE);
+    for guard in guards {
+        guard.release().await.unwrap();
+    }
+    assert!(vacancy.fill(&1, None).await.unwrap(), "the claim has ended");
+}
+
+#[tokio::test]
+async fn renewals_continue_while_the_holder_blocks() {
+    block_while_holding(&Server::start().unwrap().url(), false).await;
+}
+
+#[tokio::test]
+async fn renewals_continue_while_the_holder_blocks_behind_sentinels() {
+    block_while_holding(&Sentinel::start().unwrap().url(), true).await;
+}
+
+#[tokio::test]
+async fn renewals_continue_while_the_holder_blocks_in_a_cluster() {
+    block_while_holding(&Cluster::start().unwrap().url(), true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn renewals_continue_while_the_holder_blocks_in_memory() {
+    tokio::spawn(block_while_holding("memory:", false)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewals_do_not_wait_behind_a_large_value() {
+    let server = Server::start().unwrap();
+    server.command::<()>(&["SETRANGE", "large", "4000000", "x"]).unwrap();
+    let proxy = Proxy::start(server.port()).unwrap();
+    proxy.throttle(1_000_000);
+    let store =
+        StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).response_timeout(60 * SECOND).open().await.unwrap();
+    let guard = Locks::new(store.clone()).lock("lock").lease(LEASE).acquire().await.unwrap();
+    guard.while_held(store.get("large")).await.unwrap().unwrap();
+    guard.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewals_use_the_shared_connection_if_the_server_takes_no_other() {
+    let server = Server::start().unwrap();
+    let locks = locks(&server).await;
+    server.command::<()>(&["CONFIG", "SET", "maxclients", "1"]).unwrap();
+    let guard = locks.lock("lock").lease(LEASE).acquire().await.unwrap();
+    guard.while_held(tokio::time::sleep(2 * LEASE)).await.unwrap();
+    guard.release().await.unwrap();
+}

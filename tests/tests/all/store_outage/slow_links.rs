@@ -1,0 +1,49 @@
+//! Healthy servers behind a link that large values fill.
+
+use super::dropped_connections::behind_proxy;
+use super::*;
+
+fn large(megabytes: usize) -> Entry {
+    Entry { key: "key".into(), bytes: vec![7; megabytes * 1_000_000].into() }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn abandoned_write_does_not_overtake_the_next_one() {
+    for cancels in [false, true] {
+        let (server, proxy, store) = behind_proxy().await;
+        proxy.throttle(2_000_000);
+        if cancels {
+            tokio::time::timeout(LIMIT / 5, store.set(&large(12), None)).await.unwrap_err();
+            // This read is behind the write, and moves the store to a new connection.
+            let _ = store.get("other").await;
+        } else {
+            assert_eq!(outage(store.set(&large(12), None).await), UnavailableReason::TimedOut(LIMIT));
+        }
+        store.set(&entry("key"), None).await.unwrap();
+        proxy.throttle(u32::MAX);
+        until("the first connection to end", || Ok((!proxy.connections()[0]).then_some(()))).unwrap();
+        assert_eq!(server.command::<usize>(&["STRLEN", "key"]).unwrap(), 10);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connection_on_which_bytes_arrive_is_kept() {
+    let server = Server::start().unwrap();
+    let proxy = Proxy::start(server.port()).unwrap();
+    let store =
+        StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).response_timeout(30 * LIMIT).open().await.unwrap();
+    store.set(&large(3), None).await.unwrap();
+    proxy.throttle(1_000_000);
+    assert_eq!(store.get("key").await.unwrap().unwrap().len(), 3_000_000);
+    assert_eq!(proxy.connections(), [true]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn value_that_is_too_large_for_the_link_is_no_outage() {
+    let (server, proxy, store) = behind_proxy().await;
+    server.command::<()>(&["SETRANGE", "key", "30000000", "x"]).unwrap();
+    proxy.throttle(300_000);
+    assert_eq!(outage(store.get("key").await), UnavailableReason::TimedOut(LIMIT));
+    assert_eq!(store.get("other").await.unwrap(), None);
+    until("the rest of the reply to be dropped", || Ok((!proxy.connections()[0]).then_some(()))).unwrap();
+}
