@@ -118,6 +118,11 @@ impl StageId {
         let [a, b, c, d, ..] = <[u8; 32]>::from(Sha256::digest(name.as_bytes()));
         Self(u32::from_be_bytes([a, b, c, d]) | 1 << 31)
     }
+
+    /// Whether this is the id of a stage that is built into some release.
+    pub(crate) fn is_built_in(self) -> bool {
+        (1..1 << 31).contains(&self.0)
+    }
 }
 
 /// The data that is stored with a payload.

@@ -7,6 +7,7 @@
 //!   `{Pn}:bellwether:rw` and `{Pn}:bellwether:permits`.
 //! - An entry of the cache `c` has the key `Pcache:c:` + its identity. No lock's name can begin with `cache:`, so no entry and no lock
 //!   under one prefix have the same key.
+//! - In version `v` of a cache, `:{}v:v` follows the identity.
 //! - The tag `t` of the cache `c` has the key `Pcache:c:{}tag:t`. No identity contains braces, so no entry has such a key.
 //!
 //! Two prefixes keep their names apart only if neither is the start of the other. For example, the lock `b:x` under `a` has the same key as

@@ -53,7 +53,7 @@ impl TestRecorder {
     fn metric(&self, key: &Key) -> Arc<Metric> {
         assert!(self.described.lock().unwrap().contains(key.name()), "{key:?} is not described");
         let labels: Vec<_> = key.labels().map(|label| format!("{}={}", label.key(), label.value())).collect();
-        let name = format!("{} {}", key.name().strip_prefix(self.prefix).unwrap(), labels.join(" "));
+        let name = format!("{} {}", key.name().strip_prefix(self.prefix).unwrap_or(key.name()), labels.join(" "));
         Arc::clone(self.metrics.lock().unwrap().entry(name).or_default())
     }
 

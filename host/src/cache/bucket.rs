@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::metrics::Operation;
 use super::pipeline::check_size;
+use super::version::split_version;
 use super::{Cache, Caches, EnvelopeChoice, StageChoice};
 use crate::error::Error;
 use crate::glob::Glob;
@@ -45,6 +46,8 @@ impl Caches {
     pub(crate) fn bucket(&self, name: &str) -> Result<Cache, Error> {
         let none: [StageChoice; 0] = [];
         self.cache(name)
+            // A bucket holds data that nobody computes again, so a new release must not hide it.
+            .version("")
             .herd(None)
             .identity(StageChoice::None)
             .serializer(StageChoice::None)
@@ -61,6 +64,7 @@ impl Cache {
     /// The keys after this place, as many as fit into a page. Walks over all keys of the store, in batches that keep it responsive.
     pub(crate) async fn keys_after(&self, after: Option<u64>) -> Result<KeyPage, Error> {
         let (hint, matches) = self.inner.pipeline.key_filter(Glob::any());
+        let matches = |rest: &str| matches(rest) && split_version(rest).1.is_empty();
         let prefix = &self.inner.pipeline.key_prefix;
         let which = Browse { prefix, hint: &hint, chosen: &matches, closely: 0 };
         let mut first = FirstKeys::after(after, self.inner.pipeline.limits.batch_entries);

@@ -63,6 +63,16 @@ impl CacheBuilder {
         self
     }
 
+    /// Keeps this cache's entries apart from those of its other versions, so that two releases with different types or stages do
+    /// not replace each other's entries. A version follows the rules for names; an empty text is no version.
+    ///
+    /// Calls with a key, including [`Cache::delete`], reach this version only. [`Cache::invalidate_tag`],
+    /// [`Cache::delete_pattern`] and [`Cache::clear`] reach all versions.
+    pub fn version(mut self, version: impl fmt::Display) -> Self {
+        self.caches = self.caches.with_version_of(&self.name, &version.to_string());
+        self
+    }
+
     /// How long entries live that are set without an expiry of their own, from 1 ms to 100 years; `None`: until they are deleted.
     pub fn expire(self, expire: impl Into<Option<Duration>>) -> Self {
         let expire = expire.into();

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,35 +15,40 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
+use super::outage::is_outage;
 use super::{Cache, Found, Key, Vacancy};
-use crate::cbor;
 use crate::clock::MAX_TIME;
-use crate::error::{Error, Invalid, Limit};
+use crate::error::{Error, Invalid};
 use crate::store::Store;
 
 /// Why there is no value.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
 pub enum ComputeError<E> {
-    /// The cache could not be read, or could not store the value.
+    /// The call is invalid, or the cache failed and [`Resilience`](super::Resilience) asks for its error.
     #[error(transparent)]
     Cache(#[from] Error),
     /// The value could not be computed.
     #[error("the value could not be computed: {0}")]
     Compute(E),
-    /// Another caller failed to compute the value recently, and it is too soon to try again: see
+    /// Other callers failed to compute the value while this one waited, or so recently that it is too soon to try again: see
     /// [`Tuning::failures`](super::Tuning::failures).
     #[error("the value could not be computed recently: {0}")]
     Failed(String),
 }
+
+/// How often a caller whose computation cannot fail asks for its turn, when other callers fail.
+const INFALLIBLE_LOOKUPS: u32 = 3;
 
 impl Cache {
     /// Returns the value of an entry. If there is none, one caller among all processes computes it, and the others wait until it
     /// has succeeded, however long that takes. If it fails, or its process dies, the next caller computes the value. With herd
     /// protection, the others get the stale value meanwhile if there is one.
     ///
-    /// [`Tuning`](super::Tuning) decides what follows a failed computation; by default the next caller tries at once. The value
-    /// is also returned if it could not be stored: because its entry was set or deleted during the computation, or because the
-    /// store could no longer be reached, or was full.
+    /// [`Tuning`](super::Tuning) decides what follows a failed computation; by default the next caller tries at once. If a caller
+    /// that has waited fails too, all that still wait get [`ComputeError::Failed`].
+    ///
+    /// An entry that cannot be read counts as missing: see [`Cache::lookup`]. A value that cannot be stored, for whatever reason,
+    /// is returned all the same.
     ///
     /// While the store is away, or too full to record a claim, one caller in each process computes the value, and the others in
     /// that process wait for it. It is not stored. With [`Resilience`](super::Resilience), the caller can get the error instead,
@@ -60,9 +66,8 @@ impl Cache {
     ///
     /// # Errors
     /// [`ComputeError::Compute`] with the error of this caller's own computation; [`ComputeError::Failed`] with another caller's;
-    /// [`ComputeError::Cache`] with those of [`Cache::lookup`], and with those of [`Cache::set`] except [`Error::Unavailable`]
-    /// and [`Limit::StoreFull`]. Among them is [`Invalid::Recursive`] if the same task is already computing this entry, directly
-    /// or through other entries.
+    /// [`ComputeError::Cache`] with those of [`Cache::lookup`]. Among them is [`Invalid::Recursive`] if the same task is already
+    /// computing this entry, directly or through other entries.
     pub async fn get_or_try_insert_with<T, E, F>(
         &self,
         key: impl Into<Key<'_>>,
@@ -93,7 +98,7 @@ impl Cache {
     /// ```
     ///
     /// # Errors
-    /// Those of [`Cache::get_or_try_insert_with`]. The expiry is checked as by [`Cache::set`].
+    /// Those of [`Cache::get_or_try_insert_with`]. A value with an expiry that [`Cache::set`] refuses is returned and not stored.
     pub async fn get_or_try_insert_with_expiry<T, X, E, F>(
         &self,
         key: impl Into<Key<'_>>,
@@ -132,8 +137,19 @@ impl Cache {
         T: Serialize + DeserializeOwned,
         F: Future<Output = T>,
     {
-        let value = self.get_or_try_insert_with(key, || compute().map(Ok::<T, Infallible>)).await;
-        value.map_err(|error| match error {
+        let (key, mut lookups) = (key.into(), 1);
+        let value = async {
+            let vacancy = loop {
+                match self.value_or_vacancy(&key).await {
+                    Ok(Ok(value)) => return Ok(value),
+                    Ok(Err(vacancy)) => break vacancy,
+                    Err(ComputeError::Failed(_)) if lookups < INFALLIBLE_LOOKUPS => lookups += 1,
+                    Err(error) => return Err(error),
+                }
+            };
+            vacancy.compute(vacancy.computation(), || compute().map(|value| Ok::<_, Infallible>((value, None)))).await
+        };
+        value.await.map_err(|error| match error {
             ComputeError::Cache(error) => error,
             ComputeError::Compute(never) => match never {},
             ComputeError::Failed(why) => self.no_value(why),
@@ -176,7 +192,11 @@ impl Cache {
             Err(vacancy) => vacancy,
         };
         let stale = vacancy.stale_value().await.unwrap_or_else(|error| {
-            tracing::warn!(cache = self.name(), %error, "a stale value cannot be read: its reader waits for the new one");
+            if is_outage(&error) {
+                self.warn_without_store(&error);
+            } else {
+                self.count_unreadable(&error);
+            }
             None
         });
         let time_limit = self.inner.resilience.longest_refresh().min(MAX_TIME);
@@ -185,8 +205,14 @@ impl Cache {
         let computation = if has_stale { vacancy.background_computation() } else { vacancy.computation() };
         let refresh = async move {
             let computed = vacancy.compute(computation, || compute().map_ok(|value| (value, None)));
-            let computed = timeout(time_limit, computed).await;
-            let computed = computed.unwrap_or_else(|_| Err(ComputeError::Failed(format!("it took over {time_limit:?}"))));
+            let computed = if let Ok(computed) = timeout(time_limit, computed).await {
+                computed
+            } else {
+                let why = format!("it took over {time_limit:?}");
+                vacancy.fail_waiters(&why).await;
+                Err(ComputeError::Failed(why))
+            };
+            drop(vacancy);
             if has_stale && let Err(error) = &computed {
                 tracing::warn!(cache, %error, "an entry could not be refreshed: it keeps its stale value for now");
             }
@@ -231,32 +257,35 @@ impl Cache {
 
 impl Vacancy {
     /// Computes the value, and stores it.
-    async fn compute<T, X, E, F>(self, computation: Computation, compute: impl FnOnce() -> F) -> Result<T, ComputeError<E>>
+    async fn compute<T, X, E, F>(&self, computation: Computation, compute: impl FnOnce() -> F) -> Result<T, ComputeError<E>>
     where
         T: Serialize + DeserializeOwned,
         X: Into<Option<Duration>>,
         E: Display,
         F: Future<Output = Result<(T, X), E>>,
     {
-        let (value, expire) = match computation.scope(compute).await {
-            Ok((value, expire)) => (value, expire.into()),
-            Err(error) => return self.value_despite(error).await,
-        };
-        let bytes = cbor::to_vec(&value).map_err(Error::from)?;
-        match self.fill_cbor(bytes.into(), expire).await {
-            Ok(_) => Ok(value),
-            Err(error @ (Error::Unavailable(_) | Error::Limit(Limit::StoreFull { .. }))) => {
-                tracing::warn!(cache = self.cache.name(), %error, "a computed value is not stored");
-                Ok(value)
+        // The panic goes on below, so nobody sees what it has left behind.
+        let (value, expire) = match AssertUnwindSafe(computation.scope(compute)).catch_unwind().await {
+            Ok(Ok((value, expire))) => (value, expire.into()),
+            Ok(Err(error)) => return self.value_despite(error).await,
+            Err(panic) => {
+                self.fail_waiters("it panicked").await;
+                resume_unwind(panic)
             }
-            Err(error) => Err(error.into()),
+        };
+        // Both steps count and log their errors.
+        if let Ok(bytes) = self.encode(&value) {
+            drop(self.fill_cbor(bytes, expire).await);
         }
+        Ok(value)
     }
 
     /// The value to return in place of a computation's error, or else that error.
-    async fn value_despite<T: DeserializeOwned, E: Display>(self, error: E) -> Result<T, ComputeError<E>> {
-        let cache = self.cache.clone();
-        let value = self.computation_failed(&error.to_string()).await.unwrap_or_else(|why| {
+    async fn value_despite<T: DeserializeOwned, E: Display>(&self, error: E) -> Result<T, ComputeError<E>> {
+        let cache = &self.cache;
+        let value = self.computation_failed_cbor(&error.to_string()).await;
+        let value = value.and_then(|value| value.map(|value| cache.value_from_cbor(&value)).transpose());
+        let value = value.unwrap_or_else(|why| {
             tracing::warn!(cache = cache.name(), error = %why, "a failed computation is not recorded, or the stale value not read");
             None
         });
@@ -268,7 +297,7 @@ impl Vacancy {
         let Some((key, stored)) = self.stale_entry().await? else { return Ok(None) };
         let bytes = stored.len();
         let value = self.cache.inner.pipeline.decode(key, stored.clone()).await?;
-        let value = cbor::from_slice(&value)?;
+        let value = self.cache.value_from_cbor(&value)?;
         self.cache.inner.metrics.stale(bytes);
         Ok(Some(value))
     }

@@ -15,6 +15,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
+use super::fallbacks::count_poll;
+use super::in_process::ComputeOutcome;
+use super::outage::is_outage;
 use super::read_memory::{ReadMemory, Reservation};
 use super::tags::any_invalidated;
 use super::vacancy::{ClaimLease, ReleaseOnDrop};
@@ -47,6 +50,10 @@ struct Flight {
     substitute: tokio::sync::Mutex<Option<Watch>>,
     /// How often the store was polled.
     polls: AtomicU64,
+    /// How many polls found or made a claim.
+    claims_seen: AtomicU64,
+    /// The last result of a computation in this process that the store does not keep.
+    shared: watch::Sender<Option<ComputeOutcome>>,
     /// The last value that was found, and the number of the poll that found it.
     found: watch::Sender<(u64, Bytes)>,
     /// The error of the last poll, if it failed.
@@ -67,6 +74,10 @@ pub(super) enum FlightOutcome {
     Hit(Bytes),
     /// This caller is to compute the value.
     Claimed(ClaimLease),
+    /// The same, after it has waited for a computation that ended without a value.
+    Retry(ClaimLease),
+    /// A computation in this process has a result that the store does not keep.
+    Shared(ComputeOutcome),
     /// Another caller is still computing it.
     Busy,
     /// The entry has a value for which this caller has no memory now.
@@ -182,14 +193,16 @@ impl Flights {
         let earlier_polls = flight.polls.load(Ordering::Acquire);
         let spare_request = request.clone();
         let retry_until = retries.then_some(deadline);
-        tokio::select! {
+        let (shared, earlier_claims) = (flight.shared.subscribe(), flight.claims_seen.load(Ordering::Acquire));
+        let outcome = tokio::select! {
             biased;
+            outcome = next_sent(shared) => Ok(FlightOutcome::Shared(outcome)),
             found = found.wait_for(|(poll, _)| *poll > earlier_polls) => match found {
                 Ok(found) => Ok(FlightOutcome::Hit(found.1.clone())),
                 // Impossible: the flight, which this caller keeps, has the sender.
                 Err(_) => Ok(FlightOutcome::Busy),
             },
-            error = next_error(last_error), if !retries => Err(error),
+            error = next_sent(last_error), if !retries => Err(error),
             outcome = async {
                 flight.poll_store(self, cache, key, request, retry_until, &mut *flight.poller.lock().await).await
             } => outcome,
@@ -200,6 +213,25 @@ impl Flights {
                 flight.poll_store(self, cache, key, request, retry_until, &mut *flight.substitute.lock().await).await
             } => outcome,
             () = sleep_until(deadline) => flight.last_error.borrow().clone().map_or(Ok(FlightOutcome::Busy), Err),
+        };
+        Ok(match outcome? {
+            FlightOutcome::Claimed(lease) => {
+                let has_waited = flight.claims_seen.fetch_add(1, Ordering::AcqRel) > earlier_claims;
+                if has_waited { FlightOutcome::Retry(lease) } else { FlightOutcome::Claimed(lease) }
+            }
+            outcome => outcome,
+        })
+    }
+
+    /// Whether callers in this process wait for the entry.
+    pub(super) fn has_waiters(&self, key: &str) -> bool {
+        self.lock().contains_key(key)
+    }
+
+    /// Gives a result to the callers in this process that wait for the entry. Later callers do not get it.
+    pub(super) fn share(&self, key: &str, outcome: ComputeOutcome) {
+        if let Some((flight, _)) = self.lock().get(key) {
+            flight.shared.send_replace(Some(outcome));
         }
     }
 
@@ -280,14 +312,16 @@ impl Flight {
         retry_until: Option<Instant>,
         subscription: &mut Option<Watch>,
     ) -> Result<FlightOutcome, Error> {
-        let mut failures = 0;
+        let (mut failures, mut pause_ended) = (0, false);
         loop {
+            let unprompted = std::mem::take(&mut pause_ended);
             let poll = self.polls.fetch_add(1, Ordering::AcqRel) + 1;
             // Dropped before the pause: only an entry that arrives needs memory.
             let claimed = flights.claim(cache, key, &request, &mut Reservation::of(cache.memory)).await;
             let next_poll = match claimed {
                 Ok((FlightOutcome::Busy, lease_left)) => {
                     failures = 0;
+                    self.claims_seen.fetch_add(1, Ordering::AcqRel);
                     // Wakes the other waiters only if there was an error.
                     self.last_error.send_if_modified(|error| error.take().is_some());
                     if subscription.is_none() {
@@ -302,6 +336,9 @@ impl Flight {
                     after(Instant::now(), lease.min(jittered(MAX_PAUSE, random())))
                 }
                 Ok((FlightOutcome::Hit(bytes), _)) => {
+                    if unprompted {
+                        count_poll(&bytes, subscription.take());
+                    }
                     self.found.send_replace((poll, bytes.clone()));
                     return Ok(FlightOutcome::Hit(bytes));
                 }
@@ -317,26 +354,33 @@ impl Flight {
                     request.claim = Claim::random()?;
                     next_poll
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    if is_outage(&error) {
+                        // Otherwise the waiters would find out one after another.
+                        self.last_error.send_replace(Some(error.clone()));
+                    }
+                    return Err(error);
+                }
             };
             tokio::select! {
+                biased;
                 () = notified(subscription) => {}
-                () = sleep_until(next_poll) => {}
+                () = sleep_until(next_poll) => pause_ended = failures == 0,
             }
         }
     }
 }
 
-/// Returns the error of the next poll that fails.
-async fn next_error(mut last_error: watch::Receiver<Option<Error>>) -> Error {
+/// Returns the next thing that is sent.
+async fn next_sent<T: Clone>(mut receiver: watch::Receiver<Option<T>>) -> T {
     loop {
-        if last_error.changed().await.is_err() {
+        if receiver.changed().await.is_err() {
             // Impossible: the flight, which lasts as long as its waiters, has the sender.
             std::future::pending::<()>().await;
         }
-        let error = last_error.borrow_and_update().clone();
-        if let Some(error) = error {
-            return error;
+        let sent = receiver.borrow_and_update().clone();
+        if let Some(sent) = sent {
+            return sent;
         }
     }
 }

@@ -41,6 +41,8 @@ pub(super) struct ComputePermit {
     in_process: InProcess,
     key: String,
     outcome: watch::Sender<Option<ComputeOutcome>>,
+    /// Whether the holder has waited for another computation, which ended without a value.
+    pub(super) is_retry: bool,
 }
 
 /// Invalidates the computations of entries when a write begins, and again when this is dropped, after the write. Their results
@@ -85,15 +87,23 @@ impl InProcess {
         self.insert(&mut self.lock(), key)
     }
 
+    /// A right for which nobody waits, and that waits for nobody.
+    pub(super) fn unshared(&self, key: &str) -> ComputePermit {
+        ComputePermit { in_process: self.clone(), key: key.to_owned(), outcome: watch::Sender::new(None), is_retry: false }
+    }
+
     /// Returns the right to compute an entry, or the result of the caller that has it.
     pub(super) async fn join(&self, key: &str) -> Result<ComputePermit, ComputeOutcome> {
+        let mut is_retry = false;
         loop {
             let mut outcome = {
                 let mut computations = self.lock();
-                match computations.get(key) {
-                    Some(outcome) => outcome.clone(),
-                    None => return Ok(self.insert(&mut computations, key)),
-                }
+                let Some(outcome) = computations.get(key) else {
+                    let mut permit = self.insert(&mut computations, key);
+                    permit.is_retry = is_retry;
+                    return Ok(permit);
+                };
+                outcome.clone()
             };
             // An error means that the permit was dropped: this caller may be the next to get it.
             if let Ok(outcome) = outcome.wait_for(Option::is_some).await
@@ -101,6 +111,7 @@ impl InProcess {
             {
                 return Err(outcome);
             }
+            is_retry = true;
         }
     }
 
@@ -123,7 +134,7 @@ impl InProcess {
         let (outcome, receiver) = watch::channel(None);
         computations.insert(key.to_owned(), receiver);
         self.update_count(computations);
-        ComputePermit { in_process: self.clone(), key: key.to_owned(), outcome }
+        ComputePermit { in_process: self.clone(), key: key.to_owned(), outcome, is_retry: false }
     }
 
     fn update_count(&self, computations: &HashMap<String, OutcomeReceiver>) {

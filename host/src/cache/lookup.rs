@@ -8,16 +8,17 @@ use tokio::time::Instant;
 
 #[cfg(doc)]
 use super::Resilience;
+use super::failure_notice::is_notice;
 use super::flights::{CacheStore, FlightOutcome};
 use super::freshness::Freshness;
+use super::in_process::ComputeOutcome;
 use super::metrics::{Operation, WaitOutcome};
 use super::near::CopyLifetime;
-use super::outage::is_outage;
+use super::outage::{is_mistake, is_outage};
 #[cfg(any(test, feature = "component"))]
 use super::read::UndeliveredRead;
 use super::read_memory::Reservation;
 use super::{Cache, Key, Vacancy};
-use crate::cbor;
 use crate::clock::{MAX_TIME, after};
 use crate::envelope::{Claim, Envelope};
 use crate::error::{Error, Invalid, Limit, Unavailable, UnavailableReason};
@@ -37,6 +38,33 @@ pub enum Found<T> {
     Failed(String),
 }
 
+/// What a caller looks up, and how long it waits.
+#[derive(Clone, Copy)]
+pub(super) struct Lookup<'a> {
+    /// The store's key.
+    pub(super) key: &'a str,
+    /// The caller's key, for errors.
+    pub(super) name: &'a str,
+    pub(super) wait: Duration,
+    deadline: Instant,
+}
+
+/// A value that the caller has yet to read as its type.
+struct Candidate {
+    /// The CBOR, or why the entry gives none.
+    value: Result<Bytes, Error>,
+    /// The entry; `None` if the value comes from this process.
+    stored: Option<Bytes>,
+}
+
+/// How often one lookup tries to replace an unreadable entry. Others can keep writing entries that it cannot read.
+const MAX_REPLACEMENTS: u32 = 3;
+
+/// Whether a caller that waits this long needs a value in any case.
+pub(super) fn is_endless(wait: Duration) -> bool {
+    wait > MAX_TIME
+}
+
 impl Cache {
     /// Returns the value of an entry, or the duty to compute it, which one caller among all processes has at a time. The others
     /// wait for at most `wait`, until there is a value, or until the duty passes to them because its holder gave up or died. With
@@ -46,18 +74,17 @@ impl Cache {
     /// [`Duration::MAX`], never ends, and its caller needs a value in any case. So while the store is away, such a caller gets a
     /// vacancy that is exclusive in its process only: see [`Vacancy::is_claimed`] and [`Resilience::compute_without_store`].
     ///
+    /// An entry that is damaged, has another type or was written by other stages counts as missing, and the vacancy replaces it:
+    /// see [`Resilience::replace_unreadable`]. An entry stays if a newer release wrote it, or if a stage is busy, slow or at a
+    /// limit. A caller without a deadline then gets a vacancy as if the store were away, and any other the error.
+    ///
     /// # Errors
     /// As [`Cache::get`]. [`Invalid::NoRuntime`] outside of a tokio runtime, which releases the claims of lookups that are given
     /// up. [`Invalid::Recursive`] if the caller would wait for an entry that the same task is computing by
     /// [`Cache::get_or_try_insert_with`]. [`Limit::StoreFull`] if there is no value and the store has no memory left to record a
     /// claim: the caller can compute the value all the same, but many others may do so too.
     pub async fn lookup<T: DeserializeOwned>(&self, key: impl Into<Key<'_>>, wait: Duration) -> Result<Found<T>, Error> {
-        Ok(match self.lookup_key(&key.into(), wait, &mut Reservation::default()).await? {
-            Found::Hit(value) => Found::Hit(cbor::from_slice(&value)?),
-            Found::Vacant(vacancy) => Found::Vacant(vacancy),
-            Found::Busy => Found::Busy,
-            Found::Failed(why) => Found::Failed(why),
-        })
+        self.lookup_key(&key.into(), wait, &mut Reservation::default(), |value| self.value_from_cbor(&value)).await
     }
 
     /// [`Cache::lookup`] with the value as CBOR.
@@ -65,7 +92,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::lookup`].
     pub async fn lookup_cbor(&self, key: &str, content: Option<&[u8]>, wait: Duration) -> Result<Found<Bytes>, Error> {
-        self.lookup_key(&Key::new(key, self.parse_content(content)?), wait, &mut Reservation::default()).await
+        self.lookup_content(key, content, wait, &mut Reservation::default(), Ok).await
     }
 
     /// Claims an entry even if it has a fresh value, for a computation that began at `began`. `None` if another caller is computing
@@ -78,7 +105,7 @@ impl Cache {
         let mut reserved = Reservation::default();
         match self.inner.flights.claim(&self.cache_store(&reserved), &key, &request, &mut reserved).await?.0 {
             FlightOutcome::Claimed(lease) => Ok(Some(Vacancy::new(self.clone(), lease).await?.begun_at(began))),
-            FlightOutcome::Hit(_) | FlightOutcome::Busy | FlightOutcome::TooLarge => Ok(None),
+            _ => Ok(None),
         }
     }
 
@@ -97,7 +124,21 @@ impl Cache {
         wait: Duration,
     ) -> Result<UndeliveredRead<Found<Bytes>>, Error> {
         let mut reserved = self.reservation();
-        let found = self.lookup_key(&Key::new(key, self.parse_content(content)?), wait, &mut reserved).await?;
+        let found = self.lookup_content(key, content, wait, &mut reserved, Ok).await?;
+        Ok(UndeliveredRead::new(found, self, Vec::new(), reserved))
+    }
+
+    /// The same with the tags of `lookup-tagged`.
+    #[cfg(feature = "component")]
+    pub(crate) async fn lookup_tagged_undelivered(
+        &self,
+        key: &str,
+        content: Option<&[u8]>,
+        wait: Duration,
+        tags: &[String],
+    ) -> Result<UndeliveredRead<Found<Bytes>>, Error> {
+        let mut reserved = self.reservation();
+        let found = self.lookup_tagged(key, content, wait, tags, &mut reserved).await?;
         Ok(UndeliveredRead::new(found, self, Vec::new(), reserved))
     }
 
@@ -106,38 +147,97 @@ impl Cache {
         Unavailable { store: self.inner.store.address().to_owned(), why: UnavailableReason::NoValue(why) }.into()
     }
 
-    async fn lookup_key(&self, key: &Key<'_>, wait: Duration, reserved: &mut Reservation) -> Result<Found<Bytes>, Error> {
+    /// [`Cache::lookup_key`] with content that is not checked yet.
+    pub(super) async fn lookup_content(
+        &self,
+        key: &str,
+        content: Option<&[u8]>,
+        wait: Duration,
+        reserved: &mut Reservation,
+        read: impl Fn(Bytes) -> Result<Bytes, Error>,
+    ) -> Result<Found<Bytes>, Error> {
+        match self.parse_content(content) {
+            Ok(content) => self.lookup_key(&Key::new(key, content), wait, reserved, read).await,
+            Err(error) => self.lookup_without_key(wait, error),
+        }
+    }
+
+    /// `read` turns a value into the caller's type. If it fails, the entry is unreadable.
+    async fn lookup_key<T>(
+        &self,
+        key: &Key<'_>,
+        wait: Duration,
+        reserved: &mut Reservation,
+        read: impl Fn(Bytes) -> Result<T, Error>,
+    ) -> Result<Found<T>, Error> {
         let lookup = async {
             if !self.has_envelope() {
                 return Err(Invalid::NeedsEnvelope { what: "lookup" }.into());
             }
-            let deadline = after(Instant::now(), wait);
-            let (name, key) = (key.name(), self.stored_key(key.parts()).await?);
-            if let Some(value) = self.near_cache().and_then(|near| near.get(&key)) {
+            let (name, deadline) = (key.name(), after(Instant::now(), wait));
+            let key = match self.stored_key(key.parts()).await {
+                Ok(key) => key,
+                Err(error) => return self.lookup_without_key(wait, error),
+            };
+            if let Some(Ok(value)) = self.near_cache().and_then(|near| near.get(&key)).map(&read) {
                 self.inner.metrics.hit(0);
                 return Ok(Found::Hit(value));
             }
-            let endless = wait > MAX_TIME;
-            match self.lookup_in_store(&key, name, (wait, deadline), endless, reserved).await {
-                // Boxed, because few lookups need it.
-                Err(error) if is_outage(&error) => {
-                    reserved.shrink(0);
-                    Box::pin(self.lookup_without_store(&key, name, endless, error)).await
-                }
-                found => found,
-            }
+            self.lookup_readable(Lookup { key: &key, name, wait, deadline }, reserved, &read).await
         };
         self.inner.metrics.timed(Operation::Lookup, lookup).await
     }
 
-    async fn lookup_in_store(
+    /// Looks an entry up in the store, and replaces it if it cannot be read. Does without the store if neither is possible.
+    async fn lookup_readable<T>(
         &self,
-        key: &str,
-        name: &str,
-        (wait, deadline): (Duration, Instant),
-        endless: bool,
+        lookup: Lookup<'_>,
         reserved: &mut Reservation,
-    ) -> Result<Found<Bytes>, Error> {
+        read: &impl Fn(Bytes) -> Result<T, Error>,
+    ) -> Result<Found<T>, Error> {
+        let mut replacements = 0;
+        let error = loop {
+            let Candidate { value, stored } = match self.lookup_in_store(lookup, reserved).await {
+                Ok(Found::Hit(candidate)) => candidate,
+                Ok(Found::Vacant(vacancy)) => return Ok(Found::Vacant(vacancy)),
+                Ok(Found::Busy) => return Ok(Found::Busy),
+                Ok(Found::Failed(why)) => return Ok(Found::Failed(why)),
+                Err(error) if is_mistake(&error) => return Err(error),
+                Err(error) => break error,
+            };
+            let error = match value.and_then(read) {
+                Ok(value) => {
+                    if stored.is_some() {
+                        self.count_read(stored);
+                    }
+                    return Ok(Found::Hit(value));
+                }
+                Err(error) if self.inner.resilience.replaces_unreadable() => error,
+                Err(error) => return Err(error),
+            };
+            if replacements == 0 {
+                self.count_unreadable(&error);
+            }
+            let replaceable = stored.filter(|stored| replacements < MAX_REPLACEMENTS && self.is_replaceable(stored, &error));
+            let Some(stored) = replaceable else { break error };
+            replacements += 1;
+            // Boxed here and below, because few lookups need it.
+            let claimed = Box::pin(self.claim_unreadable(lookup.key, stored)).await;
+            reserved.shrink(0);
+            match claimed {
+                Ok(Some(vacancy)) => return Ok(Found::Vacant(vacancy)),
+                Ok(None) => {}
+                Err(error) if is_mistake(&error) => return Err(error),
+                Err(error) => break error,
+            }
+        };
+        reserved.shrink(0);
+        Box::pin(self.lookup_without_store(lookup, error, read)).await
+    }
+
+    async fn lookup_in_store(&self, lookup: Lookup<'_>, reserved: &mut Reservation) -> Result<Found<Candidate>, Error> {
+        let Lookup { key, name, wait, deadline } = lookup;
+        let endless = is_endless(wait);
         let (outcome, copy_lifetime) = match self.read_or_claim_once(key, !wait.is_zero(), reserved).await {
             Ok((outcome, copy_lifetime)) => (Ok(outcome), copy_lifetime),
             Err(error) => (Err(error), None),
@@ -150,7 +250,7 @@ impl Cache {
             }
             Err(error) if error.is_transient() && !wait.is_zero() && !endless => {
                 if let Some(value) = self.outage_copy(key, &error) {
-                    return Ok(Found::Hit(value));
+                    return Ok(Found::Hit(Candidate { value: Ok(value), stored: None }));
                 }
                 reserved.shrink(0);
                 self.wait_for_value(key, deadline, true, reserved).await
@@ -164,7 +264,7 @@ impl Cache {
         // The read of the entry waits until there is memory for it.
         if let FlightOutcome::TooLarge = outcome {
             reserved.shrink(0);
-            return Box::pin(self.lookup_in_store(key, name, (wait, deadline), endless, reserved)).await;
+            return Box::pin(self.lookup_in_store(lookup, reserved)).await;
         }
         // An entry that this caller did not read itself comes without a reservation.
         if let FlightOutcome::Hit(bytes) = &outcome
@@ -172,24 +272,37 @@ impl Cache {
         {
             drop(outcome);
             reserved.reserve(needed).await;
-            return Box::pin(self.lookup_in_store(key, name, (wait, deadline), endless, reserved)).await;
+            return Box::pin(self.lookup_in_store(lookup, reserved)).await;
         }
+        let is_retry = matches!(outcome, FlightOutcome::Retry(_));
         let found = match outcome {
             FlightOutcome::Hit(bytes) if self.freshness(Some(&bytes)) == Freshness::Failed => {
-                self.count_read(None);
-                let (_, text) = Envelope::open(key, bytes)?;
-                Found::Failed(String::from_utf8_lossy(&text).into_owned())
+                match Envelope::open(key, bytes.clone()) {
+                    Ok((_, text)) => {
+                        self.count_read(None);
+                        Found::Failed(String::from_utf8_lossy(&text).into_owned())
+                    }
+                    Err(damaged) => Found::Hit(Candidate { value: Err(damaged.into()), stored: Some(bytes) }),
+                }
             }
             FlightOutcome::Hit(bytes) => {
-                self.count_read(Some(bytes.clone()));
-                let value = self.inner.pipeline.decode(key, bytes).await?;
-                reserved.shrink(value.len());
-                Found::Hit(value)
+                let value = self.inner.pipeline.decode(key, bytes.clone()).await;
+                reserved.shrink(value.as_ref().map_or(bytes.len(), Bytes::len));
+                Found::Hit(Candidate { value, stored: Some(bytes) })
             }
-            FlightOutcome::Claimed(lease) => {
+            FlightOutcome::Claimed(lease) | FlightOutcome::Retry(lease) => {
                 reserved.shrink(0);
                 self.inner.metrics.claim();
-                Found::Vacant(Vacancy::new(self.clone(), lease).await?)
+                let mut vacancy = Vacancy::new(self.clone(), lease).await?;
+                vacancy.permit.is_retry = is_retry;
+                Found::Vacant(vacancy)
+            }
+            FlightOutcome::Shared(outcome) => {
+                self.count_read(None);
+                match outcome {
+                    ComputeOutcome::Value(value) => Found::Hit(Candidate { value: Ok(value), stored: None }),
+                    ComputeOutcome::Failed(why) => Found::Failed(why),
+                }
             }
             FlightOutcome::Busy | FlightOutcome::TooLarge => {
                 self.count_read(None);
@@ -197,7 +310,7 @@ impl Cache {
             }
         };
         if let Some(near) = self.near_cache() {
-            let value = if let Found::Hit(value) = &found { Some(value) } else { None };
+            let value = if let Found::Hit(candidate) = &found { candidate.value.as_ref().ok() } else { None };
             near.insert(key, value, copy_lifetime);
         }
         Ok(found)
@@ -216,7 +329,14 @@ impl Cache {
             None => (self.fetch(key, reserved).await?, None),
         };
         let mut stored = self.validate(key, stored).await?;
+        if let Some(notice) = stored.take_if(|stored| is_notice(stored)) {
+            Box::pin(self.remove_notice(key, notice)).await?;
+        }
         let (early, stale) = match self.freshness(stored.as_deref()) {
+            // A damaged value can look like a placeholder, for which this caller would wait for ever.
+            Freshness::Absent if stored.clone().is_some_and(|stored| Envelope::open(key, stored).is_err()) => {
+                return Ok((stored.map_or(FlightOutcome::Busy, FlightOutcome::Hit), None));
+            }
             Freshness::Fresh | Freshness::Failed => {
                 return Ok((stored.map_or(FlightOutcome::Busy, FlightOutcome::Hit), copy_lifetime));
             }
@@ -255,8 +375,8 @@ impl Cache {
         let (began, store) = (Instant::now(), self.cache_store(reserved));
         let outcome = self.inner.flights.wait(&store, key, self.claim_request(None)?, deadline, retries).await?;
         let how = match &outcome {
-            FlightOutcome::Hit(_) | FlightOutcome::TooLarge => WaitOutcome::Filled,
-            FlightOutcome::Claimed(_) => WaitOutcome::Vacant,
+            FlightOutcome::Hit(_) | FlightOutcome::Shared(_) | FlightOutcome::TooLarge => WaitOutcome::Filled,
+            FlightOutcome::Claimed(_) | FlightOutcome::Retry(_) => WaitOutcome::Vacant,
             FlightOutcome::Busy => WaitOutcome::Busy,
         };
         self.inner.metrics.waited(began.elapsed(), how);
@@ -270,7 +390,7 @@ impl Cache {
         CacheStore { store, key_prefix, memory, largest_entry: self.largest_entry() }
     }
 
-    fn claim_request(&self, seen: Option<Bytes>) -> Result<ClaimRequest, Error> {
+    pub(super) fn claim_request(&self, seen: Option<Bytes>) -> Result<ClaimRequest, Error> {
         let lease = self.inner.expiry.rules.lease();
         Ok(ClaimRequest { claim: Claim::random()?, lease, cold: true, early: 0, seen })
     }

@@ -30,6 +30,7 @@
 //! | cache failures, refresh early, spread expiries | [`Tuning`] |
 //! | delete related entries together | [`Cache::with_tags`], [`Cache::invalidate_tag`] |
 //! | tell values apart that one key has for different inputs | [`Key::with_content`] |
+//! | keep the entries of two releases apart | [`CacheBuilder::version`] |
 //! | decide what happens while the store is away | [`Resilience`] |
 //!
 //! A value passes through three stages: the identity names the entry, the serializer turns the value into bytes, and the
@@ -42,8 +43,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use self::claims::PendingClaims;
+use self::fallbacks::Warnings;
 use self::flights::Flights;
 use self::in_process::InProcess;
 use self::key::KeyParts;
@@ -51,10 +55,11 @@ use self::metrics::Metrics;
 use self::named_keys::NamedKeys;
 use self::near::{LazyNearCache, NearCaches};
 use self::options::{Expiry, OwnPolicy};
-use self::outage::OutageLog;
 use self::pipeline::{Pipeline, ReadyOrLater, check_size};
 use self::read_memory::ReadMemory;
+use self::version::Versions;
 use self::write_quota::WriteQuota;
+use crate::cbor;
 #[cfg(any(test, feature = "component"))]
 use crate::error::Invalid;
 use crate::error::{Error, Limit, StageKind};
@@ -68,9 +73,12 @@ mod builder;
 mod claims;
 mod compute;
 mod delete;
+mod failure_notice;
+mod fallbacks;
 mod flights;
 mod format;
 mod freshness;
+mod guest_arguments;
 mod in_process;
 mod inspect;
 mod key;
@@ -85,7 +93,9 @@ mod pipeline;
 mod read;
 mod read_memory;
 mod tags;
+mod unreadable;
 mod vacancy;
+mod version;
 mod write;
 mod write_quota;
 
@@ -124,7 +134,8 @@ pub struct Caches {
     near: NearCaches,
     resilience: Resilience,
     in_process: InProcess,
-    outage_log: OutageLog,
+    warnings: Arc<Warnings>,
+    versions: Arc<Versions>,
     read_memory: Option<Arc<ReadMemory>>,
     write_quota: Option<Arc<WriteQuota>>,
 }
@@ -150,7 +161,7 @@ struct Inner {
     near: LazyNearCache,
     resilience: Resilience,
     in_process: InProcess,
-    outage_log: OutageLog,
+    warnings: Arc<Warnings>,
     /// For the reads of a guest; `None`: without a limit.
     #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only guests have a limit"))]
     read_memory: Option<Arc<ReadMemory>>,
@@ -171,7 +182,7 @@ impl Caches {
         let metrics = metrics::ByName::new(&[]);
         let (flights, near) = (Flights::default(), NearCaches::new(NearLimits::default()));
         let (prefix, stages, tenant, policy) = (Prefix::default(), Stages::builtin(), None, Arc::default());
-        let (resilience, in_process, outage_log) = (Resilience::default(), InProcess::default(), OutageLog::default());
+        let (resilience, in_process) = (Resilience::default(), InProcess::default());
         let (named_keys, own_policies) = (NamedKeys::default(), Arc::default());
         Self {
             store,
@@ -186,7 +197,8 @@ impl Caches {
             near,
             resilience,
             in_process,
-            outage_log,
+            warnings: Arc::default(),
+            versions: Arc::default(),
             read_memory: None,
             write_quota: None,
         }
@@ -303,6 +315,7 @@ impl Caches {
             named_keys: self.named_keys.clone(),
             limits: self.policy.limits,
             key_prefix,
+            key_suffix: self.versions.key_suffix(name)?,
         };
         let pending_claims = PendingClaims::new(pipeline.limits.batch_entries);
         let inner = Inner {
@@ -315,7 +328,7 @@ impl Caches {
             near: LazyNearCache::new(self.near.clone(), options.near),
             resilience: self.resilience,
             in_process: self.in_process.clone(),
-            outage_log: self.outage_log.clone(),
+            warnings: self.warnings.clone(),
             read_memory: self.read_memory.clone(),
             write_quota: self.write_quota.clone(),
         };
@@ -332,7 +345,7 @@ impl Caches {
     /// Finds caches whose own options cannot be used. What is wrong with the options of all caches is not reported here.
     #[cfg(any(test, feature = "component"))]
     pub(crate) fn check_own_policies(&self) -> Result<(), Error> {
-        let others = Self { own_policies: Arc::default(), ..self.clone() };
+        let others = Self { own_policies: Arc::default(), versions: Arc::default(), ..self.clone() };
         for name in self.own_policies.keys() {
             if let Err(why) = self.open(name, None)
                 && others.open(name, None).err().as_ref() != Some(&why)
@@ -383,6 +396,18 @@ impl Cache {
     /// As [`Cache::exists`], without [`Error::Unavailable`].
     pub async fn entry_key(&self, key: impl Into<Key<'_>>) -> Result<String, Error> {
         self.stored_key(key.into().parts()).await
+    }
+
+    /// A typed value as the CBOR that this cache's serializer gets.
+    #[allow(clippy::unused_self, reason = "the form of a value is the cache's to decide")]
+    fn value_to_cbor<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes, Error> {
+        Ok(cbor::to_vec(value)?.into())
+    }
+
+    /// The reverse of [`Cache::value_to_cbor`].
+    #[allow(clippy::unused_self, reason = "the form of a value is the cache's to decide")]
+    fn value_from_cbor<T: DeserializeOwned>(&self, value: &[u8]) -> Result<T, Error> {
+        Ok(cbor::from_slice(value)?)
     }
 
     fn stored_key<'a>(&'a self, (key, content): KeyParts<'a>) -> ReadyOrLater<'a, String> {

@@ -79,7 +79,8 @@ pub struct Tuning {
     /// ms; needs herd protection.
     pub stale_if_error: Option<Duration>,
     /// How long a failed computation is not repeated, from 1 ms. Meanwhile, other callers get the error's text, or the stale
-    /// value if there is one; if the stale value ends first, the next caller tries then. `None`: the next caller tries at once.
+    /// value if there is one; if the stale value ends first, the next caller tries then. `None`: the next caller tries at once,
+    /// and callers that wait get the text after two failures in a row.
     pub failures: Option<Duration>,
 }
 

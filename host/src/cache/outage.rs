@@ -1,16 +1,16 @@
 //! Serves callers while the store is away: from old copies in this process, or by computing values that are not stored.
 
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::Instant;
 
-use super::in_process::ComputeOutcome;
+use super::in_process::{ComputeOutcome, ComputePermit};
+use super::lookup::{Lookup, is_endless};
 use super::{Cache, Found, Vacancy};
-use crate::error::{Error, Limit, Unavailable, UnavailableReason};
+use crate::error::{Error, Invalid, Limit};
+use crate::fallback::Fallback;
 
-/// What caches do while their store is away, and how long readers wait for a refresh. See
+/// What caches do while their store is away or an entry cannot be read, and how long readers wait for a refresh. See
 /// [`Caches::with_resilience`](super::Caches::with_resilience).
 ///
 /// ```
@@ -24,6 +24,7 @@ use crate::error::{Error, Limit, Unavailable, UnavailableReason};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Resilience {
     computes: bool,
+    replaces_unreadable: bool,
     stale_copies: Duration,
     soft_timeout: Duration,
     refresh_timeout: Duration,
@@ -33,6 +34,7 @@ impl Default for Resilience {
     fn default() -> Self {
         Self {
             computes: true,
+            replaces_unreadable: true,
             stale_copies: Duration::ZERO,
             soft_timeout: Duration::ZERO,
             refresh_timeout: Duration::from_mins(5),
@@ -49,6 +51,14 @@ impl Resilience {
     #[must_use]
     pub fn compute_without_store(mut self, computes: bool) -> Self {
         self.computes = computes;
+        self
+    }
+
+    /// Whether an entry that cannot be read is a miss for [`Cache::lookup`] and for callers with a computation, of which one
+    /// replaces it. If not, they get the error, as [`Cache::get`] always does. Default: true.
+    #[must_use]
+    pub fn replace_unreadable(mut self, replaces: bool) -> Self {
+        self.replaces_unreadable = replaces;
         self
     }
 
@@ -82,6 +92,10 @@ impl Resilience {
         Some(self.stale_copies).filter(|age| !age.is_zero())
     }
 
+    pub(super) fn replaces_unreadable(self) -> bool {
+        self.replaces_unreadable
+    }
+
     pub(super) fn soft(self) -> Duration {
         self.soft_timeout
     }
@@ -91,26 +105,18 @@ impl Resilience {
     }
 }
 
-/// The shortest time between two log messages about outages.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Limits the log messages about outages. Cheap to clone.
-#[derive(Debug, Clone, Default)]
-pub(super) struct OutageLog(Arc<Mutex<OutageLogState>>);
-
-#[derive(Debug, Default)]
-struct OutageLogState {
-    logged_at: Option<Instant>,
-    /// How many reads were served without the store since the last message.
-    reads: u64,
+/// Whether an error means that the store cannot be used at the moment. The reason does not matter: passwords, permissions and
+/// certificates change under a running service, too.
+pub(super) fn is_outage(error: &Error) -> bool {
+    matches!(error, Error::Unavailable(_)) || is_full(error)
 }
 
-/// Whether an error means that the store cannot help any caller at the moment, whatever the request. A missing permission or an
-/// unknown command does not count: it is a mistake that must be seen.
-pub(super) fn is_outage(error: &Error) -> bool {
-    let refused =
-        matches!(error, Error::Unavailable(Unavailable { why: UnavailableReason::Refused(_) | UnavailableReason::ReadOnly, .. }));
-    matches!(error, Error::Unavailable(unavailable) if unavailable.is_transient()) || refused || is_full(error)
+/// Whether the call itself is wrong, whatever the state of the cache. Computing the value would hide that.
+pub(super) fn is_mistake(error: &Error) -> bool {
+    match error {
+        Error::Invalid(invalid) => !matches!(invalid, Invalid::ForeignKey { .. } | Invalid::NotYet { .. }),
+        error => matches!(error, Error::Denied(_)),
+    }
 }
 
 /// Whether the store answers reads but has no memory left for writes.
@@ -119,34 +125,54 @@ fn is_full(error: &Error) -> bool {
 }
 
 impl Cache {
-    /// Looks an entry up without the store, which failed with `error`. `endless`: the caller waits for a value without a
-    /// deadline.
-    pub(super) async fn lookup_without_store(
+    /// Looks an entry up in this process alone, because of `error`.
+    pub(super) async fn lookup_without_store<T>(
         &self,
-        key: &str,
-        name: &str,
-        endless: bool,
+        lookup: Lookup<'_>,
         error: Error,
-    ) -> Result<Found<Bytes>, Error> {
-        if let Some(value) = self.outage_copy(key, &error) {
+        read: &impl Fn(Bytes) -> Result<T, Error>,
+    ) -> Result<Found<T>, Error> {
+        if let Some(Ok(value)) = self.outage_copy(lookup.key, &error).map(read) {
             return Ok(Found::Hit(value));
         }
-        if !endless || !self.inner.resilience.computes {
-            return Err(error);
-        }
-        self.refuse_recursion(key, name)?;
-        self.inner.outage_log.record(self, &error);
-        Ok(match self.inner.in_process.join(key).await {
-            Ok(permit) => {
-                self.inner.metrics.computed_without_store();
-                Found::Vacant(Vacancy::without_claim(self.clone(), permit))
-            }
-            Err(ComputeOutcome::Value(value)) => {
-                self.inner.metrics.computed_without_store();
-                Found::Hit(value)
-            }
+        self.allow_without_store(lookup.wait, error)?;
+        self.refuse_recursion(lookup.key, lookup.name)?;
+        Ok(match self.inner.in_process.join(lookup.key).await {
+            Ok(permit) => self.unclaimed(permit),
+            Err(ComputeOutcome::Value(value)) => match read(value) {
+                Ok(value) => {
+                    self.inner.metrics.computed_without_store();
+                    Found::Hit(value)
+                }
+                // The other caller has another type.
+                Err(_) => self.unclaimed(self.inner.in_process.unshared(lookup.key)),
+            },
             Err(ComputeOutcome::Failed(why)) => Found::Failed(why),
         })
+    }
+
+    /// Has the caller compute a value whose entry has no name, because of `error`. Without a name, nobody can share it.
+    pub(super) fn lookup_without_key<T>(&self, wait: Duration, error: Error) -> Result<Found<T>, Error> {
+        if is_mistake(&error) {
+            return Err(error);
+        }
+        self.allow_without_store(wait, error)?;
+        Ok(self.unclaimed(self.inner.in_process.unshared("")))
+    }
+
+    /// Returns the error, unless the caller needs a value in any case and may compute it.
+    fn allow_without_store(&self, wait: Duration, error: Error) -> Result<(), Error> {
+        if !is_endless(wait) || !self.inner.resilience.computes {
+            return Err(error);
+        }
+        self.warn_without_store(&error);
+        Ok(())
+    }
+
+    fn unclaimed<T>(&self, permit: ComputePermit) -> Found<T> {
+        Fallback::ComputeWithoutStore.count();
+        self.inner.metrics.computed_without_store();
+        Found::Vacant(Vacancy::without_claim(self.clone(), permit))
     }
 
     /// A copy in this process that can be served in place of the entry, after the store failed with `error`.
@@ -156,29 +182,8 @@ impl Cache {
             return None;
         }
         let value = self.near_cache()?.get_old(key, self.inner.resilience.max_copy_age()?)?;
-        self.inner.outage_log.record(self, error);
+        self.warn_without_store(error);
         self.inner.metrics.outage_copy();
         Some(value)
-    }
-}
-
-impl OutageLog {
-    /// Counts a read that is served without the store, and logs the count from time to time.
-    fn record(&self, cache: &Cache, error: &Error) {
-        let now = Instant::now();
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        state.reads += 1;
-        if state.logged_at.is_some_and(|logged_at| now.duration_since(logged_at) < LOG_INTERVAL) {
-            return;
-        }
-        let reads = std::mem::take(&mut state.reads);
-        state.logged_at = Some(now);
-        drop(state);
-        tracing::warn!(
-            cache = cache.name(),
-            reads,
-            %error,
-            "the store is away: serving old copies, and computing values without storing them"
-        );
     }
 }

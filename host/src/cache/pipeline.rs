@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use super::CacheLimits;
 use super::format::{EntryFormat, Formats};
 use super::named_keys::NamedKeys;
+use super::version::split_version;
 use crate::cbor;
 use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
 use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind};
@@ -26,6 +27,8 @@ pub(super) struct Pipeline {
     pub(super) cache: String,
     /// The start of the store's key of every entry.
     pub(super) key_prefix: String,
+    /// The end of these keys, which has the version of the cache.
+    pub(super) key_suffix: String,
     pub(super) identity: Option<Registered<dyn Identity>>,
     pub(super) serializer: Option<Registered<dyn Serializer>>,
     pub(super) compressor: Option<Registered<dyn Compressor>>,
@@ -88,7 +91,7 @@ impl Pipeline {
         if let Err(why) = self.check_key(key, content) {
             return immediate(Err(why));
         }
-        let Some(stage) = &self.identity else { return immediate(Ok(self.with_prefix(&escape(key)))) };
+        let Some(stage) = &self.identity else { return immediate(Ok(self.full_key(&escape(key)))) };
         let named = move |identity| {
             let name = self.key_from_identity(stage, identity)?;
             if !stage.stage().must_separate_keys() || self.named_keys.record(&name, Digest::of_key(&self.cache, key, content)) {
@@ -118,19 +121,20 @@ impl Pipeline {
         let failed = stage_error(stage, StageKind::Identity, "name an entry");
         let identity = identity.map_err(failed)?;
         if stage.stage().escapes() {
-            return Ok(self.with_prefix(&identity));
+            return Ok(self.full_key(&identity));
         }
         if identity.is_empty() {
             return Err(failed(StageFault::Refused("it gave an empty text".to_owned())));
         }
         check_output(identity.len(), self.limits.key_bytes.saturating_add(IDENTITY_ROOM)).map_err(failed)?;
-        Ok(self.with_prefix(&escape_last(&identity)))
+        Ok(self.full_key(&escape_last(&identity)))
     }
 
-    fn with_prefix(&self, identity: &str) -> String {
-        let mut key = String::with_capacity(self.key_prefix.len() + identity.len());
+    fn full_key(&self, identity: &str) -> String {
+        let mut key = String::with_capacity(self.key_prefix.len() + identity.len() + self.key_suffix.len());
         key.push_str(&self.key_prefix);
         key.push_str(identity);
+        key.push_str(&self.key_suffix);
         key
     }
 
@@ -139,13 +143,14 @@ impl Pipeline {
     pub(super) fn key_filter(&self, pattern: Glob) -> (Glob, impl Fn(&str) -> bool + Send + Sync) {
         let hint = match &self.identity {
             None => pattern.hint(escape_char),
-            Some(stage) => stage.stage().hint(&pattern),
+            // The second hint allows for a version after the identity.
+            Some(stage) => stage.stage().hint(&pattern).hint(|c, stored| stored.push(c)),
         };
         let matches = move |rest: &str| match &self.identity {
             _ if is_tag(rest) => false,
-            Some(stage) if stage.stage().escapes() => pattern.matches(&stage.stage().matched(rest)),
+            Some(stage) if stage.stage().escapes() => pattern.matches(&stage.stage().matched(split_version(rest).0)),
             // A key that cannot be unescaped is not an entry of this library.
-            identity => unescape(rest).is_some_and(|text| {
+            identity => unescape(split_version(rest).0).is_some_and(|text| {
                 let text = identity.as_ref().map_or(Cow::Borrowed(&*text), |stage| stage.stage().matched(&text));
                 pattern.matches(&text)
             }),
@@ -155,6 +160,7 @@ impl Pipeline {
 
     /// The caller's key for a store's key without its prefix, and the digest of its content if the identity shows it.
     pub(super) fn original_key(&self, rest: &str) -> (String, Option<String>) {
+        let (rest, _) = split_version(rest);
         match &self.identity {
             Some(stage) if stage.stage().escapes() => {
                 let content = rest.split_once(':').map(|(_, digest)| digest.to_owned());

@@ -39,7 +39,7 @@ impl Cache {
     /// [`Invalid::Type`] if the value is not a `T`, and those of [`Cache::get_cbor`].
     pub async fn get<T: DeserializeOwned>(&self, key: impl Into<Key<'_>>) -> Result<Option<T>, Error> {
         let value = self.read(&key.into()).await?;
-        Ok(value.map(|value| cbor::from_slice(&value)).transpose()?)
+        value.map(|value| self.value_from_cbor(&value)).transpose()
     }
 
     /// Returns the values of many entries, in the order of the keys.
@@ -52,7 +52,7 @@ impl Cache {
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<T>>, Error> {
         let keys = self.collect_batch(keys.into_iter().map(Into::into))?;
-        self.read_many(keys.iter().map(Key::parts), |value| Ok(cbor::from_slice(&value)?)).await
+        self.read_many(keys.iter().map(Key::parts), |value| self.value_from_cbor(&value)).await
     }
 
     /// Returns the bytes of an entry that was set by [`Cache::set_bytes`], or of any CBOR byte string; `None` if there is no

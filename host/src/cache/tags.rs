@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join};
-use tokio::time::Instant;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::Cache;
 use super::metrics::Operation;
@@ -19,6 +21,9 @@ use crate::envelope::{Generation, Tag, TagState, is_tagged, tags};
 use crate::error::{Error, Invalid};
 use crate::names::{check_tag, check_tags, tag_key};
 use crate::store::{INVALIDATION_RETENTION, Store, TagRequest, TagVersion};
+
+/// For how long, at least, the store keeps the generation of a tag for a computation without a renewal.
+pub(super) const TAG_LEASE: Millis = Millis::seconds(60);
 
 /// Which tags must not have been invalidated for a computed value to be stored.
 #[derive(Debug, Clone, Default)]
@@ -176,6 +181,20 @@ impl Cache {
             invalidated: versions.iter().map(|version| version.invalidated).collect(),
             received: Instant::now(),
         })
+    }
+
+    /// Has the store keep the generations of this handle's tags during a computation, until the result is dropped.
+    pub(super) fn renew_tags(&self) -> Option<AbortOnDropHandle<()>> {
+        let runtime = Handle::try_current().ok().filter(|_| !self.tags.is_empty())?;
+        let cache = self.clone();
+        Some(AbortOnDropHandle::new(runtime.spawn(async move {
+            loop {
+                sleep(TAG_LEASE.duration() / 3).await;
+                if let Err(error) = cache.tag_snapshot(&cache.tags, Some(TAG_LEASE)).await {
+                    tracing::debug!(cache = cache.name(), %error, "the tags of a computation could not be renewed: trying again");
+                }
+            }
+        })))
     }
 
     /// The present generations of these tags, for a value that is kept for this long; `None` if a tag was invalidated since the

@@ -17,6 +17,8 @@ use crate::store::{Entry, EntryStore};
 mod builder;
 mod compute;
 mod custom_stages;
+mod failing_source;
+mod fallbacks;
 mod formats;
 mod herd;
 mod inspect;
@@ -28,6 +30,7 @@ mod recursion;
 mod refresh;
 mod tags;
 mod tuning;
+mod version;
 
 fn caches() -> Caches {
     Caches::new(Arc::new(MemoryStore::new()))

@@ -12,18 +12,19 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 
+use super::failure_notice::{NOTICE_TIME, notice};
 use super::flights::Background;
 use super::freshness::EntryLifetime;
 use super::in_process::{ComputeOutcome, ComputePermit};
 use super::metrics::Operation;
 use super::outage::is_outage;
 use super::pipeline::check_cbor;
-use super::tags::TagPreconditions;
+use super::tags::{TAG_LEASE, TagPreconditions};
 use super::write::WritePlan;
 use super::{Cache, Inner};
 use crate::backoff::{back_off, random};
-use crate::cbor;
 use crate::clock::{Millis, after, millis};
 use crate::envelope::{Claim, Envelope, PayloadKind, has_no_value, tags};
 use crate::error::{Error, Invalid};
@@ -43,6 +44,7 @@ pub struct Vacancy {
     /// The claim in the store; `None` if the store was away.
     lease: Option<Box<ClaimLease>>,
     preconditions: Box<TagPreconditions>,
+    _tag_renewal: Option<AbortOnDropHandle<()>>,
     /// The exclusive right to compute the value in this process.
     pub(super) permit: ComputePermit,
 }
@@ -74,31 +76,27 @@ pub(super) struct ReleaseOnDrop {
 /// How long a request that was given up may still be on its way, on another connection than the one that releases its claim.
 const IN_FLIGHT_TIME: Duration = Duration::from_millis(100);
 
-/// For how long, at least, the store keeps the generations of the tags that are known when a computation begins. The value of a
-/// longer computation may not be stored.
-const COMPUTE_TIME: Millis = Millis::seconds(3_600);
-
 /// How much of an error's text is stored, in bytes.
 const MAX_ERROR_TEXT: usize = 1024;
 
 impl Vacancy {
     pub(super) async fn new(cache: Cache, lease: ClaimLease) -> Result<Self, Error> {
         // The tags are read before anything is computed. It is not known yet how long the value will be kept.
-        let mut known = cache.tag_snapshot(&cache.tags, Some(COMPUTE_TIME)).await?.tags.to_vec();
+        let mut known = cache.tag_snapshot(&cache.tags, Some(TAG_LEASE)).await?.tags.to_vec();
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
         let preconditions = Box::new(TagPreconditions { began: Some(Instant::now()), known });
         let permit = cache.inner.in_process.begin(&lease.release.key);
-        Ok(Self { cache, lease: Some(Box::new(lease)), preconditions, permit })
+        Ok(Self { _tag_renewal: cache.renew_tags(), cache, lease: Some(Box::new(lease)), preconditions, permit })
     }
 
     /// A vacancy that the store does not know about, because it is away.
     pub(super) fn without_claim(cache: Cache, permit: ComputePermit) -> Self {
-        Self { cache, lease: None, preconditions: Box::default(), permit }
+        Self { cache, lease: None, preconditions: Box::default(), _tag_renewal: None, permit }
     }
 
-    /// Whether the store recorded the claim. If not, the store was away: other processes may compute the same value, and this one
-    /// is not stored.
+    /// Whether the store recorded the claim. If not, the store was away or the entry could not be used: other processes may
+    /// compute the same value, and this one is not stored.
     #[must_use]
     pub fn is_claimed(&self) -> bool {
         self.lease.is_some()
@@ -112,7 +110,7 @@ impl Vacancy {
     /// Those of [`Cache::set`]. After [`Error::Unavailable`] it is not known whether the value was stored; after any other error
     /// it was not.
     pub async fn fill<T: Serialize + ?Sized>(self, value: &T, expire: Option<Duration>) -> Result<bool, Error> {
-        self.fill_cbor(cbor::to_vec(value)?.into(), expire).await
+        self.fill_cbor(self.encode(value)?, expire).await
     }
 
     /// [`Vacancy::fill`] with a value that is CBOR. It can be repeated after an error; after an answer it returns false.
@@ -139,7 +137,7 @@ impl Vacancy {
         expire: Option<Duration>,
         tags: impl IntoIterator<Item = S>,
     ) -> Result<bool, Error> {
-        self.fill_tagged_cbor(cbor::to_vec(value)?.into(), expire, tags).await
+        self.fill_tagged_cbor(self.encode(value)?, expire, tags).await
     }
 
     /// [`Vacancy::fill_tagged`] with a value that is CBOR. It can be repeated after an error; after an answer it returns false.
@@ -153,15 +151,24 @@ impl Vacancy {
         tags: impl IntoIterator<Item = S>,
     ) -> Result<bool, Error> {
         let given = tags.into_iter().map(|tag| tag.as_ref().to_owned());
-        let tags = check_tags(self.cache.tags.iter().cloned().chain(given))?;
+        let tags =
+            check_tags(self.cache.tags.iter().cloned().chain(given)).inspect_err(|error| self.cache.count_not_stored(error))?;
         self.fill_with_tags(value, expire, &tags).await
+    }
+
+    /// The computed value as CBOR.
+    pub(super) fn encode<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes, Error> {
+        self.cache.value_to_cbor(value).inspect_err(|error| self.cache.count_not_stored(error))
     }
 
     async fn fill_with_tags(&self, value: Bytes, expire: Option<Duration>, tags: &[String]) -> Result<bool, Error> {
         if self.lease.as_deref().is_some_and(ClaimLease::is_answered) {
             return Ok(false);
         }
-        self.fill_for(value, self.cache.inner.expiry.lifetime(expire)?, tags).await
+        match self.cache.inner.expiry.lifetime(expire) {
+            Ok(lifetime) => self.fill_for(value, lifetime, tags).await,
+            Err(error) => Err(self.not_stored(value, tags, error).await),
+        }
     }
 
     async fn fill_for(&self, value: Bytes, lifetime: EntryLifetime, tags: &[String]) -> Result<bool, Error> {
@@ -173,11 +180,34 @@ impl Vacancy {
         if self.permit.has_waiters() {
             self.share_value(&value).await?;
         }
-        let filled = self.fill_claimed(lease, value.clone(), lifetime, tags).await;
-        if filled.as_ref().is_err_and(is_outage) {
-            self.share_value(&value).await?;
+        match self.fill_claimed(lease, value.clone(), lifetime, tags).await {
+            Err(error) => Err(self.not_stored(value, tags, error).await),
+            filled => filled,
         }
-        filled
+    }
+
+    /// Counts a value that cannot be stored, and gives it to the callers in this process that wait for it. They would otherwise
+    /// compute it one after another, each with the same error.
+    async fn not_stored(&self, value: Bytes, tags: &[String], error: Error) -> Error {
+        self.cache.count_not_stored(&error);
+        let Ok(value) = check_cbor(value).await else { return error };
+        self.permit.finish(ComputeOutcome::Value(value.clone()));
+        let (flights, key) = (&self.cache.inner.flights, self.permit.key());
+        // A store that does not answer is not asked again: its waiters find that out themselves.
+        let is_away = is_outage(&error) && error.is_transient();
+        if !is_away && flights.has_waiters(key) && Box::pin(self.is_current(tags)).await == Ok(true) {
+            flights.share(key, ComputeOutcome::Value(value));
+        }
+        error
+    }
+
+    /// Whether the entry still has the claim, and no tag was invalidated during the computation.
+    async fn is_current(&self, tags: &[String]) -> Result<bool, Error> {
+        let Some(ClaimLease { release, .. }) = self.lease.as_deref() else { return Ok(false) };
+        let renewal =
+            ClaimRenewal { key: &release.key, claim: release.claim, lease: release.lease, serves: release.serves_stale() };
+        Ok(self.cache.tags_if_unchanged(tags, Some(TAG_LEASE), &self.preconditions).await?.is_some()
+            && self.cache.inner.store.prolong(renewal).await?)
     }
 
     /// Gives the value to the callers in this process that wait for it while the store is away.
@@ -203,8 +233,7 @@ impl Vacancy {
             lease.set_answered();
             return Ok(false);
         };
-        let took = u32::try_from(millis(release.requested_at.elapsed())).unwrap_or(u32::MAX);
-        let plan = WritePlan { condition: WriteCondition::Claimed(release.claim), took, tags };
+        let plan = WritePlan { condition: WriteCondition::Claimed(release.claim), took: release.took(), tags };
         let request = self.cache.encode(release.key.clone(), value, lifetime, plan).await?;
         self.cache.count_entries(std::iter::once(&request.entry))?;
         let _invalidation = self.cache.invalidate_local(std::slice::from_ref(&release.key));
@@ -222,7 +251,8 @@ impl Vacancy {
 
     /// Reports that the computation failed, and lets [`Tuning`](super::Tuning) decide what follows, as
     /// [`Cache::get_or_try_insert_with`] does: either nobody tries again for the time that it sets, as after [`Vacancy::fail`],
-    /// or the next caller tries at once.
+    /// or the next caller tries at once. If this caller has itself waited for a computation that gave no value, all callers that
+    /// still wait get [`Found::Failed`](super::Found::Failed), so that they do not try one after another.
     ///
     /// Returns the value to use in place of the error, if the tuning allows one: the stale value, or the entry's new value if it
     /// was set meanwhile.
@@ -232,7 +262,7 @@ impl Vacancy {
     /// caller tries at once. Those of [`Cache::get`] if the value cannot be read.
     pub async fn computation_failed<T: DeserializeOwned>(self, why: &str) -> Result<Option<T>, Error> {
         let value = self.computation_failed_cbor(why).await?;
-        Ok(value.map(|value| cbor::from_slice(&value)).transpose()?)
+        value.map(|value| self.cache.value_from_cbor(&value)).transpose()
     }
 
     /// [`Vacancy::computation_failed`] with the value as CBOR. It can be repeated after an error; after an answer it returns no
@@ -244,6 +274,8 @@ impl Vacancy {
         let rules = &self.cache.inner.expiry.rules;
         if rules.cache_failures().is_some() {
             self.share_failure(why);
+        } else {
+            self.fail_waiters(why).await;
         }
         let Some(lease) = self.lease.as_deref().filter(|lease| rules.retry_after().is_some() && !lease.is_answered()) else {
             return Ok(None);
@@ -296,6 +328,28 @@ impl Vacancy {
         self.record_failure(lease, why, retry_after, has_stale).await
     }
 
+    /// Gives the failure to the callers in all processes that wait for the value, unless this was the first attempt.
+    pub(super) async fn fail_waiters(&self, why: &str) {
+        if !self.permit.is_retry {
+            return;
+        }
+        self.share_failure(why);
+        let Some(lease) = self.lease.as_deref().filter(|lease| !lease.is_answered()) else { return };
+        // Nobody waits while there is a stale value.
+        if lease.stale.is_some() && lease.release.serves_stale() {
+            return;
+        }
+        let envelope = notice(self.cache.inner.store.now(), lease.release.took());
+        let stored = async { self.store_failure(lease, envelope, why, Millis::new("expire", NOTICE_TIME)?).await };
+        match stored.await {
+            // The claim was void, so the others wait for another computation.
+            Ok(false) => return,
+            Ok(true) => lease.set_answered(),
+            Err(error) => tracing::debug!(cache = self.cache.name(), %error, "other processes do not learn of a failure"),
+        }
+        self.cache.inner.flights.share(&lease.release.key, ComputeOutcome::Failed(truncate(why).to_owned()));
+    }
+
     /// Gives the failure to the callers in this process that wait for the value while the store is away.
     fn share_failure(&self, why: &str) {
         self.permit.finish(ComputeOutcome::Failed(truncate(why).to_owned()));
@@ -309,14 +363,17 @@ impl Vacancy {
             store.abandon(release.request(Some(retry_after))).await?
         } else {
             let envelope = Envelope { holds: PayloadKind::Failure, created: store.now(), ..Envelope::default() };
-            let entry = Entry { key: release.key.clone(), bytes: envelope.seal(truncate(why).as_bytes())? };
-            self.cache.count_entries(std::iter::once(&entry))?;
-            let replaces = WriteCondition::Claimed(release.claim);
-            let request = FillRequest { entry, replaces, due: None, kept: Some(retry_after) };
-            store.fill(&[request]).await.pop().unwrap_or(Ok(false))?
+            self.store_failure(lease, envelope, why, retry_after).await?
         };
         lease.set_answered();
         Ok(recorded)
+    }
+
+    async fn store_failure(&self, lease: &ClaimLease, envelope: Envelope, why: &str, kept: Millis) -> Result<bool, Error> {
+        let entry = Entry { key: lease.release.key.clone(), bytes: envelope.seal(truncate(why).as_bytes())? };
+        self.cache.count_entries(std::iter::once(&entry))?;
+        let request = FillRequest { entry, replaces: WriteCondition::Claimed(lease.release.claim), due: None, kept: Some(kept) };
+        self.cache.inner.store.fill(&[request]).await.pop().unwrap_or(Ok(false))
     }
 
     /// The entry as other callers get it now, after another claim or value has replaced this claim.
@@ -432,6 +489,11 @@ impl ReleaseOnDrop {
     /// The request that releases the claim.
     fn request(&self, retry_after: Option<Millis>) -> ClaimRelease<'_> {
         ClaimRelease { key: &self.key, claim: self.claim, rest: retry_after, left: time_left(self.stale_until) }
+    }
+
+    /// For how many milliseconds the value has been computed.
+    fn took(&self) -> u32 {
+        u32::try_from(millis(self.requested_at.elapsed())).unwrap_or(u32::MAX)
     }
 
     fn serves_stale(&self) -> bool {

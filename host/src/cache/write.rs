@@ -47,8 +47,8 @@ impl Cache {
         value: &T,
         expire: Option<Duration>,
     ) -> Result<(), Error> {
-        let value = cbor::to_vec(value)?;
-        self.write(&key.into(), value.into(), expire).await
+        let value = self.value_to_cbor(value)?;
+        self.write(&key.into(), value, expire).await
     }
 
     /// Stores many values. If a key occurs several times, its last value counts. After an error, some may have been stored.
@@ -61,7 +61,7 @@ impl Cache {
         entries: impl IntoIterator<Item = (K, T)>,
         expire: Option<Duration>,
     ) -> Result<(), Error> {
-        let entries = entries.into_iter().map(|(key, value)| Ok((key.into(), Bytes::from(cbor::to_vec(&value)?))));
+        let entries = entries.into_iter().map(|(key, value)| Ok((key.into(), self.value_to_cbor(&value)?)));
         let entries = self.collect_batch(entries)?.into_iter().collect::<Result<Vec<(Key<'_>, Bytes)>, Error>>()?;
         self.write_many(entries.iter().map(|(key, value)| (key.parts(), value.clone())), expire).await
     }
@@ -251,7 +251,7 @@ impl Cache {
         let now = self.inner.store.now();
         // The store replaces this by a time of its own clock.
         let expires = lifetime.due.map(|due| now.saturating_add(due.millis()));
-        let timestamps = Timestamps { created: now, expires, took: if lifetime.due.is_some() { took } else { 0 } };
+        let timestamps = Timestamps { created: now, expires, took };
         let bytes = self.inner.pipeline.wrap(&key, value, timestamps, &tags)?;
         Ok(FillRequest { entry: Entry { key, bytes }, replaces: condition, due: lifetime.due, kept: lifetime.kept })
     }

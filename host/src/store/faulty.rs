@@ -243,7 +243,7 @@ impl EntryStore for Faulty {
     }
 
     fn watch_entry<'a>(&'a self, key: &'a str) -> Reply<'a, Watch> {
-        Box::pin(self.unless_away(self.inner.watch_entry(key)))
+        Box::pin(self.unless_away(async move { self.with_faults(Op::Watch, self.inner.watch_entry(key)).await? }))
     }
 
     fn get<'a>(&'a self, key: &'a str) -> Reply<'a, Option<Bytes>> {
@@ -276,6 +276,10 @@ impl EntryStore for Faulty {
 
     fn discard<'a>(&'a self, key: &'a str, seen: &'a Bytes) -> Reply<'a, ()> {
         Box::pin(self.unless_away(self.inner.discard(key, seen)))
+    }
+
+    fn replace<'a>(&'a self, entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> Reply<'a, bool> {
+        Box::pin(self.unless_away(async move { self.with_faults(Op::Claim, self.inner.replace(entry, seen, expire)).await? }))
     }
 
     fn tag<'a>(&'a self, tags: &'a [TagRequest]) -> Reply<'a, Vec<TagVersion>> {

@@ -21,8 +21,8 @@ async fn computed_value_gets_its_own_expiry() {
     // An entry that exists keeps its expiry.
     let known = cache.get_or_try_insert_with_expiry("long", || async { Err::<(String, Duration), _>("not called") }).await;
     assert_eq!(known.unwrap(), "token");
-    let refused = cache.get_or_try_insert_with_expiry("zero", || async { Ok::<_, Infallible>((1, Duration::ZERO)) }).await;
-    assert_eq!(refused, Err(ComputeError::Cache(Invalid::TooShort { what: "expire" }.into())));
+    let expired = cache.get_or_try_insert_with_expiry("zero", || async { Ok::<_, Infallible>((1, Duration::ZERO)) }).await;
+    assert_eq!((expired, cache.exists("zero").await), (Ok(1), Ok(false)));
 }
 
 #[tokio::test(start_paused = true)]

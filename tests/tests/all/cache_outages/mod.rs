@@ -95,3 +95,60 @@ async fn copies_stand_in_for_a_server_that_is_gone() {
     assert!(cache.delete("a").await.is_err());
     assert_eq!(get(&cache, 4, &computed).await, 4, "a deleted value is served");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_are_computed_whatever_the_server_refuses() {
+    for commands in [
+        "CONFIG SET maxmemory 1",
+        "CONFIG SET min-replicas-to-write 1",
+        "ACL SETUSER default -@scripting",
+        "ACL SETUSER default -@write",
+        "ACL SETUSER default resetkeys",
+        "CONFIG SET requirepass changed;CLIENT KILL TYPE normal",
+        "LPUSH cache:pages:a item",
+    ] {
+        let server = Server::start().unwrap();
+        let cache = caches(&server).await.open("pages", None).unwrap();
+        let mut operator = server.connection().unwrap();
+        for command in commands.split(';') {
+            redis::Cmd::new().arg(command.split(' ').collect::<Vec<_>>()).exec(&mut operator).unwrap();
+        }
+        let computed = AtomicUsize::new(0);
+        assert_eq!(join_all((0..8).map(|_| get(&cache, 1, &computed))).await, [1; 8], "{commands}");
+    }
+}
+
+/// Handles that share nothing but the server.
+async fn processes(server: &Server) -> Vec<Cache> {
+    let options = StoreOptions { response_timeout: SOON, connect_timeout: SOON };
+    join_all((0..8).map(async |_| Caches::new(store::open(&server.url(), &options).await.unwrap()).open("pages", None).unwrap()))
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unreadable_entry_is_replaced_once_among_all_processes() {
+    let server = Server::start().unwrap();
+    let all = processes(&server).await;
+    for damage in [&["PING"][..], &["APPEND", "cache:pages:a", "?"], &["SET", "cache:pages:a", ""]] {
+        all[0].set("a", "another type", None).await.unwrap();
+        server.command::<()>(damage).unwrap();
+        let computed = AtomicUsize::new(0);
+        assert_eq!(join_all(all.iter().cycle().take(32).map(|cache| get(cache, 1, &computed))).await, [1; 32]);
+        assert_eq!((computed.into_inner(), all[0].get("a").await), (1, Ok(Some(1))));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failing_source_is_not_asked_by_every_process() {
+    let server = Server::start().unwrap();
+    let (all, attempts) = (processes(&server).await, AtomicUsize::new(0));
+    let fail = || async {
+        attempts.fetch_add(1, Ordering::Relaxed);
+        tokio::time::sleep(ANSWER).await;
+        Err::<u32, _>("no luck")
+    };
+    join_all(all.iter().cycle().take(32).map(|cache| cache.get_or_try_insert_with("a", fail))).await;
+    // Two, unless a process is too busy to read the notice in time.
+    assert!(attempts.load(Ordering::Relaxed) <= 4, "{attempts:?}");
+    assert_eq!(get(&all[0], 1, &attempts).await, 1);
+}

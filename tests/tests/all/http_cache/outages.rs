@@ -45,6 +45,18 @@ async fn http_cache_serves_while_its_server_is_killed_and_restarted() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn http_cache_replaces_a_damaged_entry() {
+    let server = Server::start().unwrap();
+    let process = Process::start(&server, HttpCacheOptions::default(), &Arc::default()).await;
+    hits_again(&process).await;
+    for key in server.command::<Vec<String>>(&["KEYS", "*hit*"]).unwrap() {
+        server.command::<()>(&["SET", &key, "damaged"]).unwrap();
+    }
+    assert!(!process.get("/hit").await.1);
+    hits_again(&process).await;
+}
+
 /// Waits until responses are stored.
 async fn hits_again(process: &Process) {
     let begun = Instant::now();

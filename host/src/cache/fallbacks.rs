@@ -1,0 +1,95 @@
+//! Counts the faults that a cache hides from its callers, and logs them from time to time.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout};
+
+use super::Cache;
+use crate::envelope::EntryHeader;
+use crate::error::Error;
+use crate::fallback::Fallback;
+use crate::store::Watch;
+
+/// The shortest time between two warnings of one kind.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How much later than the reply to a poll a notification can arrive, as it has a connection of its own.
+const NOTIFICATION_DELAY: Duration = Duration::from_secs(2);
+
+/// Limits the warnings of all caches of a store.
+#[derive(Debug, Default)]
+pub(super) struct Warnings {
+    without_store: RateLimit,
+    unreadable: RateLimit,
+    not_stored: RateLimit,
+}
+
+/// When the last warning was logged, and how many events there have been since.
+#[derive(Debug, Default)]
+struct RateLimit(Mutex<(Option<Instant>, u64)>);
+
+impl RateLimit {
+    /// Counts an event. If a warning is due, returns the number of events that it stands for.
+    fn record(&self) -> Option<u64> {
+        let (logged_at, events) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *events += 1;
+        if logged_at.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
+            return None;
+        }
+        *logged_at = Some(Instant::now());
+        Some(std::mem::take(events))
+    }
+}
+
+impl Cache {
+    pub(super) fn warn_without_store(&self, error: &Error) {
+        if let Some(reads) = self.inner.warnings.without_store.record() {
+            let cache = self.name();
+            tracing::warn!(cache, reads, %error, "the cache cannot be used: serving old copies, and computing values without storing them");
+        }
+    }
+
+    pub(super) fn count_unreadable(&self, error: &Error) {
+        Fallback::UnreadableEntry.count();
+        if let Some(reads) = self.inner.warnings.unreadable.record() {
+            tracing::warn!(cache = self.name(), reads, %error, "an entry cannot be read: its value is computed again");
+        }
+    }
+
+    pub(super) fn count_not_stored(&self, error: &Error) {
+        Fallback::NotStored.count();
+        if let Some(values) = self.inner.warnings.not_stored.record() {
+            tracing::warn!(cache = self.name(), values, %error, "a computed value is not stored");
+        }
+    }
+}
+
+/// Counts an entry that a waiter found after a pause, unless its notification is only a little slower.
+pub(super) fn count_poll(stored: &Bytes, subscription: Option<Watch>) {
+    // A plain set sends no notification, so none was lost.
+    if EntryHeader::read(stored).is_none_or(|header| header.took == 0) {
+        return;
+    }
+    let (Some(mut watch), Ok(runtime)) = (subscription, Handle::try_current()) else { return Fallback::CachePoll.count() };
+    runtime.spawn(async move {
+        if timeout(NOTIFICATION_DELAY, watch.next()).await.is_err() {
+            Fallback::CachePoll.count();
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn warning_stands_for_all_events_since_the_last() {
+        let limit = RateLimit::default();
+        assert_eq!([(); 3].map(|()| limit.record()), [Some(1), None, None]);
+        tokio::time::advance(LOG_INTERVAL).await;
+        assert_eq!(limit.record(), Some(3));
+    }
+}

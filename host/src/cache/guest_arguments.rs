@@ -1,0 +1,68 @@
+//! What guests say through arguments that would otherwise be invalid: see `open` and `lookup-tagged` in `wit/cache.wit`.
+//!
+//! Unlike new functions, these let a guest link to every host of the same WIT version. The items are public for the SDK, whose
+//! native tests stand in for a host.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::read_memory::Reservation;
+use super::{Cache, CacheOptions, Caches, Found};
+use crate::error::{Corrupt, Error};
+
+/// Stands between the name of a cache and its version.
+const VERSION_MARK: &str = "\u{1f}version=";
+
+impl Caches {
+    /// [`Caches::open`] for a name that a version can follow. `check` can refuse the name itself.
+    #[doc(hidden)]
+    pub fn open_for_guest(
+        &self,
+        name: &str,
+        options: Option<CacheOptions>,
+        check: impl FnOnce(&str) -> Result<(), Error>,
+    ) -> Result<Cache, Error> {
+        match name.split_once(VERSION_MARK) {
+            Some((name, version)) => check(name).and_then(|()| self.with_version_of(name, version).open(name, options)),
+            None => check(name).and_then(|()| self.open(name, options)),
+        }
+    }
+}
+
+impl Cache {
+    /// [`Cache::lookup_cbor`] with the arguments of `lookup-tagged`.
+    #[doc(hidden)]
+    pub async fn lookup_for_guest(
+        &self,
+        key: &str,
+        content: Option<&[u8]>,
+        wait: Duration,
+        tags: &[String],
+    ) -> Result<Found<Bytes>, Error> {
+        self.lookup_tagged(key, content, wait, tags, &mut Reservation::default()).await
+    }
+
+    /// A lookup with tags, which can begin with the checksum of a value that the guest cannot decode.
+    pub(super) async fn lookup_tagged(
+        &self,
+        key: &str,
+        content: Option<&[u8]>,
+        wait: Duration,
+        tags: &[String],
+        reserved: &mut Reservation,
+    ) -> Result<Found<Bytes>, Error> {
+        let (rejected, tags) = split_checksum(tags).map_or((None, tags), |(checksum, tags)| (Some(checksum), tags));
+        let read = |value: Bytes| match rejected {
+            Some(checksum) if checksum == crc32fast::hash(&value) => Err(Corrupt::OtherType { key: key.to_owned() }.into()),
+            _ => Ok(value),
+        };
+        self.with_tags(tags)?.lookup_content(key, content, wait, reserved, read).await
+    }
+}
+
+fn split_checksum(tags: &[String]) -> Option<(u32, &[String])> {
+    let ([mark, checksum], tags) = tags.split_first_chunk()?;
+    let checksum = checksum.strip_prefix("unreadable=").filter(|_| mark.is_empty())?;
+    Some((checksum.parse().ok()?, tags))
+}

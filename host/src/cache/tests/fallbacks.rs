@@ -1,0 +1,221 @@
+//! A caller with a computation gets a value, whatever is wrong with the cache, and the fault is counted.
+
+use std::cell::Cell;
+
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use super::*;
+use crate::stage::{MaybeReady, Serializer};
+use crate::store::faulty::{Fault, Faulty, Op};
+use crate::test_recorder::TestRecorder;
+
+const SECOND: Duration = Duration::from_secs(1);
+const KEY: &str = "cache:pages:a";
+
+/// A store on which requests interleave.
+fn store() -> Arc<Faulty> {
+    Arc::new(Faulty { slow: true, ..Faulty::default() })
+}
+
+fn process(store: &Arc<Faulty>) -> CacheBuilder {
+    Caches::new(store.clone()).cache("pages")
+}
+
+/// Has eight callers in each process get a page. Returns how many computed it.
+async fn computations(processes: &[Cache]) -> usize {
+    let computed = Cell::new(0);
+    let compute = || async {
+        computed.set(computed.get() + 1);
+        sleep(SECOND).await;
+        page(1)
+    };
+    let callers = processes.iter().flat_map(|cache| (0..8).map(move |_| cache.get_or_insert_with("a", compute)));
+    for value in join_all(callers).await {
+        assert_eq!(value, Ok(page(1)));
+    }
+    computed.get()
+}
+
+fn count(recorder: &TestRecorder, kind: &str) -> u64 {
+    recorder.all().get(&format!("fallbacks_total kind={kind}")).map_or(0, |(count, _)| *count)
+}
+
+async fn put(store: &Faulty, bytes: impl Into<Bytes>) {
+    store.set(&Entry { key: KEY.into(), bytes: bytes.into() }, None).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_entry_is_replaced_by_one_computation() {
+    let herd = Herd { herd_timeout: 60 * SECOND, extend_timeout: 10 * SECOND };
+    for (how, age) in (0..5).flat_map(|how| [(how, 0), (how, 11)]) {
+        let recorder = TestRecorder::of("bellwether_");
+        let _installed = ::metrics::set_default_local_recorder(&recorder);
+        let store = store();
+        let open = || process(&store).herd(herd).expire(10 * SECOND).near(true);
+        let all = [(); 3].map(|()| open().open().unwrap());
+        match how {
+            0 => all[0].set("a", "another type", None).await.unwrap(),
+            1 => all[0].with_tags(["t"]).unwrap().set("a", "another type", None).await.unwrap(),
+            2 => open().serializer("json").open().unwrap().set("a", &page(2), None).await.unwrap(),
+            3 => put(&store, "no envelope").await,
+            _ => put(&store, "").await,
+        }
+        all[0].get::<Page>("a").await.unwrap_err();
+        sleep(age * SECOND).await;
+        assert_eq!(computations(&all).await, 1, "{how} {age}");
+        assert_eq!(all[0].get("a").await, Ok(Some(page(1))));
+        assert!(count(&recorder, "unreadable_entry") > 0 && count(&recorder, "compute_without_store") == 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn damaged_entry_gives_a_value_whichever_bit_has_changed() {
+    let store = store();
+    let cache = process(&store).open().unwrap().with_tags(["t"]).unwrap();
+    cache.set("a", &7, None).await.unwrap();
+    let whole = store.get(KEY).await.unwrap().unwrap();
+    for bit in 0..8 * whole.len() {
+        let mut bytes = whole.to_vec();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        put(&store, bytes).await;
+        assert_eq!(cache.get_or_insert_with("a", || async { 7 }).await, Ok(7), "{bit}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_entry_is_not_replaced_after_a_newer_write() {
+    let store = store();
+    let cache = process(&store).open().unwrap();
+    put(&store, "damaged").await;
+    // The write comes between the read of the lookup and its claim.
+    let (value, _) = tokio::join!(biased; cache.get_or_insert_with("a", || async { 1 }), cache.set("a", &2, None));
+    assert_eq!(value, Ok(2));
+    put(&store, "damaged").await;
+    let overtaken = || async { cache.set("a", &3, None).await.map(|()| 1) };
+    assert_eq!(cache.get_or_try_insert_with("a", overtaken).await, Ok(1));
+    assert_eq!(cache.get("a").await, Ok(Some(3)));
+}
+
+#[tokio::test]
+async fn unreadable_entry_is_an_error_if_the_setting_says_so() {
+    let cache = caches().with_resilience(Resilience::default().replace_unreadable(false)).open("pages", None).unwrap();
+    cache.set("a", "text", None).await.unwrap();
+    assert!(matches!(cache.get_or_insert_with("a", || async { 1 }).await, Err(Error::Invalid(Invalid::Type { .. }))));
+    assert_eq!(cache.get("a").await, Ok(Some("text".to_owned())));
+}
+
+/// A serializer that fails to read.
+#[derive(Debug)]
+struct WriteOnly(StageFault);
+
+impl Serializer for WriteOnly {
+    fn serialize(&self, value: Bytes) -> MaybeReady<'_, Bytes> {
+        MaybeReady::done(Ok(value))
+    }
+
+    fn deserialize(&self, _: Bytes) -> MaybeReady<'_, Bytes> {
+        MaybeReady::done(Err(self.0.clone()))
+    }
+}
+
+fn write_only(store: &Arc<Faulty>, fault: StageFault) -> Cache {
+    let stages = Stages::builtin().with_serializer("odd", Arc::new(WriteOnly(fault))).unwrap();
+    Caches::new(store.clone()).with_stages(stages).cache("pages").serializer("odd").open().unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn entry_stays_if_it_is_newer_or_its_stage_is_busy() {
+    let by = |serializer| Envelope { serializer, compressor: StageId::ZLIB, ..Envelope::default() }.seal(&[1]).unwrap();
+    for fault in [StageFault::Busy { max: 1 }, StageFault::Deadline(SECOND)] {
+        for bytes in [by(StageId::named("odd")), by(StageId(99)), Bytes::from_static(b"\x8bbwe\x09newer")] {
+            let store = store();
+            put(&store, bytes.clone()).await;
+            assert_eq!(computations(&[write_only(&store, fault.clone())]).await, 1);
+            assert_eq!(store.get(KEY).await, Ok(Some(bytes)));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn value_that_is_never_readable_is_not_computed_by_every_waiter() {
+    assert!(computations(&[write_only(&store(), StageFault::Refused("no".into()))]).await <= 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn value_that_cannot_be_stored_is_shared_and_counted() {
+    let recorder = TestRecorder::of("bellwether_");
+    let _installed = ::metrics::set_default_local_recorder(&recorder);
+    let limits = CacheLimits { value_bytes: 10, key_bytes: 3, ..CacheLimits::default() };
+    let cache = caches().with_policy(CachePolicy { limits, ..CachePolicy::default() }).open("pages", None).unwrap();
+    assert_eq!(computations(std::slice::from_ref(&cache)).await, 1);
+    assert_eq!(cache.get_or_insert_with("too long", || async { 1 }).await, Ok(1));
+    assert_eq!((count(&recorder, "not_stored"), count(&recorder, "compute_without_store")), (1, 1));
+    assert!(matches!(cache.get_or_insert_with("", || async { 1 }).await, Err(Error::Invalid(_))));
+    // A waiter does not get a value that was invalidated during its computation.
+    let cache = cache.with_tags(["t"]).unwrap();
+    let outdated = || async {
+        sleep(SECOND).await;
+        cache.invalidate_tag("t").await.map(|_| (1, Duration::ZERO))
+    };
+    let both = tokio::join!(cache.get_or_try_insert_with_expiry("b", outdated), cache.get_or_insert_with("b", || async { 2 }));
+    assert_eq!(both, (Ok(1), Ok(2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn permanent_refusal_of_the_store_is_an_outage() {
+    for op in [Op::Claim, Op::Fill] {
+        let store = store();
+        store.fail(op, Fault::Refused, usize::MAX);
+        assert_eq!(computations(&[process(&store).open().unwrap()]).await, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn poll_is_counted_only_if_a_notification_is_missing() {
+    let recorder = TestRecorder::of("bellwether_");
+    let _installed = ::metrics::set_default_local_recorder(&recorder);
+    let store = store();
+    let cache = process(&store).open().unwrap();
+    let computed = Envelope { serializer: StageId::CBOR, compressor: StageId::ZLIB, took: 1, ..Envelope::default() };
+    for (how, polls) in [("notified", 0), ("plain set", 0), ("lost", 1), ("no subscription", 2)] {
+        store.fail(Op::Watch, Fault::Refused, if how == "no subscription" { usize::MAX } else { 0 });
+        let Ok(Found::Vacant(vacancy)) = cache.lookup::<u8>("a", SECOND).await else { panic!() };
+        let write = async {
+            sleep(3 * SECOND).await;
+            match how {
+                "plain set" => cache.set("a", &1, None).await.unwrap(),
+                "lost" => put(&store, computed.seal(&[1]).unwrap()).await,
+                _ => assert!(vacancy.fill(&1, None).await.unwrap()),
+            }
+        };
+        assert_eq!(tokio::join!(cache.get_or_insert_with("a", || async { 2 }), write).0, Ok(1));
+        sleep(3 * SECOND).await;
+        assert_eq!(count(&recorder, "cache_poll"), polls, "{how}");
+        cache.delete("a").await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tag_of_a_computation_lasts_until_minutes_after_it() {
+    let store = store();
+    let cache = process(&store).expire(SECOND).open().unwrap().with_tags(["t"]).unwrap();
+    cache.get_or_insert_with("a", || sleep(600 * SECOND)).await.unwrap();
+    assert_eq!(cache.exists("a").await, Ok(true));
+    sleep(121 * SECOND).await;
+    assert_eq!(store.get("cache:pages:{}tag:t").await, Ok(None));
+}
+
+#[tokio::test]
+async fn guest_replaces_only_the_value_that_it_has_rejected() {
+    let caches = caches();
+    let cache = caches.open("pages", None).unwrap();
+    let strict = caches.with_resilience(Resilience::default().replace_unreadable(false)).open("pages", None).unwrap();
+    let rejection = [String::new(), format!("unreadable={}", crc32fast::hash(&[1]))];
+    let lookup = async |cache: &Cache| cache.lookup_for_guest("a", None, SECOND, &rejection).await;
+    cache.set("a", &2, None).await.unwrap();
+    assert!(matches!(lookup(&cache).await, Ok(Found::Hit(_))));
+    cache.set("a", &1, None).await.unwrap();
+    assert!(matches!(lookup(&strict).await, Err(Error::Corrupt(Corrupt::OtherType { .. }))));
+    assert!(matches!(lookup(&cache).await, Ok(Found::Vacant(vacancy)) if vacancy.is_claimed()));
+}

@@ -1,0 +1,61 @@
+//! Entries that a lookup cannot read: which of them are replaced, and how one caller among all processes gets to do that.
+
+use bytes::Bytes;
+
+use super::vacancy::ReleaseOnDrop;
+use super::{Cache, Vacancy};
+use crate::envelope::{EntryHeader, EntryOrigin, Envelope, StageId};
+use crate::error::{Corrupt, Error, Invalid, StageFault, StageKind};
+use crate::store::Entry;
+
+impl Cache {
+    /// Whether the entry is at fault for this error. It stays if other readers, or this one a moment later, may read it.
+    pub(super) fn is_replaceable(&self, stored: &[u8], error: &Error) -> bool {
+        match error {
+            // A newer release wrote it, or it is the entry of another key.
+            Error::Corrupt(Corrupt::Version { .. } | Corrupt::Flags { .. } | Corrupt::Tags { .. } | Corrupt::OtherKey { .. }) => {
+                false
+            }
+            Error::Corrupt(Corrupt::OtherStage { .. }) => !self.has_newer_stage(stored),
+            Error::Corrupt(_) | Error::Invalid(Invalid::Type { .. } | Invalid::Cbor { .. }) => true,
+            Error::Stage(stage) => matches!(stage.why, StageFault::Refused(_) | StageFault::Trapped(_) | StageFault::NotCbor(_)),
+            _ => false,
+        }
+    }
+
+    /// Whether the entry was written by a stage that is built into a newer release.
+    fn has_newer_stage(&self, stored: &[u8]) -> bool {
+        let is_newer = |kind, id: StageId| id.is_built_in() && self.inner.pipeline.stages.name_of(kind, id).is_none();
+        EntryOrigin::at(stored).is_some_and(|origin| {
+            is_newer(StageKind::Serializer, origin.serializer) || is_newer(StageKind::Compressor, origin.compressor)
+        })
+    }
+
+    /// Puts a placeholder in the place of an entry that is still exactly as it was read. `None` if it has changed, or if another
+    /// caller computes its value: the entry is then to be looked up again.
+    pub(super) async fn claim_unreadable(&self, key: &str, stored: Bytes) -> Result<Option<Vacancy>, Error> {
+        let (store, request) = (&self.inner.store, self.claim_request(None)?);
+        let replace = async |claim| {
+            let placeholder = Entry { key: key.to_owned(), bytes: Envelope::vacant(claim).seal(&[])? };
+            store.replace(&placeholder, Some(&stored), Some(request.lease)).await
+        };
+        // A refresh in progress keeps its claim, so that it stays the only computation.
+        if let Some(EntryHeader { claim: Some(claim), expires: Some(lease_end), .. }) = EntryHeader::read(&stored)
+            && lease_end > store.now()
+        {
+            return replace(claim).await.map(|_| None);
+        }
+        let release = ReleaseOnDrop::new(store, self.inner.flights.background(), key, &request)?;
+        match replace(request.claim).await {
+            Ok(true) => {
+                self.inner.metrics.claim();
+                Vacancy::new(self.clone(), release.into_lease(None)).await.map(Some)
+            }
+            Err(error) if error.may_have_happened() => Err(error),
+            unchanged => {
+                release.disarm();
+                unchanged.map(|_| None)
+            }
+        }
+    }
+}
