@@ -260,7 +260,12 @@ fn describe(lifetime: &Lifetime) -> String {
 }
 
 pub(crate) async fn open(settings: &Settings, name: &str, stages: &Stages) -> Result<Cache, Failure> {
-    Ok(settings.shared_store(stages).await?.caches().open(name, None)?)
+    let mut cache = settings.shared_store(stages).await?.caches().cache(name);
+    // The option also takes the place of a version that the configuration gives to this cache.
+    if let Some(version) = &stages.cache_version {
+        cache = cache.version(version);
+    }
+    Ok(cache.open()?)
 }
 
 fn content(json: Option<&str>) -> Result<Option<Vec<u8>>, Failure> {

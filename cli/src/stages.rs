@@ -31,6 +31,10 @@ pub(crate) struct Stages {
     /// With `none`, values are stored without an envelope, so that other programs can read and write them.
     #[arg(long, value_name = "standard|none", value_parser = envelope, help_heading = "Stages")]
     envelope: Option<EnvelopeChoice>,
+
+    /// Uses the entries of this version of a cache; "" for those without a version. Patterns, tags and lists reach all versions.
+    #[arg(long, value_name = "VERSION", help_heading = "Stages")]
+    pub(crate) cache_version: Option<String>,
 }
 
 fn envelope(text: &str) -> Result<EnvelopeChoice, &'static str> {
@@ -91,6 +95,9 @@ impl Stages {
     pub(crate) fn choose(&self, mut builder: RuntimeBuilder) -> Result<RuntimeBuilder, Failure> {
         if let Some(envelope) = self.envelope {
             builder = builder.default_envelope(envelope);
+        }
+        if let Some(version) = &self.cache_version {
+            builder = builder.cache_version(version);
         }
         let mut registered: Vec<(String, PathBuf)> = Vec::new();
         for kind in KINDS {

@@ -75,13 +75,13 @@ impl From<WitError> for Error {
 /// Why [`Cache::get_or_try_insert_with`](crate::Cache::get_or_try_insert_with) returned no value.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
 pub enum ComputeError<E> {
-    /// The cache could not be read, or refused the value.
+    /// The call is invalid or over a quota, or the cache failed and the platform asks for its error.
     #[error(transparent)]
     Cache(#[from] Error),
     /// The value could not be computed.
     #[error("the value could not be computed: {0}")]
     Compute(E),
-    /// Another caller failed to compute the value recently, and it is too soon to try again: see
+    /// Other callers failed to compute the value while this one waited, or so recently that it is too soon to try again: see
     /// [`Vacancy::computation_failed`](crate::Vacancy::computation_failed).
     #[error("computing the value failed recently: {0}")]
     Failed(String),

@@ -201,3 +201,14 @@ fn stages_are_chosen_by_name_and_recorded_in_the_entry() {
     assert!(mismatch.contains("json") && mismatch.contains("postcard"), "{mismatch}");
     assert!(on(store, &["get", "c", "k", "--serializer", "yaml"]).failed(2).contains("postcard"), "the known names are listed");
 }
+
+#[test]
+fn cache_version_selects_entries_and_patterns_reach_all() {
+    let redis = crate::support::redis();
+    let store = &redis.url();
+    on(store, &["set", "c", "k", "1"]).ok();
+    on(store, &["set", "c", "k", "2", "--cache-version", "2"]).ok();
+    assert_eq!(on(store, &["get", "c", "k"]).ok(), "1\n");
+    assert_eq!(on(store, &["get", "c", "k", "--cache-version", "2"]).ok(), "2\n");
+    assert_eq!(on(store, &["delete", "c", "--pattern", "k", "--json"]).ok(), "{\"deleted\":2}\n");
+}

@@ -6065,7 +6065,8 @@ pub mod bellwether {
             impl Vacancy {
                 #[allow(unused_unsafe, clippy::all)]
                 /// Reports that the computation failed, and why, and lets the platform decide how long the failure counts. For that time nobody
-                /// tries again, as after `fail`; if the platform has no setting, the next waiter computes the value.
+                /// tries again, as after `fail`; if the platform has no setting, the next waiter computes the value. If that one fails too, all
+                /// that still wait get the text.
                 ///
                 /// If the platform serves old values in place of errors, this returns the value that the entry still has: the old one, if it may
                 /// still be served, or a new one that was set meanwhile. None if there is no such value, if the vacancy was already filled or
@@ -6275,6 +6276,9 @@ pub mod bellwether {
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
                 /// Opens a cache, with the platform's options if none are given. Checks the name and the options; does not access the store.
+                ///
+                /// The character U+001F, `version=` and a version can follow the name. Each version has its own entries, but `invalidate-tag`,
+                /// `delete-pattern` and `clear` reach all versions. A host that knows no versions refuses such a name.
                 #[allow(async_fn_in_trait)]
                 pub fn open(
                     name: &str,
@@ -8750,7 +8754,8 @@ pub mod bellwether {
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
                 /// Looks an entry up for a caller that can compute it. Returns the value, or a vacancy, which exactly one caller among all
-                /// processes has at a time, or `busy` if neither was available within `wait`.
+                /// processes has at a time, or `busy` if neither was available within `wait`. An entry that is damaged or was written by other
+                /// stages counts as missing, unless the platform asks for the error.
                 ///
                 /// If computing the entry failed recently and it is too soon to try again, the error is `unavailable`.
                 #[allow(async_fn_in_trait)]
@@ -9253,6 +9258,10 @@ pub mod bellwether {
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
                 /// The same as `lookup-or-failure`, for a value that will have these tags. Use it for tags that are known before the computation.
+                ///
+                /// A caller that cannot decode a hit repeats the lookup with two items before its tags: an empty text, and `unreadable=` with the
+                /// CRC-32 of the hit as a decimal number. An entry that still has this value then counts as missing. The error is `corrupt` if the
+                /// platform keeps such entries, and `invalid` from a host that does not know these items.
                 #[allow(async_fn_in_trait)]
                 pub fn lookup_tagged(
                     &self,

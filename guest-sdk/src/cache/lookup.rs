@@ -19,6 +19,9 @@ use crate::{ComputeError, Error, Result};
 /// How much of an error's text is stored, in bytes.
 const MAX_TEXT: usize = 1024;
 
+/// How often one call asks the host, while others keep storing values of another type or keep failing.
+const MAX_LOOKUPS: u32 = 3;
+
 /// The result of [`Cache::lookup`].
 #[derive(Debug)]
 pub enum Found<T> {
@@ -48,6 +51,9 @@ impl Cache {
     /// With a wait of [`Duration::MAX`], the caller wants a value in any case. While the store is unreachable, one caller in each host
     /// process therefore gets the task, and [`Vacancy::fill`] returns false; the platform can choose an error instead.
     ///
+    /// An entry that is damaged, has another type or was written by other stages counts as missing, and the vacancy replaces it. The
+    /// platform can choose an error instead.
+    ///
     /// # Errors
     /// As [`Cache::get`]; [`Error::Invalid`] if the caller would wait for an entry that it is computing itself with
     /// [`Cache::get_or_try_insert_with`].
@@ -66,7 +72,7 @@ impl Cache {
 
     /// What identifies an entry.
     fn entry(&self, key: &str) -> Entry {
-        let (cache, identity) = (Rc::clone(&self.name), Rc::clone(&self.identity));
+        let (cache, identity) = (Rc::clone(&self.versioned_name), Rc::clone(&self.identity));
         Entry { cache, identity, key: key.to_owned(), content: self.content.clone() }
     }
 
@@ -81,17 +87,34 @@ impl Cache {
 
     async fn look<T: DeserializeOwned>(&self, entry: &Entry, wait: Duration) -> Result<Found<T>> {
         let (key, wait) = (entry.key.as_str(), millis(wait));
-        let outcome = if self.tags.is_empty() {
+        let mut outcome = if self.tags.is_empty() {
             self.inner.lookup_or_failure(key.into(), self.content(), wait).await?
         } else {
             self.inner.lookup_tagged(key.into(), self.content(), wait, self.tags()).await?
         };
-        Ok(match outcome {
-            wit::Outcome::Hit(value) => Found::Hit(cbor::decode(&value)?),
-            wit::Outcome::Vacant(inner) => Found::Vacant(Vacancy { inner }),
-            wit::Outcome::Busy => Found::Busy,
-            wit::Outcome::Failed(why) => Found::Failed(why),
-        })
+        let mut lookups = 1;
+        loop {
+            let value = match outcome {
+                wit::Outcome::Hit(value) => value,
+                wit::Outcome::Vacant(inner) => return Ok(Found::Vacant(Vacancy { inner })),
+                wit::Outcome::Busy => return Ok(Found::Busy),
+                wit::Outcome::Failed(why) => return Ok(Found::Failed(why)),
+            };
+            let mismatch = match cbor::decode(&value) {
+                Err(mismatch) if lookups < MAX_LOOKUPS => mismatch,
+                decoded => return decoded.map(Found::Hit),
+            };
+            lookups += 1;
+            // Only the guest knows the type. The host replaces the entry if it still has this value: see `lookup-tagged` in the WIT.
+            let rejection = [String::new(), format!("unreadable={}", crc32fast::hash(&value))];
+            let tags = [&rejection[..], &self.tags[..]].concat();
+            outcome = match self.inner.lookup_tagged(key.into(), self.content(), wait, list!(tags)).await.map_err(Error::from) {
+                // A host that cannot do that refuses the empty tag.
+                Err(Error::Invalid(_)) => return Err(mismatch),
+                Err(Error::Corrupt(why)) => return Err(Error::Corrupt(format!("{why} ({mismatch})"))),
+                outcome => outcome?,
+            };
+        }
     }
 }
 
@@ -101,10 +124,11 @@ impl Cache {
     /// there is one.
     ///
     /// [`Cache::with_failures`] sets how long a failure counts for other callers. Without it the platform decides, as after
-    /// [`Vacancy::computation_failed`]; if it has no setting either, the next caller tries at once.
+    /// [`Vacancy::computation_failed`]; if it has no setting either, the next caller tries at once. If a caller that has waited fails
+    /// too, all that still wait get [`ComputeError::Failed`].
     ///
-    /// The value is returned even if it could not be stored, because its entry was set or deleted during the computation, or because the
-    /// store became unreachable.
+    /// An entry that cannot be read counts as missing: see [`Cache::lookup`]. A value that cannot be stored, for whatever reason, is
+    /// returned all the same.
     ///
     /// While the store is unreachable, one caller in each host process computes the value, and the others in that process wait for it. The
     /// value is not stored. The platform can choose the store's error or old copies instead.
@@ -118,8 +142,8 @@ impl Cache {
     ///
     /// # Errors
     /// [`ComputeError::Compute`] with the error of this caller's own computation; [`ComputeError::Failed`] with the error of another's;
-    /// [`ComputeError::Cache`] with the errors of [`Cache::lookup`], and with those of [`Cache::set`] except [`Error::Unavailable`]. One of
-    /// them is [`Error::Invalid`] for an entry that is looked up within its own computation, also indirectly.
+    /// [`ComputeError::Cache`] with the errors of [`Cache::lookup`]. One of them is [`Error::Invalid`] for an entry that is looked up
+    /// within its own computation, also indirectly.
     pub async fn get_or_try_insert_with<T, E>(
         &self,
         key: impl AsRef<str>,
@@ -148,7 +172,11 @@ impl Cache {
     where
         T: Serialize + DeserializeOwned,
     {
-        match self.get_or_try_insert_with(key, async || Ok::<_, Infallible>(compute().await)).await {
+        // The failures of others do not mean that this computation would fail.
+        match self
+            .get_or_compute(key.as_ref(), MAX_LOOKUPS, async || Ok::<_, Infallible>((compute().await, None::<Duration>)))
+            .await
+        {
             Ok(value) => Ok(value),
             Err(ComputeError::Cache(error)) => Err(error),
             Err(ComputeError::Compute(never)) => match never {},
@@ -187,23 +215,43 @@ impl Cache {
         E: Display,
         X: Into<Option<Duration>>,
     {
-        let entry = self.entry(key.as_ref());
-        let vacancy = match self.lookup(key, Duration::MAX).await? {
-            Found::Hit(value) => return Ok(value),
-            Found::Vacant(vacancy) => Some(vacancy),
-            // Only after a wait of more than a century.
-            Found::Busy => None,
-            Found::Failed(why) => return Err(ComputeError::Failed(why)),
+        self.get_or_compute(key.as_ref(), 1, compute).await
+    }
+
+    /// `lookups`: how often to ask for the vacancy when other callers fail.
+    async fn get_or_compute<T, E, X>(
+        &self,
+        key: &str,
+        mut lookups: u32,
+        compute: impl AsyncFnOnce() -> Result<(T, X), E>,
+    ) -> Result<T, ComputeError<E>>
+    where
+        T: Serialize + DeserializeOwned,
+        E: Display,
+        X: Into<Option<Duration>>,
+    {
+        let entry = self.entry(key);
+        let vacancy = loop {
+            match self.lookup(key, Duration::MAX).await {
+                Ok(Found::Hit(value)) => return Ok(value),
+                Ok(Found::Vacant(vacancy)) => break Some(vacancy),
+                Err(Error::Decode { .. }) if entry.is_being_computed_here() => return Err(self.recursive(&entry).into()),
+                // After a wait of more than a century, or if a value of another type could not be replaced.
+                Ok(Found::Busy) | Err(Error::Decode { .. }) => break None,
+                Ok(Found::Failed(_)) if lookups > 1 => lookups -= 1,
+                Ok(Found::Failed(why)) => return Err(ComputeError::Failed(why)),
+                Err(error) => return Err(error.into()),
+            }
         };
         let (value, expire, vacancy) = match (compute_entry(entry, compute).await, vacancy) {
             (Ok((value, expire)), Some(vacancy)) => (value, expire.into(), vacancy),
             (Ok((value, _)), None) => return Ok(value),
             (Err(error), vacancy) => return self.old_value(vacancy, error).await,
         };
-        match vacancy.fill(&value, expire).await {
-            Ok(_) | Err(Error::Unavailable(_)) => Ok(value),
-            Err(error) => Err(error.into()),
-        }
+        // The host counts and logs what it cannot store. That includes no bytes, for a value that cannot be encoded.
+        let bytes = cbor::encode(&value).unwrap_or_default();
+        drop(vacancy.inner.fill(list!(bytes), expire.map(millis)).await);
+        Ok(value)
     }
 
     /// Reports a failed computation, and returns the old value if the platform serves it in place of the error.

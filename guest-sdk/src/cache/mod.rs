@@ -27,6 +27,9 @@ pub use lookup::{Found, Vacancy};
 pub struct Cache {
     inner: Rc<wit::Cache>,
     name: Rc<str>,
+    /// The name as the host got it, with the version if there is one.
+    versioned_name: Rc<str>,
+    options: Option<Rc<wit::Options>>,
     identity: Rc<StageChoice>,
     content: Option<Vec<u8>>,
     tags: Rc<[String]>,
@@ -47,13 +50,27 @@ impl Cache {
     /// # Errors
     /// As [`Cache::open`]; [`Error::Denied`](crate::Error::Denied) for an option that the platform has fixed to another value.
     pub fn open_with(name: &str, options: CacheOptions) -> Result<Self> {
-        Self::open_wit(name, options.identity.clone(), Some(&convert::options(options)))
+        Self::open_wit(name, options.identity.clone(), Some(convert::options(options)))
     }
 
     /// The cache's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The same cache in a version of its own, in place of the platform's. Two releases with different types then do not replace each
+    /// other's entries. An empty text is no version.
+    ///
+    /// Calls with a key, including [`Cache::delete`], reach this version only. [`Cache::invalidate_tag`], [`Cache::delete_pattern`] and
+    /// [`Cache::clear`] reach all versions.
+    ///
+    /// # Errors
+    /// As [`Cache::open`], as a version follows the rules for names. A host that knows no versions refuses the name.
+    pub fn with_version(&self, version: impl fmt::Display) -> Result<Self> {
+        let name = format!("{}\u{1f}version={version}", self.name);
+        let inner = Rc::new(wit::Cache::open(&name, self.options.as_deref())?);
+        Ok(Self { inner, versioned_name: name.into(), ..self.clone() })
     }
 
     /// The same cache, for entries that are computed from `content`: the same key with different content is a different entry.
@@ -274,9 +291,11 @@ impl Cache {
         Ok(self.inner.invalidate_tag(tag.into()).await?)
     }
 
-    fn open_wit(name: &str, identity: StageChoice, options: Option<&wit::Options>) -> Result<Self> {
+    fn open_wit(name: &str, identity: StageChoice, options: Option<wit::Options>) -> Result<Self> {
         Ok(Self {
-            inner: Rc::new(wit::Cache::open(name, options)?),
+            inner: Rc::new(wit::Cache::open(name, options.as_ref())?),
+            versioned_name: name.into(),
+            options: options.map(Rc::new),
             name: name.into(),
             identity: Rc::new(identity),
             content: None,

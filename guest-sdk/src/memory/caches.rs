@@ -35,7 +35,10 @@ type Bytes = Vec<u8>;
 
 impl<M: Mode> Cache<M> {
     pub(crate) fn open(name: &str, options: Option<&Options>) -> Result<Self, Error> {
-        let native = Host::current().caches.open(name, options.map(convert::cache_options)).map_err(|why| error(&why))?;
+        let native = Host::current()
+            .caches
+            .open_for_guest(name, options.map(convert::cache_options), |_| Ok(()))
+            .map_err(|why| error(&why))?;
         Ok(Self { native, mode: PhantomData })
     }
 
@@ -130,7 +133,7 @@ impl<M: Mode> Cache<M> {
     pub(crate) fn lookup_tagged(&self, key: String, content: Option<Bytes>, wait: u64, tags: Vec<String>) -> M::Call<Outcome<M>> {
         let cache = self.native.clone();
         M::call(async move {
-            let found = cache.with_tags(tags)?.lookup_cbor(&key, content.as_deref(), Duration::from_millis(wait)).await?;
+            let found = cache.lookup_for_guest(&key, content.as_deref(), Duration::from_millis(wait), &tags).await?;
             Ok(match found {
                 Found::Hit(value) => Outcome::Hit(value.into()),
                 Found::Vacant(vacancy) => Outcome::Vacant(Vacancy { native: Arc::new(vacancy), mode: PhantomData }),

@@ -51,6 +51,7 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         .lazy_store(store.lazy)
         .quorum(quorum(&lock))
         .cache_policy(policy(&cache)?)
+        .cache_version(cache.version.clone().unwrap_or_default())
         .cache_resilience(resilience(&cache))
         .guest_policy(default_policy(&guest, resolve)?)
         .code_cache(code_cache(code, resolve)?);
@@ -74,6 +75,9 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
     for (name, own) in &caches {
         let (defaults, pins) = own_policy(own, &cache).map_err(|why| why.within(format!("caches.{name}")))?;
         runtime = runtime.cache_policy_of(name, defaults, pins);
+        if let Some(version) = &own.version {
+            runtime = runtime.cache_version_of(name, version);
+        }
     }
     for stage in stages {
         let limits = stage_limits(&stage)?;
@@ -174,6 +178,9 @@ fn resilience(cache: &file::Cache) -> Resilience {
     let mut resilience = Resilience::default();
     if let Some(computes) = cache.compute_without_store {
         resilience = resilience.compute_without_store(computes);
+    }
+    if let Some(replaces) = cache.replace_unreadable {
+        resilience = resilience.replace_unreadable(replaces);
     }
     if let Some(Time(age)) = cache.stale_copies {
         resilience = resilience.stale_copies(age);

@@ -63,6 +63,7 @@ pub(super) fn own_policy(own: &OwnCache, cache: &file::Cache) -> Result<(CacheOp
 /// Those settings of `[cache]` that each cache can have for itself.
 fn settings(cache: &file::Cache) -> OwnCache {
     OwnCache {
+        version: cache.version.clone(),
         herd: cache.herd,
         expire: cache.expire,
         jitter: cache.jitter,

@@ -77,6 +77,7 @@ pub(super) enum Quorum {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Cache {
+    pub(super) version: Option<String>,
     pub(super) herd: Option<OrNone<Herd>>,
     pub(super) expire: Option<OrNone<Time>>,
     pub(super) jitter: Option<u8>,
@@ -90,6 +91,7 @@ pub(super) struct Cache {
     pub(super) near_size: Option<Size>,
     pub(super) near_age: Option<Time>,
     pub(super) compute_without_store: Option<bool>,
+    pub(super) replace_unreadable: Option<bool>,
     pub(super) stale_copies: Option<Time>,
     pub(super) soft_timeout: Option<Time>,
     pub(super) refresh_timeout: Option<Time>,
@@ -113,6 +115,7 @@ pub(super) struct Cache {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct OwnCache {
+    pub(super) version: Option<String>,
     pub(super) herd: Option<OrNone<Herd>>,
     pub(super) expire: Option<OrNone<Time>>,
     pub(super) jitter: Option<u8>,

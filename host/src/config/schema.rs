@@ -53,7 +53,8 @@ pub(super) fn schema(sample: &str) -> Value {
 }
 
 /// The settings of `[cache]` that one cache can have for itself.
-const OF_ONE_CACHE: [&str; 14] = [
+const OF_ONE_CACHE: [&str; 15] = [
+    "version",
     "herd",
     "expire",
     "jitter",

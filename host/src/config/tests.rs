@@ -287,3 +287,16 @@ fn config_names_a_missing_file() {
     let text = Config::load("no/such/bellwether.toml").unwrap_err().to_string();
     assert!(text.contains("no/such/bellwether.toml") && text.contains("cannot be read"), "{text}");
 }
+
+#[tokio::test]
+async fn config_sets_versions_and_keeps_unreadable_entries() {
+    let text =
+        "version = 1\n[store]\nurl = 'memory:'\n[cache]\nversion = '1'\nreplace_unreadable = false\n[caches.b]\nversion = '2'";
+    let runtime = Config::parse(text).unwrap().into_builder().unwrap().build().await.unwrap();
+    for (name, key) in [("a", "cache:a:k:{}v:1"), ("b", "cache:b:k:{}v:2")] {
+        let cache = runtime.caches().open(name, None).unwrap();
+        assert_eq!(cache.entry_key("k").await.unwrap(), key);
+        cache.set("k", "text", None).await.unwrap();
+        cache.get_or_insert_with("k", || async { 1 }).await.unwrap_err();
+    }
+}

@@ -25,9 +25,8 @@ pub type VacancyEntry = Entry<Vacancy>;
 pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T>) -> wasmtime::Result<()> {
     to.resource::<Cache>("cache")?;
     to.function("[static]cache.open", |mut guest, (name, options): (String, Option<Options>)| {
-        guest.ctx.grant.cache(&name)?;
+        let cache = guest.ctx.caches.open_for_guest(&name, options.map(Into::into), |name| Ok(guest.ctx.grant.cache(name)?))?;
         let reserved = guest.reserve(1)?;
-        let cache = guest.ctx.caches.open(&name, options.map(Into::into))?;
         guest.insert(cache, reserved)
     })?;
     call!(to, "[method]cache.get", get(this, key, content))?;
@@ -230,7 +229,7 @@ async fn find(
     let found = call.perform(|cache| async move {
         match tags {
             None => cache.lookup_undelivered(&key, content.as_deref(), wait).await,
-            Some(tags) => cache.with_tags(tags)?.lookup_undelivered(&key, content.as_deref(), wait).await,
+            Some(tags) => cache.lookup_tagged_undelivered(&key, content.as_deref(), wait, &tags).await,
         }
     });
     match found.await?.take() {

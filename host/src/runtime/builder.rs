@@ -36,6 +36,8 @@ pub struct RuntimeBuilder {
     /// Apart from the policy, so that `cache_policy` does not undo them.
     cache_defaults: CacheDefaults,
     own_cache_policies: Vec<(String, CacheOptions, Pins)>,
+    cache_version: String,
+    own_cache_versions: Vec<(String, String)>,
     resilience: Resilience,
     defaults: DefaultPolicy,
     code_cache: CodeCache,
@@ -85,6 +87,8 @@ impl Default for RuntimeBuilder {
             policy: CachePolicy::default(),
             cache_defaults: CacheDefaults::default(),
             own_cache_policies: Vec::new(),
+            cache_version: String::new(),
+            own_cache_versions: Vec::new(),
             resilience: Resilience::default(),
             defaults: DefaultPolicy::default(),
             code_cache: CodeCache::default(),
@@ -217,6 +221,18 @@ impl RuntimeBuilder {
         self
     }
 
+    /// Sets the version of caches that have none of their own: see [`Caches::with_version`].
+    pub fn cache_version(mut self, version: impl Into<String>) -> Self {
+        self.cache_version = version.into();
+        self
+    }
+
+    /// Sets the version of the cache with this name: see [`Caches::with_version_of`].
+    pub fn cache_version_of(mut self, name: impl Into<String>, version: impl Into<String>) -> Self {
+        self.own_cache_versions.push((name.into(), version.into()));
+        self
+    }
+
     /// Sets what caches do while the store cannot be reached. It applies to the caches of guests too.
     pub fn cache_resilience(mut self, resilience: Resilience) -> Self {
         self.resilience = resilience;
@@ -316,7 +332,11 @@ impl RuntimeBuilder {
             .with_prefix(prefix.clone())
             .with_stages(stages)
             .with_policy(self.cache_defaults.apply(self.policy))
+            .with_version(&self.cache_version)
             .with_resilience(self.resilience);
+        for (name, version) in self.own_cache_versions {
+            caches = caches.with_version_of(&name, &version);
+        }
         for (name, defaults, pins) in self.own_cache_policies {
             caches = caches.with_policy_of(&name, defaults, pins);
         }

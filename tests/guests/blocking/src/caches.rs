@@ -40,6 +40,9 @@ pub(crate) fn values() -> Result<()> {
 
 pub(crate) fn computing() -> Result<()> {
     let cache = Cache::open("computing")?;
+    let next = cache.with_version(2)?;
+    next.set("oslo", "another type")?;
+    assert_eq!((next.get_or_insert_with("oslo", || 1)?, next.get("oslo")?), (1, Some(1)));
     let failed = cache.get_or_try_insert_with("oslo", || Err::<Forecast, _>("no connection"));
     assert_eq!(failed, Err(ComputeError::Compute("no connection")));
     assert_eq!(cache.get_or_try_insert_with("oslo", || Ok::<_, Error>(forecast("Oslo"))), Ok(forecast("Oslo")));

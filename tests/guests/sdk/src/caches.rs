@@ -235,3 +235,17 @@ pub(crate) async fn concurrency() -> Result<()> {
 async fn set(cache: &Cache, key: &str, number: u32) -> Result<()> {
     cache.set(key, &number).await
 }
+
+pub(crate) async fn computing_despite_the_cache() -> Result<()> {
+    let cache = Cache::open("despite")?.with_tags(["t"]);
+    cache.set("a", "another type").await?;
+    assert_eq!(cache.get_or_insert_with("a", async || 1).await, Ok(1));
+    let next = cache.with_version(2)?;
+    assert_eq!(next.get_or_insert_with("a", async || true).await, Ok(true));
+    assert_eq!((cache.get("a").await?, next.get("a").await?), (Some(1), Some(true)));
+    next.invalidate_tag("t").await?;
+    assert!(!cache.exists("a").await? && !next.exists("a").await?);
+    let expired = cache.get_or_try_insert_with_expiry("b", async || Ok::<_, Error>((1, Duration::ZERO))).await;
+    assert_eq!((expired, cache.exists("b").await?), (Ok(1), false));
+    Ok(())
+}

@@ -29,6 +29,7 @@ async fn try_out(subject: &str) -> Result<(), Box<dyn Error>> {
         "computing" => caches::computing().await?,
         "computing with an expiry" => caches::computing_with_an_expiry().await?,
         "computing without errors" => caches::computing_without_errors().await?,
+        "computing despite the cache" => caches::computing_despite_the_cache().await?,
         "failing for a while" => failures::failure_is_remembered().await?,
         "failing as asked" => failures::failure_is_remembered_as_long_as_requested().await?,
         "failing again" => failures::failure_is_returned_to_other_guests().await?,
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     /// What does not depend on the settings of a platform.
-    const SUBJECTS: [&str; 23] = [
+    const SUBJECTS: [&str; 24] = [
         "values",
         "content",
         "raw",
@@ -88,6 +89,7 @@ mod tests {
         "computing",
         "computing with an expiry",
         "computing without errors",
+        "computing despite the cache",
         "computing within itself",
         "failing as asked",
         "failing at once",

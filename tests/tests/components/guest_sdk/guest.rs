@@ -76,6 +76,11 @@ async fn computation_that_cannot_fail_needs_no_result() {
 }
 
 #[tokio::test]
+async fn value_is_computed_whatever_is_wrong_with_its_entry() {
+    works("computing despite the cache").await;
+}
+
+#[tokio::test]
 async fn entries_are_removed_by_tag() {
     works("tags").await;
 }
