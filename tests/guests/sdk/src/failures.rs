@@ -95,7 +95,10 @@ pub(crate) async fn stale_value_replaces_a_failure() -> Result<()> {
 
 pub(crate) async fn failure_is_not_remembered() -> Result<()> {
     let cache = Cache::open("failures")?;
-    assert_eq!(fail(&cache, 4).await, (vec![Err(ComputeError::Compute("no luck")); 4], 4));
+    // Two callers try, and the two that still wait learn of the second failure.
+    let (results, tried) = fail(&cache, 4).await;
+    let count = |error| results.iter().filter(|result| result.as_ref().err() == Some(&error)).count();
+    assert_eq!((tried, count(ComputeError::Compute("no luck")), count(ComputeError::Failed("no luck".to_owned()))), (2, 2, 2));
     assert_eq!(cache.get_or_try_insert_with("key", async || Ok::<u8, &str>(1)).await, Ok(1));
     Ok(())
 }
