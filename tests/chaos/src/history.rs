@@ -8,23 +8,24 @@ use crate::lock_kind::LockKind;
 
 /// An event in a client process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Event {
+pub struct Event {
     /// Time in nanoseconds of the clock that all processes share.
-    pub(crate) at: u64,
+    pub at: u64,
     /// Number of the process. A client that replaces another one has a new number.
-    pub(crate) process: u32,
+    pub process: u32,
     /// Number of the attempt within its process.
-    pub(crate) attempt: u64,
+    pub attempt: u64,
     /// Name of the lock.
-    pub(crate) lock: String,
+    pub lock: String,
+    /// What happened.
     #[serde(flatten)]
-    pub(crate) kind: EventKind,
+    pub kind: EventKind,
 }
 
 /// What happened in a client process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
-pub(crate) enum EventKind {
+pub enum EventKind {
     /// The attempt begins, and waits for the lock.
     Asked {
         /// Time limit in ms, or `None` without one.
@@ -40,7 +41,10 @@ pub(crate) enum EventKind {
         adopts: bool,
     },
     /// The attempt acquired the lock.
-    Acquired { fence: u64 },
+    Acquired {
+        /// Fence of the hold.
+        fence: u64,
+    },
     /// The attempt did not get the lock within its time limit.
     Refused,
     /// The client cancelled the attempt while it waited.
@@ -50,6 +54,7 @@ pub(crate) enum EventKind {
         /// Whether a fault can cause the error, because the store was unreachable or full.
         #[serde(rename = "passing")]
         transient: bool,
+        /// Text of the error.
         #[serde(rename = "why")]
         error: String,
     },
@@ -85,7 +90,7 @@ pub(crate) enum EventKind {
 /// How a lock may be shared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum LockMode {
+pub enum LockMode {
     /// Nobody else may hold it.
     #[serde(rename = "whole")]
     Exclusive,
@@ -97,23 +102,26 @@ pub(crate) enum LockMode {
 
 /// A write to the register.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Write {
+pub struct Write {
     /// Process that wrote.
-    pub(crate) process: u32,
+    pub process: u32,
     /// Attempt that held the lock.
-    pub(crate) attempt: u64,
+    pub attempt: u64,
     /// Name of the lock.
-    pub(crate) lock: String,
-    pub(crate) fence: u64,
+    pub lock: String,
+    /// Fence of the holder.
+    pub fence: u64,
     /// Whether the register accepted the write.
-    pub(crate) accepted: bool,
+    pub accepted: bool,
 }
 
 /// A span of time, in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Span {
-    pub(crate) from: u64,
-    pub(crate) to: u64,
+pub struct Span {
+    /// When it begins.
+    pub from: u64,
+    /// When it ends.
+    pub to: u64,
 }
 
 impl Span {
@@ -136,52 +144,52 @@ impl Span {
 
 /// A fault of servers or of the network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Outage {
+pub struct Outage {
     /// Name of the fault.
-    pub(crate) fault: String,
+    pub fault: String,
     /// From the beginning of the fault until all servers were healthy again.
     #[serde(flatten)]
-    pub(crate) span: Span,
+    pub span: Span,
 }
 
 /// A span in which a replica replaced its primary, or may have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Failover {
+pub struct Failover {
     /// End of the names of the locks that the primary had.
-    pub(crate) tag: String,
+    pub tag: String,
     /// From the last check before the failover to the first one after it.
     #[serde(flatten)]
-    pub(crate) span: Span,
+    pub span: Span,
 }
 
 /// Everything that is known about one run.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
-pub(crate) struct History {
+pub struct History {
     /// Kinds of locks that the clients used.
-    pub(crate) kinds: Vec<LockKind>,
+    pub kinds: Vec<LockKind>,
     /// Events of all clients.
-    pub(crate) events: Vec<Event>,
+    pub events: Vec<Event>,
     /// Writes to the register, in the order of their arrival.
-    pub(crate) writes: Vec<Write>,
+    pub writes: Vec<Write>,
     /// When servers or the network failed.
-    pub(crate) outages: Vec<Outage>,
+    pub outages: Vec<Outage>,
     /// When primaries were replaced.
-    pub(crate) failovers: Vec<Failover>,
+    pub failovers: Vec<Failover>,
     /// When clients were stopped, and which.
-    pub(crate) stops: Vec<(u32, Span)>,
+    pub stops: Vec<(u32, Span)>,
     /// When clients were told to exit.
     #[serde(rename = "until")]
-    pub(crate) shutdown_at: Option<u64>,
+    pub shutdown_at: Option<u64>,
     /// Clients that the harness killed.
-    pub(crate) killed: Vec<u32>,
+    pub killed: Vec<u32>,
     /// Clients that exited without being told to.
-    pub(crate) crashed: Vec<u32>,
+    pub crashed: Vec<u32>,
     /// Clients that did not exit cleanly when they were told to.
-    pub(crate) stuck: Vec<u32>,
+    pub stuck: Vec<u32>,
     /// Locks that were still held after all clients had exited.
     #[serde(rename = "left_over")]
-    pub(crate) still_held: Vec<String>,
+    pub still_held: Vec<String>,
     /// Why the run ended early, if it did.
     #[serde(rename = "ended")]
-    pub(crate) aborted: Option<String>,
+    pub aborted: Option<String>,
 }

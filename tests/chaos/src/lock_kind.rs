@@ -44,7 +44,7 @@ const LONG_LEASE_TAG: &str = "{c}";
 /// A kind of lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum LockKind {
+pub enum LockKind {
     /// One key on one server.
     Simple,
     /// Like `simple`, and served in the order of arrival.
@@ -61,7 +61,8 @@ pub(crate) enum LockKind {
 
 impl LockKind {
     /// The name of the kind. The names of its locks begin with it.
-    pub(crate) fn name(self) -> &'static str {
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Self::Simple => "simple",
             Self::Fair => "fair",
@@ -131,7 +132,8 @@ impl LockKind {
     }
 
     /// Whether the kind works on a topology.
-    pub(crate) fn works_on(self, topology: Topology) -> bool {
+    #[must_use]
+    pub fn works_on(self, topology: Topology) -> bool {
         self != Self::Quorum || topology != Topology::Single
     }
 

@@ -1,4 +1,4 @@
-//! The servers of one topology, each behind a proxy.
+//! The servers of one topology.
 
 use std::time::{Duration, Instant};
 
@@ -18,8 +18,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How the servers work together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Topology {
-    /// One server, which writes every change to disk before it answers.
+pub enum Topology {
+    /// One server.
     Single,
     /// A primary with two replicas, watched by three Sentinels.
     Sentinel,
@@ -28,7 +28,9 @@ pub(crate) enum Topology {
 }
 
 impl Topology {
-    pub(crate) fn name(self) -> &'static str {
+    /// The name on the command line and in reports.
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Self::Single => "single",
             Self::Sentinel => "sentinel",
@@ -39,7 +41,7 @@ impl Topology {
 
 /// Running servers.
 #[derive(Debug)]
-pub(crate) struct Servers {
+pub struct Servers {
     set: ServerSet,
     network: Network,
     /// The port at which clients reach a single server.
@@ -65,7 +67,7 @@ pub(crate) enum FailoverMode {
 }
 
 impl Servers {
-    /// Starts the servers of a topology.
+    /// Starts the servers of a topology, each behind a proxy.
     pub(crate) fn start(topology: Topology, runtime: &Handle) -> Result<Self> {
         let network = Network::new();
         let count = match topology {
@@ -111,8 +113,49 @@ impl Servers {
         Ok(Self { set, network, client_port })
     }
 
+    /// Starts servers that meet no faults. They have no proxies, write nothing to disk, and do not take the stall of a
+    /// busy machine for a failure.
+    ///
+    /// # Errors
+    /// If redis-server is not installed, or the servers do not find each other in time.
+    pub fn start_without_faults(topology: Topology) -> Result<Self> {
+        const DOWN_AFTER_MS: &str = "60000";
+        let set = match topology {
+            Topology::Single => ServerSet::Single(Box::new(Server::start()?)),
+            Topology::Sentinel => {
+                let patient =
+                    ServerOptions::default().with(&["sentinel", "down-after-milliseconds", sentinel::SERVICE, DOWN_AFTER_MS]);
+                ServerSet::Sentinel(Sentinel::start_each(vec![ServerOptions::default(); sentinel::SERVERS], &patient)?)
+            }
+            Topology::Cluster => {
+                // Nodes find each other sooner with the short timeout that they start with.
+                let mut cluster = Cluster::start()?;
+                for node in cluster.nodes() {
+                    node.command::<()>(&["CONFIG", "SET", "cluster-node-timeout", DOWN_AFTER_MS])?;
+                }
+                cluster.revive()?;
+                ServerSet::Cluster(cluster)
+            }
+        };
+        let client_port = if let ServerSet::Single(server) = &set { server.port() } else { 0 };
+        Ok(Self { set, network: Network::new(), client_port })
+    }
+
+    /// The servers that accept writes.
+    ///
+    /// # Errors
+    /// If no server or Sentinel tells which they are.
+    pub fn primaries(&self) -> Result<Vec<&Server>> {
+        match &self.set {
+            ServerSet::Single(server) => Ok(vec![server]),
+            ServerSet::Sentinel(set) => Ok(vec![set.primary()?]),
+            ServerSet::Cluster(cluster) => cluster.primaries(),
+        }
+    }
+
     /// URL of the store for clients.
-    pub(crate) fn url(&self) -> String {
+    #[must_use]
+    pub fn url(&self) -> String {
         match &self.set {
             ServerSet::Single(_) => format!("redis://127.0.0.1:{}", self.client_port),
             ServerSet::Sentinel(set) => set.url(),

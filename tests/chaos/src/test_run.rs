@@ -144,6 +144,16 @@ pub(crate) fn rules(topology: Topology) -> Rules {
     }
 }
 
+/// The promises that were broken in a run without faults. Delays count only if they are longer than `patience`, in
+/// nanoseconds.
+#[must_use]
+pub fn check_without_faults(history: &History, patience: u64) -> Vec<String> {
+    // Without failovers, every topology has to keep the promises of a single server.
+    let strict = rules(Topology::Single);
+    let rules = Rules { max_lateness: patience, max_overrun: patience, max_idle: patience, polls_rarely: |_| false, ..strict };
+    check(history, &rules).violations
+}
+
 /// The locks that are still held after every lease must have ended.
 async fn still_held(url: &str, names: &[String]) -> Result<Vec<String>> {
     let locks = Locks::new(store::open(url, &StoreOptions::default()).await?);

@@ -1,0 +1,24 @@
+//! Tests locks under faults.
+//!
+//! Many client processes take locks on real Redis servers, and write while they hold them. Meanwhile, servers, network
+//! and clients are made to fail. The program records a history, and checks it against what each kind of lock promises.
+//!
+//! `cargo xtask chaos` runs the program. `cargo xtask soak` uses the servers, the history and the checks too.
+
+mod check;
+pub mod cli;
+mod client;
+mod client_processes;
+mod clock;
+pub mod history;
+mod lock_kind;
+mod nemesis;
+mod network;
+mod register;
+mod report;
+mod servers;
+mod test_run;
+
+pub use lock_kind::LockKind;
+pub use servers::{Servers, Topology};
+pub use test_run::check_without_faults;
