@@ -13,10 +13,12 @@ mod demo;
 mod dependencies;
 mod fuzz;
 mod guest_bindings;
+mod linked_workspace;
 mod package;
 mod quick;
 mod redis;
 mod servers;
+mod soak;
 mod steps;
 mod system_packages;
 mod templates;
@@ -40,6 +42,7 @@ Examples:
   cargo xtask bench cache --json                    speed of caches against plain commands, as JSON lines
   cargo xtask bench herd --rounds 5                 how often four processes compute an expired value, and how long they wait
   cargo xtask chaos --minutes 30 --seed 7           locks while real servers, network and clients fail
+  cargo xtask soak --minutes 15 --beside main       a service with plugins on healthy servers, beside another release
   cargo xtask fuzz --seconds 60                     the readers of stored bytes, with input from libFuzzer
   cargo xtask test --servers                        stores, locks and caches on Redis 6.2 and 8.8 and on Valkey 9.1
   cargo xtask quick lock::                          unit tests of the library whose name contains this, without wasmtime
@@ -53,6 +56,7 @@ enum Chore {
     Redis(redis::Options),
     Bench(bench::Options),
     Chaos(chaos::Options),
+    Soak(soak::Options),
     Fuzz(fuzz::Options),
     /// Packs the crates as for a registry, and runs a guest with what was packed.
     Package,
@@ -73,6 +77,7 @@ fn main() -> anyhow::Result<()> {
         Chore::Quick(options) => quick::run(&steps, &options),
         Chore::Bench(options) => bench::run(&steps, &options),
         Chore::Chaos(options) => chaos::run(&steps, &options),
+        Chore::Soak(options) => soak::run(&steps, &options),
         Chore::Fuzz(options) => fuzz::run(&steps, &options),
         Chore::Redis(options) => redis::run(&steps, &options),
         Chore::Package => package::run(&steps),

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use toml::{Table, Value};
 use xshell::cmd;
 
+use crate::linked_workspace::{self, MEMBERS, write};
 use crate::steps::Steps;
 use crate::toolchain::{self, WASM};
 
@@ -15,10 +16,6 @@ const PUBLISHED: [(&str, &str); 3] = [("bellwether", "host"), ("bellwether-guest
 
 /// What each of them has to contain besides its code.
 const CONTENTS: [&str; 4] = ["README.md", "LICENSE-APACHE", "LICENSE-MIT", "wit/worlds.wit"];
-
-/// The directory of the members in the workspace that packages are built in. Cargo names what it builds after the member's path within its
-/// workspace. With the same paths as here, both workspaces would overwrite each other's files in the target directory.
-const MEMBERS: &str = "unpacked";
 
 /// The guest of the README of `bellwether-guest`.
 const GUEST: &str = "readme-guest";
@@ -86,46 +83,12 @@ fn write_guest(members: &Path) -> Result<()> {
     files.into_iter().try_for_each(|(file, text)| write(&members.join("guest").join(file), text))
 }
 
-/// Writes a workspace of the unpacked packages and the guest. The other members of this workspace are in it too, by links, but only their
-/// manifests are used: cargo chooses the features of a dependency by all members, and with others would compile wasmtime again.
+/// Writes a workspace of the unpacked packages and the guest.
 fn write_workspace(steps: &Steps, workspace: &Path) -> Result<()> {
-    let root = steps.shell().current_dir();
-    let mut manifest: Table = fs::read_to_string(root.join("Cargo.toml"))?.parse()?;
-    let table = manifest.get_mut("workspace").and_then(Value::as_table_mut).context("the manifest has no workspace")?;
-    table.remove("default-members");
-    let members = table.get_mut("members").and_then(Value::as_array_mut).context("the workspace has no members")?;
-    for member in members.iter_mut() {
-        let path = member.as_str().context("a member is no text")?;
-        let directory = path.split('/').next().unwrap_or(path);
-        let link = workspace.join(MEMBERS).join(directory);
-        if !link.exists() {
-            let (shell, original) = (steps.shell(), root.join(directory));
-            cmd!(shell, "ln -s {original} {link}").quiet().run()?;
-        }
-        *member = format!("{MEMBERS}/{path}").into();
-    }
-    members.push(format!("{MEMBERS}/guest").into());
-    let dependencies = table.get_mut("dependencies").and_then(Value::as_table_mut);
-    for dependency in dependencies.into_iter().flat_map(|table| table.iter_mut().map(|(_, dependency)| dependency)) {
-        if let Some(path) = dependency.get_mut("path") {
-            *path = format!("{MEMBERS}/{}", path.as_str().unwrap_or_default()).into();
-        }
-    }
     let patches = PUBLISHED.map(|(package, directory)| {
         let path = Table::from_iter([("path".to_owned(), Value::from(format!("{MEMBERS}/{directory}")))]);
         (package.to_owned(), Value::from(path))
     });
     let registry = Table::from_iter([("crates-io".to_owned(), Value::from(Table::from_iter(patches)))]);
-    manifest.insert("patch".to_owned(), registry.into());
-    write(&workspace.join("Cargo.toml"), &toml::to_string(&manifest)?)?;
-    write(&workspace.join("Cargo.lock"), &fs::read_to_string(root.join("Cargo.lock"))?)
-}
-
-/// Writes a file unless it is like that already: cargo would compile it again.
-fn write(file: &Path, text: &str) -> Result<()> {
-    if fs::read_to_string(file).is_ok_and(|there| there == text) {
-        return Ok(());
-    }
-    fs::create_dir_all(file.parent().unwrap_or(file))?;
-    fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+    linked_workspace::create(steps, workspace, &[format!("{MEMBERS}/guest")], registry)
 }

@@ -5,7 +5,7 @@ use clap::Args;
 use xshell::cmd;
 
 use crate::steps::Steps;
-use crate::{chaos, components, dependencies, servers, system_packages, toolchain};
+use crate::{chaos, components, dependencies, servers, soak, system_packages, toolchain};
 
 /// Checks everything: format, clippy, tests, documentation.
 ///
@@ -21,7 +21,8 @@ use crate::{chaos, components, dependencies, servers, system_packages, toolchain
 ///   8. the packages: packed, built elsewhere, and used
 ///   9. the tests of stores and locks on the oldest and the newest server, if micromamba, mamba or conda can install them
 ///  10. locks under faults, for two minutes
-///  11. rustdoc, warnings denied
+///  11. a service on healthy servers, for a minute
+///  12. rustdoc, warnings denied
 ///
 /// What is missing is added first: the wasm target, rustfmt and clippy by rustup; redis-server, python3's venv and libfaketime by the
 /// system's package manager, if this user is root or sudo asks for no password. If not, the one command to run is printed.
@@ -100,6 +101,7 @@ fn run_all(steps: &Steps) -> Result<()> {
     crate::package::run(steps)?;
     servers::test_ends(steps)?;
     steps.step("locks under faults", || chaos::short(steps))?;
+    steps.step("a service on healthy servers", || soak::short(steps))?;
     let deny = "--deny warnings";
     steps.step("rustdoc", || Ok(cmd!(shell, "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", deny).run()?))
 }

@@ -1,0 +1,98 @@
+//! Tests locks and caches in a long-running service.
+//!
+//! This program is the load balancer in front of two host processes, which run plugins on healthy servers. It records
+//! every request with its answer, and what hosts and servers hold. Then it checks that history.
+//!
+//! `cargo xtask soak` runs this program.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use bellwether_chaos::Topology;
+use clap::{Args, Parser, ValueEnum};
+
+mod check;
+mod fleet;
+mod history;
+mod host_process;
+mod installation;
+mod report;
+mod settings;
+mod store_usage;
+mod test_run;
+mod workload;
+
+use history::History;
+use installation::Installation;
+
+/// Tests locks and caches in a long-running service on healthy servers.
+#[derive(Debug, Parser)]
+#[command(version)]
+enum Command {
+    /// Starts servers and hosts, sends requests, and judges the history.
+    Run(Options),
+    /// Judges a history that was kept.
+    Judge {
+        /// File with the history.
+        history: PathBuf,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Options {
+    /// How long each topology is used.
+    #[arg(long, default_value_t = 15)]
+    seconds: u32,
+    /// A topology; can be given again. All topologies by default, one after the other.
+    #[arg(long)]
+    topology: Vec<Topology>,
+    /// Seed of all random choices. By default, a new seed is chosen and printed.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Another build of the host program, which one of the two processes runs.
+    #[arg(long, value_name = "FILE")]
+    beside: Option<PathBuf>,
+    /// Keeps the history of every run in this directory, as JSON. By default, only that of a run that failed is kept.
+    #[arg(long, value_name = "DIR")]
+    keep: Option<PathBuf>,
+}
+
+fn main() -> Result<()> {
+    let violations = match Command::parse() {
+        Command::Run(options) => run(&options)?,
+        Command::Judge { history } => {
+            let json = std::fs::read(&history).with_context(|| format!("cannot read {}", history.display()))?;
+            judge(&serde_json::from_slice(&json).context("the file is not the history of a soak")?)
+        }
+    };
+    ensure!(violations == 0, "{violations} promises were broken");
+    Ok(())
+}
+
+/// Returns the number of broken promises.
+fn run(options: &Options) -> Result<usize> {
+    let seed = options.seed.unwrap_or_else(|| fastrand::u64(..1_000_000));
+    let installation = Installation::new(options.beside.as_deref())?;
+    let topologies = if options.topology.is_empty() { Topology::value_variants() } else { &options.topology };
+    let mut all = 0;
+    for topology in topologies {
+        println!("\n{} · seed {seed} · {} s", topology.name(), options.seconds);
+        let history = test_run::run(&installation, *topology, seed, options.seconds.into())?;
+        let violations = judge(&history);
+        if let Some(directory) = options.keep.as_ref().or((violations > 0).then_some(&installation.output)) {
+            std::fs::create_dir_all(directory)?;
+            let file = directory.join(format!("{}-{seed}.json", topology.name()));
+            std::fs::write(&file, serde_json::to_vec(&history)?)?;
+            println!("  the history is in {}", file.display());
+        }
+        all += violations;
+    }
+    Ok(all)
+}
+
+/// Prints the report, and returns the number of broken promises.
+fn judge(history: &History) -> usize {
+    let verdict = check::check(history);
+    report::print(history, &verdict);
+    verdict.values().map(Vec::len).sum()
+}

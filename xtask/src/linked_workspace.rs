@@ -1,0 +1,56 @@
+//! A second workspace that uses the dependencies that this one has compiled.
+//!
+//! The members of this workspace are in it too, by links, but only their manifests are used: cargo chooses the features of a dependency by
+//! all members, and with others would compile wasmtime again.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use toml::{Table, Value};
+use xshell::cmd;
+
+use crate::steps::Steps;
+
+/// The directory of the members in the second workspace. Cargo names what it builds after the member's path within its
+/// workspace. With the same paths as here, both workspaces would overwrite each other's files in the target directory.
+pub(crate) const MEMBERS: &str = "unpacked";
+
+/// Writes the workspace, with further members and a table `[patch]`. Directories that are in [`MEMBERS`] already take the place of links.
+pub(crate) fn create(steps: &Steps, workspace: &Path, further: &[String], overrides: Table) -> Result<()> {
+    fs::create_dir_all(workspace.join(MEMBERS))?;
+    let root = steps.shell().current_dir();
+    let mut manifest: Table = fs::read_to_string(root.join("Cargo.toml"))?.parse()?;
+    let table = manifest.get_mut("workspace").and_then(Value::as_table_mut).context("the manifest has no workspace")?;
+    table.remove("default-members");
+    let members = table.get_mut("members").and_then(Value::as_array_mut).context("the workspace has no members")?;
+    for member in members.iter_mut() {
+        let path = member.as_str().context("a member is no text")?;
+        let directory = path.split('/').next().unwrap_or(path);
+        let link = workspace.join(MEMBERS).join(directory);
+        if !link.exists() {
+            let (shell, original) = (steps.shell(), root.join(directory));
+            cmd!(shell, "ln -s {original} {link}").quiet().run()?;
+        }
+        *member = format!("{MEMBERS}/{path}").into();
+    }
+    members.extend(further.iter().cloned().map(Value::from));
+    let dependencies = table.get_mut("dependencies").and_then(Value::as_table_mut);
+    for dependency in dependencies.into_iter().flat_map(|table| table.iter_mut().map(|(_, dependency)| dependency)) {
+        if let Some(path) = dependency.get_mut("path") {
+            *path = format!("{MEMBERS}/{}", path.as_str().unwrap_or_default()).into();
+        }
+    }
+    manifest.insert("patch".to_owned(), overrides.into());
+    write(&workspace.join("Cargo.toml"), &toml::to_string(&manifest)?)?;
+    write(&workspace.join("Cargo.lock"), &fs::read_to_string(root.join("Cargo.lock"))?)
+}
+
+/// Writes a file unless it is like that already: cargo would compile it again.
+pub(crate) fn write(file: &Path, text: &str) -> Result<()> {
+    if fs::read_to_string(file).is_ok_and(|there| there == text) {
+        return Ok(());
+    }
+    fs::create_dir_all(file.parent().unwrap_or(file))?;
+    fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}

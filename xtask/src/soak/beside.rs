@@ -1,0 +1,74 @@
+//! Builds the host program of the soak with the library of another commit.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use toml::{Table, Value};
+use xshell::cmd;
+
+use crate::linked_workspace::{self, write};
+use crate::steps::Steps;
+
+/// The package of the other library. Members of a workspace need different names.
+const LIBRARY: &str = "bellwether-beside";
+
+/// Builds the program, and returns its file.
+pub(super) fn build(steps: &Steps, commit: &str) -> Result<PathBuf> {
+    let shell = steps.shell();
+    let revision = format!("{commit}^{{commit}}");
+    let id = cmd!(shell, "git rev-parse --quiet --verify --short=12 --end-of-options {revision}")
+        .read()
+        .with_context(|| format!("{commit:?} is not a commit of this repository: give --beside a hash, a branch or a tag"))?;
+    let workspace = steps.target().join("soak/beside");
+    let program = format!("bellwether-soak-host-{id}");
+    write_library(steps, &id, &workspace.join(&id))?;
+    write_program(steps, &program, &workspace.join(&id).join("program"))?;
+    linked_workspace::create(steps, &workspace, &[format!("{id}/host"), format!("{id}/program")], Table::new())?;
+    let _there = shell.push_dir(&workspace);
+    let _target = shell.push_env("CARGO_TARGET_DIR", steps.target());
+    // The test is empty. It selects the features with which the dependencies are already compiled.
+    cmd!(shell, "cargo build --workspace --bin {program} --test features").run()?;
+    Ok(steps.target().join("debug").join(program))
+}
+
+fn write_library(steps: &Steps, id: &str, to: &Path) -> Result<()> {
+    let shell = steps.shell();
+    shell.create_dir(to)?;
+    // The files get the date of the commit each time, so cargo compiles them only once.
+    let archive = cmd!(shell, "git archive {id} host wit").quiet().output()?.stdout;
+    cmd!(shell, "tar -xf - -C {to}").stdin(archive).quiet().run()?;
+    let file = to.join("host/Cargo.toml");
+    let mut manifest = renamed_manifest(&file, LIBRARY)?;
+    manifest.remove("dev-dependencies");
+    write(&file, &toml::to_string(&manifest)?)
+}
+
+fn write_program(steps: &Steps, name: &str, to: &Path) -> Result<()> {
+    let original = steps.shell().current_dir().join("tests/soak/host");
+    let mut manifest = renamed_manifest(&original.join("Cargo.toml"), name)?;
+    let library = toml::toml! {
+        package = LIBRARY
+        path = "../host"
+    };
+    section(&mut manifest, "dependencies")?.insert("bellwether".into(), library.into());
+    section(&mut manifest, "lib")?.insert("name".into(), "bellwether_soak_host".into());
+    // Without this section, the program has the name of the package, and does not overwrite the usual one.
+    manifest.remove("bin");
+    write(&to.join("Cargo.toml"), &toml::to_string(&manifest)?)?;
+    write(&to.join("tests/features.rs"), "//! Selects the features of tests.\n")?;
+    for directory in ["src", "wit"].into_iter().filter(|directory| !to.join(directory).exists()) {
+        std::os::unix::fs::symlink(original.join(directory), to.join(directory))?;
+    }
+    Ok(())
+}
+
+fn renamed_manifest(file: &Path, name: &str) -> Result<Table> {
+    let mut manifest = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?.parse()?;
+    section(&mut manifest, "package")?.insert("name".into(), name.into());
+    Ok(manifest)
+}
+
+fn section<'a>(manifest: &'a mut Table, name: &str) -> Result<&'a mut Table> {
+    manifest.get_mut(name).and_then(Value::as_table_mut).with_context(|| format!("a manifest has no [{name}]"))
+}
