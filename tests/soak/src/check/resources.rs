@@ -16,7 +16,8 @@ const OF_HOSTS: [Resource<Usage>; 4] = [
     // moka keeps the keys of removed near copies until it rebuilds its tables. That levels off at about this many blocks.
     ("allocations", |usage| usage.allocations, 1_000),
     ("threads", |usage| usage.threads, 4),
-    ("file descriptors", |usage| usage.descriptors, 4),
+    // The connection for renewals to each of the nine nodes of a cluster is opened at its first use, which can be late.
+    ("file descriptors", |usage| usage.descriptors, 9),
 ];
 
 const OF_SERVERS: [Resource<StoreUsage>; 2] =
