@@ -21,7 +21,7 @@ use super::directives::RequestDirectives;
 use super::entry::StoredResponse;
 use super::freshness::{Keep, Reuse, StoredHead};
 use super::lookup::{Answer, Computation, ResponseStore};
-use super::request::{Plan, changed, key};
+use super::request::{Plan, Scheme, changed, key};
 use super::status::{CacheStatus, ForwardReason};
 use super::storage::{Storable, check, prepare};
 use super::vary::Place;
@@ -72,20 +72,21 @@ impl<S> Exchange<S> {
         let has_body = !body.is_end_stream() && body.size_hint().exact() != Some(0);
         let plan = Plan::of(&parts, has_body, &directives);
         let bypass = |why| CacheStatus::forwarded(ForwardReason::Bypass, Some(why));
-        let Some(key) = key(&parts.uri, &parts.headers) else {
-            return self.forward(Request::from_parts(parts, body), bypass("host")).await;
-        };
-        let shares = match plan {
-            Plan::Bypass(why) => return self.forward(Request::from_parts(parts, body), bypass(why)).await,
-            Plan::Invalidate => return self.change(Request::from_parts(parts, body), &key).await,
-            Plan::Read => false,
-            Plan::Share => true,
+        let (key, shares) = match (plan, key(&parts.uri, &parts.headers)) {
+            (Plan::Bypass(why), _) => return self.forward(Request::from_parts(parts, body), bypass(why)).await,
+            (_, None) => return self.forward(Request::from_parts(parts, body), bypass("host")).await,
+            (Plan::Invalidate, Some(key)) => return self.change(Request::from_parts(parts, body), &key).await,
+            (Plan::Read, Some(key)) => (key, false),
+            (Plan::Share, Some(key)) => (key, true),
         };
         // Without a runtime, nobody could wait for a response or store it.
         let Ok(runtime) = Handle::try_current() else {
             return self.forward(Request::from_parts(parts, body), bypass("runtime")).await;
         };
-        let place = Place::first(key, parts.headers.contains_key(AUTHORIZATION));
+        let Some(scheme) = Scheme::of(&parts.uri) else {
+            return self.forward(Request::from_parts(parts, body), bypass("scheme")).await;
+        };
+        let place = Place::first(key, scheme, parts.headers.contains_key(AUTHORIZATION));
         match self.store.find(&parts, &directives, place, shares).await {
             Answer::Stored(stored) => Ok(self.store.respond(&parts.method, &parts.headers, stored)),
             Answer::Compute(computation) => {

@@ -77,7 +77,7 @@ pub struct HttpCache<S> {
 impl HttpCacheLayer {
     /// Opens the cache `name`, in which the responses are stored. Does not access the store.
     ///
-    /// Give each service a name of its own: an entry is found by host, path and query.
+    /// Give each service a name of its own: an entry is found by scheme, host, path and query.
     ///
     /// # Errors
     /// Those of [`Caches::open`]. The cache has neither a compressor nor herd protection, and stores CBOR in an envelope; a policy must not
@@ -99,7 +99,7 @@ impl HttpCacheLayer {
     }
 
     /// Ends all stored responses to a URI, such as `https://example.com/books?page=2`. The host is the one that clients use, with the port if
-    /// they send one.
+    /// they send one. The scheme does not matter.
     ///
     /// # Errors
     /// Those of [`Cache::delete`](crate::Cache::delete). After an error, the responses may still be served.

@@ -23,6 +23,7 @@ mod bad_input;
 mod bodies;
 mod freshness;
 mod invalidation;
+mod keys;
 mod outages;
 mod requests;
 mod sharing;

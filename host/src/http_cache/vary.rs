@@ -8,6 +8,7 @@ use http::HeaderMap;
 use http::header::{ACCEPT_ENCODING, ACCEPT_LANGUAGE, HeaderName, VARY};
 
 use super::directives::{members, split};
+use super::request::Scheme;
 use crate::cbor;
 
 /// The content of `Vary`.
@@ -56,8 +57,24 @@ pub(super) struct Place {
 impl Place {
     /// The first entry of a URI. Requests with credentials have one of their own, so that nobody else waits to find out whether their
     /// responses can be shared.
-    pub(super) fn first(key: String, authorized: bool) -> Self {
-        Self { key, content: authorized.then(|| cbor::wrap_bytes(b"authorized")), selected_by: Vec::new(), depth: 1 }
+    pub(super) fn first(key: String, scheme: Scheme, authorized: bool) -> Self {
+        let scheme = match scheme {
+            Scheme::Unnamed => "",
+            Scheme::Http => "http:",
+            Scheme::Https => "https:",
+        };
+        let content = [scheme, if authorized { "authorized" } else { "" }].concat();
+        Self {
+            key,
+            content: (!content.is_empty()).then(|| cbor::wrap_bytes(content.as_bytes())),
+            selected_by: Vec::new(),
+            depth: 1,
+        }
+    }
+
+    /// All first entries with this key.
+    pub(super) fn all_first(key: &str) -> impl Iterator<Item = Self> {
+        Scheme::ALL.into_iter().flat_map(|scheme| [false, true].map(|authorized| Self::first(key.to_owned(), scheme, authorized)))
     }
 
     pub(super) fn is_first(&self) -> bool {
@@ -89,13 +106,16 @@ impl Place {
 fn select(name: &HeaderName, request: &HeaderMap, content: &mut Vec<u8>) {
     content.push(b'\n');
     content.extend_from_slice(name.as_str().as_bytes());
-    // In these two, neither case nor spaces matter, and clients differ in both.
+    // In these two, neither case nor spaces around separators matter, and clients differ in both.
     let normalized = *name == ACCEPT_ENCODING || *name == ACCEPT_LANGUAGE;
     for line in request.get_all(name) {
         content.extend_from_slice(b"\n:");
         if normalized {
             for member in split(line.as_bytes()) {
-                content.extend(member.iter().filter(|byte| !byte.is_ascii_whitespace()).map(u8::to_ascii_lowercase));
+                for (at, part) in member.split(|byte| *byte == b';').enumerate() {
+                    content.extend((at > 0).then_some(b';'));
+                    content.extend(part.trim_ascii().iter().map(u8::to_ascii_lowercase));
+                }
                 content.push(b',');
             }
         } else {
