@@ -6,18 +6,21 @@
 use serde::Serialize;
 use serde::de::{self, DeserializeOwned};
 
+use self::codec::Form;
 use crate::error::{Error, Result};
+
+mod codec;
 
 pub use ciborium::Value;
 
-/// Encodes a value as one CBOR data item.
+/// Encodes a value as one CBOR data item, with every type in its compact form. The digests of content are made of these bytes, so they never
+/// change.
 ///
 /// # Errors
 /// [`Error::Encode`] if the value's `Serialize` returns an error.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    ciborium::into_writer(value, &mut bytes)
-        .map_err(|error| Error::Encode { type_name: std::any::type_name::<T>(), why: error.to_string() })?;
+    ciborium::into_writer(value, &mut bytes).map_err(encode_error::<T>)?;
     Ok(bytes)
 }
 
@@ -27,20 +30,43 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
 /// [`Error::Decode`] if the bytes are not CBOR, are more than one item, or do not fit the type.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     let fault = |why| Error::Decode { type_name: std::any::type_name::<T>(), why };
-    let mut rest = bytes;
-    let value = ciborium::from_reader(&mut rest).map_err(|error| fault(plain(&error)))?;
+    let (value, rest) = codec::decode(bytes, Form::Compact).map_err(|why| fault(why.to_string()))?;
     if rest.is_empty() { Ok(value) } else { Err(fault(format!("{} more bytes follow the item", rest.len()))) }
 }
 
-/// The text of an error. ciborium itself only has their `Debug` form.
-fn plain<E: std::fmt::Debug>(error: &ciborium::de::Error<E>) -> String {
-    use ciborium::de::Error as De;
-    match error {
-        De::Io(_) => "the bytes end within the item".to_owned(),
-        De::Syntax(at) => format!("byte {at} is not allowed there"),
-        De::Semantic(_, why) => why.clone(),
-        De::RecursionLimitExceeded => "items are nested too deep".to_owned(),
-    }
+/// Encodes the value of an entry.
+pub(crate) fn encode_value<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
+    Ok(codec::encode(value, Form::Compact).map_err(encode_error::<T>)?.bytes)
+}
+
+/// The same, and fails if the result cannot be read back.
+pub(crate) fn encode_readable<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>> {
+    codec::readable(value, encode_value(value)?, Form::Text, read_back).map_err(encode_error::<T>)
+}
+
+/// Encodes the value of an entry as `serde_json` represents it.
+pub(crate) fn encode_json<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
+    Ok(codec::encode(value, Form::Json).map_err(encode_error::<T>)?.bytes)
+}
+
+/// The same, and fails if the result cannot be read back.
+pub(crate) fn encode_readable_json<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>> {
+    codec::readable(value, encode_json(value)?, Form::Json, read_back).map_err(encode_error::<T>)
+}
+
+/// Whether a refused write of a `T` is to be repeated with [`encode_json`]. The platform can choose the serializer, and only this refusal
+/// tells a guest that it is `json`. A [`Value`] would not be read back as the same items.
+pub(crate) fn wants_json<T: ?Sized>(error: &Error) -> bool {
+    let is_value = std::any::type_name::<T>().trim_start_matches('&') == std::any::type_name::<Value>();
+    !is_value && matches!(error, Error::Stage(why) if why.contains("JSON cannot hold"))
+}
+
+fn read_back<T: DeserializeOwned>(bytes: &[u8]) -> std::result::Result<T, codec::Fault> {
+    codec::decode(bytes, Form::Compact).map(|(value, _)| value)
+}
+
+fn encode_error<T: ?Sized>(why: impl std::fmt::Display) -> Error {
+    Error::Encode { type_name: std::any::type_name::<T>(), why: why.to_string() }
 }
 
 /// Bytes that are written as a CBOR byte string. serde would otherwise write an array of numbers.
@@ -86,6 +112,20 @@ mod tests {
     fn cbor_round_trip_keeps_values() {
         let value = ("text".to_owned(), vec![1_i64, -2, i64::MAX], None::<bool>);
         assert_eq!(decode::<(String, Vec<i64>, Option<bool>)>(&encode(&value).unwrap()).unwrap(), value);
+    }
+
+    #[test]
+    fn cbor_values_are_shared_with_the_host() {
+        #[derive(Debug, PartialEq, Serialize, serde::Deserialize)]
+        #[serde(tag = "kind")]
+        enum Event {
+            Login { from: std::net::IpAddr, nothing: () },
+        }
+        let value = Event::Login { from: [192, 0, 2, 1].into(), nothing: () };
+        let of_host = bellwether::cbor::to_vec(&value).unwrap();
+        assert_eq!(encode(&value).unwrap(), of_host, "content has one digest");
+        assert_eq!(decode::<Event>(&of_host).unwrap(), value);
+        assert_eq!(bellwether::cbor::from_slice::<Event>(&encode_value(&value).unwrap()).unwrap(), value);
     }
 
     #[test]

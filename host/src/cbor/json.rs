@@ -15,6 +15,7 @@ use crate::error::CborFault;
 #[non_exhaustive]
 pub enum JsonFault {
     /// An item for which JSON has no equivalent.
+    // Guests recognize the serializer by the first three words.
     #[error(
         "JSON cannot hold the {what} at byte {at} of the value: turn it into something that JSON has, or choose serializer `cbor`"
     )]

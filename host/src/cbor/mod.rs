@@ -5,9 +5,11 @@
 
 mod canonical;
 mod check;
+mod codec;
 mod json;
 mod read;
 mod typed;
+mod values;
 mod write;
 
 pub use canonical::canonical;
@@ -17,6 +19,7 @@ pub use typed::{from_slice, to_vec, unwrap_bytes, wrap_bytes};
 
 pub(crate) use check::{Counts, check_and_count};
 pub(crate) use read::{Float, Head, Reader};
+pub(crate) use values::ValueFormat;
 pub(crate) use write::{major, put_head, put_simple};
 
 /// The deepest nesting of arrays, maps and tags. A container without another one inside has depth 1.

@@ -7,6 +7,7 @@ use super::*;
 use crate::error::{CborFault, Invalid};
 
 mod items;
+mod shapes;
 
 pub(crate) use items::{Item, item, jsonable};
 
@@ -333,7 +334,7 @@ proptest! {
     #[test]
     fn canonical_form_is_read_by_ciborium(item in jsonable(), style in any::<Vec<u8>>()) {
         let bytes = item.encode(&style);
-        let value: ciborium::Value = from_slice(&canonical(&bytes).unwrap()).unwrap();
+        let value: ciborium::Value = ciborium::from_reader(&canonical(&bytes).unwrap()[..]).unwrap();
         prop_assert_eq!(canonical(&to_vec(&value).unwrap()), canonical(&bytes));
     }
 

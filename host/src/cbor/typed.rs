@@ -4,16 +4,16 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Head, Reader, major, put_head};
+use super::{Head, Reader, ValueFormat, major, put_head};
 use crate::error::Invalid;
 
-/// Serializes a value as CBOR.
+/// Serializes a value as CBOR, with every type in its compact form. The digests of content are made of these bytes, so they never change.
 ///
 /// # Errors
 /// [`Invalid::Type`] if serde cannot serialize the value.
 pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, Invalid> {
     let mut bytes = Vec::new();
-    ciborium::into_writer(value, &mut bytes).map_err(|why| Invalid::Type { why: text(why) })?;
+    ciborium::into_writer(value, &mut bytes).map_err(type_error)?;
     Ok(bytes)
 }
 
@@ -22,12 +22,7 @@ pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, Invalid> {
 /// # Errors
 /// [`Invalid::Type`] if the bytes are not a `T`.
 pub fn from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Invalid> {
-    ciborium::from_reader(bytes).map_err(|why: ciborium::de::Error<_>| Invalid::Type {
-        why: match why {
-            ciborium::de::Error::Semantic(_, why) => why,
-            other => text(other),
-        },
-    })
+    ValueFormat::Cbor.read(bytes)
 }
 
 /// Encodes bytes as a CBOR byte string.
@@ -51,7 +46,6 @@ pub fn unwrap_bytes(item: &Bytes) -> Option<Bytes> {
     (reader.left() == 0).then_some(held)
 }
 
-/// The text of a ciborium error.
-fn text(why: impl std::fmt::Display) -> String {
-    why.to_string()
+pub(super) fn type_error(why: impl std::fmt::Display) -> Invalid {
+    Invalid::Type { why: why.to_string() }
 }

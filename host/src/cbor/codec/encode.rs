@@ -1,0 +1,421 @@
+//! Writes a serde type as CBOR.
+
+use std::panic::Location;
+
+use ciborium_ll::{Decoder, Encoder, Header, simple, tag};
+use serde::ser::{self, Serialize, Serializer};
+
+use super::buffered::{self, Caller};
+use super::decode::{TEXT, decode_compact};
+use super::{Fault, Form, MAX_NESTING, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED};
+
+/// Writes a value as one data item.
+pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, form: Form) -> Result<Encoded, Fault> {
+    let out = Encoded { bytes: Vec::with_capacity(128), beyond_json: false, has_raw_json: false };
+    let mut writer = Writer { out, form, buffered: false, depth: 0 };
+    value.serialize(&mut writer)?;
+    Ok(writer.out)
+}
+
+/// A value as CBOR.
+pub(crate) struct Encoded {
+    pub(crate) bytes: Vec<u8>,
+    /// Whether it has byte strings, or map keys that are not text.
+    pub(crate) beyond_json: bool,
+    /// Whether it has a `RawValue` of `serde_json`.
+    pub(crate) has_raw_json: bool,
+}
+
+type Written = Result<(), Fault>;
+
+struct Writer {
+    out: Encoded,
+    form: Form,
+    /// Whether the present item is in a [`buffered`] place.
+    buffered: bool,
+    depth: usize,
+}
+
+impl Writer {
+    #[inline]
+    fn head(&mut self, head: Header) -> Written {
+        Encoder::from(&mut self.out.bytes).push(head).map_err(Fault::new)
+    }
+
+    #[inline]
+    fn string(&mut self, head: Header, bytes: &[u8]) -> Written {
+        self.head(head)?;
+        self.out.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Writes `n`, or `-1 - n` if it is `negative`.
+    fn wide_integer(&mut self, negative: bool, n: u128) -> Written {
+        if let Ok(n) = u64::try_from(n) {
+            return self.head(if negative { Header::Negative(n) } else { Header::Positive(n) });
+        }
+        if self.buffered {
+            return Err(Fault::new("serde cannot read an integer of over 64 bits under `flatten` or `tag`: store it as text"));
+        }
+        let digits: Vec<u8> = n.to_be_bytes().into_iter().skip_while(|&digit| digit == 0).collect();
+        self.head(Header::Tag(if negative { tag::BIGNEG } else { tag::BIGPOS }))?;
+        self.string(Header::Bytes(Some(digits.len())), &digits)
+    }
+
+    /// Begins the map whose only key names a variant.
+    fn variant(&mut self, variant: &str) -> Written {
+        self.head(Header::Map(Some(1)))?;
+        self.serialize_str(variant)
+    }
+
+    /// Writes an item inside another one.
+    #[inline]
+    fn inner<T: Serialize + ?Sized>(&mut self, value: &T, buffered: bool) -> Written {
+        if self.depth == MAX_NESTING {
+            return Err(Fault::too_deep());
+        }
+        let outside = self.buffered;
+        self.buffered |= buffered;
+        self.depth += 1;
+        let written = value.serialize(&mut *self);
+        self.depth -= 1;
+        self.buffered = outside;
+        written
+    }
+
+    fn key<T: Serialize + ?Sized>(&mut self, key: &T, buffered: bool) -> Written {
+        let start = self.out.bytes.len();
+        self.inner(key, buffered)?;
+        if self.out.bytes.get(start).is_some_and(|first| first >> 5 == TEXT) {
+            return Ok(());
+        }
+        self.out.beyond_json = true;
+        // The buffer does not turn text back into a number. Such a key stays as it is, so that `json` refuses it.
+        if self.form == Form::Json && !self.buffered && !buffered { self.quote(start) } else { Ok(()) }
+    }
+
+    /// Replaces the item at `start` with its text, if it is a number or a boolean.
+    fn quote(&mut self, start: usize) -> Written {
+        let item = self.out.bytes.get(start..).unwrap_or_default();
+        let text = match Decoder::from(item).pull() {
+            Ok(Header::Positive(_) | Header::Tag(tag::BIGPOS)) => decode_compact::<u128>(item).map(|(n, _)| n.to_string()),
+            Ok(Header::Negative(_) | Header::Tag(tag::BIGNEG)) => decode_compact::<i128>(item).map(|(n, _)| n.to_string()),
+            Ok(Header::Simple(_)) => decode_compact::<bool>(item).map(|(value, _)| value.to_string()),
+            Ok(Header::Float(number)) if number.is_finite() => Some(format!("{number:?}")),
+            _ => None,
+        };
+        let Some(text) = text else { return Ok(()) };
+        self.out.bytes.truncate(start);
+        self.serialize_str(&text)
+    }
+
+    #[inline]
+    #[track_caller]
+    fn open(&mut self, head: Header, name: &'static str) -> Result<Container<'_>, Fault> {
+        self.head(head)?;
+        let indefinite = matches!(head, Header::Array(None) | Header::Map(None));
+        Ok(Container { writer: self, opener: Location::caller(), name, indefinite, buffered: false })
+    }
+}
+
+macro_rules! widen {
+    ($wide:ident: $($method:ident $narrow:ty),*) => {$(
+        #[inline]
+        fn $method(self, value: $narrow) -> Written {
+            self.$wide(value.into())
+        }
+    )*};
+}
+
+impl<'a> Serializer for &'a mut Writer {
+    type Ok = ();
+    type Error = Fault;
+    type SerializeSeq = Container<'a>;
+    type SerializeTuple = Container<'a>;
+    type SerializeTupleStruct = Container<'a>;
+    type SerializeTupleVariant = TupleVariant<'a>;
+    type SerializeMap = Container<'a>;
+    type SerializeStruct = Container<'a>;
+    type SerializeStructVariant = Container<'a>;
+
+    widen!(serialize_i64: serialize_i8 i8, serialize_i16 i16, serialize_i32 i32);
+    widen!(serialize_u64: serialize_u8 u8, serialize_u16 u16, serialize_u32 u32);
+
+    fn is_human_readable(&self) -> bool {
+        self.buffered || self.form != Form::Compact
+    }
+
+    #[inline]
+    fn serialize_bool(self, value: bool) -> Written {
+        self.head(Header::Simple(if value { simple::TRUE } else { simple::FALSE }))
+    }
+
+    #[inline]
+    fn serialize_i64(self, value: i64) -> Written {
+        self.head(u64::try_from(value).map_or(Header::Negative((!value).cast_unsigned()), Header::Positive))
+    }
+
+    #[inline]
+    fn serialize_u64(self, value: u64) -> Written {
+        self.head(Header::Positive(value))
+    }
+
+    fn serialize_i128(self, value: i128) -> Written {
+        self.wide_integer(value < 0, value.max(!value).cast_unsigned())
+    }
+
+    fn serialize_u128(self, value: u128) -> Written {
+        self.wide_integer(false, value)
+    }
+
+    fn serialize_f32(self, value: f32) -> Written {
+        // Other programs expect 0.1 in JSON, not 0.10000000149011612.
+        let short = (self.form == Form::Json).then(|| value.to_string().parse::<f64>().ok()).flatten();
+        #[allow(clippy::cast_possible_truncation, reason = "the reader rounds in the same way")]
+        let short = short.filter(|&short| (short as f32).to_bits() == value.to_bits());
+        self.serialize_f64(short.unwrap_or(value.into()))
+    }
+
+    #[inline]
+    fn serialize_f64(self, value: f64) -> Written {
+        self.head(Header::Float(value))
+    }
+
+    fn serialize_char(self, value: char) -> Written {
+        self.serialize_str(value.encode_utf8(&mut [0; 4]))
+    }
+
+    #[inline]
+    fn serialize_str(self, text: &str) -> Written {
+        // Names of fields are the most frequent items, and have a head of one byte.
+        if let Ok(length @ ..24) = u8::try_from(text.len()) {
+            self.out.bytes.push(TEXT << 5 | length);
+            self.out.bytes.extend_from_slice(text.as_bytes());
+            return Ok(());
+        }
+        self.string(Header::Text(Some(text.len())), text.as_bytes())
+    }
+
+    fn serialize_bytes(self, bytes: &[u8]) -> Written {
+        self.out.beyond_json = true;
+        if self.form == Form::Json { self.collect_seq(bytes) } else { self.string(Header::Bytes(Some(bytes.len())), bytes) }
+    }
+
+    fn serialize_none(self) -> Written {
+        self.serialize_unit()
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
+        value.serialize(self)
+    }
+
+    fn serialize_unit(self) -> Written {
+        self.head(Header::Simple(simple::NULL))
+    }
+
+    fn serialize_unit_struct(self, _: &'static str) -> Written {
+        self.serialize_unit()
+    }
+
+    fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Written {
+        self.serialize_str(variant)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Written {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Written {
+        if (name, variant) != (TAG_ENUM, UNTAGGED) {
+            self.variant(variant)?;
+        }
+        self.inner(value, false)
+    }
+
+    #[inline]
+    fn serialize_seq(self, length: Option<usize>) -> Result<Container<'a>, Fault> {
+        self.open(Header::Array(length), "")
+    }
+
+    fn serialize_tuple(self, length: usize) -> Result<Container<'a>, Fault> {
+        self.serialize_seq(Some(length))
+    }
+
+    fn serialize_tuple_struct(self, _: &'static str, length: usize) -> Result<Container<'a>, Fault> {
+        self.serialize_seq(Some(length))
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        length: usize,
+    ) -> Result<TupleVariant<'a>, Fault> {
+        let tag_follows = (name, variant) == (TAG_ENUM, TAGGED);
+        if !tag_follows {
+            self.variant(variant)?;
+            self.head(Header::Array(Some(length)))?;
+        }
+        Ok(TupleVariant { writer: self, tag_follows })
+    }
+
+    #[inline]
+    #[track_caller]
+    fn serialize_map(self, length: Option<usize>) -> Result<Container<'a>, Fault> {
+        self.open(Header::Map(length), "")
+    }
+
+    #[inline]
+    #[track_caller]
+    fn serialize_struct(self, name: &'static str, length: usize) -> Result<Container<'a>, Fault> {
+        self.out.has_raw_json |= name == RAW_JSON;
+        self.open(Header::Map(Some(length)), name)
+    }
+
+    fn serialize_struct_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        length: usize,
+    ) -> Result<Container<'a>, Fault> {
+        self.variant(variant)?;
+        self.open(Header::Map(Some(length)), "")
+    }
+}
+
+/// An array or a map that is being written.
+struct Container<'a> {
+    writer: &'a mut Writer,
+    opener: Caller,
+    /// The name of the type, if serde gives it.
+    name: &'static str,
+    indefinite: bool,
+    /// Whether it is an internally tagged enum, all of whose fields are buffered.
+    buffered: bool,
+}
+
+impl Container<'_> {
+    /// Whether the entry that this caller writes is buffered. A struct with flattened fields does not know its length.
+    #[inline]
+    fn buffers(&self, caller: Caller) -> bool {
+        self.buffered || self.indefinite && buffered::is_adapter(caller)
+    }
+
+    #[inline]
+    fn value<T: Serialize + ?Sized>(&mut self, value: &T, caller: Caller) -> Written {
+        let start = self.writer.out.bytes.len();
+        self.writer.inner(value, self.buffers(caller))?;
+        if buffered::is_tag::<T>(self.opener, caller) {
+            // A struct can have its own name as a tag, and is read without the buffer.
+            let tag = self.writer.out.bytes.get(start..).and_then(decode_compact::<&str>);
+            self.buffered |= buffered::is_adapter(self.opener) || tag.is_some_and(|(tag, _)| tag != self.name);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn close(self) -> Written {
+        if self.indefinite { self.writer.head(Header::Break) } else { Ok(()) }
+    }
+}
+
+macro_rules! arrays {
+    ($($kind:ident $method:ident),*) => {$(
+        impl ser::$kind for Container<'_> {
+            type Ok = ();
+            type Error = Fault;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+                self.writer.inner(value, false)
+            }
+
+            #[inline]
+            fn end(self) -> Written {
+                self.close()
+            }
+        }
+    )*};
+}
+
+arrays!(SerializeSeq serialize_element, SerializeTuple serialize_element, SerializeTupleStruct serialize_field);
+
+macro_rules! structs {
+    ($($kind:ident),*) => {$(
+        impl ser::$kind for Container<'_> {
+            type Ok = ();
+            type Error = Fault;
+
+            #[inline]
+            #[track_caller]
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
+                self.writer.serialize_str(name)?;
+                self.value(value, Location::caller())
+            }
+
+            #[inline]
+            fn end(self) -> Written {
+                self.close()
+            }
+        }
+    )*};
+}
+
+structs!(SerializeStruct, SerializeStructVariant);
+
+impl ser::SerializeMap for Container<'_> {
+    type Ok = ();
+    type Error = Fault;
+
+    #[track_caller]
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Written {
+        self.writer.key(key, self.buffers(Location::caller()))
+    }
+
+    #[track_caller]
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+        self.value(value, Location::caller())
+    }
+
+    // The provided method would hide the caller.
+    #[track_caller]
+    fn serialize_entry<K: Serialize + ?Sized, V: Serialize + ?Sized>(&mut self, key: &K, value: &V) -> Written {
+        self.serialize_key(key)?;
+        self.serialize_value(value)
+    }
+
+    fn end(self) -> Written {
+        self.close()
+    }
+}
+
+/// The fields of a tuple variant, or the number of a CBOR tag and its item.
+struct TupleVariant<'a> {
+    writer: &'a mut Writer,
+    tag_follows: bool,
+}
+
+impl ser::SerializeTupleVariant for TupleVariant<'_> {
+    type Ok = ();
+    type Error = Fault;
+
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+        if !std::mem::take(&mut self.tag_follows) {
+            return self.writer.inner(value, false);
+        }
+        let number = encode(value, Form::Compact)?;
+        let (number, _) = decode_compact(&number.bytes).ok_or_else(|| Fault::new("a CBOR tag has to be an unsigned integer"))?;
+        self.writer.head(Header::Tag(number))
+    }
+
+    fn end(self) -> Written {
+        Ok(())
+    }
+}
