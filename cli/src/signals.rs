@@ -5,7 +5,8 @@
 
 use std::fs;
 use std::future::pending;
-use std::sync::LazyLock;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bellwether::store::StoreOptions;
@@ -107,6 +108,19 @@ impl Listener {
         let listen = || unix::signal(SignalKind::from_raw(signal.as_raw()));
         let handler = if stays_ignored(signal) { None } else { Some(listen()) };
         Ok(Self { signal, handler: handler.transpose().map_err(|why| Failure::system("cannot listen for signals", &why))? })
+    }
+
+    /// The same, and the signal has its usual effect again when `over` is set.
+    ///
+    /// # Errors
+    /// If the system refuses a signal handler.
+    pub(crate) fn until(signal: Signal, over: &Arc<AtomicBool>) -> Result<Self, Failure> {
+        let listener = Self::of(signal)?;
+        if listener.handler.is_some() {
+            signal_hook::flag::register_conditional_default(signal.as_raw(), Arc::clone(over))
+                .map_err(|why| Failure::system("cannot listen for signals", &why))?;
+        }
+        Ok(listener)
     }
 
     /// Waits for the signal. Can be dropped and called again without missing one.

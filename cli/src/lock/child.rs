@@ -7,11 +7,13 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, waitpgid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, kill_process, kill_process_group, test_kill_process_group, waitid, waitpgid,
+};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
-use super::job_control::{self, Job};
+use super::job_control;
 use crate::failure::{Failure, status};
 use crate::signals;
 
@@ -55,12 +57,15 @@ impl Running {
         self.child.wait().await.map_err(|why| Failure::system("cannot wait for the command", &why))
     }
 
-    /// The command as a job of a terminal, if it is in the background of one.
-    ///
-    /// # Errors
-    /// If the system refuses a signal handler.
-    pub(crate) fn job(&self) -> Result<Option<Job>, Failure> {
-        self.pid.filter(|_| !self.in_foreground).map_or(Ok(None), Job::of)
+    /// The command's process group, if it has one of its own.
+    pub(crate) fn group(&self) -> Option<Pid> {
+        self.pid.filter(|_| !self.in_foreground)
+    }
+
+    /// The signal that has stopped the command, while it is stopped.
+    pub(crate) fn stopped_by(&self) -> Option<Signal> {
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        Signal::from_named_raw(waitid(WaitId::Pid(self.pid?), options).ok()??.stopping_signal()?)
     }
 
     /// Ends the command: SIGTERM, then SIGKILL if it has not ended within `grace`. If it has a process group of its own, all members of the
@@ -79,7 +84,7 @@ impl Running {
     /// Waits until the command and all members of its group have ended.
     async fn all_ended(&mut self) {
         let _ = self.child.wait().await;
-        let Some(group) = self.pid.filter(|_| !self.in_foreground) else { return };
+        let Some(group) = self.group() else { return };
         // The system notifies a parent of the end of its child, but nobody of the end of a group.
         while has_members(group) {
             sleep(GROUP_POLL).await;

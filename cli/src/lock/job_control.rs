@@ -1,15 +1,31 @@
-//! Job control for a command in the background of a terminal, which `fg` may bring to the foreground: `bellwether lock … &`, then `fg`.
+//! Job control: this program stops only together with its command, because it does not renew the lock while it is stopped.
 //!
-//! Such a command has a process group of its own that the shell does not know: the shell gives the terminal to this program, and Ctrl-Z
-//! stops only this program. So this module does for the command what a shell does for its jobs.
+//! Outside the foreground of a terminal, the command has a process group of its own that the shell does not know: the shell signals this
+//! program, and `fg` gives the terminal to it. So this module does for the command what a shell does for its jobs.
 
 use std::fs::File;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgrp, getpid, kill_process, kill_process_group, waitid};
+use futures_util::FutureExt as _;
+use futures_util::future::select_all;
+use rustix::process::{Signal, getpgrp, getpid, kill_process};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
+use tokio::time::{Instant, sleep_until};
 
+use super::child::Running;
 use crate::failure::Failure;
 use crate::signals::Listener;
+
+/// The signals that stop a process unless it handles them.
+const STOPS: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
+
+/// How long the other processes of a stopped command have to restore the terminal and stop by themselves.
+const STOP_TIME: Duration = Duration::from_millis(100);
+
+/// A command that stops this much later has ignored the signal, and stops for another reason.
+const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// The terminal of this program's session, also if the standard streams are redirected.
 pub(crate) fn terminal() -> Option<File> {
@@ -21,55 +37,93 @@ pub(crate) fn has_terminal(terminal: &File) -> bool {
     tcgetpgrp(terminal).is_ok_and(|group| group == getpgrp())
 }
 
-/// A command in the background of a terminal.
+/// Stops and continues this program and its command. While it exists, only SIGSTOP stops this program alone.
 pub(crate) struct Job {
-    terminal: File,
-    group: Pid,
+    terminal: Option<File>,
     children: Listener,
-    stop: Listener,
+    continued: Listener,
+    stops: Vec<Listener>,
+    /// When this program was asked to stop.
+    asked: Option<Instant>,
+    /// When both are to stop.
+    due: Option<Instant>,
+    /// Gives the signals their usual effect back. A handler cannot be removed, and a write that raises SIGTTOU would be repeated for ever.
+    over: Arc<AtomicBool>,
 }
 
 impl Job {
-    /// The job of this process group, if there is a terminal.
+    /// Starts to listen.
     ///
     /// # Errors
     /// If the system refuses a signal handler.
-    pub(crate) fn of(group: Pid) -> Result<Option<Self>, Failure> {
-        let Some(terminal) = terminal() else { return Ok(None) };
-        let (children, stop) = (Listener::of(Signal::CHILD)?, Listener::of(Signal::TSTP)?);
-        Ok(Some(Self { terminal, group, children, stop }))
+    pub(crate) fn listen() -> Result<Self, Failure> {
+        let over = Arc::default();
+        let stops = STOPS.into_iter().map(|signal| Listener::until(signal, &over)).collect::<Result<_, _>>()?;
+        let (children, continued) = (Listener::of(Signal::CHILD)?, Listener::of(Signal::CONT)?);
+        Ok(Self { terminal: terminal(), children, continued, stops, asked: None, due: None, over })
     }
 
-    /// Waits until the terminal stops the command, and returns the signal. Can be dropped and called again without missing one.
-    pub(crate) async fn stopped(&mut self) -> Signal {
-        loop {
-            // Before waiting, as the command may have stopped before the listener was there.
-            let stopped = waitid(WaitId::Pid(self.group), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG);
-            let by = stopped.ok().flatten().and_then(|status| status.stopping_signal());
-            // SIGSTOP was sent to the command alone, which still needs its lock.
-            let by_terminal = [Signal::TSTP, Signal::TTIN, Signal::TTOU].into_iter().find(|signal| by == Some(signal.as_raw()));
-            if let Some(signal) = by_terminal {
-                return signal;
+    /// Waits for something that [`Job::must_stop`] has to look at, and returns a signal to pass on. Can be dropped and called again without
+    /// missing one.
+    pub(crate) async fn event(&mut self) -> Option<Signal> {
+        let stops = select_all(self.stops.iter_mut().map(|stop| Box::pin(stop.next())));
+        tokio::select! {
+            // If both signals have arrived, their order is unknown, and running on with the lock is safe.
+            biased;
+            signal = stops.map(|(signal, ..)| signal) => {
+                self.asked = Some(Instant::now());
+                Some(signal)
             }
-            tokio::select! {
-                _ = self.children.next() => {}
-                // Ctrl-Z, while the command does not have the terminal.
-                signal = self.stop.next() => {
-                    let _ = kill_process_group(self.group, signal);
-                }
-            }
+            signal = self.continued.next() => self.asked.take().map(|_| signal),
+            _ = self.children.next() => None,
+            () = sleep_until(self.due.unwrap_or_else(Instant::now)), if self.due.is_some() => None,
         }
     }
 
-    /// Continues the command: at once if it only needs the terminal and this program has it, otherwise when the shell continues this program,
-    /// which stops here like its command. The lock is not renewed meanwhile.
-    pub(crate) fn pause(&self, by: Signal) {
-        if by == Signal::TSTP || !has_terminal(&self.terminal) {
-            let _ = kill_process(getpid(), Signal::STOP);
+    /// Handles an event. True if the command has stopped, and this program has to follow it.
+    pub(crate) fn must_stop(&mut self, event: Option<Signal>, command: &Running) -> bool {
+        let has_group = command.group().is_some();
+        // In a shared group the terminal has signalled all, and this program could not reach the processes that the command started.
+        if let Some(signal) = event.filter(|_| has_group) {
+            command.send(signal);
         }
-        if has_terminal(&self.terminal) {
-            let _ = tcsetpgrp(&self.terminal, self.group);
+        let due = self.due.take();
+        let Some(by) = command.stopped_by() else { return false };
+        if self.asked.is_none_or(|asked| asked.elapsed() > ANSWER_TIME) {
+            // Unless the terminal stopped it, the signal was for the command alone. It can go on at any time, and needs its lock then.
+            let Some(terminal) = self.terminal.as_ref().filter(|_| has_group && STOPS.contains(&by)) else { return false };
+            if by != Signal::TSTP && has_terminal(terminal) {
+                self.resume(command);
+                return false;
+            }
         }
-        let _ = kill_process_group(self.group, Signal::CONT);
+        let now = Instant::now();
+        self.due = Some(due.unwrap_or(now + STOP_TIME)).filter(|due| has_group && now < *due);
+        self.due.is_none()
+    }
+
+    /// Stops this program, and returns when it is continued.
+    pub(crate) fn stop(&mut self, command: &Running) {
+        if command.group().is_some() {
+            // Some of its processes may have ignored the first signal.
+            command.send(Signal::STOP);
+        }
+        let _ = kill_process(getpid(), Signal::STOP);
+        self.asked = None;
+    }
+
+    /// Continues the command, with the terminal if this program has it.
+    pub(crate) fn resume(&self, command: &Running) {
+        if let (Some(terminal), Some(group)) = (self.terminal.as_ref().filter(|terminal| has_terminal(terminal)), command.group())
+        {
+            let _ = tcsetpgrp(terminal, group);
+        }
+        command.send(Signal::CONT);
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.over.store(true, Ordering::SeqCst);
     }
 }

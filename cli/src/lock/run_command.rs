@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use bellwether::Error;
 use bellwether::lock::{Guard, LockOptions, Locks};
+use rustix::process::Signal;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::child::{self, Running};
 use super::enclosing_locks::{self, EnclosingLocks};
+use super::job_control::Job;
 use super::signal_relay::SignalRelay;
 use super::target::Hold;
 use super::{MIN_LEASE, Options};
@@ -103,25 +106,47 @@ async fn supervise(held: &Hold, options: &Options, signals: &mut Signals) -> Res
     let in_foreground = child::in_foreground();
     // The relay starts its witness first too: Ctrl-Z in the middle of a start would stop the new process, and this program would wait for it.
     let mut relay = SignalRelay::new(in_foreground);
+    let mut job = Job::listen()?;
     let mut command = Running::start(&options.command, &variables, in_foreground)?;
-    let mut job = command.job()?;
-    loop {
+    let lost = |cause: &dyn Display| {
+        Failure::new(status::LOST, format!("the lock {:?} was lost while the command ran: {cause}", options.name))
+    };
+    let why = loop {
         tokio::select! {
-            // If the command ends at the moment at which the lock is lost, its end counts.
             biased;
-            ended = command.ended() => return ended.map(child::exit_status),
-            why = held.lost() => {
-                output::note(&format!("the lock {:?} is lost ({why}); ending the command", options.name));
-                let cause = held.loss().map_or_else(|| why.to_string(), |loss| loss.to_string());
-                command.end(options.grace).await;
-                return Err(Failure::new(status::LOST, format!("the lock {:?} was lost while the command ran: {cause}", options.name)));
-            }
+            // Nobody knows which came first if this program was stopped, so the loss counts.
+            why = held.lost() => break why,
+            ended = command.ended() => return held.loss().map_or(ended.map(child::exit_status), |loss| Err(lost(&loss))),
             signal = signals.next() => relay.take(signal),
             signal = others.next() => relay.take(signal),
             signal = relay.next() => command.send(signal),
-            Some(signal) = async { Some(job.as_mut()?.stopped().await) } => if let Some(job) = &job {
-                job.pause(signal);
+            event = job.event() => if job.must_stop(event, &command) {
+                suspend(&mut job, &command, held).await;
             },
         }
+    };
+    let failure = held.loss().map_or_else(|| lost(&why), |loss| lost(&loss));
+    // A terminal can hold this up, and the command has to end all the same.
+    let text = format!("the lock {:?} is lost ({why}); ending the command", options.name);
+    let note = spawn_blocking(move || output::note(&text));
+    command.end(options.grace).await;
+    drop(job);
+    let _ = note.await;
+    Err(failure)
+}
+
+/// Stops this program beside its stopped command. Afterwards the command goes on only if the lock is still held.
+async fn suspend(job: &mut Job, command: &Running, held: &Hold) {
+    job.stop(command);
+    tokio::select! {
+        biased;
+        _ = held.lost() => {}
+        () = held.verify() => {}
+    }
+    if held.loss().is_none() {
+        job.resume(command);
+    } else if command.group().is_some() {
+        // To react to SIGTERM it would have to run, in the middle of its work and beside the next holder.
+        command.send(Signal::KILL);
     }
 }

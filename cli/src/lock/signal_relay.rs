@@ -10,7 +10,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 use std::{env, fs, io};
 
-use rustix::process::{Resource, Rlimit, Signal, setrlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, setrlimit};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::{Instant, sleep_until};
 
@@ -40,6 +40,10 @@ impl SignalRelay {
 
     /// Takes a signal that this program received.
     pub(crate) fn take(&mut self, signal: Signal) {
+        // A Ctrl-Z that the command ignored has stopped the witness alone, and a stopped process does not end.
+        if let Some(witness) = self.witness.as_ref().and_then(|witness| Pid::from_raw(witness.process.id()?.try_into().ok()?)) {
+            let _ = kill_process(witness, Signal::CONT);
+        }
         let delay = match signal {
             // It ends no process, so the witness cannot show it. A second one is harmless.
             Signal::WINCH if self.shares_group => return,

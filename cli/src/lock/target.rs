@@ -315,6 +315,14 @@ impl Hold {
         }
     }
 
+    /// Asks the store whether the lock is still held, so that [`Hold::loss`] knows. Without an answer, the lease decides.
+    pub(crate) async fn verify(&self) {
+        let _ = match &self.guards {
+            Guards::One(guard) => guard.held().await,
+            Guards::Several(guards) => guards.held().await,
+        };
+    }
+
     /// Releases the lock.
     ///
     /// # Errors

@@ -83,3 +83,65 @@ fn killed_program_leaves_only_its_command() {
     assert!(has(&redis, "job"), "its lease ends it");
     assert!(!lock(&["job"], "true").is_empty());
 }
+
+fn has_state(id: impl std::fmt::Display, state: char) -> bool {
+    fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|status| status.contains(&format!("State:\t{state}")))
+}
+
+/// A command whose work is done by a second process, which ignores all the signals that it can.
+const STUBBORN: &str = "(trap '' TSTP TTIN TTOU TERM; echo ready; read line; echo worked); true";
+
+/// Stops a holder of [`STUBBORN`], and continues it after `meanwhile`. Returns its status and the rest of its output.
+fn suspended(mut holder: Child, by: &str, meanwhile: impl FnOnce()) -> (i32, String) {
+    let printed = begun(&mut holder);
+    let worker = children(holder.id()).iter().flat_map(|id| children(id.parse().unwrap())).next().unwrap();
+    signal(&holder, by);
+    until("both have stopped", || has_state(holder.id(), 'T') && has_state(&worker, 'T'));
+    drop(holder.stdin.take());
+    meanwhile();
+    signal(&holder, "CONT");
+    (finish(holder).status, std::io::read_to_string(printed).unwrap())
+}
+
+#[test]
+fn stop_signals_stop_the_whole_command_until_the_program_continues() {
+    let redis = redis();
+    for by in ["TSTP", "TTIN", "TTOU"] {
+        let holder = start_holding(&redis.url(), &redis, &["job"], STUBBORN);
+        assert_eq!(suspended(holder, by, || ()), (0, "worked\n".to_owned()), "{by}");
+    }
+}
+
+#[test]
+fn stopped_command_does_not_work_on_after_a_loss() {
+    let redis = redis();
+    let holder = start_holding(&redis.url(), &redis, &["job", "--lease", "2s"], STUBBORN);
+    assert_eq!(suspended(holder, "TSTP", || until("the lease has ended", || !has(&redis, "job"))), (79, String::new()));
+    let holder = start_holding(&redis.url(), &redis, &["job"], STUBBORN);
+    assert_eq!(suspended(holder, "TSTP", || assert_eq!(redis.command::<u64>(&["DEL", "job"]).unwrap(), 1)), (79, String::new()));
+}
+
+#[test]
+fn command_that_ignores_a_stop_signal_keeps_its_lock() {
+    let redis = redis();
+    let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "2s"], "trap '' TSTP; echo ready; sleep 3");
+    let _printed = begun(&mut holder);
+    signal(&holder, "TSTP");
+    until("the program has ended", || has_state(holder.id(), 'Z'));
+    finish(holder).ok();
+}
+
+#[test]
+fn command_that_ended_after_its_lease_is_no_success() {
+    let redis = redis();
+    let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "2s"], "echo ready; read line; true");
+    let _printed = begun(&mut holder);
+    signal(&holder, "STOP");
+    until("the lease has ended", || !has(&redis, "job"));
+    drop(holder.stdin.take());
+    until("the command has ended", || children(holder.id()).iter().any(|id| has_state(id, 'Z')));
+    // The release cannot find out either.
+    drop(redis);
+    signal(&holder, "CONT");
+    assert!(finish(holder).failed(79).contains("was lost while the command ran"));
+}

@@ -16,7 +16,7 @@ pub(crate) fn bellwether(args: &[&str]) -> Command {
     // Tests in the background of a script start with some signals ignored, and the program keeps them ignored.
     let mut command = if cfg!(target_os = "linux") {
         let mut command = Command::new("env");
-        command.args(["--default-signal=HUP,INT,QUIT", PROGRAM]);
+        command.args(["--default-signal=HUP,INT,QUIT,TSTP,TTIN,TTOU", PROGRAM]);
         command
     } else {
         Command::new(PROGRAM)
