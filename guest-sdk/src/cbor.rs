@@ -10,8 +10,10 @@ use self::codec::Form;
 use crate::error::{Error, Result};
 
 mod codec;
+mod values;
 
 pub use ciborium::Value;
+pub(crate) use values::ValueFormat;
 
 /// Encodes a value as one CBOR data item, with every type in its compact form. The digests of content are made of these bytes, so they never
 /// change.
@@ -32,37 +34,6 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     let fault = |why| Error::Decode { type_name: std::any::type_name::<T>(), why };
     let (value, rest) = codec::decode(bytes, Form::Compact).map_err(|why| fault(why.to_string()))?;
     if rest.is_empty() { Ok(value) } else { Err(fault(format!("{} more bytes follow the item", rest.len()))) }
-}
-
-/// Encodes the value of an entry.
-pub(crate) fn encode_value<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
-    Ok(codec::encode(value, Form::Compact).map_err(encode_error::<T>)?.bytes)
-}
-
-/// The same, and fails if the result cannot be read back.
-pub(crate) fn encode_readable<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>> {
-    codec::readable(value, encode_value(value)?, Form::Text, read_back).map_err(encode_error::<T>)
-}
-
-/// Encodes the value of an entry as `serde_json` represents it.
-pub(crate) fn encode_json<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
-    Ok(codec::encode(value, Form::Json).map_err(encode_error::<T>)?.bytes)
-}
-
-/// The same, and fails if the result cannot be read back.
-pub(crate) fn encode_readable_json<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>> {
-    codec::readable(value, encode_json(value)?, Form::Json, read_back).map_err(encode_error::<T>)
-}
-
-/// Whether a refused write of a `T` is to be repeated with [`encode_json`]. The platform can choose the serializer, and only this refusal
-/// tells a guest that it is `json`. A [`Value`] would not be read back as the same items.
-pub(crate) fn wants_json<T: ?Sized>(error: &Error) -> bool {
-    let is_value = std::any::type_name::<T>().trim_start_matches('&') == std::any::type_name::<Value>();
-    !is_value && matches!(error, Error::Stage(why) if why.contains("JSON cannot hold"))
-}
-
-fn read_back<T: DeserializeOwned>(bytes: &[u8]) -> std::result::Result<T, codec::Fault> {
-    codec::decode(bytes, Form::Compact).map(|(value, _)| value)
 }
 
 fn encode_error<T: ?Sized>(why: impl std::fmt::Display) -> Error {
@@ -125,7 +96,10 @@ mod tests {
         let of_host = bellwether::cbor::to_vec(&value).unwrap();
         assert_eq!(encode(&value).unwrap(), of_host, "content has one digest");
         assert_eq!(decode::<Event>(&of_host).unwrap(), value);
-        assert_eq!(bellwether::cbor::from_slice::<Event>(&encode_value(&value).unwrap()).unwrap(), value);
+        assert_eq!(
+            bellwether::cbor::from_slice::<Event>(&ValueFormat::new(false).write().encode(&value).unwrap()).unwrap(),
+            value
+        );
     }
 
     #[test]
