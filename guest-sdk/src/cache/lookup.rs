@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Cache, wit};
-use crate::cbor;
+use crate::cbor::{self, ValueFormat};
 use crate::cycles::Entry;
 use crate::cycles::asynchronous::compute_entry;
 use crate::imports::asynchronous::list;
@@ -41,6 +41,7 @@ pub enum Found<T> {
 #[must_use = "dropping a vacancy leaves the computation to the next waiter"]
 pub struct Vacancy {
     inner: wit::Vacancy,
+    format: ValueFormat,
 }
 
 impl Cache {
@@ -96,7 +97,7 @@ impl Cache {
         loop {
             let value = match outcome {
                 wit::Outcome::Hit(value) => value,
-                wit::Outcome::Vacant(inner) => return Ok(Found::Vacant(Vacancy { inner })),
+                wit::Outcome::Vacant(inner) => return Ok(Found::Vacant(Vacancy { inner, format: self.format.clone() })),
                 wit::Outcome::Busy => return Ok(Found::Busy),
                 wit::Outcome::Failed(why) => return Ok(Found::Failed(why)),
             };
@@ -249,9 +250,14 @@ impl Cache {
             (Err(error), vacancy) => return self.old_value(vacancy, error).await,
         };
         // The host counts and logs what it cannot store. That includes no bytes, for a value that cannot be encoded.
-        let bytes = cbor::encode(&value).unwrap_or_default();
-        drop(vacancy.inner.fill(list!(bytes), expire.map(millis)).await);
-        Ok(value)
+        let mut write = self.format.write();
+        loop {
+            let bytes = write.encode_readable(&value).unwrap_or_default();
+            let result = vacancy.inner.fill(list!(bytes), expire.map(millis)).await.map_err(Error::from);
+            if write.ends_with(&result) {
+                return Ok(value);
+            }
+        }
     }
 
     /// Reports a failed computation, and returns the old value if the platform serves it in place of the error.
@@ -276,7 +282,13 @@ impl Vacancy {
     /// # Errors
     /// As [`Cache::set`].
     pub async fn fill<T: Serialize + ?Sized>(self, value: &T, expire: Option<Duration>) -> Result<bool> {
-        Ok(self.inner.fill(list!(cbor::encode(value)?), expire.map(millis)).await?)
+        let mut write = self.format.write();
+        loop {
+            let result = self.inner.fill(list!(write.encode(value)?), expire.map(millis)).await.map_err(Error::from);
+            if write.ends_with(&result) {
+                return result;
+            }
+        }
     }
 
     /// The same with additional tags that became known during the computation. Give tags that are known before it to
@@ -291,7 +303,14 @@ impl Vacancy {
         tags: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<bool> {
         let tags: Vec<String> = tags.into_iter().map(Into::into).collect();
-        Ok(self.inner.fill_tagged(list!(cbor::encode(value)?), expire.map(millis), list!(tags)).await?)
+        let mut write = self.format.write();
+        loop {
+            let (bytes, tags) = (write.encode(value)?, tags.clone());
+            let result = self.inner.fill_tagged(list!(bytes), expire.map(millis), list!(tags)).await.map_err(Error::from);
+            if write.ends_with(&result) {
+                return result;
+            }
+        }
     }
 
     /// Reports that the value cannot be computed, and why. Nobody tries again for the time `expire`, at least 1 ms. Until then, lookups

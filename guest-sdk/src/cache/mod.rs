@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::cbor::{self, ByteBuf, Bytes};
+use crate::cbor::{self, ByteBuf, Bytes, ValueFormat};
 use crate::imports::asynchronous::{cache as wit, list};
 use crate::time::millis;
 use crate::{CacheOptions, Result, StageChoice, Ttl};
@@ -34,6 +34,7 @@ pub struct Cache {
     content: Option<Vec<u8>>,
     tags: Rc<[String]>,
     failures: Option<Duration>,
+    format: ValueFormat,
 }
 
 impl Cache {
@@ -157,7 +158,7 @@ impl Cache {
     /// # Errors
     /// Any [`Error`](crate::Error) except `NotHeld`, `Decode` and `Corrupt`.
     pub async fn set<T: Serialize + ?Sized>(&self, key: impl AsRef<str>, value: &T) -> Result<()> {
-        self.set_cbor(key, cbor::encode(value)?, None).await
+        self.set_one(key.as_ref(), value, None).await
     }
 
     /// Stores a value that lives this long, at least 1 ms.
@@ -165,7 +166,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::set`].
     pub async fn set_for<T: Serialize + ?Sized>(&self, key: impl AsRef<str>, value: &T, expire: Duration) -> Result<()> {
-        self.set_cbor(key, cbor::encode(value)?, Some(expire)).await
+        self.set_one(key.as_ref(), value, Some(expire)).await
     }
 
     /// Stores many values, in one round trip to each node of the store.
@@ -292,6 +293,8 @@ impl Cache {
     }
 
     fn open_wit(name: &str, identity: StageChoice, options: Option<wit::Options>) -> Result<Self> {
+        let is_json =
+            options.as_ref().is_some_and(|options| matches!(&options.serializer, wit::Stage::Named(name) if name == "json"));
         Ok(Self {
             inner: Rc::new(wit::Cache::open(name, options.as_ref())?),
             versioned_name: name.into(),
@@ -301,7 +304,18 @@ impl Cache {
             content: None,
             tags: Rc::default(),
             failures: None,
+            format: ValueFormat::new(is_json),
         })
+    }
+
+    async fn set_one<T: Serialize + ?Sized>(&self, key: &str, value: &T, expire: Option<Duration>) -> Result<()> {
+        let mut write = self.format.write();
+        loop {
+            let result = self.set_cbor(key, write.encode(value)?, expire).await;
+            if write.ends_with(&result) {
+                return result;
+            }
+        }
     }
 
     async fn set_all<T: Serialize>(
@@ -309,8 +323,18 @@ impl Cache {
         entries: impl IntoIterator<Item = (impl AsRef<str>, T)>,
         expire: Option<Duration>,
     ) -> Result<()> {
-        let encode = |(key, value): (_, T)| Ok((AsRef::<str>::as_ref(&key).to_owned(), cbor::encode(&value)?));
-        let entries = entries.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
+        let entries: Vec<_> = entries.into_iter().collect();
+        let mut write = self.format.write();
+        loop {
+            let encoded = entries.iter().map(|(key, value)| Ok((key.as_ref().to_owned(), write.encode(value)?)));
+            let result = self.set_all_cbor(encoded.collect::<Result<_>>()?, expire).await;
+            if write.ends_with(&result) {
+                return result;
+            }
+        }
+    }
+
+    async fn set_all_cbor(&self, entries: Vec<(String, Vec<u8>)>, expire: Option<Duration>) -> Result<()> {
         let expire = expire.map(millis);
         if self.tags.is_empty() {
             return Ok(self.inner.set_many(list!(entries), self.content(), expire).await?);
@@ -337,4 +361,31 @@ impl fmt::Debug for Cache {
 
 fn owned(keys: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
     keys.into_iter().map(|key| key.as_ref().to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn json_cache_stores_numbered_maps_whoever_chose_the_serializer() {
+        let stock = BTreeMap::from([(12, 3)]);
+        for is_known in [true, false] {
+            let cache = Cache::open_with(&is_known.to_string(), CacheOptions::default().serializer("json")).unwrap();
+            let open = || if is_known { cache.clone() } else { Cache { format: ValueFormat::new(false), ..cache.clone() } };
+            crate::testing::block_on(async {
+                open().set("set", &stock).await.unwrap();
+                open().set_many([("many", &stock)]).await.unwrap();
+                open().get_or_insert_with("computed", async || stock.clone()).await.unwrap();
+                if let Found::Vacant(vacancy) = open().lookup::<()>("filled", Duration::ZERO).await.unwrap() {
+                    vacancy.fill(&stock, None).await.unwrap();
+                }
+                assert_eq!(cache.get_many(["set", "many", "computed", "filled"]).await.unwrap(), vec![Some(stock.clone()); 4]);
+                assert!(open().set("bytes", &cbor::Value::Bytes(vec![0])).await.is_err());
+            });
+        }
+    }
 }

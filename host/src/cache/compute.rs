@@ -273,9 +273,10 @@ impl Vacancy {
                 resume_unwind(panic)
             }
         };
-        // Both steps count and log their errors.
-        if let Ok(bytes) = self.encode(&value) {
-            drop(self.fill_cbor(bytes, expire).await);
+        match self.cache.inner.pipeline.value_format().write_readable(&value) {
+            // The fill counts and logs its own errors.
+            Ok(bytes) => drop(self.fill_cbor(bytes.into(), expire).await),
+            Err(why) => self.cache.count_not_stored(&why.into()),
         }
         Ok(value)
     }

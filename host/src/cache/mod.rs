@@ -59,7 +59,6 @@ use self::pipeline::{Pipeline, ReadyOrLater, check_size};
 use self::read_memory::ReadMemory;
 use self::version::Versions;
 use self::write_quota::WriteQuota;
-use crate::cbor;
 #[cfg(any(test, feature = "component"))]
 use crate::error::Invalid;
 use crate::error::{Error, Limit, StageKind};
@@ -399,15 +398,13 @@ impl Cache {
     }
 
     /// A typed value as the CBOR that this cache's serializer gets.
-    #[allow(clippy::unused_self, reason = "the form of a value is the cache's to decide")]
     fn value_to_cbor<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes, Error> {
-        Ok(cbor::to_vec(value)?.into())
+        Ok(self.inner.pipeline.value_format().write(value)?.into())
     }
 
     /// The reverse of [`Cache::value_to_cbor`].
-    #[allow(clippy::unused_self, reason = "the form of a value is the cache's to decide")]
     fn value_from_cbor<T: DeserializeOwned>(&self, value: &[u8]) -> Result<T, Error> {
-        Ok(cbor::from_slice(value)?)
+        Ok(self.inner.pipeline.value_format().read(value)?)
     }
 
     fn stored_key<'a>(&'a self, (key, content): KeyParts<'a>) -> ReadyOrLater<'a, String> {

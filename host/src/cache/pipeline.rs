@@ -11,7 +11,7 @@ use super::CacheLimits;
 use super::format::{EntryFormat, Formats};
 use super::named_keys::NamedKeys;
 use super::version::split_version;
-use crate::cbor;
+use crate::cbor::{self, ValueFormat};
 use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
 use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind};
 use crate::glob::Glob;
@@ -176,6 +176,15 @@ impl Pipeline {
 
 /// From a value to the bytes of an entry.
 impl Pipeline {
+    /// How typed values are converted for the serializer.
+    pub(super) fn value_format(&self) -> ValueFormat {
+        match stage_id(self.serializer.as_ref()) {
+            StageId::JSON if self.formats.bare => ValueFormat::BareJson,
+            StageId::JSON => ValueFormat::Json,
+            _ => ValueFormat::Cbor,
+        }
+    }
+
     /// Serializes and compresses a value. Everything for which a value can be refused is checked here.
     pub(super) async fn encode(&self, value: Bytes) -> Result<EncodedValue, Error> {
         one_build(self.encode_by_one_build(value)).await

@@ -206,3 +206,25 @@ async fn declining_compressor_fails_without_an_envelope() {
     let Err(Error::Stage(why)) = cache.set("a", &1, None).await else { panic!() };
     assert_eq!((why.name.as_str(), why.why), ("idle", StageFault::Declined));
 }
+
+#[tokio::test]
+async fn typed_values_have_a_form_that_their_serializer_reads_back() {
+    #[derive(Debug, Clone, Copy, PartialEq, serde::Serialize, serde::Deserialize)]
+    #[serde(untagged)]
+    enum Peer {
+        Address(std::net::Ipv4Addr),
+    }
+    let peer = Peer::Address([192, 0, 2, 1].into());
+    let stock = std::collections::BTreeMap::from([(12, 3)]);
+    for options in [with("cbor", "none"), with("json", "none"), plain("json", "none")] {
+        let cache = caches().open("pages", Some(options)).unwrap();
+        cache.set("stock", &stock, None).await.unwrap();
+        assert_eq!(cache.get("stock").await.unwrap(), Some(stock.clone()));
+    }
+    let cache = caches().open("pages", None).unwrap();
+    cache.get_or_insert_with("peer", || async { peer }).await.unwrap();
+    assert_eq!(cache.get("peer").await.unwrap(), Some(peer));
+    let bare = caches().open("pages", Some(plain("json", "none"))).unwrap();
+    bare.set("peer", &peer, None).await.unwrap();
+    assert_eq!(bare.get::<String>("peer").await.unwrap().unwrap(), "192.0.2.1");
+}
