@@ -167,13 +167,17 @@ impl Cache {
 
     /// Reads the state of these tags, for values that are kept for this long. A tag without a generation gets one.
     pub(super) async fn tag_snapshot(&self, names: &[String], kept: Option<Millis>) -> Result<TagSnapshot, Error> {
+        self.tag_snapshot_at(&*self.inner.store, names, kept).await
+    }
+
+    async fn tag_snapshot_at(&self, store: &dyn Store, names: &[String], kept: Option<Millis>) -> Result<TagSnapshot, Error> {
         let versions = if names.is_empty() {
             Vec::new()
         } else {
             let (key_prefix, fresh) = (&self.inner.pipeline.key_prefix, Generation::random()?);
             let requests: Vec<_> = names.iter().map(|name| TagRequest { key: tag_key(key_prefix, name), fresh, kept }).collect();
             self.count_bytes(requests.iter().map(|request| request.key.len()))?;
-            self.inner.store.tag(&requests).await?
+            store.tag(&requests).await?
         };
         let tag = |(name, version): (&String, &TagVersion)| Tag { name: name.clone(), generation: version.generation };
         Ok(TagSnapshot {
@@ -185,12 +189,14 @@ impl Cache {
 
     /// Has the store keep the generations of this handle's tags during a computation, until the result is dropped.
     pub(super) fn renew_tags(&self) -> Option<AbortOnDropHandle<()>> {
-        let runtime = Handle::try_current().ok().filter(|_| !self.tags.is_empty())?;
+        let first = tag_key(&self.inner.pipeline.key_prefix, self.tags.first()?);
+        let runtime = self.inner.store.renewal_runtime(&Handle::try_current().ok()?);
         let cache = self.clone();
         Some(AbortOnDropHandle::new(runtime.spawn(async move {
             loop {
                 sleep(TAG_LEASE.duration() / 3).await;
-                if let Err(error) = cache.tag_snapshot(&cache.tags, Some(TAG_LEASE)).await {
+                let store = cache.inner.store.renewal_store(&first).await.unwrap_or(&*cache.inner.store);
+                if let Err(error) = cache.tag_snapshot_at(store, &cache.tags, Some(TAG_LEASE)).await {
                     tracing::debug!(cache = cache.name(), %error, "the tags of a computation could not be renewed: trying again");
                 }
             }

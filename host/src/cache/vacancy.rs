@@ -419,7 +419,7 @@ impl Vacancy {
         renewal.abort();
         release.stale_until = Some(end);
         let renew = renew(Arc::clone(&release.store), release.key.clone(), release.claim, release.lease, Some(end));
-        *renewal = release.runtime.spawn(renew).abort_handle();
+        *renewal = release.store.renewal_runtime(&release.runtime).spawn(renew).abort_handle();
     }
 
     /// [`Vacancy::fill_tagged_cbor`] with a value that is due after one time and kept for another, whatever the cache's options
@@ -482,7 +482,7 @@ impl ReleaseOnDrop {
     pub(super) fn into_lease(mut self, stale: Option<StaleValue>) -> ClaimLease {
         self.in_flight = false;
         let renewal = renew(Arc::clone(&self.store), self.key.clone(), self.claim, self.lease, self.stale_until);
-        let renewal = self.runtime.spawn(renewal).abort_handle();
+        let renewal = self.store.renewal_runtime(&self.runtime).spawn(renewal).abort_handle();
         ClaimLease { release: self, stale, renewal }
     }
 
@@ -536,7 +536,8 @@ async fn renew(store: Arc<dyn Store>, key: String, claim: Claim, lease: Millis, 
         let stale_end = stale_until.filter(|end| *end > Instant::now());
         sleep_until(stale_end.map_or(due, |end| end.min(due))).await;
         let serves = stale_until.is_none_or(|end| end > Instant::now());
-        let pause = match store.prolong(ClaimRenewal { key: &key, claim, lease, serves }).await {
+        let path = store.renewal_store(&key).await.unwrap_or(&*store);
+        let pause = match path.prolong(ClaimRenewal { key: &key, claim, lease, serves }).await {
             Ok(true) => {
                 failures = 0;
                 lease.duration() / 3

@@ -274,14 +274,14 @@ impl Access {
         let (socket, stream) = Socket::new(stream);
         match MultiplexedConnection::new_with_config(&settings, stream, config).await {
             Ok((connection, driver)) => {
-                let (driven, stall_timeout) = (socket.clone(), self.stall_timeout);
+                let (watched, stall_timeout) = (socket.clone(), self.stall_timeout);
                 tokio::spawn(async move {
                     // The driver ends when all handles of the connection are dropped and all replies have arrived. The replies of a
                     // server that hangs never arrive.
                     tokio::select! {
                         biased;
                         () = driver => {}
-                        () = driven.ended(stall_timeout) => {}
+                        () = watched.ended(stall_timeout) => {}
                     }
                 });
                 Ok(Dialed { connection, socket, endpoint: endpoint.clone() })
