@@ -169,8 +169,7 @@ struct LockUseState {
     long_extension: tokio::sync::Mutex<()>,
 }
 
-/// The names that a guest has used today and yesterday. The store keeps something of a lock for a day after its release, and a name that is not
-/// used again is forgotten after one to two days.
+/// The names that a guest has used today and yesterday. A name that is not used again is forgotten after one to two days.
 #[derive(Debug)]
 struct UsedNames {
     hasher: RandomState,

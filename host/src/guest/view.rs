@@ -112,7 +112,7 @@ impl BellwetherCtx {
         Self { locks, caches, grant, quota, lock_use, executor: CallExecutor::here(), last_error: None }
     }
 
-    /// Sets how many different lock names the guest may use within a day. The store keeps something of each for as long. 100,000 by default.
+    /// Sets how many different lock names the guest may use within a day. The store keeps something of each for five minutes. 100,000 by default.
     #[must_use]
     pub fn lock_names(self, names: u64) -> Self {
         self.with_rules(|rules| rules.names = names)

@@ -47,7 +47,7 @@ pub struct GuestPolicy {
     pub output: u64,
     /// The bytes that a run may write to caches within a day: keys, and values as they are stored. By default there is no limit.
     pub write_bytes: Option<u64>,
-    /// How many different lock names a run may use within a day. The store keeps something of each for as long. 100,000 by default.
+    /// How many different lock names a run may use within a day. The store keeps something of each for five minutes. 100,000 by default.
     pub lock_names: u64,
     /// The longest lease of its locks. 30 days by default. A lock without a lease gets this one, and the host renews it: the guest has the lock
     /// until it releases it, and if the host dies, the lock becomes free some day.
