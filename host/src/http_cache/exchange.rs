@@ -21,7 +21,7 @@ use super::directives::RequestDirectives;
 use super::entry::StoredResponse;
 use super::freshness::{Keep, Reuse, StoredHead};
 use super::lookup::{Answer, Computation, ResponseStore};
-use super::request::{Plan, Scheme, changed, key};
+use super::request::{Plan, changed, key};
 use super::status::{CacheStatus, ForwardReason};
 use super::storage::{Storable, check, prepare};
 use super::vary::Place;
@@ -83,10 +83,7 @@ impl<S> Exchange<S> {
         let Ok(runtime) = Handle::try_current() else {
             return self.forward(Request::from_parts(parts, body), bypass("runtime")).await;
         };
-        let Some(scheme) = Scheme::of(&parts.uri) else {
-            return self.forward(Request::from_parts(parts, body), bypass("scheme")).await;
-        };
-        let place = Place::first(key, scheme, parts.headers.contains_key(AUTHORIZATION));
+        let place = Place::first(key, parts.headers.contains_key(AUTHORIZATION));
         match self.store.find(&parts, &directives, place, shares).await {
             Answer::Stored(stored) => Ok(self.store.respond(&parts.method, &parts.headers, stored)),
             Answer::Compute(computation) => {

@@ -162,7 +162,7 @@ impl ResponseStore {
 
     /// Ends all responses that are stored for these URIs.
     pub(super) async fn invalidate(&self, keys: &[String]) -> Result<(), Error> {
-        let places = keys.iter().flat_map(|key| Place::all_first(key));
+        let places = keys.iter().flat_map(|key| [false, true].map(|authorized| Place::first(key.clone(), authorized)));
         try_join_all(places.map(async |place| {
             let content = place.content.as_deref().map(Content::from_cbor).transpose()?;
             self.cache.delete(Key::new(place.key, content)).await

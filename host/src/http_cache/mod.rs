@@ -77,14 +77,15 @@ pub struct HttpCache<S> {
 impl HttpCacheLayer {
     /// Opens the cache `name`, in which the responses are stored. Does not access the store.
     ///
-    /// Give each service a name of its own: an entry is found by scheme, host, path and query.
+    /// Give each service a name of its own: an entry is found by host, path and query.
     ///
     /// # Errors
     /// Those of [`Caches::open`]. The cache has neither a compressor nor herd protection, and stores CBOR in an envelope; a policy must not
     /// pin these to something else.
     pub fn open(caches: &Caches, name: &str, options: HttpCacheOptions) -> Result<Self, Error> {
         // Responses know for how long they can be served when they are stale. Most are compressed already, or small.
-        let cache = caches.cache(name).herd(None).serializer("cbor").compressor("none").near(options.near).open()?;
+        // Without a version, an invalidation reaches the responses of all releases.
+        let cache = caches.cache(name).version("").herd(None).serializer("cbor").compressor("none").near(options.near).open()?;
         let max_body = options.largest_body(caches.policy().limits);
         Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body }) })
     }
@@ -99,7 +100,7 @@ impl HttpCacheLayer {
     }
 
     /// Ends all stored responses to a URI, such as `https://example.com/books?page=2`. The host is the one that clients use, with the port if
-    /// they send one. The scheme does not matter.
+    /// they send one.
     ///
     /// # Errors
     /// Those of [`Cache::delete`](crate::Cache::delete). After an error, the responses may still be served.

@@ -47,28 +47,6 @@ impl Plan {
     }
 }
 
-/// The scheme in a request's target. `http://a/` and `https://a/` are two URIs, and a request that has only a path may be for either.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scheme {
-    Unnamed,
-    Http,
-    Https,
-}
-
-impl Scheme {
-    pub(super) const ALL: [Self; 3] = [Self::Unnamed, Self::Http, Self::Https];
-
-    /// `None` for any other scheme: an invalidation could not find its responses.
-    pub(super) fn of(uri: &Uri) -> Option<Self> {
-        match uri.scheme_str() {
-            None => Some(Self::Unnamed),
-            Some("http") => Some(Self::Http),
-            Some("https") => Some(Self::Https),
-            Some(_) => None,
-        }
-    }
-}
-
 /// The key of a URI's entries: host, path and query. `None` if the host is unclear, or if there is no path.
 ///
 /// The first slash of a key ends the host, so different URIs have different keys.

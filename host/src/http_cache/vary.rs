@@ -8,7 +8,6 @@ use http::HeaderMap;
 use http::header::{ACCEPT_ENCODING, ACCEPT_LANGUAGE, HeaderName, VARY};
 
 use super::directives::{members, split};
-use super::request::Scheme;
 use crate::cbor;
 
 /// The content of `Vary`.
@@ -57,24 +56,8 @@ pub(super) struct Place {
 impl Place {
     /// The first entry of a URI. Requests with credentials have one of their own, so that nobody else waits to find out whether their
     /// responses can be shared.
-    pub(super) fn first(key: String, scheme: Scheme, authorized: bool) -> Self {
-        let scheme = match scheme {
-            Scheme::Unnamed => "",
-            Scheme::Http => "http:",
-            Scheme::Https => "https:",
-        };
-        let content = [scheme, if authorized { "authorized" } else { "" }].concat();
-        Self {
-            key,
-            content: (!content.is_empty()).then(|| cbor::wrap_bytes(content.as_bytes())),
-            selected_by: Vec::new(),
-            depth: 1,
-        }
-    }
-
-    /// All first entries with this key.
-    pub(super) fn all_first(key: &str) -> impl Iterator<Item = Self> {
-        Scheme::ALL.into_iter().flat_map(|scheme| [false, true].map(|authorized| Self::first(key.to_owned(), scheme, authorized)))
+    pub(super) fn first(key: String, authorized: bool) -> Self {
+        Self { key, content: authorized.then(|| cbor::wrap_bytes(b"authorized")), selected_by: Vec::new(), depth: 1 }
     }
 
     pub(super) fn is_first(&self) -> bool {

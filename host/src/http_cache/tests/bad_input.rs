@@ -91,7 +91,7 @@ proptest! {
         let _ = conditional::confirmed(&head, asked.clone(), requested, received);
         conditional::revalidate(&mut asked.clone(), Some(&head.headers));
         if let Vary::On(names) = Vary::of(&sent) {
-            let _ = Place::first(String::new(), request::Scheme::Https, true).next(&names, b"", &asked);
+            let _ = Place::first(String::new(), true).next(&names, b"", &asked);
         }
         let _ = request::changed(&request::key_of_text(&uri), &sent);
         if let Ok(uri) = uri.parse() {

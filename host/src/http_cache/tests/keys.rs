@@ -34,20 +34,6 @@ async fn host_with_a_slash_neither_stores_nor_ends_another_page() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn schemes_have_responses_of_their_own_that_end_together() {
-    let site = Site::counting(FRESH);
-    let targets = ["http://example.com/", "https://example.com/", "/"];
-    for (target, text) in targets.into_iter().zip(["1", "2", "3"]).cycle().take(6) {
-        assert_eq!(site.get(target, &[]).await.text(), text);
-    }
-    assert_eq!(site.get("ftp://example.com/", &[]).await.detail(), "scheme");
-    site.send(1, Method::POST, "/", &[]).await.unwrap();
-    for target in targets {
-        assert!(!site.get(target, &[]).await.is_hit(), "{target}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn space_within_a_language_makes_another_variant() {
     let site = Site::counting(&[("cache-control", "max-age=600"), ("vary", "accept-language")]);
     for (language, text) in [("d e;q=1", "1"), ("de;q=1", "2"), ("de ; q=1", "2")] {
