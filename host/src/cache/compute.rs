@@ -276,7 +276,7 @@ impl Vacancy {
         match self.cache.inner.pipeline.value_format().write_readable(&value) {
             // The fill counts and logs its own errors.
             Ok(bytes) => drop(self.fill_cbor(bytes.into(), expire).await),
-            Err(why) => self.cache.count_not_stored(&why.into()),
+            Err(why) => self.not_shared(&why.into()),
         }
         Ok(value)
     }

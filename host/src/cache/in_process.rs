@@ -31,6 +31,8 @@ pub(super) enum ComputeOutcome {
     Value(Bytes),
     /// The error, if the computation is not to be repeated for now.
     Failed(String),
+    /// A value that cannot be passed on, so that each waiter has to compute its own.
+    Unshareable,
 }
 
 type OutcomeReceiver = watch::Receiver<Option<ComputeOutcome>>;

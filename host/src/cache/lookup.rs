@@ -297,13 +297,18 @@ impl Cache {
                 vacancy.permit.is_retry = is_retry;
                 Found::Vacant(vacancy)
             }
-            FlightOutcome::Shared(outcome) => {
+            FlightOutcome::Shared(ComputeOutcome::Value(value)) => {
                 self.count_read(None);
-                match outcome {
-                    ComputeOutcome::Value(value) => Found::Hit(Candidate { value: Ok(value), stored: None }),
-                    ComputeOutcome::Failed(why) => Found::Failed(why),
-                }
+                // Each guest gets a copy of its own.
+                reserved.reserve(value.len()).await;
+                Found::Hit(Candidate { value: Ok(value), stored: None })
             }
+            FlightOutcome::Shared(ComputeOutcome::Failed(why)) => {
+                self.count_read(None);
+                Found::Failed(why)
+            }
+            FlightOutcome::Shared(ComputeOutcome::Unshareable) if endless => self.unclaimed(self.inner.in_process.unshared(key)),
+            FlightOutcome::Shared(ComputeOutcome::Unshareable) => return Box::pin(self.lookup_in_store(lookup, reserved)).await,
             FlightOutcome::Busy | FlightOutcome::TooLarge => {
                 self.count_read(None);
                 Found::Busy

@@ -147,6 +147,7 @@ impl Cache {
                 // The other caller has another type.
                 Err(_) => self.unclaimed(self.inner.in_process.unshared(lookup.key)),
             },
+            Err(ComputeOutcome::Unshareable) => self.unclaimed(self.inner.in_process.unshared(lookup.key)),
             Err(ComputeOutcome::Failed(why)) => Found::Failed(why),
         })
     }
@@ -169,7 +170,7 @@ impl Cache {
         Ok(())
     }
 
-    fn unclaimed<T>(&self, permit: ComputePermit) -> Found<T> {
+    pub(super) fn unclaimed<T>(&self, permit: ComputePermit) -> Found<T> {
         Fallback::ComputeWithoutStore.count();
         self.inner.metrics.computed_without_store();
         Found::Vacant(Vacancy::without_claim(self.clone(), permit))

@@ -158,7 +158,7 @@ impl Vacancy {
 
     /// The computed value as CBOR.
     pub(super) fn encode<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes, Error> {
-        self.cache.value_to_cbor(value).inspect_err(|error| self.cache.count_not_stored(error))
+        self.cache.value_to_cbor(value).inspect_err(|error| self.not_shared(error))
     }
 
     async fn fill_with_tags(&self, value: Bytes, expire: Option<Duration>, tags: &[String]) -> Result<bool, Error> {
@@ -189,8 +189,11 @@ impl Vacancy {
     /// Counts a value that cannot be stored, and gives it to the callers in this process that wait for it. They would otherwise
     /// compute it one after another, each with the same error.
     async fn not_stored(&self, value: Bytes, tags: &[String], error: Error) -> Error {
+        let Ok(value) = check_cbor(value).await else {
+            self.not_shared(&error);
+            return error;
+        };
         self.cache.count_not_stored(&error);
-        let Ok(value) = check_cbor(value).await else { return error };
         self.permit.finish(ComputeOutcome::Value(value.clone()));
         let (flights, key) = (&self.cache.inner.flights, self.permit.key());
         // A store that does not answer is not asked again: its waiters find that out themselves.
@@ -199,6 +202,15 @@ impl Vacancy {
             flights.share(key, ComputeOutcome::Value(value));
         }
         error
+    }
+
+    /// Counts a value that can be neither stored nor passed on. The waiters in this process compute theirs at once, not in turn.
+    pub(crate) fn not_shared(&self, error: &Error) {
+        self.cache.count_not_stored(error);
+        self.permit.finish(ComputeOutcome::Unshareable);
+        if self.lease.as_deref().is_some_and(|lease| !lease.is_answered()) {
+            self.cache.inner.flights.share(self.permit.key(), ComputeOutcome::Unshareable);
+        }
     }
 
     /// Whether the entry still has the claim, and no tag was invalidated during the computation.

@@ -240,13 +240,24 @@ async fn find(
     }
 }
 
+/// Begins a fill. If the quota refuses it, the vacancy never sees the value, and has to be told.
+fn begin_fill(guest: &mut impl Caller, this: &Resource<VacancyEntry>, bytes: usize) -> Result<Call<cache::Vacancy>, Failure> {
+    Call::begin(guest, this, bytes).inspect_err(|_| {
+        guest.with(|view| {
+            if let (Err(refusal), Ok(vacancy)) = (view.ctx.quota.call(bytes), view.native(this)) {
+                vacancy.not_shared(&refusal.into());
+            }
+        });
+    })
+}
+
 async fn fill(
     mut guest: impl Caller,
     this: Resource<VacancyEntry>,
     value: Cbor,
     expire: Option<Milliseconds>,
 ) -> Result<bool, Failure> {
-    let call = Call::begin(&mut guest, &this, value.len())?;
+    let call = begin_fill(&mut guest, &this, value.len())?;
     call.perform(|vacancy| async move { vacancy.fill_cbor(Bytes::from(value), time(expire)).await }).await
 }
 
@@ -262,7 +273,7 @@ async fn fill_tagged(
     expire: Option<Milliseconds>,
     tags: Vec<String>,
 ) -> Result<bool, Failure> {
-    let call = Call::begin(&mut guest, &this, value.len() + sizes(&tags))?;
+    let call = begin_fill(&mut guest, &this, value.len() + sizes(&tags))?;
     call.perform(|vacancy| async move { vacancy.fill_tagged_cbor(Bytes::from(value), time(expire), tags).await }).await
 }
 

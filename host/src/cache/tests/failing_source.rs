@@ -62,3 +62,16 @@ async fn waiter_that_cannot_fail_gets_its_turn() {
     let failing = join_all((0..5).map(|_| cache.get_or_try_insert_with("a", fail)));
     assert_eq!(tokio::join!(failing, cache.get_or_insert_with("a", || async { 1 })).1, Ok(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn waiters_for_a_value_that_cannot_be_encoded_do_not_take_turns() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(untagged)]
+    enum Wide {
+        Number(u128),
+    }
+    let (cache, began) = (cache(), Instant::now());
+    let values = join_all((0..9).map(|_| cache.get_or_insert_with("a", || sleep(SECOND).map(|()| Wide::Number(1))))).await;
+    assert!(values.iter().all(Result::is_ok));
+    assert_eq!(began.elapsed(), 2 * SECOND);
+}

@@ -42,9 +42,21 @@ pub(crate) fn readable<T: Serialize>(
     text: Form,
     read: impl Fn(&[u8]) -> Result<T, Fault>,
 ) -> Result<Vec<u8>, Fault> {
-    let Err(why) = read(&written) else { return Ok(written) };
-    let text = encode(value, text).ok().map(|text| text.bytes).filter(|text| read(text).is_ok());
-    text.ok_or_else(|| Fault::new(format_args!("it cannot be read back ({why}): make its `Serialize` and `Deserialize` agree")))
+    let size = |value: &T, form| encode(value, form).ok().map(|encoded| encoded.bytes.len());
+    let first = read(&written);
+    if first.as_ref().is_ok_and(|first| size(first, Form::Compact) == Some(written.len())) {
+        return Ok(written);
+    }
+    let as_text = encode(value, text).ok().and_then(|encoded| Some((read(&encoded.bytes).ok()?, encoded.bytes)));
+    match (first, as_text) {
+        // An untagged enum that cannot read a field falls back to a variant without it.
+        (Ok(first), Some((second, bytes))) if size(&second, text) > size(&first, text) => Ok(bytes),
+        (Ok(_), _) => Ok(written),
+        (Err(_), Some((_, bytes))) => Ok(bytes),
+        (Err(why), None) => {
+            Err(Fault::new(format_args!("it cannot be read back ({why}): make its `Serialize` and `Deserialize` agree")))
+        }
+    }
 }
 
 /// Protects the stack. Caches have a lower limit, with an error of its own.

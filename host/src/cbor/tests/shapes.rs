@@ -344,3 +344,15 @@ fn raw_json_is_read_back() {
     }
     assert_eq!(to_json(&ValueFormat::BareJson.write(&value).unwrap()).unwrap(), br#"{"field":[1,{}]}"#);
 }
+
+#[test]
+fn computed_untagged_enum_keeps_its_variant() {
+    data! {
+        #[serde(untagged)]
+        enum Peer { Full { port: u8, address: IpAddr }, Short { port: u8 } }
+    }
+    let value = Peer::Full { port: 1, address: IP };
+    for serializer in SERIALIZERS {
+        assert_eq!(stored(serializer, serializer.0.write_readable(&value).unwrap()), Some(value.clone()));
+    }
+}
