@@ -15,8 +15,7 @@ pub(crate) enum Fallback {
     /// A subscription was lost while somebody waited on it.
     #[cfg(feature = "redis")]
     Resubscribe,
-    /// A renewal used the shared connection, because the server refused a separate one.
-    #[cfg(feature = "redis")]
+    /// A renewal used the shared connection, because the separate ones did not work.
     SharedRenewal,
     /// A connection logged in with earlier credentials, because their source was slow or failed.
     #[cfg(feature = "redis")]
@@ -41,7 +40,6 @@ impl Fallback {
             Self::Reconnect => "reconnect",
             #[cfg(feature = "redis")]
             Self::Resubscribe => "resubscribe",
-            #[cfg(feature = "redis")]
             Self::SharedRenewal => "shared_renewal",
             #[cfg(feature = "redis")]
             Self::LastCredentials => "last_credentials",

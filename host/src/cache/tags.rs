@@ -195,7 +195,8 @@ impl Cache {
         Some(AbortOnDropHandle::new(runtime.spawn(async move {
             loop {
                 sleep(TAG_LEASE.duration() / 3).await;
-                let store = cache.inner.store.renewal_store(&first).await.unwrap_or(&*cache.inner.store);
+                let store =
+                    cache.inner.store.renewal_store(&first, TAG_LEASE.duration() / 5).await.unwrap_or(&*cache.inner.store);
                 if let Err(error) = cache.tag_snapshot_at(store, &cache.tags, Some(TAG_LEASE)).await {
                     tracing::debug!(cache = cache.name(), %error, "the tags of a computation could not be renewed: trying again");
                 }

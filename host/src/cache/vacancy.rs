@@ -548,7 +548,7 @@ async fn renew(store: Arc<dyn Store>, key: String, claim: Claim, lease: Millis, 
         let stale_end = stale_until.filter(|end| *end > Instant::now());
         sleep_until(stale_end.map_or(due, |end| end.min(due))).await;
         let serves = stale_until.is_none_or(|end| end > Instant::now());
-        let path = store.renewal_store(&key).await.unwrap_or(&*store);
+        let path = store.renewal_store(&key, lease.duration() / 5).await.unwrap_or(&*store);
         let pause = match path.prolong(ClaimRenewal { key: &key, claim, lease, serves }).await {
             Ok(true) => {
                 failures = 0;

@@ -180,6 +180,7 @@ impl Guard {
     pub async fn hand_over(&self) -> Result<String, Error> {
         check_adoptable(&self.held.lock)?;
         self.confirm().await?;
+        self.held.check_lease(Instant::now()).map_err(|why| self.held.not_held(why))?;
         self.held.give_up(LossReason::HandedOver)?;
         Ok(self.held.token.as_str().to_owned())
     }
@@ -229,7 +230,7 @@ pub(super) async fn while_not_lost<F: Future>(work: F, guards: &[Guard]) -> Resu
             return Poll::Ready(Err(guard.held.not_held(why)));
         }
         work.as_mut().poll(context).map(|output| match known_loss() {
-            // The work may end by giving the lock up.
+            // Giving the lock up in the last step is not a loss.
             None | Some((_, LossReason::Released | LossReason::HandedOver)) => Ok(output),
             Some((guard, why)) => Err(guard.held.not_held(why)),
         })

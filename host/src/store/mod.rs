@@ -11,6 +11,7 @@
 //! - Times to live run on the store's clock.
 
 use std::fmt;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -74,9 +75,9 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     }
 
     /// The same store with connections that only carry requests about leases and claims, for such a request about `key`. It is the
-    /// same one for all keys. `None`: use this store.
-    fn renewal_store<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Option<&'a dyn Store>> {
-        let _ = key;
+    /// same one for all keys. `None`: use this store, for example because connecting takes longer than `patience`.
+    fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
+        let _ = (key, patience);
         Box::pin(std::future::ready(None))
     }
 

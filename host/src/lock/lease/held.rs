@@ -13,7 +13,8 @@ use super::loss::{LossReport, RenewalFailures};
 use super::schedule::ScheduleEntry;
 use super::{Lease, LeaseAction};
 use crate::clock::{Millis, Wait, after};
-use crate::error::{Error, LossReason, NotHeld, Unavailable, UnavailableReason};
+use crate::error::{Error, Invalid, LossReason, NotHeld, Unavailable, UnavailableReason};
+use crate::fallback::Fallback;
 use crate::lock::background::PendingRelease;
 use crate::lock::class::EndNotice;
 use crate::lock::quorum::{ConfirmTarget, Quorum, confirm, confirm_deadline, route};
@@ -48,6 +49,8 @@ struct State {
     lost: Option<LossReason>,
     /// Set while renewals fail: since when, and why.
     renewal_failures: Option<RenewalFailures>,
+    /// Set after every second attempt without a quorum: replicas may serve the open connections, and refuse those for renewals.
+    tries_shared_path: bool,
     /// The token was released, or given to the background to be released.
     release_started: bool,
     /// Its entry in the watchdog's schedule.
@@ -93,6 +96,7 @@ impl HeldState {
                 lease,
                 lost: None,
                 renewal_failures: None,
+                tries_shared_path: false,
                 release_started: false,
                 schedule_entry: None,
                 end_notices: Vec::new(),
@@ -155,8 +159,22 @@ impl HeldState {
 
     /// The store for requests about the lease. All of them take the same path, so that they keep their order.
     pub(in crate::lock) async fn lease_store(&self) -> &dyn Store {
-        let store = self.shared.queues.store();
-        store.renewal_store(self.lock.key()).await.unwrap_or(store)
+        self.renewal_store(self.patience()).await.unwrap_or(self.shared.queues.store())
+    }
+
+    /// The store's path for renewals, if it is to be used.
+    pub(super) async fn renewal_store(&self, patience: Duration) -> Option<&dyn Store> {
+        let path = self.shared.queues.store().renewal_store(self.lock.key(), patience).await?;
+        if self.state().tries_shared_path {
+            Fallback::SharedRenewal.count();
+            return None;
+        }
+        Some(path)
+    }
+
+    /// How long a renewal can wait for a connection, so that there is time left for another way.
+    pub(super) fn patience(&self) -> Duration {
+        self.state().lease.ends().map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()) / 3)
     }
 
     /// The runtime that renews the lease.
@@ -185,10 +203,17 @@ impl HeldState {
             return Ok(status);
         }
         let target = ConfirmTarget { store, lock: &self.lock, quorum: Some(quorum), route };
-        if confirm(target, &self.token, ends, confirm_deadline(Wait::None, None, known, now)).await? {
-            return Ok(status);
+        let confirmed = confirm(target, &self.token, ends, confirm_deadline(Wait::None, None, known, now)).await;
+        let mut state = self.state();
+        state.tries_shared_path = confirmed != Ok(true) && !state.tries_shared_path;
+        match confirmed {
+            Ok(true) => Ok(status),
+            // The acquire had replicas, so they can come back.
+            Ok(false) | Err(Error::Invalid(Invalid::NoReplicas { .. })) => {
+                Err(Unavailable { store: store.address().to_owned(), why: UnavailableReason::NoQuorum }.into())
+            }
+            Err(error) => Err(error),
         }
-        Err(Unavailable { store: store.address().to_owned(), why: UnavailableReason::NoQuorum }.into())
     }
 
     /// Limits an answer to a question of `sent` to the time that is known already, for a lock of kind quorum. No replica has

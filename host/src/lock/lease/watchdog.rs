@@ -153,8 +153,9 @@ impl Drop for DueRenewals {
 /// Renews what is due, over the store's path for renewals where it has one.
 async fn renew(shared: &Shared, mut due: DueRenewals) {
     let store = shared.queues.store();
-    let locks: Vec<_> = due.guards.iter().map(|held| Arc::clone(&held.lock)).collect();
-    let paths = join_all(locks.iter().map(|lock| store.renewal_store(lock.key()))).await;
+    let guards = due.guards.clone();
+    let patience = guards.iter().map(|held| held.patience()).min().unwrap_or_default();
+    let paths = join_all(guards.iter().map(|held| held.renewal_store(patience))).await;
     let mut has_path = paths.iter().map(Option::is_some);
     let with_path = DueRenewals { guards: due.guards.extract_if(.., |_| has_path.next() == Some(true)).collect(), sent: None };
     let path = paths.into_iter().flatten().next().unwrap_or(store);

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt};
 use redis::Value;
@@ -73,7 +74,11 @@ impl RedisStore {
         let connector = Connector::new(address, builder)?;
         metrics::describe();
         let renewals = Self::unconnected(connector.driven_by(renewal_thread::runtime()), address, &builder.options)?;
-        let store = Self { renewals: Some(Box::new(renewals)), ..Self::unconnected(connector, address, &builder.options)? };
+        let mut store = Self::unconnected(connector, address, &builder.options)?;
+        if let (Topology::One(shared), Topology::One(separate)) = (store.executor.topology(), renewals.executor.topology()) {
+            shared.share_seen_replicas(separate);
+        }
+        store.renewals = Some(Box::new(renewals));
         let deadline = tokio::time::Instant::now() + builder.options.connect_timeout;
         let reached = match store.executor.topology() {
             Topology::One(primary) => primary.connection().connect(deadline).await.map(drop),
@@ -180,8 +185,8 @@ impl Store for RedisStore {
         renewal_thread::runtime().unwrap_or(holder).clone()
     }
 
-    fn renewal_store<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Option<&'a dyn Store>> {
-        self.renewal_path(key).map(|store| store.map(|store| store as &dyn Store)).boxed()
+    fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
+        self.renewal_path(key, patience).map(|store| store.map(|store| store as &dyn Store)).boxed()
     }
 
     fn now(&self) -> u64 {

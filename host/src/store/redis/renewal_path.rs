@@ -1,17 +1,18 @@
 //! Separate connections for renewals, which the thread for renewals drives. On the shared connection, a renewal waits behind every
 //! large value.
 
-use tokio::time::Instant;
+use std::time::Duration;
+
+use tokio::time::timeout;
 
 use super::RedisStore;
-use super::connection::overdue_after;
 use super::topology::Topology;
 use super::topology::slots::slot;
 use crate::fallback::Fallback;
 
 impl RedisStore {
     /// The store with the separate connections, unless only the shared one leads to the server of this key.
-    pub(super) async fn renewal_path(&self, key: &str) -> Option<&Self> {
+    pub(super) async fn renewal_path(&self, key: &str, patience: Duration) -> Option<&Self> {
         let renewals = self.renewals.as_deref()?;
         let topology = renewals.executor.topology();
         let shared = self.executor.topology().owner(key);
@@ -29,14 +30,13 @@ impl RedisStore {
         }
         // A server can serve open connections and refuse new ones: it has no room for another client, or the password has changed.
         // An attempt that is only slow continues, for the next renewal.
-        let patience = overdue_after(self.executor.timeout()) / 2;
-        match separate.connect(Instant::now() + patience).await {
-            Ok(_) => Some(renewals),
-            Err(fault) => {
-                tracing::debug!(?fault, "no connection for renewals yet: using the shared one");
-                if !separate.is_connecting() {
-                    Fallback::SharedRenewal.count();
-                }
+        let (connector, deadline) = (separate.connector().clone(), self.executor.deadline());
+        let attempt = connector.spawn(async move { separate.connect(deadline).await.map(drop) });
+        match timeout(patience.min(self.executor.timeout() / 2), attempt).await {
+            Ok(Ok(Ok(()))) => Some(renewals),
+            outcome => {
+                tracing::debug!(?outcome, "no connection for renewals yet: using the shared one");
+                Fallback::SharedRenewal.count();
                 None
             }
         }

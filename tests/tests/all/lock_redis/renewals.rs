@@ -4,7 +4,7 @@ use bellwether::Caches;
 use bellwether::cache::{Found, Herd};
 use bellwether::lock::Quorum;
 use bellwether::store::StoreBuilder;
-use bellwether_tests::{Cluster, Proxy, Sentinel};
+use bellwether_tests::{Cluster, Proxy, Sentinel, ServerOptions};
 
 use super::*;
 
@@ -72,4 +72,29 @@ async fn renewals_use_the_shared_connection_if_the_server_takes_no_other() {
     let guard = locks.lock("lock").lease(LEASE).acquire().await.unwrap();
     guard.while_held(tokio::time::sleep(2 * LEASE)).await.unwrap();
     guard.release().await.unwrap();
+}
+
+/// A primary with two replicas, and a quorum lock that has not been renewed yet.
+async fn held_with_quorum(lease: Duration) -> (Server, [Server; 2], bellwether::lock::Guard) {
+    let primary = Server::start_with(ServerOptions::default().with(&["repl-diskless-sync-delay", "0"])).unwrap();
+    let replicas = [(); 2]
+        .map(|()| Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap());
+    let online = || Ok((primary.command::<String>(&["INFO", "replication"])?.matches("state=online").count() == 2).then_some(()));
+    until("the replicas to follow", online).unwrap();
+    let guard = locks(&primary).await.lock("lock").lease(lease).quorum(Quorum::Majority).acquire().await.unwrap();
+    (primary, replicas, guard)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewals_count_a_replica_that_has_left_since_the_acquire() {
+    let (_primary, replicas, guard) = held_with_quorum(2 * LEASE).await;
+    replicas[0].command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    tokio::time::timeout(10 * LEASE, guard.lost()).await.expect("the new primary can grant the lock again");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewals_use_the_shared_connections_if_a_replica_takes_no_other() {
+    let (_primary, replicas, guard) = held_with_quorum(3 * LEASE).await;
+    replicas[0].command::<()>(&["CONFIG", "SET", "maxclients", "1"]).unwrap();
+    guard.while_held(tokio::time::sleep(4 * LEASE)).await.unwrap();
 }

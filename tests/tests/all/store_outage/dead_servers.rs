@@ -135,3 +135,24 @@ async fn unreachable_address_that_a_cluster_announces_is_explained() {
         assert!(why.contains(&port) && why.contains("cluster-announce-ip"), "{why}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn paused_writes_are_noticed_if_all_callers_give_up_early() {
+    let server = Server::start().unwrap();
+    let store = open(&server.url()).await;
+    server.command::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
+    let (begun, entry) = (Instant::now(), entry("key"));
+    let is_refused = |set: Result<(), Error>| outage(set).to_string().contains("holds back writes");
+    while !tokio::time::timeout(LIMIT / 20, store.set(&entry, None)).await.is_ok_and(is_refused) {
+        assert!(begun.elapsed() < 10 * LIMIT, "writes never fail at once");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn short_pause_fails_no_write_although_another_one_is_cancelled() {
+    let server = Server::start().unwrap();
+    let store = StoreBuilder::new(server.url()).response_timeout(10 * LIMIT).open().await.unwrap();
+    server.command::<()>(&["CLIENT", "PAUSE", "3000", "WRITE"]).unwrap();
+    tokio::time::timeout(LIMIT / 20, store.set(&entry("key"), None)).await.unwrap_err();
+    store.set(&entry("other"), None).await.unwrap();
+}

@@ -155,11 +155,6 @@ impl Connection {
         }
     }
 
-    /// Whether an attempt to connect has yet to fail.
-    pub(super) fn is_connecting(&self) -> bool {
-        !matches!(&*self.state.read().unwrap_or_else(PoisonError::into_inner), State::Idle)
-    }
-
     /// The connection, if it is open.
     pub(super) fn open(&self) -> Option<Arc<OpenConnection>> {
         match &*self.state.read().unwrap_or_else(PoisonError::into_inner) {
@@ -335,7 +330,7 @@ impl OpenConnection {
         effect: Effect,
     ) -> Result<Value, RequestError> {
         let mut connection = self.connection.clone();
-        let request = self.socket.request(effect == Effect::Writes);
+        let request = self.begin(owner, effect);
         let mut reply = pin!(connection.send_packed_command(command));
         if let Ok(reply) = timeout_at(begun + self.overdue_after, reply.as_mut()).await {
             return self.settle(Ok(reply)).inspect(|_| request.answered());
@@ -355,13 +350,22 @@ impl OpenConnection {
         effect: Effect,
     ) -> Result<Vec<Value>, RequestError> {
         let mut connection = self.connection.clone();
-        let request = self.socket.request(effect == Effect::Writes);
+        let request = self.begin(owner, effect);
         let mut replies = pin!(connection.send_packed_commands(commands, 0, commands.len()));
         if let Ok(replies) = timeout_at(deadline.min(sent + self.overdue_after), replies.as_mut()).await {
             return self.settle(Ok(replies)).inspect(|_| request.answered());
         }
         let again = async |live: Arc<Self>| live.send_all(commands, deadline).await;
         Box::pin(self.late(owner, request, replies, deadline, (effect == Effect::Reads).then_some(again))).await
+    }
+
+    /// Records a request that is about to be sent.
+    fn begin(self: &Arc<Self>, owner: &Arc<Connection>, effect: Effect) -> InFlight<'_> {
+        // Callers with short time-outs of their own give up before any reply is late, and would never notice paused writes.
+        if self.socket.has_abandoned_write() {
+            self.examine(owner, Instant::now() + self.timeout);
+        }
+        self.socket.request(effect == Effect::Writes)
     }
 
     /// Waits for a late reply.
@@ -423,7 +427,7 @@ impl OpenConnection {
         }
         let (live, connector, owner) = (Arc::clone(self), &owner.connector, Arc::clone(owner));
         connector.spawn(async move {
-            if live.is_alive().await {
+            if live.is_alive(deadline).await {
                 owner.answered();
                 live.examined.store(false, Ordering::Release);
             } else if owner.connect(Instant::now() + live.timeout).await.is_ok() {
@@ -436,7 +440,7 @@ impl OpenConnection {
     }
 
     /// Whether it answers a `PING`, or bytes move until it is closed for another reason. Otherwise it takes no more requests.
-    async fn is_alive(&self) -> bool {
+    async fn is_alive(&self, deadline: Instant) -> bool {
         let (mut connection, ping) = (self.connection.clone(), redis::cmd("PING"));
         let mut reply = pin!(connection.send_packed_command(&ping));
         loop {
@@ -448,6 +452,8 @@ impl OpenConnection {
                         return true;
                     }
                 }
+                // Replacing it would reset its socket, and fail other writes that still have time.
+                Err(_) if self.socket.has_abandoned_write() && Instant::now() < deadline => {}
                 reply => return self.settle(reply).is_ok(),
             }
         }

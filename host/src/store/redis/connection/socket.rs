@@ -61,9 +61,14 @@ impl Socket {
     /// Records that new requests take another connection.
     pub(super) fn retire(&self) {
         self.retired.store(true, Ordering::SeqCst);
-        if self.abandoned.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst) {
+        if self.has_abandoned_write() {
             self.reset();
         }
+    }
+
+    /// Whether the server may still run a write that nobody waits for.
+    pub(super) fn has_abandoned_write(&self) -> bool {
+        self.abandoned.load(Ordering::SeqCst) > self.passed.load(Ordering::SeqCst)
     }
 
     /// Closes it now, without sending or receiving the rest.

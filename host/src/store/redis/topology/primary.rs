@@ -59,8 +59,8 @@ struct ReplicaCache {
     /// The replicas of the server behind this connection.
     known: Option<(Arc<OpenConnection>, ReplicaSet)>,
     connections: ReplicaConnections,
-    /// When each replica was last listed.
-    seen: HashMap<Endpoint, Instant>,
+    /// When each replica was last listed, to any connection of the store.
+    seen: Arc<Mutex<HashMap<Endpoint, Instant>>>,
     most: usize,
     /// The last error of a refresh, and how many failed in a row.
     fault: Option<RequestError>,
@@ -75,6 +75,11 @@ impl Primary {
             Arc::new(Connection::new(connector, timeout, None).with_monitor(sentinels.as_ref().map(primary_monitor)));
         let (cache, refreshing, refreshed) = (Mutex::default(), AtomicBool::new(false), watch::Sender::new(()));
         Self(Arc::new(Inner { connection, sentinels, timeout, cache, refreshing, refreshed }))
+    }
+
+    /// Makes both count the replicas that either has seen. A renewal must not overlook one that has left since the acquire.
+    pub(crate) fn share_seen_replicas(&self, other: &Self) {
+        other.cache().seen = Arc::clone(&self.cache().seen);
     }
 
     /// The Sentinels that name the primary, if there are any.
@@ -209,10 +214,11 @@ impl Primary {
 impl ReplicaCache {
     /// The replicas that are listed at `now`, and those that were until recently: a replica may leave because it becomes the
     /// primary.
-    fn seen(&mut self, following: Vec<Endpoint>, now: Instant) -> Vec<Endpoint> {
-        self.seen.extend(following.into_iter().map(|endpoint| (endpoint, now)));
-        self.seen.retain(|_, seen| now.saturating_duration_since(*seen) < RECENTLY_LEFT);
-        self.seen.keys().cloned().collect()
+    fn seen(&self, following: Vec<Endpoint>, now: Instant) -> Vec<Endpoint> {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.extend(following.into_iter().map(|endpoint| (endpoint, now)));
+        seen.retain(|_, seen| now.saturating_duration_since(*seen) < RECENTLY_LEFT);
+        seen.keys().cloned().collect()
     }
 }
 
