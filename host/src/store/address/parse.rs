@@ -156,6 +156,9 @@ fn parse_endpoint(text: &str, default_port: u16) -> Result<Endpoint, String> {
             let (host, rest) = rest.split_once(']').ok_or_else(|| format!("has no `]` in the host {text:?}: add it"))?;
             (host, rest.strip_prefix(':'))
         }
+        None if text.starts_with("::") => {
+            return Err("has an IPv6 address without brackets: write it as in redis://[::1]:6379".into());
+        }
         None => text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))),
     };
     if host.is_empty() {

@@ -60,6 +60,7 @@ fn address_mistakes_are_named_without_secrets() {
         ("redis://secret@host", "user but no password"),
         ("redis://:secret@host:0", "the port"),
         ("redis://:secret@host:70000", "the port"),
+        ("redis://::1:6379", "brackets"),
         ("redis://fe80::1", "brackets"),
         ("redis://host/first", "the database"),
         ("redis://host/1/2", "after the database"),

@@ -106,3 +106,21 @@ async fn certificates_that_are_replaced_are_read_again() {
         sleep(Duration::from_millis(20)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_that_announces_an_address_without_a_certificate_names_the_remedy() {
+    let bus = bellwether_tests::process::free_port().unwrap().to_string();
+    let mut options = ServerOptions { tls: true, ..ServerOptions::default() };
+    for line in [["cluster-enabled", "yes"], ["tls-cluster", "yes"], ["cluster-port", &bus], ["cluster-announce-ip", "127.0.0.2"]]
+    {
+        options = options.with(&line);
+    }
+    let server =
+        Server::start_with(options.with(&["bind", "127.0.0.1", "127.0.0.2"]).with(&["unixsocket", "redis.sock"])).unwrap();
+    let mut admin = redis::Client::open(format!("unix://{}", server.file("redis.sock"))).unwrap();
+    redis::cmd("CLUSTER").arg("ADDSLOTSRANGE").arg(0).arg(16383).exec(&mut admin).unwrap();
+    let url = server.url().replace("rediss:", "rediss+cluster:");
+    let why = refusal(builder(&url)).await.to_string();
+    assert!(why.contains("127.0.0.2") && why.contains("server_name="), "{why}");
+    works(builder(&format!("{url}&server_name=localhost"))).await;
+}

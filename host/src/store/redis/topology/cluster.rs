@@ -257,6 +257,14 @@ async fn check_announced_addresses(
     let until = deadline - deadline.saturating_duration_since(Instant::now()) / SHARE;
     let attempts = primaries.iter().map(|primary| Box::pin(primary.connect(until)));
     let Err(fault) = select_ok(attempts).await else { return Ok(()) };
+    match fault {
+        // For example, certificates have the names of the nodes, which announce their IP addresses.
+        RequestError::Unusable(why) => {
+            return Err(RequestError::Unusable(format!("{why}; the cluster names this address, by {ANNOUNCE} of that node")));
+        }
+        RequestError::Refused(_) => return Err(fault),
+        _ => {}
+    }
     let asked = reached
         .iter()
         .map(|connection| Box::pin(announced_address(connection, deadline.max(Instant::now() + Duration::from_millis(50)))));
