@@ -54,6 +54,8 @@ struct Pending<'a> {
     redirections: u32,
     /// The last temporary error, in case time runs out.
     last: Option<RequestError>,
+    /// The same while the request is tried again.
+    earlier: Option<RequestError>,
     answer: Option<Result<Value, RequestError>>,
 }
 
@@ -114,6 +116,9 @@ impl Executor {
         if let Some(fault) = write_refusal(&owner, request, begun) {
             return Err(fault);
         }
+        if !request.repeatable() {
+            owner.close_if_ended();
+        }
         let effect = if request.reads() { Effect::Reads } else { Effect::Writes };
         let mut pending = match owner.open().filter(|live| !live.is_idle(begun)) {
             None => [Pending::new(*request)],
@@ -164,7 +169,7 @@ impl Executor {
             }
             let mut groups: Vec<(Arc<Connection>, Vec<&mut Pending<'_>>)> = Vec::new();
             for pending in pending.iter_mut().filter(|pending| pending.answer.is_none()) {
-                pending.last = None;
+                pending.earlier = pending.last.take();
                 let connection = pending.to.take().unwrap_or_else(|| self.topology.owner(pending.request.key()).clone());
                 if let Some(fault) = write_refusal(&connection, &pending.request, begun) {
                     pending.answer = Some(Err(pending.first_cause(fault)));
@@ -181,6 +186,9 @@ impl Executor {
 
     /// Sends one pipeline to one server.
     async fn exchange(&self, connection: Arc<Connection>, group: Vec<&mut Pending<'_>>, begun: Instant) {
+        if group.iter().any(|pending| !pending.request.repeatable()) {
+            connection.close_if_ended();
+        }
         let refusable = group.iter().all(|pending| pending.request.is_refusable());
         let live = match self.reach(&connection, begun, refusable.then_some(group.len())).await {
             Ok(live) => live,
@@ -333,13 +341,25 @@ impl Executor {
 
 impl<'a> Pending<'a> {
     fn new(request: Request<'a>) -> Self {
-        Self { request, to: None, asking: false, load: false, repeated: None, redirections: 0, last: None, answer: None }
+        Self {
+            request,
+            to: None,
+            asking: false,
+            load: false,
+            repeated: None,
+            redirections: 0,
+            last: None,
+            earlier: None,
+            answer: None,
+        }
     }
 
     /// That the second attempt could not be sent does not tell what became of the first, so the first error is reported.
     fn first_cause(&self, fault: RequestError) -> RequestError {
         match (&self.repeated, &fault) {
             (Some(first @ RequestError::Lost(_)), RequestError::Unreachable(_) | RequestError::Refused(_)) => first.clone(),
+            // The last attempt had only the rest of the time. A write has to report that it may have been carried out.
+            (_, RequestError::TimedOut(_)) if self.request.reads() => self.earlier.clone().unwrap_or(fault),
             _ => fault,
         }
     }

@@ -36,3 +36,14 @@ fn recovery_is_noticed_by_a_runtime_that_only_runs_during_calls() {
         std::thread::sleep(Duration::from_millis(20));
     }
 }
+
+#[test]
+fn writes_succeed_after_a_restart_that_an_idle_runtime_has_not_noticed() {
+    let mut server = Server::start().unwrap();
+    let runtime = runtime();
+    let store = runtime.block_on(open(&server.url()));
+    server.restart().unwrap();
+    runtime.block_on(store.set(&entry("key"), None)).unwrap();
+    server.restart().unwrap();
+    runtime.block_on(store.delete(&["key".to_owned()])).unwrap();
+}

@@ -163,6 +163,13 @@ impl Connection {
         }
     }
 
+    /// Gives the connection up if the server has closed it. A request that cannot be repeated would fail there for no reason.
+    pub(super) fn close_if_ended(&self) {
+        if let Some(live) = self.open().filter(|live| live.socket.has_ended()) {
+            live.close();
+        }
+    }
+
     /// The number of the connection that a request sent now would use. If it is not open, that is the number of the next attempt.
     /// No two connections have the same.
     pub(super) fn number(&self) -> u64 {

@@ -79,6 +79,11 @@ impl Socket {
         self.was_reset.notify_one();
     }
 
+    /// Whether the server has closed it while it was quiet. The driver learns that only when its runtime runs.
+    pub(super) fn has_ended(&self) -> bool {
+        !self.waits.load(Ordering::Relaxed) && self.stream().as_ref().is_none_or(Stream::has_ended)
+    }
+
     /// A number that changes while bytes move.
     pub(super) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)

@@ -1,6 +1,7 @@
 //! The transport of a connection: TCP, TLS over TCP, or a Unix socket.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -39,14 +40,25 @@ impl Stream {
 
     /// Closes it, and discards what was not sent yet. After an ordinary close, the system would go on sending megabytes.
     pub(super) fn reset(self) {
-        let socket = match &self {
-            Self::Tcp(stream) => stream,
-            Self::Tls(stream) => stream.get_ref().0,
-            #[cfg(unix)]
-            Self::Unix(_) => return,
-        };
         // This fails only for a socket that is broken already.
-        let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+        let _ = self.socket().set_linger(Some(Duration::ZERO));
+    }
+
+    /// Whether the system knows that the other end has closed it, with nothing left to read.
+    pub(super) fn has_ended(&self) -> bool {
+        match self.socket().peek(&mut [MaybeUninit::uninit()]) {
+            Ok(bytes) => bytes == 0,
+            Err(why) => why.kind() != io::ErrorKind::WouldBlock,
+        }
+    }
+
+    fn socket(&self) -> SockRef<'_> {
+        match self {
+            Self::Tcp(stream) => stream.into(),
+            Self::Tls(stream) => stream.get_ref().0.into(),
+            #[cfg(unix)]
+            Self::Unix(stream) => stream.into(),
+        }
     }
 }
 
