@@ -17,7 +17,7 @@ use tower_service::Service;
 
 use super::{HttpCache, HttpCacheLayer, HttpCacheOptions};
 use crate::Caches;
-use crate::store::faulty::Faulty;
+use crate::store::unreliable::UnreliableStore;
 
 mod bad_input;
 mod bodies;
@@ -66,7 +66,7 @@ impl Service<Request<TestBody>> for Handler {
 
 /// One handler behind the caches of two processes.
 struct Site {
-    store: Arc<Faulty>,
+    store: Arc<UnreliableStore>,
     layers: [HttpCacheLayer; 2],
     handler: Handler,
 }
@@ -90,7 +90,7 @@ impl Site {
         options: HttpCacheOptions,
         answer: impl Fn(&Method, &HeaderMap) -> io::Result<Response<TestBody>> + Send + Sync + 'static,
     ) -> Self {
-        let store = Arc::new(Faulty::default());
+        let store = Arc::new(UnreliableStore::default());
         let layer = || HttpCacheLayer::open(&Caches::new(store.clone()), "pages", options).unwrap();
         let layers = [layer(), layer()];
         Self { layers, store, handler: Handler { answer: Arc::new(answer), seen: Arc::default() } }

@@ -21,8 +21,6 @@ use crate::error::Error;
 pub mod address;
 pub mod browse;
 mod entries;
-#[cfg(test)]
-pub(crate) mod faulty;
 mod inspect;
 mod locks;
 pub mod memory;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
+use tokio::runtime::Handle;
 
 use super::browse::{Browse, ScanCallback};
 use super::memory::MemoryStore;
@@ -19,6 +20,16 @@ use crate::envelope::Tag;
 use crate::error::{Error, Unavailable, UnavailableReason};
 use crate::glob::Glob;
 use crate::names::{LockKeys, Prefix};
+
+#[cfg(test)]
+mod faults;
+#[cfg(test)]
+mod fleet;
+
+#[cfg(test)]
+pub(crate) use faults::Fault;
+
+const ADDRESS: &str = "unreliable:";
 
 /// A request to a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,15 +91,25 @@ pub enum Fate {
 /// # Ok(()) }
 /// ```
 pub struct UnreliableStore {
-    inner: MemoryStore,
+    pub(crate) inner: MemoryStore,
     requests: AtomicU64,
     fate: Box<dyn Fn(u64, Request) -> Fate + Send + Sync>,
+    #[cfg(test)]
+    pub(crate) faults: faults::Faults,
 }
 
 impl UnreliableStore {
     /// An empty store. `fate` decides what happens to a request, by its number from 0 and by what it does.
+    ///
+    /// It can be called on the thread that renews all leases, so it must not block: return [`Fate::Late`] for a delay.
     pub fn new(fate: impl Fn(u64, Request) -> Fate + Send + Sync + 'static) -> Self {
-        Self { inner: MemoryStore::new(), requests: AtomicU64::new(0), fate: Box::new(fate) }
+        Self {
+            inner: MemoryStore::new(),
+            requests: AtomicU64::new(0),
+            fate: Box::new(fate),
+            #[cfg(test)]
+            faults: faults::Faults::default(),
+        }
     }
 
     /// How many requests there have been.
@@ -102,30 +123,72 @@ impl UnreliableStore {
         self.inner.release(lock, Release::of(token)).await.map(|_| LeaseStatus::No)
     }
 
-    /// Waits or fails as the next request has to. True if the lock was lost.
-    async fn next(&self, request: Request) -> Result<bool, Error> {
-        match (self.fate)(self.requests.fetch_add(1, Relaxed), request) {
-            Fate::Done => Ok(false),
-            Fate::LockLost => Ok(true),
-            Fate::Late(by) => {
-                tokio::time::sleep(by).await;
-                Ok(false)
-            }
-            Fate::Away => {
-                let why = UnavailableReason::Unreachable("this test has switched it off".to_owned());
-                Err(Unavailable { store: self.address().to_owned(), why }.into())
-            }
+    /// Delays, fails or performs the next request. `if_lost` takes the place of `done` if the lock was lost.
+    async fn send<T>(&self, op: Op, done: impl Future<Output = T>, if_lost: Option<BoxFuture<'_, T>>) -> Result<T, Error> {
+        match ((self.fate)(self.requests.fetch_add(1, Relaxed), op.request()), if_lost) {
+            (Fate::Away, _) => return Err(away_error()),
+            (Fate::LockLost, Some(lost)) => return Ok(lost.await),
+            (Fate::Late(by), _) => tokio::time::sleep(by).await,
+            (Fate::Done | Fate::LockLost, _) => {}
+        }
+        #[cfg(test)]
+        let answer = self.faults.apply(op, done).await?;
+        #[cfg(not(test))]
+        let answer = done.await;
+        Ok(answer)
+    }
+}
+
+fn away_error() -> Error {
+    let why = UnavailableReason::Unreachable("this test has switched it off".to_owned());
+    Unavailable { store: ADDRESS.to_owned(), why }.into()
+}
+
+/// The operations of a store, in more detail than [`Request`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Op {
+    Attempt,
+    AttemptAll,
+    Adopt,
+    Watch,
+    Release,
+    Extend,
+    Renew,
+    Holding,
+    Inspect,
+    Break,
+    Claim,
+    Fill,
+    GetMany,
+    WatchEntry,
+    Replace,
+    OtherRead,
+    OtherWrite,
+}
+
+impl Op {
+    fn request(self) -> Request {
+        match self {
+            Self::Attempt | Self::AttemptAll | Self::Adopt | Self::Watch => Request::Acquire,
+            Self::Extend | Self::Renew | Self::Holding => Request::Hold,
+            Self::Release => Request::Release,
+            Self::Inspect | Self::Claim | Self::GetMany | Self::WatchEntry | Self::OtherRead => Request::Read,
+            Self::Break | Self::Fill | Self::Replace | Self::OtherWrite => Request::Write,
         }
     }
 }
 
-/// Passes requests on to the store in memory.
+/// Passes requests on to the store in memory. In unit tests, listeners learn of the keys after `changes`.
 macro_rules! pass_on {
-    ($($request:ident $name:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*) => {$(
+    ($($op:ident $name:ident($($argument:ident: $type:ty),*) -> $answer:ty $(, changes $keys:expr)?;)*) => {$(
         fn $name<'a>(&'a self, $($argument: $type),*) -> Reply<'a, $answer> {
             Box::pin(async move {
-                self.next(Request::$request).await?;
-                self.inner.$name($($argument),*).await
+                let answer = self.send(Op::$op, self.inner.$name($($argument),*), None).await??;
+                $(
+                    #[cfg(test)]
+                    self.faults.changed($keys);
+                )?
+                Ok(answer)
             })
         }
     )*};
@@ -139,11 +202,21 @@ impl fmt::Debug for UnreliableStore {
 
 impl Store for UnreliableStore {
     fn address(&self) -> &'static str {
-        "unreliable:"
+        ADDRESS
     }
 
     fn check(&self) -> Reply<'_, ()> {
         self.inner.check()
+    }
+
+    #[cfg(test)]
+    fn replicas(&self) -> Option<&dyn super::Replicas> {
+        self.faults.fleet.as_ref().map(|fleet| fleet as &dyn super::Replicas)
+    }
+
+    // `renewal_store` is not passed on: renewals through another store would escape the faults.
+    fn renewal_runtime(&self, holder: &Handle) -> Handle {
+        self.inner.renewal_runtime(holder)
     }
 
     fn now(&self) -> u64 {
@@ -153,82 +226,88 @@ impl Store for UnreliableStore {
 
 impl LockStore for UnreliableStore {
     pass_on! {
-        Acquire attempt(lock: &'a LockKeys, request: &'a AcquireRequest, mode: QueueMode) -> Attempt;
-        Acquire attempt_all(locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> AttemptAll;
-        Acquire adopt(lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Option<Adopted>;
-        Acquire watch(lock: &'a LockKeys) -> Watch;
-        Read is_locked(lock: &'a LockKeys) -> bool;
-        Read holders(lock: &'a LockKeys) -> u64;
-        Read sight(lock: &'a LockKeys) -> Option<LockInfo>;
-        Read sightings(prefix: &'a Prefix) -> Vec<LockInfo>;
-        Write break_lock(lock: &'a LockKeys, seen: &'a Fingerprint) -> BreakOutcome;
+        Attempt attempt(lock: &'a LockKeys, request: &'a AcquireRequest, mode: QueueMode) -> Attempt;
+        AttemptAll attempt_all(locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> AttemptAll;
+        Adopt adopt(lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Option<Adopted>;
+        Watch watch(lock: &'a LockKeys) -> Watch;
+        Inspect is_locked(lock: &'a LockKeys) -> bool;
+        Inspect holders(lock: &'a LockKeys) -> u64;
+        Inspect sight(lock: &'a LockKeys) -> Option<LockInfo>;
+        Inspect sightings(prefix: &'a Prefix) -> Vec<LockInfo>;
+        Break break_lock(lock: &'a LockKeys, seen: &'a Fingerprint) -> BreakOutcome;
     }
 
     fn same_step(&self, one: &LockKeys, other: &LockKeys) -> bool {
+        #[cfg(test)]
+        if self.faults.apart {
+            return one.key() == other.key();
+        }
         self.inner.same_step(one, other)
     }
 
     fn release<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, ReleaseOutcome> {
         Box::pin(async move {
-            let is_lost = self.next(Request::Release).await?;
-            let released = self.inner.release(lock, release).await?;
-            Ok(if is_lost { ReleaseOutcome::NotHeld } else { released })
+            let lost = async move { self.inner.release(lock, release).await.map(|_| ReleaseOutcome::NotHeld) };
+            self.send(Op::Release, self.inner.release(lock, release), Some(Box::pin(lost))).await?
         })
     }
 
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus> {
         Box::pin(async move {
-            if self.next(Request::Hold).await? { self.lose(lock, token).await } else { self.inner.extend(lock, token, by).await }
+            self.send(Op::Extend, self.inner.extend(lock, token, by), Some(Box::pin(self.lose(lock, token)))).await?
         })
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
         Box::pin(async move {
-            match self.next(Request::Hold).await {
-                Ok(false) => self.inner.renew(renewals).await,
-                Ok(true) => join_all(renewals.iter().map(|renewal| self.lose(&renewal.lock, &renewal.token))).await,
-                Err(why) => vec![Err(why); renewals.len()],
-            }
+            let lost = join_all(renewals.iter().map(|renewal| self.lose(&renewal.lock, &renewal.token)));
+            let renewed = self.send(Op::Renew, self.inner.renew(renewals), Some(Box::pin(lost))).await;
+            renewed.unwrap_or_else(|why| vec![Err(why); renewals.len()])
         })
     }
 
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus> {
-        Box::pin(async move {
-            if self.next(Request::Hold).await? { self.lose(lock, token).await } else { self.inner.holding(lock, token).await }
-        })
+        Box::pin(
+            async move { self.send(Op::Holding, self.inner.holding(lock, token), Some(Box::pin(self.lose(lock, token)))).await? },
+        )
     }
 }
 
 impl EntryStore for UnreliableStore {
     pass_on! {
-        Read get(key: &'a str) -> Option<Bytes>;
-        Read get_many(keys: &'a [String]) -> Vec<Option<Bytes>>;
-        Read get_within(keys: &'a [String], sizes: &'a [usize]) -> Vec<Result<Option<Bytes>, usize>>;
-        Read claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome;
-        Read claim_within(key: &'a str, request: &'a ClaimRequest, size: usize) -> Result<ClaimOutcome, usize>;
-        Read watch_entry(key: &'a str) -> Watch;
-        Read left(key: &'a str) -> (Ttl, Vec<Tag>);
-        Read browse(which: Browse<'a>, report: ScanCallback<'a>) -> ();
-        Write set(entry: &'a Entry, expire: Option<Millis>) -> ();
-        Write set_many(entries: &'a [Entry], expire: Option<Millis>) -> ();
-        Write prolong(renewal: ClaimRenewal<'a>) -> bool;
-        Write abandon(release: ClaimRelease<'a>) -> bool;
-        Write discard(key: &'a str, seen: &'a Bytes) -> ();
-        Write tag(tags: &'a [TagRequest]) -> Vec<TagVersion>;
-        Write invalidate(tag: &'a str) -> bool;
-        Write increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64;
-        Write replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool;
-        Write delete(keys: &'a [String]) -> u64;
-        Write delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64;
+        OtherRead get(key: &'a str) -> Option<Bytes>;
+        GetMany get_many(keys: &'a [String]) -> Vec<Option<Bytes>>;
+        GetMany get_within(keys: &'a [String], sizes: &'a [usize]) -> Vec<Result<Option<Bytes>, usize>>;
+        Claim claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome;
+        Claim claim_within(key: &'a str, request: &'a ClaimRequest, size: usize) -> Result<ClaimOutcome, usize>;
+        WatchEntry watch_entry(key: &'a str) -> Watch;
+        OtherRead left(key: &'a str) -> (Ttl, Vec<Tag>);
+        OtherRead browse(which: Browse<'a>, report: ScanCallback<'a>) -> ();
+        OtherWrite set(entry: &'a Entry, expire: Option<Millis>) -> (), changes std::iter::once(&entry.key);
+        OtherWrite set_many(entries: &'a [Entry], expire: Option<Millis>) -> (), changes entries.iter().map(|entry| &entry.key);
+        OtherWrite prolong(renewal: ClaimRenewal<'a>) -> bool;
+        OtherWrite abandon(release: ClaimRelease<'a>) -> bool;
+        OtherWrite discard(key: &'a str, seen: &'a Bytes) -> ();
+        OtherWrite tag(tags: &'a [TagRequest]) -> Vec<TagVersion>;
+        OtherWrite invalidate(tag: &'a str) -> bool;
+        OtherWrite increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64;
+        Replace replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool;
+        OtherWrite delete(keys: &'a [String]) -> u64, changes keys.iter();
+        OtherWrite delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64;
     }
 
     fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
         Box::pin(async move {
-            match self.next(Request::Write).await {
-                Ok(_) => self.inner.fill(requests).await,
-                Err(why) => vec![Err(why); requests.len()],
-            }
+            let filled = self.send(Op::Fill, self.inner.fill(requests), None).await;
+            #[cfg(test)]
+            self.faults.changed(requests.iter().map(|request| &request.entry.key));
+            filled.unwrap_or_else(|why| vec![Err(why); requests.len()])
         })
+    }
+
+    #[cfg(test)]
+    fn track(&self, _: &str, listener: std::sync::Arc<dyn super::InvalidationListener>) -> Option<super::Tracking> {
+        Some(self.faults.track(listener))
     }
 }
 
@@ -255,5 +334,12 @@ mod tests {
         assert!(began.elapsed() >= Duration::from_secs(1));
         assert!(matches!(guard.release().await, Err(Error::NotHeld(_))));
         assert!(lock.try_acquire().await.unwrap().is_some() && store.requests() > 2);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn unreliable_store_renews_on_the_renewal_thread_through_itself() {
+        let (store, holder) = (UnreliableStore::default(), Handle::current());
+        assert_ne!(store.renewal_runtime(&holder).id(), holder.id());
+        assert!(store.renewal_store("a", Duration::from_secs(1)).await.is_none());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::error::UnavailableReason;
-use crate::store::faulty::Faulty;
+use crate::store::unreliable::UnreliableStore;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -27,7 +27,7 @@ async fn computed_value_gets_its_own_expiry() {
 
 #[tokio::test(start_paused = true)]
 async fn computed_value_is_returned_and_not_stored_while_the_store_is_away() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let cache = Caches::new(store.clone()).cache("tokens").open().unwrap();
     store.go(true);
     let token = cache.get_or_try_insert_with_expiry("a", || async { Ok::<_, Infallible>((1, SECOND)) }).await;

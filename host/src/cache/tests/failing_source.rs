@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::store::faulty::Faulty;
+use crate::store::unreliable::UnreliableStore;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -16,14 +16,14 @@ async fn fail() -> Result<u8, &'static str> {
     Err("no luck")
 }
 
-fn processes(store: &Arc<Faulty>) -> [Cache; 10] {
+fn processes(store: &Arc<UnreliableStore>) -> [Cache; 10] {
     [(); 10].map(|()| Caches::new(store.clone()).open("pages", None).unwrap())
 }
 
 #[tokio::test(start_paused = true)]
 async fn waiters_of_all_processes_fail_after_two_attempts() {
     for (away, attempts) in [(false, 2), (true, 20)] {
-        let store = Arc::new(Faulty::default());
+        let store = Arc::new(UnreliableStore::default());
         store.go(away);
         let (all, began) = (processes(&store), Instant::now());
         let errors = join_all((0..50).map(|n| all[n % 10].get_or_try_insert_with("a", fail))).await;

@@ -7,18 +7,18 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::stage::{MaybeReady, Serializer};
-use crate::store::faulty::{Fault, Faulty, Op};
+use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::test_recorder::TestRecorder;
 
 const SECOND: Duration = Duration::from_secs(1);
 const KEY: &str = "cache:pages:a";
 
 /// A store on which requests interleave.
-fn store() -> Arc<Faulty> {
-    Arc::new(Faulty { slow: true, ..Faulty::default() })
+fn store() -> Arc<UnreliableStore> {
+    Arc::new(UnreliableStore::slow())
 }
 
-fn process(store: &Arc<Faulty>) -> CacheBuilder {
+fn process(store: &Arc<UnreliableStore>) -> CacheBuilder {
     Caches::new(store.clone()).cache("pages")
 }
 
@@ -41,7 +41,7 @@ fn count(recorder: &TestRecorder, kind: &str) -> u64 {
     recorder.all().get(&format!("fallbacks_total kind={kind}")).map_or(0, |(count, _)| *count)
 }
 
-async fn put(store: &Faulty, bytes: impl Into<Bytes>) {
+async fn put(store: &UnreliableStore, bytes: impl Into<Bytes>) {
     store.set(&Entry { key: KEY.into(), bytes: bytes.into() }, None).await.unwrap();
 }
 
@@ -119,7 +119,7 @@ impl Serializer for WriteOnly {
     }
 }
 
-fn write_only(store: &Arc<Faulty>, fault: StageFault) -> Cache {
+fn write_only(store: &Arc<UnreliableStore>, fault: StageFault) -> Cache {
     let stages = Stages::builtin().with_serializer("odd", Arc::new(WriteOnly(fault))).unwrap();
     Caches::new(store.clone()).with_stages(stages).cache("pages").serializer("odd").open().unwrap()
 }

@@ -1,7 +1,7 @@
 //! Herd protection: one reader computes, the others get the stale value.
 
 use super::*;
-use crate::store::faulty::{Fault, Faulty, Op};
+use crate::store::unreliable::{Fault, Op, UnreliableStore};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -236,7 +236,7 @@ async fn dropped_get_many_leaves_its_claims_to_the_next_reader() {
 
 #[tokio::test(start_paused = true)]
 async fn dropped_get_leaves_its_claim_to_the_next_reader() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let caches = Caches::new(store.clone());
     let [one, other] = [herd(&caches), herd(&caches)];
     one.set("a", &1, None).await.unwrap();
@@ -303,7 +303,7 @@ async fn answer_is_stored_even_after_the_stale_value_expired() {
 
 #[tokio::test(start_paused = true)]
 async fn full_store_serves_the_stale_value_while_it_is_kept() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let cache = herd(&Caches::new(store.clone()));
     let full = |error: Error| assert!(matches!(error, Error::Limit(Limit::StoreFull { .. })), "{error}");
     for wait in [Duration::ZERO, SECOND] {
@@ -334,7 +334,7 @@ async fn full_store_serves_the_stale_value_while_it_is_kept() {
 
 #[tokio::test(start_paused = true)]
 async fn waiter_gets_the_stale_value_from_a_store_that_returns_full() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let cache = herd(&Caches::new(store.clone()));
     cache.set("a", &1, None).await.unwrap();
     pass(10 * SECOND).await;

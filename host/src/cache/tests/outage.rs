@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::error::UnavailableReason;
-use crate::store::faulty::{Fault, Faulty, Op};
+use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::test_recorder::TestRecorder;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ async fn vacancy(cache: &Cache) -> Vacancy {
 
 #[tokio::test(start_paused = true)]
 async fn outage_has_each_process_compute_once_and_store_nothing() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let both = [Caches::new(store.clone()), Caches::new(store.clone())].map(|caches| caches.open("pages", None).unwrap());
     both[0].set("a", &1, None).await.unwrap();
     store.go(true);
@@ -58,7 +58,7 @@ async fn outage_has_each_process_compute_once_and_store_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn outage_is_an_error_without_compute_without_store() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let caches = Caches::new(store.clone()).with_resilience(Resilience::default().compute_without_store(false));
     let (cache, began) = (caches.open("pages", None).unwrap(), Instant::now());
     store.go(true);
@@ -70,7 +70,7 @@ async fn outage_is_an_error_without_compute_without_store() {
 
 #[tokio::test(start_paused = true)]
 async fn computation_from_before_an_outage_stays_the_only_one() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let caches = Caches::new(store.clone());
     let (cache, computed) = (caches.open("pages", None).unwrap(), AtomicUsize::new(0));
     let late = async {
@@ -88,7 +88,7 @@ async fn computation_from_before_an_outage_stays_the_only_one() {
 
 #[tokio::test(start_paused = true)]
 async fn waiter_computes_itself_when_the_store_goes_away() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let [here, there] = [Caches::new(store.clone()), Caches::new(store.clone())].map(|it| it.open("pages", None).unwrap());
     let theirs = vacancy(&there).await;
     assert!(theirs.is_claimed());
@@ -108,7 +108,7 @@ async fn waiter_computes_itself_when_the_store_goes_away() {
 
 #[tokio::test(start_paused = true)]
 async fn outage_lookup_retries_until_its_deadline_or_returns_a_vacancy() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let cache = Caches::new(store.clone()).open("pages", None).unwrap();
     store.go(true);
     let began = Instant::now();
@@ -135,7 +135,7 @@ async fn outage_lookup_retries_until_its_deadline_or_returns_a_vacancy() {
 
 #[tokio::test(start_paused = true)]
 async fn outage_computes_entries_with_tags() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let cache = Caches::new(store.clone()).open("pages", None).unwrap().with_tags(["x"]).unwrap();
     store.go(true);
     let computed = AtomicUsize::new(0);
@@ -153,7 +153,7 @@ async fn outage_computes_entries_with_tags() {
 
 #[tokio::test(start_paused = true)]
 async fn outage_failures_are_shared_as_the_tuning_says() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     store.go(true);
     for failures in [None, Some(SECOND)] {
         let tuning = Some(Tuning { failures, ..Tuning::default() });
@@ -172,7 +172,7 @@ async fn outage_failures_are_shared_as_the_tuning_says() {
 
 #[tokio::test(start_paused = true)]
 async fn full_store_has_each_process_compute_for_itself() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let cache = Caches::new(store.clone()).open("pages", None).unwrap();
     store.fail(Op::Claim, Fault::Full, usize::MAX);
     let computed = AtomicUsize::new(0);
@@ -184,7 +184,7 @@ async fn full_store_has_each_process_compute_for_itself() {
 }
 
 /// Two processes with copies that can be served up to this age in an outage.
-fn near(store: &Arc<Faulty>, age: Duration) -> [Cache; 2] {
+fn near(store: &Arc<UnreliableStore>, age: Duration) -> [Cache; 2] {
     let options = CacheOptions { near: Some(true), ..CacheOptions::default() };
     let caches = || Caches::new(store.clone()).with_resilience(Resilience::default().stale_copies(age));
     [caches(), caches()].map(|caches| caches.open("pages", Some(options.clone())).unwrap())
@@ -192,7 +192,7 @@ fn near(store: &Arc<Faulty>, age: Duration) -> [Cache; 2] {
 
 #[tokio::test(start_paused = true)]
 async fn old_copies_are_served_for_a_limited_time_during_an_outage() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let [here, there] = near(&store, 60 * SECOND);
     let recorder = TestRecorder::of("bellwether_cache_");
     here.set("a", &1, None).await.unwrap();
@@ -236,7 +236,7 @@ async fn old_copies_are_served_for_a_limited_time_during_an_outage() {
 #[tokio::test(start_paused = true)]
 async fn failed_delete_still_drops_the_copy_in_this_process() {
     for how in 0..5 {
-        let store = Arc::new(Faulty::default());
+        let store = Arc::new(UnreliableStore::default());
         let [here, there] = near(&store, 3_600 * SECOND);
         here.set("a", &1, None).await.unwrap();
         assert_eq!(here.get::<u8>("a").await.unwrap(), Some(1));
@@ -258,7 +258,7 @@ async fn failed_delete_still_drops_the_copy_in_this_process() {
 
 #[tokio::test(start_paused = true)]
 async fn value_computed_before_a_delete_is_not_served_after_it() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let cache = Caches::new(store.clone()).open("pages", None).unwrap();
     store.go(true);
     let computed = AtomicUsize::new(0);
@@ -272,18 +272,18 @@ async fn value_computed_before_a_delete_is_not_served_after_it() {
 
 #[tokio::test(start_paused = true)]
 async fn old_copy_of_an_entry_seen_missing_is_not_served() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let [here, there] = near(&store, 3_600 * SECOND);
     here.set("a", &1, None).await.unwrap();
     here.set("b", &1, None).await.unwrap();
     assert_eq!((here.get::<u8>("a").await.unwrap(), here.get::<u8>("b").await.unwrap()), (Some(1), Some(1)));
     // Notifications are lost while the store can be read.
-    store.mirrors.lock().unwrap().iter().for_each(|mirror| mirror.doubt());
-    let mirrors = std::mem::take(&mut *store.mirrors.lock().unwrap());
+    store.faults.mirrors.lock().unwrap().iter().for_each(|mirror| mirror.doubt());
+    let mirrors = std::mem::take(&mut *store.faults.mirrors.lock().unwrap());
     assert_eq!(there.delete_many(&["a".to_owned(), "b".to_owned()], None).await.unwrap(), 2);
     assert_eq!(here.get::<u8>("a").await.unwrap(), None);
     assert_eq!(here.get_many::<u8, _>(["b"]).await.unwrap(), [None]);
-    *store.mirrors.lock().unwrap() = mirrors;
+    *store.faults.mirrors.lock().unwrap() = mirrors;
     store.go(true);
     for key in ["a", "b"] {
         assert!(away(&here.get::<u8>(key).await.unwrap_err()), "{key}");
@@ -292,7 +292,7 @@ async fn old_copy_of_an_entry_seen_missing_is_not_served() {
 
 #[tokio::test(start_paused = true)]
 async fn read_only_store_serves_the_stale_value() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let herd = Some(Herd { herd_timeout: 600 * SECOND, extend_timeout: 30 * SECOND });
     let options = CacheOptions { herd, expire: Some(10 * SECOND), ..CacheOptions::default() };
     let cache = Caches::new(store.clone()).open("pages", Some(options)).unwrap();

@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::sleep;
 
 use super::*;
-use crate::store::faulty::Faulty;
+use crate::store::unreliable::UnreliableStore;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -21,7 +21,7 @@ fn chained(cache: Cache, key: usize, keys: usize) -> BoxFuture<'static, Result<u
 
 #[tokio::test(start_paused = true)]
 async fn recursive_lookup_is_an_error_that_names_the_key() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     for away in [false, true] {
         store.go(away);
         for keys in 1..4 {

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::*;
-use crate::store::faulty::{Fault, Faulty, Op};
+use crate::store::unreliable::{Fault, Op, UnreliableStore};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -88,7 +88,7 @@ async fn stale_if_error_replaces_an_error_for_a_limited_time() {
 
 #[tokio::test(start_paused = true)]
 async fn stale_if_error_needs_tags_that_can_be_checked() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let tuning = Tuning { stale_if_error: Some(60 * SECOND), ..Tuning::default() };
     let caches = Caches::new(store.clone());
     let cache = tuned_in(&caches, tuning).with_tags(["news"]).unwrap();

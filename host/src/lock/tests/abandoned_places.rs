@@ -7,7 +7,7 @@ use crate::clock::Wait;
 use crate::store::{AcquireRequest, QueueMode};
 
 /// Takes a place for a token that is not in use.
-async fn leave_place(store: &Faulty, lock: &Lock) {
+async fn leave_place(store: &UnreliableStore, lock: &Lock) {
     let request = AcquireRequest { token: Token::random().unwrap(), lease: lock.options.lease, kept: lock.options.place_ttl };
     let queueing = QueueMode { joins: true, ..QueueMode::NONE };
     assert!(matches!(store.attempt(&lock.keys, &request, queueing).await, Ok(Attempt::Busy { .. })));

@@ -6,8 +6,8 @@ use super::*;
 use crate::clock::Wait;
 
 /// A store whose operations can be cancelled before they are done, after they are done, and when they have answered.
-fn slow() -> (Arc<Faulty>, Locks) {
-    let store = Arc::new(Faulty { slow: true, ..Faulty::default() });
+fn slow() -> (Arc<UnreliableStore>, Locks) {
+    let store = Arc::new(UnreliableStore::slow());
     (Arc::clone(&store), Locks::new(store))
 }
 
@@ -159,7 +159,7 @@ fn waiters_of_an_ended_runtime_block_others_only_briefly() {
 
 #[tokio::test(start_paused = true)]
 async fn failed_waiter_leaves_no_place_behind() {
-    let store = Arc::new(Faulty::default());
+    let store = Arc::new(UnreliableStore::default());
     let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
     let options = LockOptions { fair: true, retry: SECOND, ..LockOptions::default() };
     let lock = locks.open("fails", options).unwrap();

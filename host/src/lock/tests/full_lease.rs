@@ -8,7 +8,7 @@ use crate::clock::Wait;
 use crate::lock::Guard;
 
 /// A waiter for the lock `lock` in a process of its own.
-fn waits(store: &Arc<Faulty>, full: bool) -> JoinHandle<Guard> {
+fn waits(store: &Arc<UnreliableStore>, full: bool) -> JoinHandle<Guard> {
     let locks = Locks::new(Arc::clone(store) as Arc<dyn Store>).with_full_lease(full);
     tokio::spawn(async move { super::lock(&locks).acquire(Wait::Forever).await.unwrap().unwrap() })
 }

@@ -126,7 +126,7 @@ async fn metrics_count_a_quorum_that_is_not_reached() {
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let (store, lock) = quorum::setup(quorum::of_two(2));
     let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
-    store.fleet.as_ref().unwrap().say(quorum::of_two(1));
+    store.faults.fleet.as_ref().unwrap().say(quorum::of_two(1));
     // That releases nothing.
     assert!(guard.extend(SECOND).await.is_err() && guard.renew().await.is_err());
     guard.release().await.unwrap();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{Lock, LockOptions, Locks};
 use crate::error::{Error, Unavailable};
 use crate::names::LockKeys;
-use crate::store::faulty::{Fault, Faulty, Op};
+use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::store::{Attempt, LockStore, Release, Store, Token};
 
 mod abandoned_places;
@@ -30,8 +30,8 @@ mod watchdog;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A store that works, and its locks.
-fn setup() -> (Arc<Faulty>, Locks) {
-    let store = Arc::new(Faulty::default());
+fn setup() -> (Arc<UnreliableStore>, Locks) {
+    let store = Arc::new(UnreliableStore::default());
     let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
     (store, locks)
 }

@@ -170,7 +170,7 @@ async fn multi_lock_acquires_a_broken_one_again_while_waiting() {
 #[tokio::test(start_paused = true)]
 async fn multi_lock_keeps_none_if_cancelled() {
     for polls in 0..30 {
-        let store = Arc::new(Faulty { slow: true, ..Faulty::default() });
+        let store = Arc::new(UnreliableStore::slow());
         let locks = Locks::new(store);
         let guard = (polls % 2 == 0).then_some(single(&locks, "b").acquire(Wait::None).await.unwrap().unwrap());
         let lock = many(&locks, &ABC);
@@ -221,7 +221,7 @@ async fn multi_lock_refuses_names_that_cannot_be_combined() {
     let most = locks.open_many(names[..100].iter().cycle().take(250), options()).unwrap();
     assert_eq!(most.names().count(), 100, "each counts once, however often it is given");
     assert!(most.acquire(Wait::None).await.unwrap().is_some());
-    let apart = Locks::new(Arc::new(Faulty { apart: true, ..Faulty::default() }));
+    let apart = Locks::new(Arc::new(UnreliableStore::with_locks_apart()));
     let error = apart.open_many(["a", "b"], options()).unwrap_err();
     assert!(matches!(&error, Error::Invalid(Invalid::Apart { .. })) && error.to_string().contains("{hash tag}"), "{error}");
     assert!(apart.open_many(["a"], options()).is_ok());

@@ -5,7 +5,6 @@ use crate::clock::Wait;
 use crate::error::{Invalid, UnavailableReason};
 use crate::lock::{Kind, Quorum};
 use crate::store::ReplicaAcks;
-use crate::store::faulty::Fleet;
 use crate::store::memory::MemoryStore;
 
 const MS: Duration = Duration::from_millis(1);
@@ -14,8 +13,8 @@ pub(super) fn of_two(holding: usize) -> ReplicaAcks {
     ReplicaAcks::Counted { replicas: 2, holding, most: 2, fresh: true }
 }
 
-pub(super) fn setup(copies: ReplicaAcks) -> (Arc<Faulty>, Lock) {
-    let store = Arc::new(Faulty { fleet: Some(Fleet::new(copies)), ..Faulty::default() });
+pub(super) fn setup(copies: ReplicaAcks) -> (Arc<UnreliableStore>, Lock) {
+    let store = Arc::new(UnreliableStore::with_replicas(copies));
     let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
     let lock = locks.open("lock", LockOptions { kind: Kind::Quorum, renew: false, ..LockOptions::default() }).unwrap();
     (store, lock)
@@ -27,13 +26,13 @@ async fn quorum_lock_is_returned_with_a_lease_from_before_the_quorum() {
     let began = Instant::now();
     let (guard, ()) = tokio::join!(lock.acquire(Wait::UpTo(20 * SECOND)), async {
         sleep(10 * SECOND).await;
-        store.fleet.as_ref().unwrap().say(of_two(2));
+        store.faults.fleet.as_ref().unwrap().say(of_two(2));
     });
     let guard = guard.unwrap().unwrap();
     assert!((10 * SECOND..10 * SECOND + 30 * MS).contains(&began.elapsed()), "{:?}", began.elapsed());
     assert_eq!(guard.lost().await, crate::error::LossReason::Expired);
     assert_eq!(began.elapsed(), 30 * SECOND);
-    assert_eq!(store.fleet.as_ref().unwrap().surveys(), 1);
+    assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -53,9 +52,9 @@ async fn quorum_lock_is_retried_with_another_token_while_there_is_time() {
     let (guard, ()) = tokio::join!(lock.acquire(Wait::Forever), async {
         sleep(SECOND).await;
         // The lease ends without a quorum, and the next attempt has a lease of its own.
-        store.fleet.as_ref().unwrap().say(of_two(0));
+        store.faults.fleet.as_ref().unwrap().say(of_two(0));
         sleep(40 * SECOND).await;
-        store.fleet.as_ref().unwrap().say(of_two(2));
+        store.faults.fleet.as_ref().unwrap().say(of_two(2));
     });
     assert!(store.calls(Op::Attempt) > 3 && store.calls(Op::Attempt) < 20, "{} attempts", store.calls(Op::Attempt));
     assert!(guard.unwrap().unwrap().held().await.unwrap());
@@ -65,12 +64,12 @@ async fn quorum_lock_is_retried_with_another_token_while_there_is_time() {
 async fn quorum_that_is_impossible_fails_at_once_and_leaves_nothing() {
     let (store, lock) = setup(ReplicaAcks::Counted { replicas: 0, holding: 0, most: 0, fresh: true });
     let error = lock.acquire(Wait::Forever).await.unwrap_err();
-    assert!(matches!(&error, Error::Invalid(Invalid::NoReplicas { store }) if store == "faulty:"), "{error}");
+    assert!(matches!(&error, Error::Invalid(Invalid::NoReplicas { store }) if store == "unreliable:"), "{error}");
     assert!(!lock.is_locked().await.unwrap());
     let memory = Locks::new(Arc::new(MemoryStore::new()));
     let error = memory.open("lock", LockOptions { kind: Kind::Quorum, ..LockOptions::default() }).unwrap_err();
     assert!(matches!(&error, Error::Invalid(Invalid::NoReplicas { store }) if store == "memory:"), "{error}");
-    assert_eq!(store.fleet.as_ref().unwrap().surveys(), 1);
+    assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,12 +80,12 @@ async fn quorum_lock_is_confirmed_after_a_handoff_too() {
         sleep(SECOND).await;
         guard.release().await.unwrap();
     });
-    assert_eq!(store.fleet.as_ref().unwrap().surveys(), 2);
+    assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 2);
     let token = next.unwrap().unwrap().hand_over().await.unwrap();
     let adopted = lock.adopt(&token).await.unwrap();
-    assert_eq!(store.fleet.as_ref().unwrap().surveys(), 3);
+    assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 3);
 
-    store.fleet.as_ref().unwrap().say(of_two(1));
+    store.faults.fleet.as_ref().unwrap().say(of_two(1));
     let token = adopted.hand_over().await.unwrap();
     let error = lock.adopt(&token).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable(Unavailable { why: UnavailableReason::NoQuorum, .. })), "{error}");
@@ -105,7 +104,7 @@ async fn quorum_lock_counts_time_only_once_replicas_know_of_it() {
     guard.renew().await.unwrap();
     // A primary that is cut off from its replicas still accepts everything.
     let (cut, left) = (Instant::now(), guard.remaining().await.unwrap().unwrap());
-    store.fleet.as_ref().unwrap().say(of_two(0));
+    store.faults.fleet.as_ref().unwrap().say(of_two(0));
     let refused = |answer| matches!(answer, Err(Error::Unavailable(Unavailable { why: UnavailableReason::NoQuorum, .. })));
     sleep(SECOND).await;
     assert!(refused(guard.extend(60 * SECOND).await) && refused(guard.renew().await));
@@ -119,7 +118,7 @@ async fn lock_of_kind_simple_asks_no_replica() {
     let (store, _) = setup(of_two(0));
     let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>).with_quorum(Quorum::All);
     assert!(super::lock(&locks).acquire(Wait::None).await.unwrap().is_some());
-    assert_eq!(store.fleet.as_ref().unwrap().surveys(), 0);
+    assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,7 +141,7 @@ async fn answer_of_a_former_primary_is_not_confirmed_by_its_successor() {
         store.fail(Op::Holding, Fault::RequestLost, 1);
         async {
             sleep(SECOND / 2).await;
-            store.fleet.as_ref().unwrap().move_on();
+            store.faults.fleet.as_ref().unwrap().move_on();
         }
     };
     let (acquired, ()) = tokio::join!(lock.acquire(Wait::None), moves(Op::Attempt));
@@ -167,7 +166,7 @@ async fn redirected_request_is_confirmed_by_the_replicas_of_that_server() {
         store.fail(op, Fault::Late(SECOND), 1);
         async {
             sleep(SECOND / 2).await;
-            store.fleet.as_ref().unwrap().move_on();
+            store.faults.fleet.as_ref().unwrap().move_on();
         }
     };
     let (acquired, ()) = tokio::join!(lock.acquire(Wait::None), moves(Op::Attempt));

@@ -150,7 +150,7 @@ async fn shared_locks_refuse_what_they_cannot_do() {
 #[tokio::test(start_paused = true)]
 async fn shared_lock_goes_to_others_if_a_waiter_is_cancelled() {
     for (before, after) in (0..10).flat_map(|before| (0..8).map(move |after| (before, after))) {
-        let store = Arc::new(Faulty { slow: true, ..Faulty::default() });
+        let store = Arc::new(UnreliableStore::slow());
         let locks = Locks::new(store);
         let rw = rw(&locks);
         let guard = rw.read(Wait::None).await.unwrap().unwrap();

@@ -21,7 +21,7 @@ mod events;
 const LEASE: Duration = Duration::from_secs(2);
 
 /// How many requests a queue has under way at most, for a lock with several holders.
-const MOST: usize = 4;
+const MAX_IN_FLIGHT: usize = 4;
 
 /// What the processes want.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -255,7 +255,7 @@ impl Simulation {
             Event::AttemptAnswered => self.end_attempt(at),
             Event::Leave { at: waiter } => self.leave(at, waiter),
             Event::Step { fate } => {
-                let most = if self.kind == Kind::Plain { 1 } else { MOST };
+                let most = if self.kind == Kind::Plain { 1 } else { MAX_IN_FLIGHT };
                 let step = match process.asked.len() {
                     0 => process.queue.next_action(now, 0),
                     some if some < most => process.queue.next_action_while_asking(now, 0),

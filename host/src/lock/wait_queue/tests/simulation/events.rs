@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::MOST;
+use super::MAX_IN_FLIGHT;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Event {
@@ -82,7 +82,7 @@ pub(super) fn events() -> impl Strategy<Value = Vec<(usize, Event)>> {
         3 => Just(Event::AttemptAnswered),
         1 => (0..4_usize).prop_map(|at| Event::Leave { at }),
         6 => fate().prop_map(|fate| Event::Step { fate }),
-        6 => (0..MOST).prop_map(|at| Event::Answer { at }),
+        6 => (0..MAX_IN_FLIGHT).prop_map(|at| Event::Answer { at }),
         4 => Just(Event::Hear),
         1 => Just(Event::Doubt),
         4 => (0..4_usize, prop::bool::weighted(0.9)).prop_map(|(at, known)| Event::Release { at, known }),
