@@ -9,6 +9,7 @@ use thiserror::Error as ThisError;
 
 mod corrupt;
 mod invalid;
+pub(crate) mod limited;
 mod stage;
 
 #[doc(hidden)]
@@ -115,7 +116,7 @@ pub enum Denied {
 #[non_exhaustive]
 pub enum Limit {
     /// Something is larger than allowed.
-    #[error("the {what} has {size} bytes, and at most {max} are allowed{}", setting(what))]
+    #[error("the {what} has {size} bytes, and at most {max} are allowed{}", limited::setting(what))]
     Size {
         /// What is too large.
         what: &'static str,
@@ -125,7 +126,7 @@ pub enum Limit {
         max: u64,
     },
     /// There are more of something than allowed.
-    #[error("{what}: at most {max} are allowed at once{}", setting(what))]
+    #[error("{what}: at most {max} are allowed at once{}", limited::setting(what))]
     Count {
         /// What there are too many of.
         what: &'static str,
@@ -140,21 +141,6 @@ pub enum Limit {
         /// The server's own text.
         why: String,
     },
-}
-
-/// The setting that raises a limit, for its error. Other limits are fixed.
-fn setting(what: &str) -> &'static str {
-    match what {
-        "key" => " (`max_key`)",
-        "content" => " (`max_content`)",
-        "value" | "stored value" => " (`max_value`)",
-        "batch" => " (`max_batch_bytes`)",
-        "entries of one call" => " (`max_batch`)",
-        "open locks, guards, caches and vacancies" => " (`resources`)",
-        "calls in flight" => " (`calls`)",
-        "bytes of arguments in flight" => " (`bytes`)",
-        _ => "",
-    }
 }
 
 /// A guard that no longer holds its lock.

@@ -10,7 +10,7 @@ use super::metrics::Operation;
 use super::pipeline::check_size;
 use super::version::split_version;
 use super::{Cache, Caches, EnvelopeChoice, StageChoice};
-use crate::error::Error;
+use crate::error::{Error, limited};
 use crate::glob::Glob;
 use crate::store::Entry;
 use crate::store::browse::{Browse, ScannedEntry};
@@ -107,7 +107,7 @@ impl Cache {
     /// Sets an entry if its bytes are still those in `seen`, and returns whether it did.
     pub(crate) async fn replace(&self, key: &str, seen: Option<&Bytes>, value: Bytes) -> Result<bool, Error> {
         let replace = async {
-            check_size("value", value.len(), self.inner.pipeline.limits.value_bytes)?;
+            check_size(limited::VALUE, value.len(), self.inner.pipeline.limits.value_bytes)?;
             let kept = self.inner.expiry.lifetime(None)?.kept;
             let entry = [Entry { key: self.stored_key((key, None)).await?, bytes: value }];
             self.count_entries(entry.iter())?;

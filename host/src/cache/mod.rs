@@ -61,7 +61,7 @@ use self::version::Versions;
 use self::write_quota::WriteQuota;
 #[cfg(any(test, feature = "component"))]
 use crate::error::Invalid;
-use crate::error::{Error, Limit, StageKind};
+use crate::error::{Error, Limit, StageKind, limited};
 use crate::names::{Prefix, entry_prefix};
 use crate::stage::Stages;
 use crate::store::Store;
@@ -422,14 +422,14 @@ impl Cache {
     /// Checks a caller's content, which can be any bytes.
     fn parse_content(&self, content: Option<&[u8]>) -> Result<Option<Content>, Error> {
         let Some(content) = content else { return Ok(None) };
-        check_size("content", content.len(), self.inner.pipeline.limits.content_bytes)?;
+        check_size(limited::CONTENT, content.len(), self.inner.pipeline.limits.content_bytes)?;
         Content::from_cbor(content).map(Some)
     }
 
     /// Refuses more entries than one call can have.
     fn check_count(&self, entries: usize) -> Result<(), Error> {
         let max = self.inner.pipeline.limits.batch_entries;
-        if entries > max { Err(Limit::Count { what: "entries of one call", max: max as u64 }.into()) } else { Ok(()) }
+        if entries > max { Err(Limit::Count { what: limited::BATCH_ENTRIES, max: max as u64 }.into()) } else { Ok(()) }
     }
 
     /// Collects the items of one call, unless they are too many. An endless iterator is not read to its end.
@@ -442,7 +442,7 @@ impl Cache {
     /// Adds a value's size to the `total` of its call, and refuses a total above the limit.
     fn add_size(&self, total: &mut usize, value: &Bytes) -> Result<(), Limit> {
         *total = total.saturating_add(value.len());
-        check_size("batch", *total, self.inner.pipeline.limits.batch_bytes)
+        check_size(limited::BATCH_BYTES, *total, self.inner.pipeline.limits.batch_bytes)
     }
 }
 

@@ -13,7 +13,7 @@ use super::named_keys::NamedKeys;
 use super::version::split_version;
 use crate::cbor::{self, ValueFormat};
 use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
-use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind};
+use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind, limited};
 use crate::glob::Glob;
 use crate::names::{escape, escape_char, escape_last, is_tag, unescape};
 use crate::stage::builtin::run_large;
@@ -109,8 +109,8 @@ impl Pipeline {
         if key.is_empty() {
             return Err(Invalid::Empty { what: "key" }.into());
         }
-        check_size("key", key.len(), self.limits.key_bytes)?;
-        check_size("content", content.map_or(0, <[u8]>::len), self.limits.content_bytes)?;
+        check_size(limited::KEY, key.len(), self.limits.key_bytes)?;
+        check_size(limited::CONTENT, content.map_or(0, <[u8]>::len), self.limits.content_bytes)?;
         if content.is_some() && self.identity.is_none() {
             return Err(Invalid::ContentWithoutIdentity.into());
         }
@@ -191,7 +191,7 @@ impl Pipeline {
     }
 
     async fn encode_by_one_build(&self, value: Bytes) -> Result<EncodedValue, Error> {
-        check_size("value", value.len(), self.limits.value_bytes)?;
+        check_size(limited::VALUE, value.len(), self.limits.value_bytes)?;
         let value = check_cbor(value).await.map_err(|why| Invalid::Cbor { what: "value", why })?;
         let serialized = match &self.serializer {
             None => cbor::unwrap_bytes(&value).ok_or(Invalid::NotByteString)?,
@@ -332,7 +332,7 @@ impl Pipeline {
         bytes: Bytes,
         origin: Origin<'a>,
     ) -> ReadyOrLater<'a, Bytes> {
-        if let Err(why) = check_size("stored value", bytes.len(), self.limits.value_bytes) {
+        if let Err(why) = check_size(limited::STORED_VALUE, bytes.len(), self.limits.value_bytes) {
             return immediate(Err(why.into()));
         }
         let Some(stage) = serializer else { return immediate(Ok(cbor::wrap_bytes(&bytes).into())) };

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::view::BellwetherCtx;
 use crate::clock::{MAX_TIME, Millis};
-use crate::error::{Denied, Error, Limit};
+use crate::error::{Denied, Error, Limit, limited};
 use crate::lock::{Guard, Kind, LockOptions, MultiGuard};
 use crate::units::show_time;
 
@@ -47,9 +47,9 @@ pub(super) struct Quota {
 impl Quota {
     pub(super) fn new(quotas: Quotas) -> Self {
         Self {
-            resources: Pool::new("open locks, guards, caches and vacancies", quotas.resources),
-            calls: Pool::new("calls in flight", quotas.calls),
-            bytes: Pool::new("bytes of arguments in flight", quotas.bytes),
+            resources: Pool::new(limited::RESOURCES, quotas.resources),
+            calls: Pool::new(limited::CALLS, quotas.calls),
+            bytes: Pool::new(limited::ARGUMENT_BYTES, quotas.bytes),
         }
     }
 

@@ -31,7 +31,7 @@ mod sweep;
 mod topology;
 
 use clock::ServerClock;
-use connection::connector::Connector;
+use connection::connector::{Connector, UNKNOWN_SERVICE};
 use connection::request_error::{RequestError, integer, unexpected_reply};
 use entries::tracking::Tracker;
 use executor::Executor;
@@ -154,7 +154,7 @@ impl RedisStore {
 /// Whether servers that cannot be reached may just not be up yet. Waiting does not help if the address or a certificate is wrong.
 fn may_come_up(fault: &RequestError) -> bool {
     match fault {
-        RequestError::Unreachable(why) => !why.contains("knows no service"),
+        RequestError::Unreachable(why) => !why.contains(UNKNOWN_SERVICE),
         RequestError::TimedOut(_) => true,
         fault => fault.may_pass(),
     }

@@ -25,6 +25,9 @@ use crate::store::redis::sentinel::discovery::{NamedPrimary, discover_primary};
 use crate::store::redis::sentinel::reply::PrimaryInfo;
 use crate::store::redis::topology::role::Role;
 
+/// Part of the error for a wrong service name. Waiting for the store does not help then.
+pub(in crate::store::redis) const UNKNOWN_SERVICE: &str = "knows no service";
+
 /// Handles push messages of a connection, including the message that it is closed. It must not block.
 pub(super) type OnPush = Arc<dyn Fn(PushInfo) + Send + Sync>;
 
@@ -309,7 +312,9 @@ impl Access {
         let replies = connection.send_packed_commands(&questions, 0, questions.len()).await;
         let mut replies = replies.map_err(|error| RequestError::connecting(sentinel, &error))?.into_iter();
         let primary = match replies.next().unwrap_or(Value::Nil) {
-            Value::Nil => return Err(RequestError::Unreachable(format!("the Sentinel {sentinel} knows no service {service:?}"))),
+            Value::Nil => {
+                return Err(RequestError::Unreachable(format!("the Sentinel {sentinel} {UNKNOWN_SERVICE} {service:?}")));
+            }
             Value::ServerError(error) => return Err(RequestError::connecting(sentinel, &error.into())),
             reply => address(&reply).ok_or_else(|| unexpected_reply("an address", &reply))?,
         };
