@@ -1,9 +1,10 @@
-//! The fields of the configuration file. `sample.toml` explains them.
+//! The fields of the configuration file. Their doc comments are the descriptions in the schema, which editors show to users.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::units::{OrNone, Size, Time};
@@ -14,59 +15,92 @@ pub(super) struct Version {
     pub(super) version: Option<u32>,
 }
 
-#[derive(Debug, Deserialize)]
+/// The configuration of bellwether. Relative paths are relative to this file.
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(title = "bellwether.toml")]
 pub(super) struct File {
+    /// The version of this file's format.
     #[serde(rename = "version")]
     pub(super) _version: u32,
+    /// The store of locks and cache entries.
     #[serde(default)]
     pub(super) store: Store,
+    /// The settings of all locks.
     #[serde(default)]
     pub(super) lock: Lock,
+    /// The settings of all caches.
     #[serde(default)]
     pub(super) cache: Cache,
+    /// Caches with settings of their own, by name.
     #[serde(default)]
     pub(super) caches: BTreeMap<String, OwnCache>,
+    /// Components that provide stages.
     #[serde(default, rename = "stage")]
     pub(super) stages: Vec<Stage>,
+    /// What guests without a table in `[guests]` may do and use.
     #[serde(default)]
     pub(super) guest: Guest,
+    /// Guests with settings of their own, by name, for `bellwether run NAME` and for routes.
     #[serde(default)]
     pub(super) guests: BTreeMap<String, Guest>,
+    /// The settings of `bellwether serve`.
     #[serde(default)]
     pub(super) http: Http,
+    /// The cache of compiled code.
     #[serde(default)]
     pub(super) code: Code,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Store {
+    /// The address: `memory:` for the memory of this process; `redis://[user:password@]host[:port][/db]` for a single server, or
+    /// `rediss://` with TLS; `unix://[user:password@]/path[?db=…]` for its Unix socket;
+    /// `redis+sentinel://host[:port],host…/service[/db]` for the primary that Sentinels name; `redis+cluster://host[:port],host…`
+    /// for a Redis Cluster.
     pub(super) url: Option<String>,
+    /// The environment variable with the address, instead of `url`. It keeps a password out of this file.
     pub(super) url_env: Option<String>,
+    /// The user, if the address names none.
     pub(super) user: Option<String>,
+    /// The environment variable with the password, if the address has none. The password is not percent-encoded.
     pub(super) password_env: Option<String>,
+    /// The file with the password, if the address has none. It is read at each login, so the password can change.
     pub(super) password_file: Option<PathBuf>,
+    /// A program that prints the password, and its arguments. It runs at each login, so the password can change.
     pub(super) password_command: Option<Vec<String>>,
+    /// The user for Sentinels.
     pub(super) sentinel_user: Option<String>,
+    /// As `password_env`, for Sentinels.
     pub(super) sentinel_password_env: Option<String>,
+    /// As `password_file`, for Sentinels.
     pub(super) sentinel_password_file: Option<PathBuf>,
+    /// As `password_command`, for Sentinels.
     pub(super) sentinel_password_command: Option<Vec<String>>,
+    /// Whether a program can start while its store cannot be reached.
     #[serde(default)]
     pub(super) lazy: bool,
+    /// The start of the names of all locks and caches in the store.
     pub(super) prefix: Option<String>,
+    /// The label of this program as a lock holder, shown by `bellwether locks`: one word of at most 64 characters without `@`.
+    /// The default is the host's name and the process id, such as "web-1:4711".
     pub(super) holder: Option<String>,
+    /// How long to wait for a connection.
     pub(super) connect_timeout: Option<Time>,
+    /// How long to wait for an answer.
     pub(super) response_timeout: Option<Time>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Lock {
+    /// How many replicas have to confirm a lock of kind quorum: the "majority" of those in service, "all" of them, or a fixed
+    /// number, such as { at-least = 2 }.
     pub(super) quorum: Option<Quorum>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Quorum {
     Majority,
@@ -74,45 +108,81 @@ pub(super) enum Quorum {
     AtLeast(NonZeroU32),
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Cache {
+    /// Keeps entries apart from those of other versions, for example "2" in a release whose values have another type. "" is no
+    /// version.
     pub(super) version: Option<String>,
+    /// Herd protection for caches that are opened without options. When an entry expires, one reader computes the new value,
+    /// within `extend_timeout`. The other readers get the old value, for at most `timeout`. By default there is none.
     pub(super) herd: Option<OrNone<Herd>>,
+    /// How long entries live that have no expiry of their own. By default they stay until they are deleted.
     pub(super) expire: Option<OrNone<Time>>,
+    /// Entries expire earlier by a random part of up to this percentage, so that they do not all expire at once.
     pub(super) jitter: Option<u8>,
+    /// How early caches with herd protection refresh entries before they expire, in percent of the theoretical optimum.
     pub(super) refresh_ahead: Option<u16>,
+    /// How long after its expiry an old value is still served if computing a new one fails, in caches with herd protection. By
+    /// default it is not served.
     pub(super) stale_if_error: Option<OrNone<Time>>,
+    /// How long to wait after a failed computation before the next one. By default there is no wait.
     pub(super) failures: Option<OrNone<Time>>,
+    /// The identity of caches that do not name one: "default", the name of a `[[stage]]`, or "none".
     pub(super) identity: Option<String>,
+    /// The serializer of caches that do not name one: "cbor", "json", "postcard", the name of a `[[stage]]`, or "none".
     pub(super) serializer: Option<String>,
+    /// The compressor of caches that do not name one: "zlib", the name of a `[[stage]]`, or "none".
     pub(super) compressor: Option<String>,
+    /// Whether this process keeps local copies of the entries that it reads. The store reports changes, so a copy can be out of
+    /// date for a moment after another process has written; see `bellwether::cache::NearLimits`.
     pub(super) near: Option<bool>,
+    /// The total size of all local copies.
     pub(super) near_size: Option<Size>,
+    /// The highest age of a local copy, even if the store reports no change.
     pub(super) near_age: Option<Time>,
+    /// Whether to compute values while the store cannot be reached: once at a time in each process, and without storing them.
+    /// Otherwise readers get the store's error.
     pub(super) compute_without_store: Option<bool>,
+    /// Whether an entry that cannot be read is computed again and replaced. Otherwise readers with a computation get the error,
+    /// too.
     pub(super) replace_unreadable: Option<bool>,
+    /// How old a local copy can be that is served while the store cannot be reached. "0ms" allows no older copies than usual,
+    /// "5m" those of the last five minutes.
     pub(super) stale_copies: Option<Time>,
+    /// How long a reader waits for a refresh in the background (`Cache::get_or_refresh_with`) before it gets the old value.
     pub(super) soft_timeout: Option<Time>,
+    /// How long a refresh in the background can take.
     pub(super) refresh_timeout: Option<Time>,
+    /// Earlier serializers whose entries are still read. New entries are written with `serializer`.
     #[serde(default)]
     pub(super) reads_serializers: Vec<String>,
+    /// Earlier compressors whose entries are still read. New entries are written with `compressor`.
     #[serde(default)]
     pub(super) reads_compressors: Vec<String>,
+    /// The envelope around the payload of each entry: "standard", or "none", so that other programs can read and write entries
+    /// directly. Without it there is no herd protection, and every value is compressed.
     pub(super) envelope: Option<Envelope>,
+    /// The settings that caches cannot override.
     #[serde(default)]
     pub(super) pin: Vec<Part>,
+    /// The largest key of an entry.
     pub(super) max_key: Option<Size>,
+    /// The largest content of an entry.
     pub(super) max_content: Option<Size>,
+    /// The largest value of an entry.
     pub(super) max_value: Option<Size>,
+    /// The most entries in one call.
     pub(super) max_batch: Option<usize>,
+    /// The total size of the values in one call.
     pub(super) max_batch_bytes: Option<Size>,
+    /// The caches whose names appear in metrics. All others appear as `other`.
     #[serde(default)]
     pub(super) in_metrics: Vec<String>,
 }
 
-/// A table of `[caches]`: those settings of `[cache]` that one cache can have for itself.
-#[derive(Debug, Clone, Default, Deserialize)]
+/// The settings of one cache. Those that are left out come from `[cache]`; "none" turns off a time or `herd`.
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct OwnCache {
     pub(super) version: Option<String>,
@@ -132,14 +202,16 @@ pub(super) struct OwnCache {
     pub(super) pin: Option<Vec<Part>>,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Herd {
+    /// How long readers get the old value after an entry has expired.
     pub(super) timeout: Time,
+    /// How long one reader has to compute the new value.
     pub(super) extend_timeout: Time,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Part {
     Herd,
@@ -153,96 +225,146 @@ pub(super) enum Part {
     Envelope,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Envelope {
     Standard,
     None,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Stage {
+    /// The name of its stages. It provides one for each kind that it exports.
     pub(super) name: String,
+    /// The file of the component.
     pub(super) file: PathBuf,
+    /// How long one call can take.
     pub(super) deadline: Option<Time>,
+    /// How long a call can wait for a free instance.
     pub(super) wait: Option<Time>,
+    /// The memory of one instance.
     pub(super) memory: Option<Size>,
+    /// The size of the output of one call.
     pub(super) output: Option<Size>,
+    /// The number of instances, which is also the number of parallel calls.
     pub(super) instances: Option<usize>,
+    /// Whether each call gets a new instance, so that no call can leave anything behind for the next.
     pub(super) fresh: Option<bool>,
+    /// Whether all guests use the same instances. Only for a stage that you trust: it could put what it remembers of one guest
+    /// into the entries of another.
     #[serde(default)]
     pub(super) shared: bool,
+    /// The name of the format that it writes. Builds with the same name read each other's entries. By default each build has its
+    /// own.
     pub(super) format: Option<String>,
 }
 
-/// `[guest]`, or a table of `[guests]`. Only the latter can have the first three settings.
-#[derive(Debug, Default, Deserialize)]
+/// What a guest may do and use. A table of `[guests]` takes none of the values of `[guest]`.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Guest {
+    /// The file of the component.
     pub(super) component: Option<PathBuf>,
+    /// The digest of the component, as `sha256sum` prints it. Another component is refused.
     pub(super) sha256: Option<String>,
+    /// The start of the names of its locks and caches, after the `prefix` of the store.
     pub(super) prefix: Option<String>,
+    /// The locks that a guest may open, as patterns: `*` matches any number of characters, `?` any single one, `[abc]` one of a
+    /// set. By default none.
     #[serde(default)]
     pub(super) locks: Vec<String>,
+    /// The lock classes that a guest may use, of those that the embedding program has registered.
     #[serde(default)]
     pub(super) lock_classes: Vec<String>,
+    /// The caches that a guest may open, as patterns like those of `locks`. By default none.
     #[serde(default)]
     pub(super) caches: Vec<String>,
+    /// Whether a guest may use the whole network.
     #[serde(default)]
     pub(super) network: bool,
+    /// The hosts to which a guest may connect without `network`, each with a port or `*`, for example
+    /// `["api.example.com:443", "10.0.0.7:*"]`.
     #[serde(default)]
     pub(super) allow: Vec<String>,
+    /// The environment variables of a guest.
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
+    /// The directories that a guest can access. By default there are none.
     #[serde(default, rename = "directory")]
     pub(super) directories: Vec<Directory>,
+    /// How long a guest can run. By default there is no limit.
     pub(super) deadline: Option<Time>,
+    /// The memory of a guest. What it reads from caches can take as much memory of the host again.
     pub(super) memory: Option<Size>,
+    /// The number of elements in the tables of a guest.
     pub(super) table: Option<u64>,
+    /// The size of the arguments of one call.
     pub(super) call_bytes: Option<Size>,
+    /// How many locks, guards, caches and vacancies a guest can have open at once.
     pub(super) resources: Option<u64>,
+    /// How many pending calls a guest can have at once.
     pub(super) calls: Option<u64>,
+    /// The total size of the arguments of a guest's pending calls.
     pub(super) bytes: Option<Size>,
+    /// What a run can print within a day.
     pub(super) output: Option<Size>,
+    /// What a run can write to caches within a day: keys, and values as they are stored. By default there is no limit.
     pub(super) write_bytes: Option<Size>,
+    /// How many different lock names a run can use within a day. The store keeps something of each for five minutes.
     pub(super) lock_names: Option<u64>,
+    /// The longest lease of a lock. A lock without a lease gets this one, and is renewed.
     pub(super) max_lease: Option<Time>,
+    /// The shortest pause between two attempts while a guest waits for a lock. A shorter one counts as this.
     pub(super) min_retry: Option<Time>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Directory {
+    /// The path on the host.
     pub(super) host: PathBuf,
+    /// The path that the guest sees.
     pub(super) guest: String,
+    /// Whether the guest may write there.
     #[serde(default)]
     pub(super) write: bool,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Http {
+    /// The address that `bellwether serve` listens on.
     pub(super) listen: Option<String>,
+    /// How long a handler can take until its response begins.
     pub(super) timeout: Option<Time>,
+    /// The largest body of a request.
     pub(super) max_body: Option<Size>,
+    /// How many requests one guest handles at once. Others wait for a second, and then get the status 503.
     pub(super) concurrency: Option<usize>,
+    /// Which guest answers which requests. The most specific host wins, then the longest path.
     #[serde(default, rename = "route")]
     pub(super) routes: Vec<Route>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Route {
+    /// The host of the requests, or `*.example.com` for all hosts below that. By default any.
     pub(super) host: Option<String>,
+    /// The path of the requests, with all paths below it. By default any.
     pub(super) path: Option<String>,
+    /// The guest that answers, by its name in `[guests]`.
     pub(super) guest: String,
+    /// The cache that keeps the responses, as their headers say. By default there is none.
     pub(super) cache: Option<String>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Code {
+    /// Whether to keep compiled code between starts.
     pub(super) cache: Option<bool>,
+    /// Where to keep compiled code. The default is the user's cache directory.
     pub(super) directory: Option<PathBuf>,
 }

@@ -68,7 +68,7 @@ impl Config {
     /// A JSON schema of the configuration. Editors complete and check it with that.
     #[must_use]
     pub fn schema() -> String {
-        format!("{:#}", schema::schema(Self::sample()))
+        format!("{:#}", schema::schema())
     }
 
     /// The guests that have a table `[guests.NAME]`, by name.

@@ -1,147 +1,69 @@
-//! Makes a JSON schema from the sample of the configuration, which has each setting with an explanation and a value.
+//! The JSON schema of the configuration, derived from the types that parse it.
 
+use schemars::Schema;
+use schemars::generate::SchemaSettings;
+use schemars::transform::RecursiveTransform;
 use serde_json::{Value, json};
 
 use super::VERSION;
-use crate::units;
+use super::file::File;
 
-/// The JSON schema. The tests compare it with what the parser accepts.
-pub(super) fn schema(sample: &str) -> Value {
-    let mut schema = object(&["version"], "The configuration of bellwether.");
-    let mut table: Vec<&str> = Vec::new();
-    let (mut comment, mut is_used) = (String::new(), false);
-    for line in sample.lines() {
-        // Some settings are commented out, because they exclude others.
-        let text = line.strip_prefix("# ").unwrap_or(line);
-        if let Some(header) = line.strip_prefix('[') {
-            // The cache and the guest with a name in the sample stand for all of them.
-            table = header.trim_matches(['[', ']']).split('.').filter(|name| !["sessions", "reports"].contains(name)).collect();
-            let (Some(name), parents) = (table.last(), table.get(..table.len() - 1).unwrap_or_default()) else { continue };
-            let new = object(required(name), &comment);
-            let new = if line.starts_with("[[") { json!({ "type": "array", "items": new }) } else { new };
-            within(&mut schema, parents)["properties"][*name] = new;
-            comment.clear();
-        } else if let Some((name, value)) = setting(text) {
-            let mut new = schema_of(name, &value);
-            new["description"] = description(&comment).into();
-            within(&mut schema, &table)["properties"][name] = new;
-            is_used = true;
-        } else {
-            // Settings without a comment between them share the one before.
-            if std::mem::take(&mut is_used) || line.is_empty() {
-                comment.clear();
-            }
-            comment.extend([text, " "]);
-        }
+/// The settings that a table of `[guests]` can have and `[guest]` cannot. One type parses both.
+const OF_NAMED_GUESTS: [&str; 3] = ["component", "sha256", "prefix"];
+
+/// The schema, in the draft that most editors for TOML read.
+pub(super) fn schema() -> Value {
+    let settings = SchemaSettings::draft07()
+        .with(|settings| settings.inline_subschemas = true)
+        .with_transform(RecursiveTransform(remove_null))
+        .with_transform(RecursiveTransform(tidy_annotations));
+    let mut schema = settings.into_generator().into_root_schema_for::<File>().to_value();
+    let tables = &mut schema["properties"];
+
+    // These rules are checked apart from parsing, for better errors, so the types do not have them.
+    tables["version"]["const"] = VERSION.into();
+    tables["guests"]["additionalProperties"]["required"] = json!(["component"]);
+    if let Some(guest) = tables["guest"]["properties"].as_object_mut() {
+        guest.retain(|name, _| !OF_NAMED_GUESTS.contains(&name.as_str()));
     }
-    let properties = &mut schema["properties"];
-    properties["version"] = json!({ "const": VERSION });
-    // A guest with a name has the settings of all guests, and a few of its own.
-    let mut named = properties["guests"].take();
-    if let (Some(own), Some(all)) = (named["properties"].as_object_mut(), properties["guest"]["properties"].as_object()) {
-        own.extend(all.clone());
-    }
-    properties["guests"] = json!({ "type": "object", "additionalProperties": named });
-    // A cache with a name has some settings of all caches.
-    let mut own = properties["caches"].take();
-    own["properties"] =
-        OF_ONE_CACHE.iter().map(|name| ((*name).to_owned(), properties["cache"]["properties"][*name].clone())).collect();
-    properties["caches"] = json!({ "type": "object", "additionalProperties": own });
-    schema["$schema"] = "http://json-schema.org/draft-07/schema#".into();
-    schema["title"] = "bellwether.toml".into();
-    schema
-}
 
-/// The settings of `[cache]` that one cache can have for itself.
-const OF_ONE_CACHE: [&str; 15] = [
-    "version",
-    "herd",
-    "expire",
-    "jitter",
-    "refresh_ahead",
-    "stale_if_error",
-    "failures",
-    "identity",
-    "serializer",
-    "compressor",
-    "near",
-    "reads_serializers",
-    "reads_compressors",
-    "envelope",
-    "pin",
-];
-
-fn object(required: &[&str], comment: &str) -> Value {
-    json!({
-        "type": "object",
-        "description": description(comment),
-        "additionalProperties": false,
-        "required": required,
-        "properties": {},
-    })
-}
-
-/// The settings that a table needs.
-fn required(table: &str) -> &'static [&'static str] {
-    match table {
-        "stage" => &["name", "file"],
-        "directory" => &["host", "guest"],
-        "guests" => &["component"],
-        "route" => &["guest"],
-        _ => &[],
-    }
-}
-
-/// The schema of a table in this schema.
-fn within<'a>(mut schema: &'a mut Value, table: &[&str]) -> &'a mut Value {
-    for name in table {
-        schema = &mut schema["properties"][*name];
-        if schema["type"] == "array" {
-            schema = &mut schema["items"];
+    // The settings of one cache mean what they mean in `[cache]`.
+    let of_all_caches = tables["cache"]["properties"].clone();
+    if let Some(of_one_cache) = tables["caches"]["additionalProperties"]["properties"].as_object_mut() {
+        for (name, setting) in of_one_cache {
+            setting["description"] = of_all_caches[name.as_str()]["description"].clone();
         }
     }
     schema
 }
 
-/// The name and the value of a line such as `prefix = ""`.
-fn setting(line: &str) -> Option<(&str, toml::Value)> {
-    let (name, _) = line
-        .split_once(" = ")
-        .filter(|(name, _)| name.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_'))?;
-    let value = line.parse::<toml::Table>().ok()?.remove(name)?;
-    Some((name, value))
-}
-
-/// The type of a setting, by the value in the sample.
-fn schema_of(name: &str, value: &toml::Value) -> Value {
-    match (name, value) {
-        ("quorum", _) => {
-            let number = json!({ "type": "object", "additionalProperties": false, "required": ["at-least"],
-                "properties": { "at-least": { "type": "integer", "minimum": 1 } } });
-            json!({ "anyOf": [{ "enum": ["majority", "all"] }, number] })
+/// An `Option` allows null, which editors would offer although TOML has none.
+fn remove_null(schema: &mut Schema) {
+    for (keyword, null) in [("anyOf", json!({ "type": "null" })), ("type", json!("null")), ("enum", Value::Null)] {
+        if let Some(Value::Array(choices)) = schema.get_mut(keyword) {
+            choices.retain(|choice| *choice != null);
         }
-        ("envelope", _) => json!({ "enum": ["standard", "none"] }),
-        ("pin", _) => {
-            json!({ "type": "array", "items": { "enum": ["herd", "expire", "near", "identity", "serializer", "compressor",
-            "reads_serializers", "reads_compressors", "envelope"] } })
+    }
+    if let Some(only) = only_choice(schema, "type") {
+        schema.insert("type".to_owned(), only);
+    }
+    if let Some(Value::Object(only)) = only_choice(schema, "anyOf") {
+        schema.remove("anyOf");
+        for (keyword, value) in only {
+            schema.ensure_object().entry(keyword).or_insert(value);
         }
-        ("env", _) => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
-        ("herd", _) => {
-            let times = json!({ "type": "object", "additionalProperties": false, "required": ["timeout", "extend_timeout"],
-                "properties": { "timeout": { "type": "string" }, "extend_timeout": { "type": "string" } } });
-            json!({ "anyOf": [times, { "const": "none" }] })
-        }
-        (_, toml::Value::String(text)) if units::size(text).is_ok() => json!({ "type": ["string", "integer"] }),
-        (_, toml::Value::String(_)) => json!({ "type": "string" }),
-        (_, toml::Value::Integer(_)) => json!({ "type": "integer", "minimum": 0 }),
-        (_, toml::Value::Boolean(_)) => json!({ "type": "boolean" }),
-        (_, toml::Value::Array(_)) => json!({ "type": "array", "items": { "type": "string" } }),
-        _ => json!({}),
     }
 }
 
-/// A comment without what only refers to the sample.
-fn description(comment: &str) -> String {
-    let comment = comment.trim().trim_end_matches("Example:").trim_end();
-    comment.strip_suffix(':').map_or_else(|| comment.to_owned(), |comment| format!("{comment}."))
+fn only_choice(schema: &Schema, keyword: &str) -> Option<Value> {
+    let [only] = schema.get(keyword)?.as_array()?.as_slice() else { return None };
+    Some(only.clone())
+}
+
+/// Editors wrap descriptions themselves, and strict validators refuse formats such as `uint32`.
+fn tidy_annotations(schema: &mut Schema) {
+    schema.remove("format");
+    if let Some(Value::String(description)) = schema.get_mut("description") {
+        *description = description.replace('\n', " ");
+    }
 }

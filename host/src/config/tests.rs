@@ -269,9 +269,56 @@ fn config_schema_has_the_settings_of_the_parser() {
     let described = schema.pointer("/properties/guest/properties/memory").unwrap();
     assert_eq!(
         described["description"],
-        "The memory of a guest, and the number of elements in its tables. What it reads from caches can take as much memory of the host again."
+        "The memory of a guest. What it reads from caches can take as much memory of the host again."
     );
     assert_eq!(described["type"], serde_json::json!(["string", "integer"]));
+}
+
+/// Compares a table of the sample with its schema, and so the tables in it.
+fn assert_same_settings(path: &str, sample: &toml::Value, schema: &serde_json::Value) {
+    if let Some(items) = sample.as_array() {
+        for item in items {
+            assert_same_settings(path, item, &schema["items"]);
+        }
+    }
+    let schema = schema.pointer("/anyOf/0").unwrap_or(schema);
+    let (Some(table), Some(settings)) = (sample.as_table(), schema["properties"].as_object()) else { return };
+    assert_eq!(table.keys().collect::<BTreeSet<_>>(), settings.keys().collect::<BTreeSet<_>>(), "{path}");
+    assert_eq!(schema["additionalProperties"].as_bool(), Some(false), "{path}");
+    for (name, setting) in settings {
+        assert!(setting["description"].is_string(), "{path}.{name} has no description");
+        assert_same_settings(&format!("{path}.{name}"), &table[name.as_str()], setting);
+    }
+}
+
+#[test]
+fn config_sample_and_schema_have_the_same_settings() {
+    // Some settings are commented out, because they exclude others.
+    let lines: Vec<&str> = Config::sample()
+        .lines()
+        .map(|line| line.strip_prefix("# ").filter(|text| text.parse::<toml::Table>().is_ok()).unwrap_or(line))
+        .collect();
+    let sample = toml::Value::Table(lines.join("\n").parse().unwrap());
+    let schema = schema::schema();
+    assert_same_settings("", &sample, &schema);
+
+    // The guest with a name shows only what `[guest]` cannot have.
+    let mut named = sample["guests"]["reports"].as_table().unwrap().clone();
+    named.extend(sample["guest"].as_table().unwrap().clone());
+    assert_same_settings("guests", &toml::Value::Table(named), &schema["properties"]["guests"]["additionalProperties"]);
+    for (name, setting) in schema["properties"]["caches"]["additionalProperties"]["properties"].as_object().unwrap() {
+        assert!(sample["cache"].get(name.as_str()).is_some() && setting["description"].is_string(), "{name}");
+    }
+}
+
+#[test]
+fn config_schema_requires_settings_and_offers_no_null() {
+    let schema = schema::schema();
+    assert!(!schema.to_string().contains("null"), "{schema:#}");
+    assert_eq!(schema["properties"]["version"]["const"], VERSION);
+    assert_eq!(schema["required"], serde_json::json!(["version"]));
+    assert_eq!(schema["properties"]["stage"]["items"]["required"], serde_json::json!(["name", "file"]));
+    assert_eq!(schema["properties"]["guests"]["additionalProperties"]["required"], serde_json::json!(["component"]));
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! Times and sizes in the configuration, in the syntax of [`crate::units`].
 
+use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, Deserialize, Deserializer, IntoDeserializer as _, MapAccess, Visitor};
 
@@ -122,6 +124,47 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for OrNone<T> {
             }
         }
         deserializer.deserialize_any(Given(PhantomData))
+    }
+}
+
+// The patterns check only the form. The parser knows the units, and names the remedy for a wrong one.
+impl JsonSchema for Time {
+    fn schema_name() -> Cow<'static, str> {
+        "Time".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({
+            "type": "string",
+            "pattern": r"^\s*([0-9.]+\s*[A-Za-z]+\s*)+$",
+            "examples": ["250ms", "1.5s", "10m", "1h30m", "7d"],
+        })
+    }
+}
+
+impl JsonSchema for Size {
+    fn schema_name() -> Cow<'static, str> {
+        "Size".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({
+            "type": ["string", "integer"],
+            "minimum": 0,
+            "pattern": r"^\s*[0-9.]+\s*[A-Za-z]*\s*$",
+            "examples": ["64KiB", "16MiB", "1GiB"],
+        })
+    }
+}
+
+impl<T: JsonSchema> JsonSchema for OrNone<T> {
+    fn schema_name() -> Cow<'static, str> {
+        format!("{}OrNone", T::schema_name()).into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let setting = generator.subschema_for::<T>();
+        json_schema!({ "anyOf": [setting, { "const": "none" }] })
     }
 }
 

@@ -4,6 +4,8 @@ use std::fmt;
 use std::process;
 use std::sync::{Arc, LazyLock};
 
+use gethostname::gethostname;
+
 use crate::error::{Error, Invalid, Limit};
 
 /// The longest label of a holder, in bytes.
@@ -41,7 +43,7 @@ impl Holder {
 
 impl Default for Holder {
     fn default() -> Self {
-        static THIS: LazyLock<Holder> = LazyLock::new(|| Holder(named(&hostname(), process::id()).into()));
+        static THIS: LazyLock<Holder> = LazyLock::new(|| Holder(named(&gethostname().to_string_lossy(), process::id()).into()));
         THIS.clone()
     }
 }
@@ -62,13 +64,6 @@ fn named(host: &str, pid: u32) -> String {
     // The host's name is shortened rather than the pid, without which it identifies nothing.
     let host: String = host.chars().map(|c| if fits(c) { c } else { '-' }).take(MAX_HOLDER - 1 - pid.len()).collect();
     if host.is_empty() { pid } else { format!("{host}:{pid}") }
-}
-
-/// The host's name, if the system provides it in a file or a variable. The standard library has no function for it.
-fn hostname() -> String {
-    let file = ["/proc/sys/kernel/hostname", "/etc/hostname"].iter().find_map(|file| std::fs::read_to_string(file).ok());
-    let variable = || ["HOSTNAME", "COMPUTERNAME"].iter().find_map(|variable| std::env::var(variable).ok());
-    file.or_else(variable).unwrap_or_default().trim().to_owned()
 }
 
 #[cfg(test)]
