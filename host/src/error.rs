@@ -266,4 +266,10 @@ mod tests {
         assert!(stage(StageFault::Busy { max: 8 }).is_transient());
         assert!(!stage(StageFault::Declined).is_transient());
     }
+
+    #[test]
+    fn json_error_keeps_the_words_that_released_guests_look_for() {
+        let text = crate::cbor::JsonFault::NotJson { what: "byte string", at: 0 }.to_string();
+        assert!(text.starts_with("JSON cannot hold"), "{text}");
+    }
 }
