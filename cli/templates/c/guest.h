@@ -1,7 +1,10 @@
-// What the program computes. Caches store CBOR: a text of up to 23 bytes has its length in the first byte.
+// What the program computes, as CBOR, which is what caches store.
 #pragma once
 #include <stddef.h>
 #include <stdint.h>
 
-// Writes up to 24 bytes, and returns their number. 0 if the name is too long.
-size_t greet(const char *name, uint8_t *cbor);
+// Returns a greeting as CBOR and sets its size. The caller frees it.
+uint8_t *greet(const char *name, size_t *size);
+
+// Where the characters of a text in CBOR start. 0 if the value is not a text.
+size_t text_start(const uint8_t *cbor);

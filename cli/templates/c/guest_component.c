@@ -1,5 +1,6 @@
 // A program that greets Ann. The greeting is computed once, for all programs with the same store.
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "greeting.h"
 #include "program.h"
@@ -16,38 +17,40 @@ static bool failed(bellwether_sync_types_error_t *error) {
 
 bool exports_wasi_cli_run_run(void) {
     bellwether_sync_types_error_t error;
-    program_string_t cache_name, lock_name, key;
+    program_string_t cache_name, key;
     program_string_set(&cache_name, "greetings");
-    program_string_set(&lock_name, "greeting");
     program_string_set(&key, "Ann");
 
     bellwether_sync_cache_own_cache_t own_cache;
     if (!bellwether_sync_cache_static_cache_open(&cache_name, NULL, &own_cache, &error)) return failed(&error);
     bellwether_sync_cache_borrow_cache_t greetings = bellwether_sync_cache_borrow_cache(own_cache);
 
-    bellwether_sync_lock_options_t options = {
-        .kind = BELLWETHER_SYNC_LOCK_KIND_SIMPLE, .lease = {true, 30000}, .renew = true, .fair = false, .retry = 200};
-    bellwether_sync_lock_own_lock_t lock;
-    if (!bellwether_sync_lock_static_lock_open(&lock_name, &options, &lock, &error)) return failed(&error);
-    bellwether_sync_lock_wait_t forever = {.tag = BELLWETHER_SYNC_LOCK_WAIT_FOREVER};
-    bellwether_sync_lock_option_own_guard_t guard;
-    if (!bellwether_sync_lock_method_lock_acquire(bellwether_sync_lock_borrow_lock(lock), &forever, &guard, &error)) return failed(&error);
+    // If the greeting is missing, one caller gets the vacancy and computes it. The others wait in `lookup`.
+    bellwether_sync_cache_found_t found;
+    do {
+        if (!bellwether_sync_cache_method_cache_lookup(greetings, &key, NULL, 30000, &found, &error)) return failed(&error);
+    } while (found.tag == BELLWETHER_SYNC_CACHE_FOUND_BUSY);
 
-    // If the program ends early, the host releases the lock.
-    bellwether_sync_cache_option_cbor_t known;
-    if (!bellwether_sync_cache_method_cache_get(greetings, &key, NULL, &known, &error)) return failed(&error);
-    uint8_t cbor[24];
-    if (!known.is_some) {
-        known.val = (bellwether_sync_cache_cbor_t){cbor, greet("Ann", cbor)};
-        if (known.val.len == 0) {
-            fprintf(stderr, "the name is too long\n");
-            return false;
-        }
+    bellwether_sync_cache_cbor_t value;
+    if (found.tag == BELLWETHER_SYNC_CACHE_FOUND_HIT) {
+        value = found.val.hit;
+    } else {
+        // If the program ends early, the host passes the vacancy to the next caller.
+        bellwether_sync_cache_borrow_vacancy_t vacancy = bellwether_sync_cache_borrow_vacancy(found.val.vacant);
+        value.ptr = greet("Ann", &value.len);
         bellwether_sync_cache_milliseconds_t hour = 3600000;
-        if (!bellwether_sync_cache_method_cache_set(greetings, &key, &known.val, NULL, &hour, &error)) return failed(&error);
+        bool stored;
+        if (!bellwether_sync_cache_method_vacancy_fill(vacancy, &value, &hour, &stored, &error)) return failed(&error);
+        bellwether_sync_cache_vacancy_drop_own(found.val.vacant);
     }
-    if (!bellwether_sync_lock_method_guard_release(bellwether_sync_lock_borrow_guard(guard.val), &error)) return failed(&error);
-    printf("%.*s\n", (int)known.val.len - 1, (char *)known.val.ptr + 1);
+
+    size_t start = text_start(value.ptr);
+    if (start == 0) {
+        fprintf(stderr, "the cached value is not a text\n");
+        return false;
+    }
+    printf("%.*s\n", (int)(value.len - start), (char *)value.ptr + start);
+    free(value.ptr);
     // A component without `main` has no end at which the output is flushed.
     return fflush(stdout) == 0;
 }

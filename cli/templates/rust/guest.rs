@@ -2,37 +2,51 @@
 
 use std::error::Error;
 
-use bellwether_guest::{Cache, Lock, LockOptions};
+use bellwether_guest::Cache;
 
 bellwether_guest::main!(app);
 
 async fn app() -> Result<(), Box<dyn Error>> {
-    println!("{}", greeting("Ann").await?);
+    println!("{}", greeting("Ann", compose).await?);
     Ok(())
 }
 
-async fn greeting(name: &str) -> Result<String, Box<dyn Error>> {
+/// Put your slow computation here.
+fn compose(name: &str) -> String {
+    format!("Hello {name}")
+}
+
+/// If the greeting is missing, one caller computes it and the others wait for it.
+async fn greeting(name: &str, compute: impl Fn(&str) -> String) -> bellwether_guest::Result<String> {
     let greetings = Cache::open("greetings")?;
-    if let Some(known) = greetings.get(name).await? {
-        return Ok(known);
-    }
-    let guard = Lock::open(name, LockOptions::default())?.acquire().await?;
-    let greeting = format!("Hello {name}");
-    greetings.set(name, &greeting).await?;
-    guard.release().await?;
-    Ok(greeting)
+    greetings.get_or_insert_with(name, async || compute(name)).await
 }
 
 #[cfg(test)]
 mod tests {
-    use bellwether_guest::testing::block_on;
+    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::thread;
+    use std::time::Duration;
 
-    use super::*;
+    use bellwether_guest::testing::{Host, block_on};
+
+    use super::{compose, greeting};
 
     #[test]
-    fn greeting_is_in_the_cache_afterwards() {
-        assert_eq!(block_on(greeting("Ann")).unwrap(), "Hello Ann");
-        let greetings = Cache::open("greetings").unwrap();
-        assert_eq!(block_on(greetings.get("Ann")), Ok(Some("Hello Ann".to_owned())));
+    fn concurrent_callers_cause_one_computation() {
+        let computations = AtomicU32::new(0);
+        let slow = |name: &str| {
+            computations.fetch_add(1, Ordering::Relaxed);
+            // The other caller arrives meanwhile.
+            thread::sleep(Duration::from_millis(200));
+            compose(name)
+        };
+        let host = Host::new();
+        let caller = || assert_eq!(host.enter(|| block_on(greeting("Ann", slow))).unwrap(), "Hello Ann");
+        thread::scope(|threads| {
+            threads.spawn(caller);
+            threads.spawn(caller);
+        });
+        assert_eq!(computations.into_inner(), 1);
     }
 }

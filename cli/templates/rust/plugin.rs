@@ -18,12 +18,8 @@ bindings::export!(Plugin with_types_in bindings);
 
 fn greeting(name: &str) -> Result<String> {
     let greetings = Cache::open("greetings")?;
-    if let Some(known) = greetings.get(name)? {
-        return Ok(known);
-    }
-    let greeting = format!("Hello {name}");
-    greetings.set(name, &greeting)?;
-    Ok(greeting)
+    // If the greeting is missing, one caller computes it and the others wait for it.
+    greetings.get_or_insert_with(name, || format!("Hello {name}"))
 }
 
 #[cfg(test)]

@@ -1,29 +1,31 @@
 // A program that greets Ann. The greeting is computed once, for all programs with the same store.
 
 import { Cache } from "bellwether:sync/cache@0.2.0";
-import { Lock } from "bellwether:sync/lock@0.2.0";
 
-import { greeting, text } from "./greeting";
+import { decode, encode, greeting } from "./greeting";
 
-function greet(): void {
+// If the greeting is missing, one caller gets the vacancy and computes it. The others wait in `lookup`.
+function cachedGreeting(name: string): string {
   const greetings = Cache.open("greetings", undefined);
-  const guard = Lock.open("greeting", { kind: "simple", lease: 30_000n, renew: true, fair: false, retry: 200n }).acquire({ tag: "forever" });
-  try {
-    let known = greetings.get("Ann", undefined);
-    if (known === undefined) {
-      known = greeting("Ann");
-      greetings.set("Ann", known, undefined, 3_600_000n);
+  for (;;) {
+    const found = greetings.lookup(name, undefined, 30_000n);
+    if (found.tag === "hit") return decode(found.val);
+    if (found.tag === "busy") continue; // Another caller is still computing it.
+    try {
+      const text = greeting(name);
+      found.val.fill(encode(text), 3_600_000n);
+      return text;
+    } finally {
+      // After an exception, this passes the vacancy to the next caller.
+      found.val[Symbol.dispose]();
     }
-    console.log(text(known));
-  } finally {
-    guard?.release();
   }
 }
 
 export const run = {
   run(): void {
     try {
-      greet();
+      console.log(cachedGreeting("Ann"));
     } catch (why) {
       // An error that nobody catches ends the program without a word. Those of locks and caches have a text, except for a lock that was lost.
       const { payload } = why as { payload?: { tag: string; val?: string } };
