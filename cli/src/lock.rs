@@ -36,9 +36,9 @@ pub(crate) mod wait;
 /// and exclude those without --shared, as with `flock -s`. Another program that holds the plain lock keeps new --shared holders out, but
 /// does not notice the ones there are. The permits of a name are independent of its lock.
 ///
-/// If the lock is lost while the command runs, for example because the store was away for longer than the lease, the command gets SIGTERM,
-/// after --grace SIGKILL, and the exit status is 79. Processes that the command started get the same signals, unless they have a process
-/// group of their own or the command runs in the foreground of a terminal.
+/// If the lock is lost while the command runs, for example because the store was unavailable for longer than the lease, the
+/// command gets SIGTERM, after --grace SIGKILL, and the exit status is 79. Processes that the command started get the same
+/// signals, unless they have a process group of their own or the command runs in the foreground of a terminal.
 ///
 /// If the command succeeds but the store does not confirm the release, the exit status is 69: the lock may stay held until its lease
 /// ends, and standard error says why.

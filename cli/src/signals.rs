@@ -25,7 +25,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Starts to listen.
+    /// Starts listening.
     ///
     /// # Errors
     /// If the system refuses a signal handler.
@@ -69,7 +69,7 @@ pub(crate) struct Others {
 }
 
 impl Others {
-    /// Starts to listen. From then on these signals have no effect on this program.
+    /// Starts listening. From then on these signals have no effect on this program.
     ///
     /// # Errors
     /// If the system refuses a signal handler.
@@ -100,7 +100,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Starts to listen.
+    /// Starts listening.
     ///
     /// # Errors
     /// If the system refuses a signal handler.

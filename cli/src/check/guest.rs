@@ -147,8 +147,9 @@ async fn check(
     for (number, request) in (0..MOST).zip(&first.requests) {
         let away = run(Box::new(move |n, _| if n == number { Fate::Away } else { Fate::Done })).await?;
         report.tried += 1;
-        let input = format!("a store that is away when the guest {request} (request {} of {})", number + 1, first.requests.len());
-        judge(report, &away, "does not handle that the store is away", &input);
+        let input =
+            format!("a store that is unavailable when the guest {request} (request {} of {})", number + 1, first.requests.len());
+        judge(report, &away, "does not handle that the store is unavailable", &input);
         if matches!(request, Request::Hold | Request::Release) {
             let lost = run(Box::new(move |n, _| if n == number { Fate::LockLost } else { Fate::Done })).await?;
             report.tried += 1;

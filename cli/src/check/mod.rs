@@ -25,8 +25,8 @@ mod values;
 /// Stages are called with many inputs: a serializer has to return every value unchanged, a compressor has to restore its input and to refuse
 /// what is damaged, and an identity has to give different entries different names. The smallest input that shows a fault is printed.
 ///
-/// Guests and HTTP handlers run with a store in memory that is away, answers late, or loses locks. A guest has to handle the errors that it
-/// gets: it may end with one, but not trap. Each run gets the standard input of this program.
+/// Guests and HTTP handlers run with a store in memory that is unavailable, answers late, or loses locks. A guest has to handle
+/// the errors that it gets: it may end with one, but not trap. Each run gets the standard input of this program.
 ///
 /// The exit status is 1 if something is wrong.
 #[derive(Debug, Args)]

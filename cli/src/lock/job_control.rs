@@ -52,7 +52,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Starts to listen.
+    /// Starts listening.
     ///
     /// # Errors
     /// If the system refuses a signal handler.

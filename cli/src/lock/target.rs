@@ -99,7 +99,7 @@ impl Target {
             }
             tokio::select! {
                 readers_left = self.wait_for_readers(left) => return Ok(readers_left?.then_some(hold)),
-                // Readers took longer than the lease, and the store was away.
+                // Readers took longer than the lease, and the store was unavailable.
                 _ = hold.lost() => {}
             }
         }

@@ -1,4 +1,4 @@
-//! `bellwether new`: begins a component in one of several languages.
+//! `bellwether new`: creates a component in one of several languages.
 
 use std::fs;
 use std::path::{Path, PathBuf};

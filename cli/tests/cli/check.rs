@@ -40,7 +40,7 @@ fn check_finds_errors_of_the_store_that_a_guest_does_not_handle() {
     let checked = run(&["check", file.to_str().unwrap(), "--path", "/count/home"]);
     assert_eq!(checked.status, 1, "{checked:?}");
     for expected in [
-        "It does not handle that the store is away:\n  with  a store that is away when the guest reads from a cache",
+        "It does not handle that the store is unavailable:\n  with  a store that is unavailable when the guest reads from a cache",
         "when the guest writes to a cache",
         "It does not handle that it has lost a lock",
         "panicked at tests/guests/http/src/lib.rs",
