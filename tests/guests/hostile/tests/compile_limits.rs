@@ -30,9 +30,12 @@ fn main() -> ExitCode {
     }
     let args: Vec<String> = std::env::args().skip(1).collect();
     let has = |flag: &str| args.iter().any(|arg| arg == flag);
-    let names: Vec<&String> = args.iter().filter(|arg| !arg.starts_with('-')).collect();
-    // None of them is ignored.
-    let wanted = |name: &str| !has("--ignored") && (names.is_empty() || names.iter().any(|part| name.contains(part.as_str())));
+    let (names, skipped) = filters(&args);
+    let wanted = |name: &str| {
+        let matches = |filter: &&str| if has("--exact") { name == *filter } else { name.contains(*filter) };
+        // None of them is ignored.
+        !has("--ignored") && (names.is_empty() || names.iter().any(matches)) && !skipped.iter().any(matches)
+    };
     for (name, test) in TESTS.into_iter().filter(|(name, _)| wanted(name)) {
         if has("--list") {
             println!("{name}: test");
@@ -43,6 +46,23 @@ fn main() -> ExitCode {
         }
     }
     ExitCode::SUCCESS
+}
+
+/// The names to run and the names to skip, from the arguments of the standard harness.
+fn filters(args: &[String]) -> (Vec<&str>, Vec<&str>) {
+    let (mut names, mut skipped) = (Vec::new(), Vec::new());
+    let mut args = args.iter().map(String::as_str);
+    while let Some(arg) = args.next() {
+        match arg {
+            "--skip" => skipped.extend(args.next()),
+            "--test-threads" | "--format" | "--color" | "--logfile" | "--shuffle-seed" | "-Z" => {
+                args.next();
+            }
+            _ if arg.starts_with('-') => skipped.extend(arg.strip_prefix("--skip=")),
+            _ => names.push(arg),
+        }
+    }
+    (names, skipped)
 }
 
 /// A guest of some 10 bytes for each local. Every one of the nested loops changes all locals, and the compiler keeps track of each in each.
