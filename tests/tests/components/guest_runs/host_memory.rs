@@ -13,6 +13,9 @@ use super::*;
 
 const MIB: usize = 1 << 20;
 
+/// The guest can use 256 MiB itself, and as much for what it reads. The rest is for the program and the connection's buffer.
+const MAX_PEAK: usize = 700 * MIB;
+
 /// What the child process reads from its environment: the store, the command of the guest, and its deadline in milliseconds.
 const TASK: [&str; 3] = ["BELLWETHER_TEST_STORE", "BELLWETHER_TEST_GUEST", "BELLWETHER_TEST_DEADLINE"];
 
@@ -25,11 +28,20 @@ struct Measured {
     peak: usize,
 }
 
+impl Measured {
+    /// Whether the guest got this many values, or so many at once that they filled its own memory.
+    fn was_flooded(&self, count: usize) -> bool {
+        self.end.starts_with("Err(Memory {") || self.end.ends_with(&format!(" {count} values of Some(Ok(Some(15728645)))"))
+    }
+}
+
 /// Runs a guest in a process of its own, with the default limits and this deadline.
 fn measure(server: &Server, doing: &str, deadline: Duration) -> Measured {
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", "guest_runs::host_memory::child", "--ignored", "--nocapture"]);
     child.envs(TASK.into_iter().zip([server.url(), doing.to_owned(), deadline.as_millis().to_string()]));
+    // Otherwise glibc keeps freed buffers of up to 32 MiB for each thread, and the peak depends on which threads have run.
+    child.env("MALLOC_MMAP_THRESHOLD_", MIB.to_string());
     let output = child.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     let value = |name: &str| {
@@ -77,15 +89,18 @@ async fn thousand_large_results_use_little_memory_and_do_not_delay_the_deadline(
     drop(probe().await);
     let server = server().await;
     for key in ["packed", "noise"] {
-        // The guest can use 256 MiB itself, and as much for what it reads.
         let deadline = Duration::from_secs(3);
         for millis in [0, 1_000] {
             let measured = measure(&server, &format!("cache flood large {key} 1000 {millis}"), deadline);
             println!("{key} {millis}: {measured:?}");
-            // Without that limit it would need 15 GB. What the connection reads at the moment is not counted, and depends on the machine's load.
-            assert!(measured.peak < 1_000 * MIB, "{key}: {measured:?}");
+            assert!(measured.end.starts_with("Err(Deadline {") || measured.was_flooded(1000), "{key}: {measured:?}");
+            assert!(measured.peak < MAX_PEAK, "{key}: {measured:?}");
             assert!(measured.took < deadline + Duration::from_secs(2), "{key}: {measured:?}");
         }
+        // On a busy machine the deadline above comes before the peak.
+        let whole = measure(&server, &format!("cache flood large {key} 100 1000"), Duration::from_secs(100));
+        println!("{key}: {whole:?}");
+        assert!(whole.was_flooded(100) && whole.peak < MAX_PEAK, "{key}: {whole:?}");
         let few = measure(&server, &format!("cache flood large {key} 20 0"), Duration::from_mins(1));
         assert!(few.end.contains("20 values of Some(Ok(Some(15728645)))"), "{key}: {few:?}");
     }
