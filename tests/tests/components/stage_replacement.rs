@@ -262,12 +262,13 @@ async fn operation_goes_on_with_the_new_build_if_only_that_can_read_the_entry() 
 
 /// The resident memory of this process, in KiB. Only Linux tells it.
 fn resident() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse().ok());
-    line.unwrap_or(0)
+    line.unwrap()
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn replaced_stages_leave_no_memory_behind() {
     let program = std::env::current_exe().unwrap();
     let test = "stage_replacement::memory_of_a_hundred_builds";

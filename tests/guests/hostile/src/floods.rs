@@ -1,9 +1,9 @@
 //! Guests that ask for more than the host can have.
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, poll_immediate};
 
 use crate::bindings::bellwether::core::cache::Error;
-use crate::{computing, open_cache, open_lock};
+use crate::{acquire, computing, open_cache, open_lock};
 
 /// Opens locks until one is refused.
 pub(crate) fn open(count: usize) {
@@ -17,12 +17,18 @@ pub(crate) fn open(count: usize) {
     println!("all {count} opened");
 }
 
-/// Makes many calls at once.
+/// Makes many calls at once. The first half never end, so the speed of the store does not decide how many are in flight.
 pub(crate) async fn call(count: usize) {
-    let cache = open_cache("calls");
-    let answers = join_all((0..count).map(|n| cache.get(format!("key-{n}"), None))).await;
+    let (cache, guard) = (open_cache("calls"), acquire("calls").await);
+    let mut waiting: Vec<_> = (0..count / 2).map(|_| Box::pin(guard.lost())).collect();
+    for call in &mut waiting {
+        assert!(poll_immediate(call).await.is_none(), "the lock was lost");
+    }
+    let answers = join_all((waiting.len()..count).map(|n| cache.get(format!("key-{n}"), None))).await;
     let refused: Vec<&Error> = answers.iter().filter_map(|answer| answer.as_ref().err()).collect();
     println!("{} of {count} refused: {:?}", refused.len(), refused.first());
+    // Leaves the waiting calls to the host.
+    std::process::exit(0);
 }
 
 /// Passes 64 GiB in one call: 65,536 keys of 1 MiB that share the same memory.

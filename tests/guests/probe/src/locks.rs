@@ -4,6 +4,9 @@ use futures_util::future::join_all;
 
 use crate::bindings::bellwether::core::lock::{Error, Guard, Kind, Lock, Options, Wait};
 
+/// Enough for a hand-off on a busy machine, and too short for the lease to end instead.
+const HAND_OFF: Wait = Wait::UpTo(5_000);
+
 pub(crate) async fn run(args: &[&str]) {
     match args {
         ["open", name] => println!("{:?}", open(name).map(|_| ())),
@@ -47,7 +50,7 @@ async fn life(name: &str) {
     let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
     let fence = guard.fence();
     println!("locked {:?}", lock.is_locked().await);
-    println!("again {:?}", lock.acquire(Wait::UpTo(5)).await.map(|guard| guard.is_some()));
+    println!("again {:?}", lock.acquire(Wait::None).await.map(|guard| guard.is_some()));
     println!("held {:?}", guard.held().await);
     println!("extend {:?}", guard.extend(60_000).await);
     println!("over a lease {:?}", guard.remaining().await.map(|left| left > Some(30_000)));
@@ -57,12 +60,13 @@ async fn life(name: &str) {
     guard.lost().await;
     println!("release {:?}", guard.release().await);
     println!("held {:?}", guard.held().await);
-    // The attempt above has ended, but the store may still give it the lock for a moment.
-    let next = lock.acquire(Wait::UpTo(60_000)).await.unwrap().unwrap();
+    let next = lock.acquire(Wait::None).await.unwrap().expect("a released lock is free at once");
     println!("fence rises {}", next.fence() > fence);
+    // This comes after the release, because the store may still hand the lock to a wait that has just ended.
+    assert!(lock.acquire(Wait::UpTo(5)).await.unwrap().is_none(), "the lock was granted twice");
     drop(next);
     // A dropped guard is released in the background, which notifies the waiter.
-    println!("after drop {:?}", lock.acquire(Wait::UpTo(60_000)).await.map(|guard| guard.is_some()));
+    println!("after drop {:?}", lock.acquire(HAND_OFF).await.map(|guard| guard.is_some()));
 }
 
 async fn wait(name: &str, time: &str) {
@@ -140,5 +144,5 @@ async fn cancel(name: &str) {
         }
     }
     drop(guard);
-    println!("free for others {:?}", lock.acquire(Wait::UpTo(60_000)).await.map(|guard| guard.is_some()));
+    println!("free for others {:?}", lock.acquire(HAND_OFF).await.map(|guard| guard.is_some()));
 }

@@ -16,7 +16,7 @@ use clients::Clients;
 use model::Model;
 use near::Copies;
 use operations::{Operation, operations};
-use proptest::test_runner::{Config, TestRunner};
+use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep};
 
@@ -48,16 +48,17 @@ fn cluster_matches_the_model() {
     matches_model(&cluster.url(), &cluster.primaries().unwrap(), Builder::new_multi_thread().worker_threads(2).enable_all(), 45);
 }
 
+/// Runs until `cases` cases are decided. Another case takes the place of an ambiguous one.
 fn matches_model(url: &str, servers: &[&Server], runtime: &mut Builder, cases: u32) {
     let runtime = runtime.build().unwrap();
     // Each failing case waits for `SOON` when a copy is never invalidated, so shrinking is limited.
     let shrinking = Config { max_shrink_iters: 300, max_shrink_time: 60_000, ..Config::default() };
-    let config = Config { cases, failure_persistence: None, ..shrinking };
+    let config = Config { cases, max_global_rejects: 50 * cases, failure_persistence: None, ..shrinking };
     let mut stores = runtime.block_on(clients::stores(url));
     let counting: Vec<_> = servers.iter().map(|server| Counting::on(server).unwrap()).collect();
     let counting = RefCell::new(counting);
     // Every case has a cache name of its own, because entries of earlier cases stay.
-    let (cases_run, ambiguous) = (AtomicU32::new(0), AtomicU32::new(0));
+    let cases_run = AtomicU32::new(0);
     let outcome = TestRunner::new(config).run(&operations(), |operations| {
         let name = format!("cache {}", cases_run.fetch_add(1, Ordering::Relaxed));
         let clients = Clients::new(&stores, &name);
@@ -66,15 +67,12 @@ fn matches_model(url: &str, servers: &[&Server], runtime: &mut Builder, cases: u
             runtime.block_on(clients.has_near_copies(&mut counting.borrow_mut()));
         }
         if !runtime.block_on(run_case(clients, &operations)) {
-            ambiguous.fetch_add(1, Ordering::Relaxed);
+            return Err(TestCaseError::reject("a slow reply made the case ambiguous"));
         }
         Ok(())
     });
     stores.clear();
     outcome.unwrap();
-    let (cases_run, ambiguous) = (cases_run.into_inner(), ambiguous.into_inner());
-    // On a busy machine most replies are slow. A few cases on each kind of servers are enough, as the store in memory plays all of them.
-    assert!(ambiguous < cases_run * 4 / 5, "{ambiguous} of {cases_run} cases were ambiguous because of slow replies");
 }
 
 /// Runs one case. Returns false if a slow reply made the expected result ambiguous.

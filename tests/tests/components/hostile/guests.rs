@@ -40,8 +40,7 @@ const KINDS: [(&str, &str, End); 19] = [
     ("memory growth", "grow", End::Memory),
     ("memory growth after refusals", "grow-on", End::Deadline),
     ("20,000 open locks", "open 20000", End::Itself(0, "10000 opened, then Error::Limit(")),
-    // How many are in flight at once depends on how fast the store answers. The tests of limits have calls that wait.
-    ("20,000 calls at once", "call 20000", End::Itself(0, "of 20000 refused: ")),
+    ("20,000 calls at once", "call 20000", End::Itself(0, "10000 of 20000 refused: Some(Error::Limit(\"calls in flight")),
     ("64 GiB in one call", "repeat-one-argument", End::Trap("`call_bytes`")),
     ("panic", "panic", End::Trap("unreachable")),
     ("trap", "trap", End::Trap("unreachable")),
@@ -52,8 +51,6 @@ const KINDS: [(&str, &str, End); 19] = [
     ("1,000 locks, then exit", "hold 1000 exit", End::Itself(1, "1000 held")),
     ("1,000 locks, then a trap", "hold 1000 trap", End::Trap("unreachable")),
     ("1,000 locks, then a loop", "hold 1000 loop", End::Deadline),
-    // Here belong, each with the feature that contains it: results beyond the memory limit; connections that are not granted; space in the
-    // store, lock names, leases and output beyond their quotas.
 ];
 
 /// Kinds that Rust cannot express, as core modules with the function `run`.

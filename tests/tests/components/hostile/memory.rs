@@ -1,14 +1,14 @@
-//! The resident memory of this process. Only Linux tells it; elsewhere it is 0, and the tests check everything else.
+//! The resident memory of this process. Only Linux tells it; elsewhere it is `None`.
 
 const MIB: u64 = 1 << 20;
 
 /// The memory now, in MiB.
-pub(super) fn now() -> u64 {
+pub(super) fn now() -> Option<u64> {
     field("VmRSS:")
 }
 
 /// The most memory since [`forget_most`], in MiB.
-pub(super) fn most() -> u64 {
+pub(super) fn most() -> Option<u64> {
     field("VmHWM:")
 }
 
@@ -17,8 +17,9 @@ pub(super) fn forget_most() {
     let _ = std::fs::write("/proc/self/clear_refs", "5");
 }
 
-fn field(name: &str) -> u64 {
+fn field(name: &str) -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let value = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok());
-    value.unwrap_or(0) * 1024 / MIB
+    assert!(value.is_some() || !cfg!(target_os = "linux"), "/proc/self/status has no {name}");
+    value.map(|kib| kib * 1024 / MIB)
 }

@@ -10,6 +10,7 @@ use bellwether::{GuestError, GuestRun, Runtime, RuntimeBuilder};
 use bellwether_tests::Server;
 use tokio::task::JoinHandle;
 
+use super::guests::DEADLINE;
 use super::{child, memory};
 
 const HOSTILE: &str = "hostile:";
@@ -21,13 +22,19 @@ pub(super) const PATIENCE: Duration = Duration::from_mins(2);
 /// How much more memory than at the start may be in use at the end, in MiB. The allocator keeps some for later.
 const KEPT: u64 = 128;
 
+/// How long one hit of the neighbour may take on a machine that does much else.
+const SLOWEST_HIT: Duration = Duration::from_secs(5);
+
+/// How many hits the neighbour needs during an event that lasts for [`DEADLINE`] or longer. An idle machine has time for hundreds.
+const MIN_HITS: usize = 5;
+
 pub(super) struct Platform {
     /// The hostile tenant.
     pub(super) tenant: Runtime,
     neighbour: Neighbour,
     server: Server,
     /// The resident memory before anything hostile happened, in MiB.
-    memory: u64,
+    memory: Option<u64>,
 }
 
 /// A guest that reads an entry all the time, and a lock that is renewed.
@@ -59,12 +66,19 @@ impl Platform {
         memory::forget_most();
         let began = Instant::now();
         let outcome = within(kind, event).await;
-        let time = began.elapsed().as_secs_f64();
+        let (time, served) = (began.elapsed(), self.neighbour.count() - hits);
         within("the cleanup", self.tenant.wait_idle()).await;
-        let (most, then) = (memory::most().saturating_sub(self.memory), memory::now().saturating_sub(self.memory));
+        let growth = |used: Option<u64>| match used.zip(self.memory) {
+            Some((used, start)) => format!("+{} MiB", used.saturating_sub(start)),
+            None => "unknown".to_owned(),
+        };
+        let (most, then) = (growth(memory::most()), growth(memory::now()));
         let hits = self.neighbour.hits_since(hits).await;
-        let slowest = hits.iter().max().unwrap().as_secs_f64() * 1e3;
-        child::print(&format!("| {kind} | {outcome} | {time:.2} s | +{most}, +{then} MiB | {}, {slowest:.0} ms |", hits.len()));
+        let slowest = *hits.iter().max().unwrap();
+        child::print(&format!("| {kind} | {outcome} | {time:.2?} | {most}, {then} | {}, {slowest:.0?} |", hits.len()));
+        assert!(slowest < SLOWEST_HIT, "{kind}: a hit of the neighbour took {slowest:?}");
+        // A neighbour that is held up between two hits has no slow one.
+        assert!(time < DEADLINE || served >= MIN_HITS, "{kind}: the neighbour had {served} hits in {time:?}");
         self.check_keys(kind);
         assert!(self.neighbour.guard.loss().is_none(), "{kind}: the neighbour lost its lock");
     }
@@ -86,13 +100,17 @@ impl Platform {
     /// Ends the process if the memory is back to what it was.
     pub(super) async fn end(self) -> ! {
         self.tenant.wait_idle().await;
-        let returned = async {
-            while memory::now() > self.memory + KEPT {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        let ended = tokio::time::timeout(PATIENCE, returned).await;
-        assert!(ended.is_ok(), "{} MiB are in use, and {} were at the start", memory::now(), self.memory);
+        if let Some(start) = self.memory {
+            let returned = async {
+                while memory::now().unwrap() > start + KEPT {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            };
+            let ended = tokio::time::timeout(PATIENCE, returned).await;
+            assert!(ended.is_ok(), "{} MiB are in use, and {start} were at the start", memory::now().unwrap());
+        } else {
+            child::print("skipped: the check of the memory needs Linux");
+        }
         assert!(!self.neighbour.run.is_finished(), "the neighbour ended: {:?}", self.neighbour.run.await);
         child::end()
     }

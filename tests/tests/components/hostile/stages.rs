@@ -28,7 +28,6 @@ const KINDS: [(&str, &[u8], IsRight); 9] = [
     ("stage: error of 5 MB", b"refuse-long 1000000", |fault| matches!(fault, StageFault::Refused(why) if why.len() < 5000)),
     // The serializer stores the rest, and returns what follows the second `echo` to the reader.
     ("stage: garbage", b"echo echo \xff\xff", |fault| matches!(fault, StageFault::NotCbor(_))),
-    // Here belong: the value of one tenant in the entry of another, two keys with one name, and entries of another build of the stage.
 ];
 
 #[test]
