@@ -40,7 +40,8 @@
 //!
 //! # Features
 //! `redis` (stores on Redis) and `component` (guests and stages as WebAssembly components, run by wasmtime) are on by default. Without
-//! them this is a small library with a store in memory. `http-cache` adds a shared cache for HTTP services (tower, axum, hyper).
+//! them this is a small library with a store in memory. `http` adds guests that handle or send HTTP requests. `http-cache` adds a
+//! shared cache for HTTP services (tower, axum, hyper).
 
 /// The examples of the README are compiled as tests.
 #[cfg(all(doctest, feature = "redis"))]

@@ -1,13 +1,7 @@
 //! Metrics of guests, reported through the [`metrics`](https://docs.rs/metrics) facade.
 //!
-//! | name | | labels | |
-//! | --- | --- | --- | --- |
-//! | `bellwether_guests_running` | gauge | | programs that run, calls of plugins, and HTTP requests that a guest handles |
-//! | `bellwether_guest_runs_total` | counter | `end` | the same, when they have ended |
-//! | `bellwether_guest_run_seconds` | histogram | `end` | how long they took |
-//!
-//! `end`: `returned`, also with an exit status; `trapped`; `memory`, `deadline` or `output` for the limit that was exceeded; `start`, if the
-//! guest could not be started; `cancelled`, if the caller dropped the run.
+//! They count and time runs of programs, calls of plugins, and HTTP requests that guests handle. `docs/operating.md` lists their
+//! names and labels.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;

@@ -1,0 +1,84 @@
+//! What compiling the blocks does not check.
+
+use std::error::Error;
+use std::path::Path;
+use std::{env, fs};
+
+use bellwether::config::{Config, VERSION};
+use bellwether_tests::component;
+use toml::Table;
+
+use crate::markdown::{blocks, parse, root};
+
+#[test]
+fn docs_service_of_the_readme_runs_with_its_plugin_and_serializer() {
+    let directory = tempfile::tempdir().unwrap();
+    for (package, file) in [("example-tickets", "tickets.wasm"), ("example-rmp", "msgpack.wasm")] {
+        fs::copy(component(package).unwrap(), directory.path().join(file)).unwrap();
+    }
+    // The service names its files by relative paths. No other test of this program depends on the working directory.
+    env::set_current_dir(&directory).unwrap();
+    let end = crate::blocks::readme_service::run();
+    env::set_current_dir(root()).unwrap();
+    end.unwrap();
+}
+
+#[test]
+fn docs_components_are_the_code_of_packages_that_build() {
+    for block in blocks("rust").unwrap() {
+        let Some(package) = block.marker("component") else { continue };
+        let directory = root().join(package);
+        let source = fs::read_to_string(directory.join("src/lib.rs")).unwrap();
+        let code = source.lines().skip_while(|line| line.is_empty() || line.starts_with("//!") || line.starts_with("#!["));
+        assert!(code.eq(block.code.lines()), "{} differs from {package}/src/lib.rs", block.location);
+        component(manifest(&directory)["package"]["name"].as_str().unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn docs_toml_blocks_are_valid() {
+    let blocks = blocks("toml").unwrap();
+    assert!(!blocks.is_empty());
+    for block in blocks {
+        check_toml(&block.code).unwrap_or_else(|why| panic!("{}: {why}", block.location));
+    }
+}
+
+#[test]
+fn docs_toml_with_a_mistake_is_refused() {
+    for code in ["[cache", "[cache]\nexpires = '1h'", "[dependencies]\nbellwether = { features = ['wasm'] }"] {
+        assert!(check_toml(code).is_err(), "{code}");
+    }
+}
+
+#[test]
+fn docs_block_cannot_escape_the_tests() {
+    for text in ["```rust,ignore\n```", "```rust ignore\n```", "```rs\n```", "```Rust\n```", "```\n```", "```rust\n"] {
+        assert!(parse("page.md", text).is_err(), "{text}");
+    }
+    let found = parse("page.md", "- item\n  ```rust\n  one\n  ```\n~~~toml\ntwo\n~~~\n").unwrap();
+    let found: Vec<_> = found.iter().map(|block| (block.location.as_str(), block.code.trim())).collect();
+    assert_eq!(found, [("page.md:2", "one"), ("page.md:5", "two")]);
+}
+
+/// A block with `[dependencies]` is a part of a `Cargo.toml`. Every other one is a configuration, whose version may be left out.
+fn check_toml(code: &str) -> Result<(), Box<dyn Error>> {
+    let table: Table = code.parse()?;
+    if let Some(dependencies) = table.get("dependencies") {
+        let host = manifest(&root().join("host"));
+        let features = dependencies.get("bellwether").and_then(|dependency| dependency.get("features")?.as_array());
+        for feature in features.into_iter().flatten() {
+            let known = feature.as_str().and_then(|name| host["features"].get(name));
+            known.ok_or_else(|| format!("bellwether has no feature {feature}"))?;
+        }
+    } else if table.contains_key("version") {
+        Config::parse(code)?;
+    } else {
+        Config::parse(&format!("version = {VERSION}\n{code}"))?;
+    }
+    Ok(())
+}
+
+fn manifest(package: &Path) -> Table {
+    fs::read_to_string(package.join("Cargo.toml")).unwrap().parse().unwrap()
+}
