@@ -176,6 +176,7 @@ struct Computed {
 }
 
 /// Measures a poll.
+#[derive(Clone, Copy)]
 enum Clock {
     Wall(Instant),
     Thread(Duration),
@@ -264,8 +265,9 @@ mod tests {
         let work = async move {
             let first = thread();
             for _ in 0..2 {
-                let began = Instant::now();
-                while began.elapsed() < 4 * BURST {
+                // The processor's time is what counts. On a busy machine, a thread gets only a part of the time that passes.
+                let clock = thread_time().map_or_else(|| Clock::Wall(Instant::now()), Clock::Thread);
+                while clock.elapsed() < 4 * BURST {
                     std::hint::spin_loop();
                 }
                 tokio::task::yield_now().await;
