@@ -31,6 +31,8 @@ fn end(child: Child) {
 #[test]
 fn metrics_of_caches_are_served_while_a_guest_runs() {
     let probe = component::component("test-probe").unwrap();
+    // The wait below is for the metrics, not for the compiler.
+    run(&["compile", probe.to_str().unwrap()]).ok();
     let port = free_port();
     let address = format!("127.0.0.1:{port}");
     let again = ["--repeat", "1000000", "--metrics", &address, "--", "cache", "set", "pages", "key", "value"];

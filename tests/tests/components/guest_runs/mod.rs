@@ -38,7 +38,10 @@ async fn probe() -> (Runtime, Guest) {
 }
 
 async fn load(builder: RuntimeBuilder) -> (Runtime, Guest) {
+    // The first test fills the code cache. The others would each compile the guest at the same time.
+    static COMPILED: std::sync::Once = std::sync::Once::new();
     let runtime = builder.build().await.unwrap();
+    COMPILED.call_once(|| drop(runtime.load(&*PROBE)));
     let guest = runtime.load(&*PROBE).unwrap();
     (runtime, guest)
 }
