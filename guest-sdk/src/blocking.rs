@@ -24,9 +24,8 @@
 
 #[allow(clippy::useless_conversion, reason = "functions that are not awaited borrow what the others own")]
 #[allow(clippy::redundant_closure_for_method_calls, clippy::redundant_closure, reason = "they were asynchronous")]
-mod generated {
-    include!(concat!(env!("OUT_DIR"), "/blocking/mod.rs"));
-}
+#[rustfmt::skip]
+mod generated;
 
 pub use generated::cache::{Cache, Found, Vacancy};
 pub use generated::lock::{Guard, Lock, MultiGuard, MultiLock, RwLock, Semaphore};

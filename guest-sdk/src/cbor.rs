@@ -3,13 +3,12 @@
 //! [`Cache`](crate::Cache) does this by itself. A [`Serializer`](crate::Serializer) works on CBOR, and `get_cbor` and `set_cbor` of a cache
 //! pass it through unchanged.
 
+use bellwether_cbor::{self as codec, Form};
 use serde::Serialize;
 use serde::de::{self, DeserializeOwned};
 
-use self::codec::Form;
 use crate::error::{Error, Result};
 
-mod codec;
 mod values;
 
 pub use ciborium::Value;

@@ -7,9 +7,9 @@ use std::time::Duration;
 /// connections together do not return together.
 pub(crate) fn back_off(failures: u32, random: u64) -> Duration {
     const FIRST: Duration = Duration::from_millis(50);
-    const MOST: Duration = Duration::from_secs(2);
+    const LONGEST_PAUSE: Duration = Duration::from_secs(2);
     let doublings = failures.saturating_sub(1).min(6);
-    jittered((FIRST * (1 << doublings)).min(MOST), random)
+    jittered((FIRST * (1 << doublings)).min(LONGEST_PAUSE), random)
 }
 
 /// A random duration between half of `most` and `most`.

@@ -4,21 +4,27 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde::Deserialize;
 
 /// Cargo's alias that builds all components for tests.
 const COMMAND: &str = "build-test-components";
 
 /// Returns the file of a component, built from the package of this workspace with that name, such as `test-probe` or
-/// `example-lz4`. The first call builds all components for tests, if their source has changed.
+/// `example-lz4`. The first call builds all components for tests, if their source has changed. It does not if
+/// `BELLWETHER_TEST_COMPONENTS` names a directory that has them.
 ///
 /// # Errors
 /// If the package does not build, or the compiler lacks the target.
 pub fn component(package: &str) -> Result<PathBuf> {
     static BUILT: OnceLock<Result<Vec<PathBuf>, String>> = OnceLock::new();
-    let built = BUILT.get_or_init(|| build().map_err(|why| format!("{why:#}"))).as_ref().map_err(|why| anyhow!("{why}"))?;
     let name = package.replace('-', "_");
+    if let Some(directory) = std::env::var_os("BELLWETHER_TEST_COMPONENTS") {
+        let file = Path::new(&directory).join(name).with_extension("wasm");
+        ensure!(file.exists(), "{} is missing: `{COMMAND}` in .cargo/config.toml has to build it", file.display());
+        return Ok(file);
+    }
+    let built = BUILT.get_or_init(|| build().map_err(|why| format!("{why:#}"))).as_ref().map_err(|why| anyhow!("{why}"))?;
     let file = built.iter().find(|file| file.file_stem().is_some_and(|stem| *stem == *name));
     file.cloned().with_context(|| format!("{package} is not among the components that `{COMMAND}` in .cargo/config.toml builds"))
 }

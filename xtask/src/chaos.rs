@@ -6,13 +6,14 @@ use anyhow::Result;
 use clap::Args;
 use xshell::cmd;
 
+use crate::background::Job;
 use crate::steps::Steps;
 use crate::system_packages;
 
 /// The program that does it.
 const PROGRAM: &str = "bellwether-chaos";
 
-/// What the short run among the tests is started with: always the same faults, and about two minutes in all.
+/// What the short run of `release-check` is started with: always the same faults, and about two minutes in all.
 const SHORT: [&str; 4] = ["--seed", "11", "--seconds", "75"];
 
 /// Uses locks from many processes while servers, network and clients are made to fail, and checks what happened.
@@ -60,12 +61,12 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     Ok(cmd!(shell, "cargo run --quiet --package {PROGRAM} -- run {flags...}").run()?)
 }
 
-/// The short run among the tests.
-pub(crate) fn short(steps: &Steps) -> Result<()> {
+/// The short run of `release-check`.
+pub(crate) fn short(steps: &Steps) -> Result<Job> {
     let shell = steps.shell();
     // As a test of it is built, with the features that all tests have: `cargo build` leaves out those that only tests need, and would
     // compile everything once more for the others.
     cmd!(shell, "cargo test --workspace --test plan --no-run").run()?;
     let program = steps.target().join("debug").join(PROGRAM);
-    Ok(cmd!(shell, "{program} run {SHORT...}").run()?)
+    Ok(Job { title: "chaos".to_owned(), commands: vec![cmd!(shell, "{program} run {SHORT...}").into()] })
 }

@@ -9,7 +9,8 @@ use crate::steps::Steps;
 use crate::toolchain::{self, WASM};
 
 /// The packages under `examples/guests` and `examples/stages`.
-pub(crate) const EXAMPLES: [&str; 5] = ["example-licences", "example-backup", "example-msgpack", "example-lz4", "example-tenant"];
+pub(crate) const EXAMPLES: [&str; 6] =
+    ["example-crowd", "example-licences", "example-backup", "example-msgpack", "example-lz4", "example-tenant"];
 
 /// The packages under `tests/bench/components`, and the guests that the bench shares with the tests.
 pub(crate) const BENCH: [&str; 6] = ["bench-stage", "bench-guest", "bench-blocking", "bench-http", "test-hostile", "test-http"];
@@ -55,6 +56,11 @@ pub(crate) fn build(steps: &Steps, packages: &'static [&'static str]) -> Result<
 pub(crate) fn build_for_tests(steps: &Steps) -> Result<()> {
     let shell = steps.shell();
     Ok(cmd!(shell, "cargo build-test-components").run()?)
+}
+
+/// The variable that tells a test where [`build_for_tests`] has put the components, so that it need not call cargo.
+pub(crate) fn built_for_tests(steps: &Steps) -> (&'static str, PathBuf) {
+    ("BELLWETHER_TEST_COMPONENTS", steps.target().join(WASM).join("debug"))
 }
 
 fn size(file: &Path) -> Result<u64> {

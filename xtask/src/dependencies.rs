@@ -9,29 +9,34 @@ use crate::steps::Steps;
 /// The version of cargo-deny that is installed if there is none.
 const VERSION: &str = "0.19.0";
 
+const LICENCES: &str = "licences and sources";
+const ADVISORIES: &str = "advisories";
+
 /// Checks the dependencies by the rules of `deny.toml`.
 pub(crate) fn check(steps: &Steps) -> Result<()> {
     let shell = steps.shell();
+    let skip = |titles: &[&str], why: &str| {
+        for title in titles {
+            steps.skip(title, why);
+        }
+        Ok(())
+    };
     let program = if steps.works("cargo-deny", &["--version"]) {
         "cargo-deny".into()
     } else if conda::installer(steps).is_some() {
         conda::program(steps, "cargo-deny", VERSION, "cargo-deny")?
     } else {
-        Steps::note(&format!("left out, because cargo-deny is missing: `cargo install cargo-deny`, or {}", conda::NO_INSTALLER));
-        return Ok(());
+        let why = format!("cargo-deny is missing: run `cargo install cargo-deny`, or {}", conda::NO_INSTALLER);
+        return skip(&[LICENCES, ADVISORIES], &why);
     };
     // Building fetches only what this system needs, but the check reads the manifests of all.
     if cmd!(shell, "cargo fetch --locked --quiet").quiet().ignore_stderr().run().is_err() {
-        Steps::note("left out, because the crates that other systems need cannot be fetched");
-        return Ok(());
+        return skip(&[LICENCES, ADVISORIES], "the crates that other systems need cannot be fetched: try `cargo fetch --locked`");
     }
-    cmd!(shell, "{program} --offline check bans licenses sources").run()?;
+    steps.step(LICENCES, || Ok(cmd!(shell, "{program} --offline check bans licenses sources").run()?))?;
     // The database is a repository, which has to be reached or known from an earlier run.
     if cmd!(shell, "{program} fetch db").quiet().ignore_stderr().run().is_err() {
-        Steps::note(
-            "advisories are left out, because their database cannot be fetched: `cargo deny check advisories` checks them",
-        );
-        return Ok(());
+        return skip(&[ADVISORIES], "their database cannot be fetched: try `cargo deny fetch db`");
     }
-    Ok(cmd!(shell, "{program} check --disable-fetch advisories").run()?)
+    steps.step(ADVISORIES, || Ok(cmd!(shell, "{program} check --disable-fetch advisories").run()?))
 }

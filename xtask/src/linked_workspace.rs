@@ -41,6 +41,8 @@ pub(crate) fn create(steps: &Steps, workspace: &Path, further: &[String], overri
             *path = format!("{MEMBERS}/{}", path.as_str().unwrap_or_default()).into();
         }
     }
+    // Nobody edits these sources, so the data for incremental builds would only cost time.
+    section(section(&mut manifest, "profile")?, "dev")?.insert("incremental".into(), false.into());
     manifest.insert("patch".to_owned(), overrides.into());
     write(&workspace.join("Cargo.toml"), &toml::to_string(&manifest)?)?;
     write(&workspace.join("Cargo.lock"), &fs::read_to_string(root.join("Cargo.lock"))?)
@@ -53,4 +55,24 @@ pub(crate) fn write(file: &Path, text: &str) -> Result<()> {
     }
     fs::create_dir_all(file.parent().unwrap_or(file))?;
     fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// Writes files of a commit into a directory. They get the date of the commit each time, so cargo compiles them only once.
+pub(crate) fn extract(steps: &Steps, commit: &str, paths: &[&str], to: &Path) -> Result<()> {
+    let shell = steps.shell();
+    shell.create_dir(to)?;
+    let archive = cmd!(shell, "git archive {commit} {paths...}").quiet().output()?.stdout;
+    Ok(cmd!(shell, "tar -xf - -C {to}").stdin(archive).quiet().run()?)
+}
+
+/// Reads a manifest, and gives its package another name. Members of a workspace need different names.
+pub(crate) fn renamed_manifest(file: &Path, name: &str) -> Result<Table> {
+    let mut manifest = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?.parse()?;
+    section(&mut manifest, "package")?.insert("name".into(), name.into());
+    Ok(manifest)
+}
+
+/// A table of a manifest.
+pub(crate) fn section<'a>(manifest: &'a mut Table, name: &str) -> Result<&'a mut Table> {
+    manifest.get_mut(name).and_then(Value::as_table_mut).with_context(|| format!("a manifest has no [{name}]"))
 }

@@ -5,26 +5,30 @@ use std::os::unix::process::CommandExt as _;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 
+mod background;
 mod bench;
 mod chaos;
+mod compatibility;
 mod components;
 mod conda;
 mod demo;
 mod dependencies;
 mod fuzz;
-mod guest_bindings;
 mod linked_workspace;
 mod package;
 mod quick;
 mod redis;
+mod release_check;
+mod report;
 mod servers;
 mod soak;
 mod steps;
 mod system_packages;
+mod systems;
 mod templates;
 mod test;
+mod test_programs;
 mod toolchain;
-mod wit;
 
 /// The chores of this workspace.
 #[derive(Debug, Parser)]
@@ -36,8 +40,8 @@ struct Args {
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask demo                                  the example application, cold and warm; needs nothing but rustup
-  cargo xtask demo --store redis://127.0.0.1:6379   the same on a server: two processes share one cache
+  cargo xtask demo                                  a stampede, a lock and a stage component, in numbers
+  cargo xtask demo --store redis://127.0.0.1:6379   the same on a server
   cargo xtask redis --cluster                       a local Redis Cluster to try things with, until Ctrl-C
   cargo xtask bench cache --json                    speed of caches against plain commands, as JSON lines
   cargo xtask bench herd --rounds 5                 how often four processes compute an expired value, and how long they wait
@@ -46,12 +50,17 @@ Examples:
   cargo xtask fuzz --seconds 60                     the readers of stored bytes, with input from libFuzzer
   cargo xtask test --servers                        stores, locks and caches on Redis 6.2 and 8.8 and on Valkey 9.1
   cargo xtask quick lock::                          unit tests of the library whose name contains this, without wasmtime
-  cargo xtask test                                  everything that must pass before a change is merged";
+  cargo xtask test                                  formatting, lints and all tests
+  cargo xtask release-check --strict                the slower checks, of which none may be skipped";
 
 #[derive(Debug, Subcommand)]
 enum Chore {
     Demo(demo::Options),
     Test(test::Options),
+    ReleaseCheck(release_check::Options),
+    /// Checks that programs which were written for a release still compile.
+    Compatibility,
+    Systems(systems::Options),
     Quick(quick::Options),
     Redis(redis::Options),
     Bench(bench::Options),
@@ -63,7 +72,7 @@ enum Chore {
     /// Builds the example guests and stages as WebAssembly components.
     Components,
     Templates(templates::Options),
-    /// Regenerates `wit/sync` and the bindings for guests after a change in `wit`.
+    /// Writes the generated files, after a change in `wit/` or in the SDK's locks and caches.
     Wit,
 }
 
@@ -74,6 +83,9 @@ fn main() -> anyhow::Result<()> {
     match args.chore {
         Chore::Demo(options) => demo::run(&steps, &options),
         Chore::Test(options) => test::run(&steps, &options),
+        Chore::ReleaseCheck(options) => release_check::run(&steps, &options),
+        Chore::Compatibility => steps.finish(compatibility::run(&steps), false),
+        Chore::Systems(options) => steps.finish(systems::run(&steps, &options), false),
         Chore::Quick(options) => quick::run(&steps, &options),
         Chore::Bench(options) => bench::run(&steps, &options),
         Chore::Chaos(options) => chaos::run(&steps, &options),
@@ -81,8 +93,8 @@ fn main() -> anyhow::Result<()> {
         Chore::Fuzz(options) => fuzz::run(&steps, &options),
         Chore::Redis(options) => redis::run(&steps, &options),
         Chore::Package => package::run(&steps),
-        Chore::Templates(options) => templates::run(&steps, &options),
-        Chore::Wit => wit::run(&steps),
+        Chore::Templates(options) => steps.finish(templates::run(&steps, &options), false),
+        Chore::Wit => Ok(xshell::cmd!(steps.shell(), "cargo run --quiet --package xtask-generate").run()?),
         Chore::Components => components::build(&steps, &components::EXAMPLES).map(|built| {
             for (_, file) in built.all() {
                 println!("{}", file.display());
@@ -91,7 +103,8 @@ fn main() -> anyhow::Result<()> {
     }
 }
 
-/// Continues as the same program without the variables that `cargo run` has set for it. Build scripts depend on some of them: with them, cargo would compile a part of the dependencies again after each change between `cargo xtask` and `cargo test`.
+/// Continues as the same program without the variables that `cargo run` has set for it. Build scripts depend on some of them:
+/// with them, cargo would compile a part of the dependencies again after each change between `cargo xtask` and `cargo test`.
 fn without_cargos_variables() -> anyhow::Result<()> {
     let set: Vec<_> = std::env::vars_os()
         .map(|(name, _)| name)

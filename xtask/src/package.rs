@@ -12,10 +12,19 @@ use crate::steps::Steps;
 use crate::toolchain::{self, WASM};
 
 /// The packages that are published, with their directories in the workspace.
-const PUBLISHED: [(&str, &str); 3] = [("bellwether", "host"), ("bellwether-guest", "guest-sdk"), ("bellwether-cli", "cli")];
+const PUBLISHED: [(&str, &str); 5] = [
+    ("bellwether", "host"),
+    ("bellwether-cbor", "host/cbor"),
+    ("bellwether-wasi", "host/wasi"),
+    ("bellwether-guest", "guest-sdk"),
+    ("bellwether-cli", "cli"),
+];
 
 /// What each of them has to contain besides its code.
-const CONTENTS: [&str; 4] = ["README.md", "LICENSE-APACHE", "LICENSE-MIT", "wit/worlds.wit"];
+const LICENCES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
+
+/// What the packages that users depend on have to contain too.
+const MANUAL: [&str; 2] = ["README.md", "wit/worlds.wit"];
 
 /// The guest of the README of `bellwether-guest`.
 const GUEST: &str = "readme-guest";
@@ -28,7 +37,15 @@ pub(crate) fn run(steps: &Steps) -> Result<()> {
         let shell = steps.shell();
         let packages = PUBLISHED.iter().flat_map(|(package, _)| ["--package", package]);
         cmd!(shell, "cargo package --quiet --offline --allow-dirty --no-verify {packages...}").run()?;
-        PUBLISHED.iter().try_for_each(|(package, directory)| unpack(steps, package, &members.join(directory)))
+        for (package, directory) in PUBLISHED {
+            let to = members.join(directory);
+            unpack(steps, package, &to)?;
+            let manual: &[&str] = if directory.starts_with("host/") { &[] } else { &MANUAL };
+            for file in LICENCES.iter().chain(manual) {
+                ensure!(to.join(file).is_file(), "the package {package} has no {file}");
+            }
+        }
+        Ok(())
     })?;
     steps.step("building the packed crates", || {
         toolchain::ensure_wasm(steps)?;
@@ -46,7 +63,7 @@ pub(crate) fn run(steps: &Steps) -> Result<()> {
         let program = steps.target().join("debug/bellwether");
         let guest = steps.target().join(WASM).join("debug/readme_guest.wasm");
         let printed = cmd!(shell, "{program} run --store memory: --repeat 2 {guest}").quiet().ignore_stderr().read()?;
-        ensure!(printed.lines().eq(["the report is written", "all is well (from the cache)"]), "the guest printed {printed:?}");
+        ensure!(printed.lines().eq(["writing the report", "all is well", "all is well"]), "the guest printed {printed:?}");
         Ok(())
     })
 }
@@ -64,9 +81,6 @@ fn unpack(steps: &Steps, package: &str, to: &Path) -> Result<()> {
     shell.create_dir(to)?;
     // All files of a package have the same old date, by which cargo would not notice that one has changed.
     cmd!(shell, "tar -xzmf {packed} -C {to} --strip-components 1").quiet().run()?;
-    for file in CONTENTS {
-        ensure!(to.join(file).is_file(), "the package {package} has no {file}");
-    }
     Ok(fs::write(last, bytes)?)
 }
 

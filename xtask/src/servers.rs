@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use xshell::cmd;
 
+use crate::background::Job;
 use crate::steps::Steps;
-use crate::{conda, test};
+use crate::{conda, test, test_programs};
 
 /// A server that conda-forge has built.
 struct Server {
@@ -30,9 +31,9 @@ const SERVERS: [Server; 3] = [
 ];
 
 /// The program that has the tests: `tests/tests/all`.
-const PROGRAM: [&str; 3] = ["--workspace", "--test", "all"];
+const PROGRAM: [&str; 2] = ["--test", "all"];
 
-/// The modules of it that run on the oldest and the newest version whenever everything is tested.
+/// The modules of it that run on the oldest and the newest version in `release-check`.
 const ALWAYS: [&str; 3] = ["store_suite::", "lock_scripts::", "lock_redis::"];
 
 /// The modules that run on all versions with `--servers`.
@@ -49,41 +50,37 @@ const ALL: [&str; 8] = [
 
 /// Runs the tests of stores, locks, tags and near caches on all versions; with a name, only those that contain it in theirs.
 pub(crate) fn test_all(steps: &Steps, name: Option<&str>) -> Result<()> {
-    let Some(name) = name else { return SERVERS.iter().try_for_each(|server| server.test(steps, &ALL)) };
-    let mut tests = test::names(steps, &PROGRAM, &[name])?;
+    let Some(name) = name else { return SERVERS.iter().try_for_each(|server| server.job(steps, &ALL)?.run(steps)) };
+    let mut tests = test::names(steps, &[&["--workspace"], &PROGRAM[..]].concat(), &[name])?;
     tests.retain(|test| ALL.iter().any(|module| test.starts_with(module)));
     ensure!(!tests.is_empty(), "no test that runs on other versions of the server has {name:?} in its name");
     let exactly: Vec<_> = std::iter::once("--exact").chain(tests.iter().map(String::as_str)).collect();
-    SERVERS.iter().try_for_each(|server| server.test(steps, &exactly))
+    SERVERS.iter().try_for_each(|server| server.job(steps, &exactly)?.run(steps))
 }
 
-/// Runs the tests of stores and locks on the oldest and the newest version, if they can be installed.
-pub(crate) fn test_ends(steps: &Steps) -> Result<()> {
+/// The tests of stores and locks on the oldest and the newest version, if they can be installed.
+pub(crate) fn oldest_and_newest(steps: &Steps) -> Result<Vec<Job>> {
     if conda::installer(steps).is_none() {
-        Steps::note(&format!("other versions of the server are left out: {}", conda::NO_INSTALLER));
-        return Ok(());
+        steps.skip("tests on other servers", conda::NO_INSTALLER);
+        return Ok(Vec::new());
     }
     let [oldest, .., newest] = &SERVERS;
-    [oldest, newest].iter().try_for_each(|server| server.test(steps, &ALWAYS))
+    [oldest, newest].iter().map(|server| server.job(steps, &ALWAYS)).collect()
 }
 
 impl Server {
-    fn test(&self, steps: &Steps, tests: &[&str]) -> Result<()> {
-        steps.step(&format!("tests on {}", self.name()), || {
-            let directory = self.fetch(steps)?;
-            let shell = steps.shell();
-            let path = std::env::var_os("PATH").unwrap_or_default();
-            let path = std::env::join_paths(std::iter::once(directory).chain(std::env::split_paths(&path)))?;
-            // Only the tests get this PATH: build scripts look at it, and cargo would compile everything again for another one.
-            let runner = format!("target.'cfg(all())'.runner = ['env', 'PATH={}']", path.display());
-            // The same packages as in all other steps, so that nothing is compiled again.
-            let mut command = cmd!(shell, "cargo test {PROGRAM...} --config {runner} -- {tests...}");
-            if let Some((test, why)) = self.left_out {
-                Steps::note(&format!("without {test}: {why}"));
-                command = command.args(["--skip", test]);
+    fn job(&self, steps: &Steps, tests: &[&str]) -> Result<Job> {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let path = std::env::join_paths(std::iter::once(self.fetch(steps)?).chain(std::env::split_paths(&path)))?;
+        let mut commands: Vec<_> = test_programs::build(steps, &PROGRAM)?.iter().map(|program| program.command(steps)).collect();
+        for command in &mut commands {
+            command.env("PATH", &path).args(tests);
+            if let Some((test, why)) = self.left_out.filter(|(test, _)| tests.iter().any(|wanted| test.starts_with(wanted))) {
+                Steps::note(&format!("{} runs without {test}: {why}", self.name()));
+                command.args(["--skip", test]);
             }
-            Ok(command.run()?)
-        })
+        }
+        Ok(Job { title: format!("tests on {}", self.name()), commands })
     }
 
     /// The directory that has this server as `redis-server`, and nothing else. Installs it if need be.

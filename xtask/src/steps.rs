@@ -2,17 +2,22 @@
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 use xshell::{Shell, cmd};
 
-/// Runs the steps of one chore.
+use crate::report::{Outcome, Report, in_words};
+
+/// Runs the steps of one chore. Clones share the report.
+#[derive(Clone)]
 pub(crate) struct Steps {
     shell: Shell,
     target: PathBuf,
     began: Instant,
     colours: bool,
+    report: Arc<Mutex<Report>>,
 }
 
 impl Steps {
@@ -32,7 +37,7 @@ impl Steps {
             .context("this program is not in a target directory: start it as `cargo xtask`")?
             .to_owned();
         let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
-        Ok(Self { shell, target, began: Instant::now(), colours })
+        Ok(Self { shell, target, began: Instant::now(), colours, report: Arc::default() })
     }
 
     /// Runs commands from the workspace's root.
@@ -47,11 +52,34 @@ impl Steps {
 
     /// Announces a step and runs it; its failure is named after it.
     pub(crate) fn step<T>(&self, title: &str, step: impl FnOnce() -> Result<T>) -> Result<T> {
+        // A step on another thread may have failed.
+        self.report().verdict(false)?;
         self.say(title);
         let began = Instant::now();
-        let done = step().with_context(|| format!("failed: {title}"))?;
-        eprintln!("    {}", in_words(began.elapsed()));
-        Ok(done)
+        let done = step().with_context(|| format!("failed: {title}"));
+        let time = began.elapsed();
+        self.report().add(title, if done.is_ok() { Outcome::Passed(time) } else { Outcome::Failed(time) });
+        Self::note(&format!("{title}: {}", in_words(time)));
+        done
+    }
+
+    /// Notes a step that cannot run here.
+    pub(crate) fn skip(&self, title: &str, why: &str) {
+        self.say(&format!("skipped {title}: {why}"));
+        self.report().add(title, Outcome::Skipped(why.to_owned()));
+    }
+
+    /// Ends a run of checks with the table of its steps. With `strict`, a skipped step is an error.
+    pub(crate) fn finish(&self, result: Result<()>, strict: bool) -> Result<()> {
+        self.say(&format!("the run took {}", self.elapsed()));
+        eprint!("{}", self.report());
+        result?;
+        self.say(&self.report().verdict(strict)?);
+        Ok(())
+    }
+
+    fn report(&self) -> MutexGuard<'_, Report> {
+        self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Prints a headline.
@@ -74,13 +102,5 @@ impl Steps {
     pub(crate) fn works(&self, program: &str, args: &[&str]) -> bool {
         let command = cmd!(self.shell, "{program} {args...}").quiet().ignore_status().ignore_stderr();
         command.output().is_ok_and(|output| output.status.success())
-    }
-}
-
-fn in_words(time: Duration) -> String {
-    match time.as_secs() {
-        0 => format!("{} ms", time.as_millis()),
-        seconds @ 1..60 => format!("{seconds} s"),
-        seconds => format!("{} min {} s", seconds / 60, seconds % 60),
     }
 }

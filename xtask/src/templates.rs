@@ -1,6 +1,6 @@
-//! Components as `bellwether new` begins them: tested, built and checked.
+//! Components as `bellwether new` creates them: tested, built and checked.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Args;
 use xshell::cmd;
 
@@ -9,7 +9,8 @@ use crate::toolchain::{self, WASM};
 
 /// Tests, builds and checks the components that `bellwether new` creates.
 ///
-/// Those in other languages than Rust need its tools, as the page `docs/languages.md` says. A language without them is left out, which is printed.
+/// Those in other languages than Rust need its tools, as the page `docs/languages.md` says.
+/// A language without them is skipped.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Options {
     /// Builds all kinds in all languages. By default all in Rust, and a serializer in the others, whose other kinds are only tested.
@@ -73,7 +74,8 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     shell.remove_path(&folder)?;
     shell.create_dir(&folder)?;
     let program = steps.target().join("debug/bellwether");
-    ensure!(program.exists(), "the program is missing: run `cargo build --workspace`");
+    // As its tests are built, with the same features.
+    steps.step("building the program", || Ok(cmd!(shell, "cargo test --workspace --test cli --no-run").run()?))?;
     let create = |language: &str, kind: &str| {
         let component = folder.join(format!("{language}-{kind}"));
         cmd!(shell, "{program} new {kind} {component} --language {language}").quiet().ignore_stdout().run()?;
@@ -85,6 +87,8 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
         // They have the same dependencies.
         let target = steps.target().join("templates-target");
         let _target = shell.push_env("CARGO_TARGET_DIR", &target);
+        let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
+        let _faster = faster.map(|(name, value)| shell.push_env(name, value));
         for kind in KINDS {
             let _there = shell.push_dir(create("rust", kind)?);
             cmd!(shell, "cargo test --quiet").run()?;
@@ -95,11 +99,12 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     })?;
 
     for Language { name: language, tools, installed, install, test, build } in &OTHERS {
+        let title = format!("new components in {language}");
         if let Some(missing) = tools.iter().find(|tool| !steps.works(tool, &["--version"])) {
-            Steps::note(&format!("no components in {language}: {missing} is missing"));
+            steps.skip(&title, &format!("{missing} is missing: install it"));
             continue;
         }
-        steps.step(&format!("new components in {language}"), || {
+        steps.step(&title, || {
             let [first, ..] = KINDS;
             let installed = folder.join(format!("{language}-{first}")).join(installed);
             for kind in KINDS {

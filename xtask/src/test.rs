@@ -1,38 +1,28 @@
-//! Everything that must pass before a change is merged.
+//! Formatting, lints and all tests.
 
 use anyhow::{Result, ensure};
 use clap::Args;
 use xshell::cmd;
 
+use crate::background::{self, Job};
 use crate::steps::Steps;
-use crate::{chaos, components, dependencies, servers, soak, system_packages, toolchain};
+use crate::{components, servers, system_packages, test_programs, toolchain};
 
-/// Checks everything: format, clippy, tests, documentation.
+/// The test programs that are steps of their own, because they take long.
+const SUITES: [(&str, &str); 3] =
+    [("all", "tests with servers"), ("cli", "tests of the command line"), ("components", "tests of components")];
+
+/// Checks formatting and lints, and runs all tests.
 ///
-/// Runs, in this order, and stops at the first failure:
-///
-///   1. rustfmt, as a check
-///   2. the licences, sources and known faults of all dependencies, if cargo-deny is there or conda can install it
-///   3. clippy over every target of the workspace, warnings denied
-///   4. the library with fewer features, and the bench with its peers
-///   5. the components that tests run, for wasm32-wasip2
-///   6. all tests: of units, across crates, of real servers, and of the documentation
-///   7. new components in all languages whose tools are there: created, tested, built and checked
-///   8. the packages: packed, built elsewhere, and used
-///   9. the tests of stores and locks on the oldest and the newest server, if micromamba, mamba or conda can install them
-///  10. locks under faults, for two minutes
-///  11. a service on healthy servers, for a minute
-///  12. rustdoc, warnings denied
+/// Clippy runs while the tests wait for their servers. The run ends with a table of its steps. `release-check` has the slower checks.
 ///
 /// What is missing is added first: the wasm target, rustfmt and clippy by rustup; redis-server, python3's venv and libfaketime by the
 /// system's package manager, if this user is root or sudo asks for no password. If not, the one command to run is printed.
 ///
 /// With a name, only the tests that have it in theirs run, and none of the other steps. All tests are built for that.
 ///
-/// The tests run by `cargo test` and not by cargo-nextest, which starts a process for each test. Tests of one process share components and
-/// compiled code.
+/// cargo-nextest is not used, because it starts a process for each test. Tests of one process share servers and compiled code.
 #[derive(Debug, Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Options {
     /// Runs only the tests whose name contains this, and fails if there are none.
     name: Option<String>,
@@ -41,21 +31,23 @@ pub(crate) struct Options {
     /// are installed under `target/` from conda-forge, which needs micromamba, mamba or conda.
     #[arg(long)]
     servers: bool,
+
+    /// Fails if a step is skipped.
+    #[arg(long)]
+    strict: bool,
 }
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let name = options.name.as_deref();
-    if options.servers {
-        system_packages::ensure_all(steps)?;
-        servers::test_all(steps, name)?;
+    let result = if options.servers {
+        system_packages::ensure_all(steps).and_then(|()| servers::test_all(steps, name))
     } else if let Some(name) = name {
-        run_named(steps, &["--workspace", "--tests"], name)?;
+        steps.step(&format!("tests named {name}"), || run_named(steps, &["--workspace", "--tests"], name))
     } else {
-        run_all(steps)?;
-    }
-    steps.say(&format!("all passed in {}", steps.elapsed()));
-    Ok(())
+        run_all(steps)
+    };
+    steps.finish(result, options.strict)
 }
 
 /// Runs the tests of these targets whose name contains this.
@@ -82,26 +74,19 @@ fn run_all(steps: &Steps) -> Result<()> {
     })?;
     let shell = steps.shell();
     steps.step("rustfmt", || Ok(cmd!(shell, "cargo fmt --all --check").run()?))?;
-    steps.step("dependencies", || dependencies::check(steps))?;
-    // Clippy, tests and rustdoc select the same packages and profile, so that no dependency is compiled for two sets of features.
-    steps.step("clippy", || Ok(cmd!(shell, "cargo clippy --workspace --all-targets -- --deny warnings").run()?))?;
-    steps.step("the library without components, and without Redis", || {
-        for features in ["redis,http-cache", "redis", ""] {
-            cmd!(shell, "cargo check --package bellwether --no-default-features --features {features}").run()?;
-        }
-        Ok(())
-    })?;
-    steps.step("the bench with its peers, and without components", || {
-        let clippy = cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
-        Ok(clippy.args(["--", "--deny", "warnings"]).run()?)
-    })?;
-    steps.step("components for the tests", || components::build_for_tests(steps))?;
-    steps.step("tests", || Ok(cmd!(shell, "cargo test --workspace").run()?))?;
-    crate::templates::run(steps, &crate::templates::Options::default())?;
-    crate::package::run(steps)?;
-    servers::test_ends(steps)?;
-    steps.step("locks under faults", || chaos::short(steps))?;
-    steps.step("a service on healthy servers", || soak::short(steps))?;
-    let deny = "--deny warnings";
-    steps.step("rustdoc", || Ok(cmd!(shell, "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", deny).run()?))
+    steps.step("building the components", || components::build_for_tests(steps))?;
+    let mut programs = steps.step("building the tests", || test_programs::build(steps, &[]))?;
+    let mut jobs = Vec::new();
+    for (name, title) in SUITES {
+        let commands: Vec<_> = programs.extract_if(.., |program| program.name == name).map(|it| it.command(steps)).collect();
+        ensure!(!commands.is_empty(), "there is no test program {name}");
+        jobs.push(Job { title: title.to_owned(), commands });
+    }
+    let commands = programs.iter().map(|program| program.command(steps)).collect();
+    jobs.insert(0, Job { title: "tests of units, examples and docs".to_owned(), commands });
+    background::run_beside(steps, jobs, |steps| {
+        let shell = steps.shell();
+        steps.step("clippy", || Ok(cmd!(shell, "cargo clippy --workspace --all-targets -- --deny warnings").run()?))?;
+        steps.step("examples in doc comments", || Ok(cmd!(shell, "cargo test --workspace --doc").run()?))
+    })
 }

@@ -10,15 +10,20 @@ pub(crate) const WASM: &str = "wasm32-wasip2";
 
 /// Adds the target of guests and stages.
 pub(crate) fn ensure_wasm(steps: &Steps) -> Result<()> {
+    ensure_target(steps, WASM)
+}
+
+/// Adds a target.
+pub(crate) fn ensure_target(steps: &Steps, target: &str) -> Result<()> {
     let shell = steps.shell();
-    let libraries = cmd!(shell, "rustc --print target-libdir --target {WASM}")
+    let libraries = cmd!(shell, "rustc --print target-libdir --target {target}")
         .quiet()
         .read()
-        .context("rustc does not know wasm32-wasip2: update it")?;
+        .with_context(|| format!("rustc does not know {target}: update it"))?;
     if shell.path_exists(libraries.trim()) {
         return Ok(());
     }
-    add(steps, "target", &[WASM])
+    add(steps, "target", &[target])
 }
 
 /// Adds rustfmt and clippy.

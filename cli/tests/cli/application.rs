@@ -1,4 +1,4 @@
-//! The example application with all three component stages, as `cargo xtask demo` runs it, on every kind of store.
+//! The example application with all three component stages, on every kind of store.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! Caches, shared by all processes that open them by the same name.
 
-// `build.rs` makes the caches of `crate::blocking` from this directory. Functions that are awaited take their arguments by value, and the
-// others borrow them, so `into` and `list!` convert to either.
+// `cargo xtask wit` makes the caches of `crate::blocking` from `src/cache`. Functions that are awaited take their arguments
+// by value, and the others borrow them, so `into` and `list!` convert to either.
 
 use std::fmt;
 use std::rc::Rc;

@@ -6,10 +6,10 @@ use std::any::type_name;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bellwether_cbor::{self as codec, Form};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::codec::{self, Form};
 use super::{Value, encode_error};
 use crate::error::{Error, Result};
 

@@ -12,3 +12,11 @@ macro_rules! list {
     };
 }
 pub(crate) use list;
+
+/// A sentence in the documentation of functions that wait for a lock.
+macro_rules! while_waiting {
+    () => {
+        "Dropping the call withdraws it."
+    };
+}
+pub(crate) use while_waiting;

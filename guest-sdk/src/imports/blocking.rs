@@ -16,3 +16,11 @@ macro_rules! list {
 pub(crate) use super::asynchronous::list;
 #[cfg(target_family = "wasm")]
 pub(crate) use list;
+
+/// A sentence in the documentation of functions that wait for a lock.
+macro_rules! while_waiting {
+    () => {
+        "The guest does nothing else meanwhile."
+    };
+}
+pub(crate) use while_waiting;

@@ -1,6 +1,6 @@
 //! Locks that exclude each other across processes, machines and languages.
 
-// `build.rs` makes the locks of `crate::blocking` from this directory.
+// `cargo xtask wit` makes the locks of `crate::blocking` from `src/lock`.
 
 use std::time::Duration;
 
@@ -50,7 +50,8 @@ impl Lock {
         &self.name
     }
 
-    /// Acquires the lock, and waits as long as that takes. Dropping the call withdraws it.
+    /// Acquires the lock, and waits as long as that takes.
+    #[doc = crate::imports::asynchronous::while_waiting!()]
     ///
     /// # Errors
     /// [`Error::Unavailable`] if the store cannot be reached.

@@ -44,7 +44,8 @@ impl MultiLock {
         &self.names
     }
 
-    /// Acquires all of the locks, and waits as long as that takes. Dropping the call withdraws it.
+    /// Acquires all of the locks, and waits as long as that takes.
+    #[doc = crate::imports::asynchronous::while_waiting!()]
     ///
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.

@@ -46,7 +46,8 @@ impl RwLock {
         &self.name
     }
 
-    /// Acquires the lock for reading, and waits as long as that takes. Dropping the call withdraws it.
+    /// Acquires the lock for reading, and waits as long as that takes.
+    #[doc = crate::imports::asynchronous::while_waiting!()]
     ///
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
@@ -70,7 +71,8 @@ impl RwLock {
         self.take(false, Wait::UpTo(millis(time))).await
     }
 
-    /// Acquires the lock for writing, and waits as long as that takes. Dropping the call withdraws it.
+    /// Acquires the lock for writing, and waits as long as that takes.
+    #[doc = crate::imports::asynchronous::while_waiting!()]
     ///
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.

@@ -47,7 +47,8 @@ impl Semaphore {
         &self.name
     }
 
-    /// Acquires a permit, and waits as long as that takes. Dropping the call withdraws it.
+    /// Acquires a permit, and waits as long as that takes.
+    #[doc = crate::imports::asynchronous::while_waiting!()]
     ///
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.

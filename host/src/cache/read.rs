@@ -378,24 +378,29 @@ fn deduplicate(keys: Vec<String>) -> (Vec<String>, Option<Vec<usize>>) {
 pub(crate) struct UndeliveredRead<T> {
     value: T,
     claims: Option<(Cache, Vec<ClaimGuard>)>,
-    _reserved: Reservation,
+    reserved: Reservation,
 }
 
 #[cfg(any(test, feature = "component"))]
 impl<T> UndeliveredRead<T> {
     pub(super) fn new(value: T, cache: &Cache, claims: Vec<ClaimGuard>, reserved: Reservation) -> Self {
         let claims = (!claims.is_empty()).then(|| (cache.clone(), claims));
-        Self { value, claims, _reserved: reserved }
+        Self { value, claims, reserved }
     }
 
     pub(crate) fn take(self) -> T {
-        let Self { value, claims, .. } = self;
+        self.take_reserved().0
+    }
+
+    /// The same for a result that is copied to the guest later: see [`Reservation::attach`].
+    pub(crate) fn take_reserved(self) -> (T, Reservation) {
+        let Self { value, claims, reserved } = self;
         if let Some((cache, claims)) = claims {
             for claim in claims {
                 cache.accept_claim(claim);
             }
         }
-        value
+        (value, reserved)
     }
 }
 

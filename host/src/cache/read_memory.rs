@@ -36,13 +36,13 @@ pub(super) struct ReadMemory {
 
 /// The memory that one read has reserved, until this is dropped.
 #[derive(Debug, Default)]
-pub(super) struct Reservation {
+pub(crate) struct Reservation {
     /// `None` for callers without a limit, which reserve nothing.
     memory: Option<Arc<ReadMemory>>,
     permit: Option<OwnedSemaphorePermit>,
 }
 
-/// A stale value, and the memory that is reserved for it.
+/// A value, and the memory that is reserved for it.
 struct Kept {
     bytes: Bytes,
     _permit: OwnedSemaphorePermit,
@@ -128,6 +128,16 @@ impl Reservation {
         match bytes / UNIT {
             0 => self.permit = None,
             units => drop(permit.split(permit.num_permits().saturating_sub(units))),
+        }
+    }
+
+    /// Moves all that is reserved to a value, until that is dropped. Wasmtime queues the results of concurrent calls before it
+    /// copies them to the guest, and they have to count meanwhile. The first value of a result keeps the memory for all of them.
+    #[cfg(any(test, feature = "component"))]
+    pub(crate) fn attach(&mut self, bytes: Bytes) -> Bytes {
+        match self.permit.take() {
+            Some(permit) => Bytes::from_owner(Kept { bytes, _permit: permit }),
+            None => bytes,
         }
     }
 
@@ -396,6 +406,18 @@ mod tests {
         assert!(full.try_reserve(usize::MAX));
         assert!(cache.get_undelivered("noise", None).now_or_never().is_none());
         assert!(cache.get_cbor("noise", None).await.unwrap().is_some(), "callers in Rust have no limit");
+    }
+
+    #[tokio::test]
+    async fn queued_value_counts_until_it_is_dropped() {
+        let cache = caches(1024 * KIB).open("pages", None).unwrap();
+        cache.set_bytes("noise", &noise(60 * KIB), None).await.unwrap();
+        let (value, mut reserved) = cache.get_undelivered("noise", None).await.unwrap().take_reserved();
+        let value = reserved.attach(value.unwrap());
+        drop(reserved);
+        assert_eq!(free(memory(&cache)), 1024 - 60);
+        drop(value);
+        assert_eq!(free(memory(&cache)), 1024);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,11 +1,11 @@
 //! CBOR for this crate: checks, the canonical form, and conversions to and from serde types and JSON.
 //!
 //! A value is always exactly one data item of RFC 8949, nested at most [`MAX_DEPTH`] deep. Nothing here panics, recurses deeper than that,
-//! or takes more memory than a small multiple of its input.
+//! or takes more memory than a small multiple of its input. `ciborium` alone cannot check or convert a value without building it in
+//! memory.
 
 mod canonical;
 mod check;
-mod codec;
 mod json;
 mod read;
 mod typed;

@@ -1,9 +1,9 @@
 //! How a cache converts its typed values, which depends on its serializer.
 
+use bellwether_cbor::{self as codec, Form};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::codec::{self, Form};
 use super::typed::type_error;
 use super::{from_json, to_json};
 use crate::error::Invalid;

@@ -1,5 +1,5 @@
-//! The types that `bindgen!` generates from `wit/`, the only copy of the current WIT. `interface.rs` takes the place of its traits, which would
-//! be others for each package.
+//! The types that `bindgen!` generates from the WIT. `interface.rs` takes the place of its traits, which would be others for each
+//! package.
 
 #![allow(missing_docs, unreachable_pub, dead_code, clippy::all, clippy::pedantic, reason = "generated code")]
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use wasmtime::component::Resource;
+use wasmtime::component::{ComponentType, Lower, Resource};
 
-use super::bindings::bellwether::core::cache::{Found, Options, Outcome, TimeToLive};
+use super::bindings::bellwether::core::cache::{Options, TimeToLive};
 use super::bindings::bellwether::core::types::{Cbor, Milliseconds};
 use super::call::{Call, Entry};
 use super::convert::{Failure, time};
@@ -20,6 +20,32 @@ pub type CacheEntry = Entry<Cache>;
 
 /// A vacancy in the guest's table.
 pub type VacancyEntry = Entry<Vacancy>;
+
+/// `found` of the WIT. The generated type has a `Vec`, which cannot keep the memory of the value reserved.
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+enum Found {
+    #[component(name = "hit")]
+    Hit(Bytes),
+    #[component(name = "vacant")]
+    Vacant(Resource<VacancyEntry>),
+    #[component(name = "busy")]
+    Busy,
+}
+
+/// The same for `outcome`.
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+enum Outcome {
+    #[component(name = "hit")]
+    Hit(Bytes),
+    #[component(name = "vacant")]
+    Vacant(Resource<VacancyEntry>),
+    #[component(name = "busy")]
+    Busy,
+    #[component(name = "failed")]
+    Failed(String),
+}
 
 /// Adds the interface to a linker.
 pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T>) -> wasmtime::Result<()> {
@@ -54,30 +80,32 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
 }
 
 async fn get(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     key: String,
     content: Option<Cbor>,
-) -> Result<Option<Cbor>, Failure> {
+) -> Result<Option<Bytes>, Failure> {
     let call = Call::begin(&mut guest, &this, key.len() + size(content.as_ref()))?;
-    // `take` comes last, because the guest may have dropped the call before there is an answer.
-    let value = call.perform(|cache| async move { cache.get_undelivered(&key, content.as_deref()).await }).await?.take();
-    Ok(value.map(Vec::from))
+    // `take_reserved` comes last, because the guest may have dropped the call before there is an answer.
+    let read = call.perform(|cache| async move { cache.get_undelivered(&key, content.as_deref()).await }).await?;
+    let (value, mut memory) = read.take_reserved();
+    Ok(value.map(|bytes| memory.attach(bytes)))
 }
 
 async fn get_many(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     keys: Vec<String>,
     content: Option<Cbor>,
-) -> Result<Vec<Option<Cbor>>, Failure> {
+) -> Result<Vec<Option<Bytes>>, Failure> {
     let call = Call::begin(&mut guest, &this, sizes(&keys) + size(content.as_ref()))?;
-    let values = call.perform(|cache| async move { cache.get_many_undelivered(&keys, content.as_deref()).await }).await?.take();
-    Ok(values.into_iter().map(|value| value.map(Vec::from)).collect())
+    let read = call.perform(|cache| async move { cache.get_many_undelivered(&keys, content.as_deref()).await }).await?;
+    let (values, mut memory) = read.take_reserved();
+    Ok(values.into_iter().map(|value| value.map(|bytes| memory.attach(bytes))).collect())
 }
 
 async fn set(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     key: String,
     value: Cbor,
@@ -89,7 +117,7 @@ async fn set(
 }
 
 async fn set_many(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     entries: Vec<(String, Cbor)>,
     content: Option<Cbor>,
@@ -100,13 +128,13 @@ async fn set_many(
     call.perform(|cache| async move { cache.set_many_cbor(entries, content.as_deref(), time(expire)).await }).await
 }
 
-async fn exists(mut guest: impl Caller, this: Resource<CacheEntry>, key: String, content: Option<Cbor>) -> Result<bool, Failure> {
+async fn exists(mut guest: Caller<'_>, this: Resource<CacheEntry>, key: String, content: Option<Cbor>) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, key.len() + size(content.as_ref()))?;
     call.perform(|cache| async move { cache.exists(full_key(&key, content.as_deref())?).await }).await
 }
 
 async fn ttl(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     key: String,
     content: Option<Cbor>,
@@ -115,13 +143,13 @@ async fn ttl(
     Ok(call.perform(|cache| async move { cache.ttl(full_key(&key, content.as_deref())?).await }).await?.into())
 }
 
-async fn delete(mut guest: impl Caller, this: Resource<CacheEntry>, key: String, content: Option<Cbor>) -> Result<bool, Failure> {
+async fn delete(mut guest: Caller<'_>, this: Resource<CacheEntry>, key: String, content: Option<Cbor>) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, key.len() + size(content.as_ref()))?;
     call.perform(|cache| async move { cache.delete(full_key(&key, content.as_deref())?).await }).await
 }
 
 async fn delete_many(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     keys: Vec<String>,
     content: Option<Cbor>,
@@ -130,18 +158,18 @@ async fn delete_many(
     call.perform(|cache| async move { cache.delete_many(&keys, content.as_deref()).await }).await
 }
 
-async fn delete_pattern(mut guest: impl Caller, this: Resource<CacheEntry>, pattern: String) -> Result<u64, Failure> {
+async fn delete_pattern(mut guest: Caller<'_>, this: Resource<CacheEntry>, pattern: String) -> Result<u64, Failure> {
     let call = Call::begin(&mut guest, &this, pattern.len())?;
     call.perform(|cache| async move { cache.delete_pattern(&pattern).await }).await
 }
 
-async fn clear(mut guest: impl Caller, this: Resource<CacheEntry>) -> Result<u64, Failure> {
+async fn clear(mut guest: Caller<'_>, this: Resource<CacheEntry>) -> Result<u64, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|cache| async move { cache.clear().await }).await
 }
 
 async fn lookup(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     key: String,
     content: Option<Cbor>,
@@ -158,7 +186,7 @@ async fn lookup(
 }
 
 async fn lookup_or_failure(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     key: String,
     content: Option<Cbor>,
@@ -169,7 +197,7 @@ async fn lookup_or_failure(
 }
 
 async fn lookup_tagged(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     key: String,
     content: Option<Cbor>,
@@ -181,7 +209,7 @@ async fn lookup_tagged(
 }
 
 async fn set_tagged(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     key: String,
     value: Cbor,
@@ -197,7 +225,7 @@ async fn set_tagged(
 }
 
 async fn set_many_tagged(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     entries: Vec<(String, Cbor)>,
     content: Option<Cbor>,
@@ -210,14 +238,14 @@ async fn set_many_tagged(
         .await
 }
 
-async fn invalidate_tag(mut guest: impl Caller, this: Resource<CacheEntry>, tag: String) -> Result<bool, Failure> {
+async fn invalidate_tag(mut guest: Caller<'_>, this: Resource<CacheEntry>, tag: String) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, tag.len())?;
     call.perform(|cache| async move { cache.invalidate_tag(&tag).await }).await
 }
 
 /// Looks an entry up, after reserving quota for a vacancy.
 async fn find(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     call: Call<Cache>,
     key: String,
     content: Option<Cbor>,
@@ -232,8 +260,9 @@ async fn find(
             Some(tags) => cache.lookup_tagged_undelivered(&key, content.as_deref(), wait, &tags).await,
         }
     });
-    match found.await?.take() {
-        cache::Found::Hit(value) => Ok(Outcome::Hit(value.into())),
+    let (found, mut memory) = found.await?.take_reserved();
+    match found {
+        cache::Found::Hit(value) => Ok(Outcome::Hit(memory.attach(value))),
         cache::Found::Vacant(vacancy) => guest.with(|mut view| view.insert(vacancy, reserved)).map(Outcome::Vacant),
         cache::Found::Busy => Ok(Outcome::Busy),
         cache::Found::Failed(why) => Ok(Outcome::Failed(why)),
@@ -241,7 +270,7 @@ async fn find(
 }
 
 /// Begins a fill. If the quota refuses it, the vacancy never sees the value, and has to be told.
-fn begin_fill(guest: &mut impl Caller, this: &Resource<VacancyEntry>, bytes: usize) -> Result<Call<cache::Vacancy>, Failure> {
+fn begin_fill(guest: &mut Caller<'_>, this: &Resource<VacancyEntry>, bytes: usize) -> Result<Call<cache::Vacancy>, Failure> {
     Call::begin(guest, this, bytes).inspect_err(|_| {
         guest.with(|view| {
             if let (Err(refusal), Ok(vacancy)) = (view.ctx.quota.call(bytes), view.native(this)) {
@@ -252,7 +281,7 @@ fn begin_fill(guest: &mut impl Caller, this: &Resource<VacancyEntry>, bytes: usi
 }
 
 async fn fill(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<VacancyEntry>,
     value: Cbor,
     expire: Option<Milliseconds>,
@@ -261,13 +290,13 @@ async fn fill(
     call.perform(|vacancy| async move { vacancy.fill_cbor(Bytes::from(value), time(expire)).await }).await
 }
 
-async fn fail(mut guest: impl Caller, this: Resource<VacancyEntry>, why: String, expire: Milliseconds) -> Result<bool, Failure> {
+async fn fail(mut guest: Caller<'_>, this: Resource<VacancyEntry>, why: String, expire: Milliseconds) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, why.len())?;
     call.perform(|vacancy| async move { vacancy.fail(&why, Duration::from_millis(expire)).await }).await
 }
 
 async fn fill_tagged(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<VacancyEntry>,
     value: Cbor,
     expire: Option<Milliseconds>,
@@ -277,10 +306,11 @@ async fn fill_tagged(
     call.perform(|vacancy| async move { vacancy.fill_tagged_cbor(Bytes::from(value), time(expire), tags).await }).await
 }
 
-async fn computation_failed(mut guest: impl Caller, this: Resource<VacancyEntry>, why: String) -> Result<Option<Cbor>, Failure> {
+async fn computation_failed(mut guest: Caller<'_>, this: Resource<VacancyEntry>, why: String) -> Result<Option<Bytes>, Failure> {
     let call = Call::last(&mut guest, this, why.len())?;
-    let old = call.perform(|vacancy| async move { vacancy.computation_failed_undelivered(&why).await }).await?.take();
-    Ok(old.map(Vec::from))
+    let read = call.perform(|vacancy| async move { vacancy.computation_failed_undelivered(&why).await }).await?;
+    let (old, mut memory) = read.take_reserved();
+    Ok(old.map(|bytes| memory.attach(bytes)))
 }
 
 /// What an item of a list counts for in addition to its bytes.

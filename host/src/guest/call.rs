@@ -49,7 +49,7 @@ pub(super) struct Call<N> {
 
 impl<N: Send + Sync + 'static> Call<N> {
     /// Begins a call whose arguments have this many bytes.
-    pub(super) fn begin(guest: &mut impl Caller, this: &Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
+    pub(super) fn begin(guest: &mut Caller<'_>, this: &Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
         guest.with(|view| {
             let native = Arc::clone(&view.table.get(this).map_err(|why| Failure::Trap(why.into()))?.native);
             Ok(Self { native, share: view.ctx.quota.call(bytes)?, executor: view.ctx.executor.clone() })
@@ -57,7 +57,7 @@ impl<N: Send + Sync + 'static> Call<N> {
     }
 
     /// Begins a call that consumes its resource. The resource is removed even if the call exceeds the quota.
-    pub(super) fn last(guest: &mut impl Caller, this: Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
+    pub(super) fn last(guest: &mut Caller<'_>, this: Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
         guest.with(|view| {
             let entry = view.table.delete(this).map_err(|why| Failure::Trap(why.into()))?;
             Ok(Self { native: entry.native, share: view.ctx.quota.call(bytes)?, executor: view.ctx.executor.clone() })
@@ -72,19 +72,26 @@ impl<N: Send + Sync + 'static> Call<N> {
         F: Future<Output = Result<A, Error>> + Send + 'static,
     {
         let Self { native, share, executor } = self;
-        // The share is returned together with the answer, because the answer uses memory of the host until the guest takes it.
-        let work = Box::pin(work(native)).map(|answer| (answer, share));
-        async move {
-            let aborted = |why| Failure::Trap(wasmtime::Error::new(why).context("the host aborted a call"));
-            let (answer, _share) = run_detached(&executor, work).await.map_err(aborted)?;
-            Ok(answer?)
-        }
+        perform_boxed(executor, share, Box::pin(work(native)))
     }
+}
+
+/// The part of [`Call::perform`] that is compiled once for each type of answer, and not for each function.
+async fn perform_boxed<A: Send + 'static>(
+    executor: CallExecutor,
+    share: CallShare,
+    work: BoxFuture<'static, Result<A, Error>>,
+) -> Result<A, Failure> {
+    // The share is returned together with the answer, because the answer uses memory of the host until the guest takes it.
+    let work = work.map(|answer| (answer, share));
+    let aborted = |why| Failure::Trap(wasmtime::Error::new(why).context("the host aborted a call"));
+    let (answer, _share) = run_detached(&executor, work).await.map_err(aborted)?;
+    Ok(answer?)
 }
 
 /// Waits for a guard and adds it to the guest's table. Its quota is reserved before.
 pub(super) async fn keep_guard<N: Send + Sync + 'static, F>(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     call: Call<N>,
     acquire: impl FnOnce(Arc<N>) -> F,
 ) -> Result<Option<Resource<GuardEntry>>, Failure>

@@ -1,7 +1,9 @@
 //! Adds functions to a linker. One implementation serves a guest that waits for many calls at once, and one that waits for each of them.
+//!
+//! Wasmtime generates much code for each type of closure that it gets. So functions are passed as pointers, and [`Caller`] hides the
+//! type of the store: functions with the same signature share that code, and each body is compiled once.
 
-use std::pin::Pin;
-
+use futures_util::future::BoxFuture;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Accessor, ComponentNamedList, Lift, LinkerInstance, Lower, Resource, ResourceType};
 
@@ -26,9 +28,6 @@ pub(crate) enum Calls {
     Blocking,
 }
 
-type Concurrent<'a, R> = Pin<Box<dyn Future<Output = wasmtime::Result<R>> + Send + 'a>>;
-type Blocking<'a, R> = Box<dyn Future<Output = wasmtime::Result<R>> + Send + 'a>;
-
 impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
     pub(super) fn new(instance: LinkerInstance<'l, T>, calls: Calls) -> Self {
         Self { instance, calls }
@@ -42,35 +41,34 @@ impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
     }
 
     /// Adds a function that returns at once.
-    pub(super) fn function<P, A>(
-        &mut self,
-        name: &str,
-        function: impl Fn(BellwetherCtxView<'_>, P) -> A + Send + Sync + 'static,
-    ) -> wasmtime::Result<()>
+    pub(super) fn function<P, A>(&mut self, name: &str, function: fn(BellwetherCtxView<'_>, P) -> A) -> wasmtime::Result<()>
     where
         P: ComponentNamedList + Lift + 'static,
-        A: Answer,
+        A: Answer + 'static,
     {
         self.instance.func_wrap(name, move |mut store: StoreContextMut<'_, T>, arguments| {
             let answer = function(store.data_mut().bellwether(), arguments);
-            returned(store, answer)
+            returned(Caller::Suspended(store.data_mut().bellwether()), answer)
         })
     }
 
-    /// Adds a function that takes time, in the form in which the guest calls it. The macro [`call!`] makes both forms of one function.
+    /// Adds a function that takes time, in the form in which the guest calls it. Use it through the macro [`call!`].
     pub(super) fn call<P, R>(
         &mut self,
         name: &str,
-        concurrent: impl Fn(&Accessor<T>, P) -> Concurrent<'_, R> + Send + Sync + 'static,
-        blocking: impl Fn(StoreContextMut<'_, T>, P) -> Blocking<'_, R> + Send + Sync + 'static,
+        function: fn(Caller<'_>, P) -> BoxFuture<'_, wasmtime::Result<R>>,
     ) -> wasmtime::Result<()>
     where
         P: ComponentNamedList + Lift + 'static,
         R: ComponentNamedList + Lower + 'static,
     {
         match self.calls {
-            Calls::Concurrent => self.instance.func_wrap_concurrent(name, concurrent),
-            Calls::Blocking => self.instance.func_wrap_async(name, blocking),
+            Calls::Concurrent => {
+                self.instance.func_wrap_concurrent(name, move |store, arguments| function(Caller::Running(store), arguments))
+            }
+            Calls::Blocking => self.instance.func_wrap_async(name, move |mut store, arguments| {
+                Box::new(async move { function(Caller::Suspended(store.data_mut().bellwether()), arguments).await })
+            }),
         }
     }
 }
@@ -78,48 +76,68 @@ impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
 /// Adds an `async fn`, whose first parameter is a [`Caller`], to an [`Interface`].
 macro_rules! call {
     ($interface:expr, $name:literal, $function:ident($($argument:ident),*)) => {
-        $interface.call(
-            $name,
-            |guest, ($($argument,)*)| {
-                Box::pin(async move {
-                    let answer = $function(guest, $($argument),*).await;
-                    $crate::guest::interface::returned(guest, answer)
-                })
-            },
-            |mut guest, ($($argument,)*)| {
-                Box::new(async move {
-                    let answer = $function(wasmtime::AsContextMut::as_context_mut(&mut guest), $($argument),*).await;
-                    $crate::guest::interface::returned(guest, answer)
-                })
-            },
-        )
+        $interface.call($name, |mut guest, ($($argument,)*)| {
+            Box::pin(async move {
+                let answer = $function(guest.reborrow(), $($argument),*).await;
+                $crate::guest::interface::returned(guest, answer)
+            })
+        })
     };
 }
 pub(super) use call;
 
 /// Converts the answer of a call, and keeps an error for the case that the guest ends without a word about it.
-pub(super) fn returned<A: Answer>(mut guest: impl Caller, answer: A) -> wasmtime::Result<A::Return> {
+pub(super) fn returned<A: Answer>(mut guest: Caller<'_>, answer: A) -> wasmtime::Result<A::Return> {
     if let Some(error) = answer.error() {
         guest.with(|view| view.ctx.last_error = Some(error.clone()));
     }
     answer.into_return()
 }
 
-/// A guest that waits for a call.
-pub(super) trait Caller: Send {
-    /// Lends its context for a moment.
-    fn with<R>(&mut self, with: impl FnOnce(BellwetherCtxView<'_>) -> R) -> R;
+/// The guest that has made a call.
+pub(super) enum Caller<'a> {
+    /// It can make other calls meanwhile, so a call can only borrow its context between two waits.
+    Running(&'a dyn SharedContext),
+    /// It does nothing until the call returns.
+    Suspended(BellwetherCtxView<'a>),
 }
 
-impl<T: BellwetherView + 'static> Caller for &Accessor<T> {
-    fn with<R>(&mut self, with: impl FnOnce(BellwetherCtxView<'_>) -> R) -> R {
-        Accessor::with(self, |mut access| with(access.data_mut().bellwether()))
+impl Caller<'_> {
+    /// Lends its context for a moment.
+    #[allow(clippy::expect_used, reason = "`lend` has one implementation, which calls the borrower")]
+    pub(super) fn with<R>(&mut self, with: impl FnOnce(BellwetherCtxView<'_>) -> R) -> R {
+        let (mut with, mut result) = (Some(with), None);
+        let borrower: &mut dyn FnMut(BellwetherCtxView<'_>) = &mut |view| result = with.take().map(|with| with(view));
+        match self.reborrow() {
+            Caller::Running(context) => context.lend(borrower),
+            Caller::Suspended(view) => borrower(view),
+        }
+        result.expect("the borrower is called once")
+    }
+
+    pub(super) fn reborrow(&mut self) -> Caller<'_> {
+        match self {
+            Self::Running(context) => Caller::Running(*context),
+            Self::Suspended(view) => view.caller(),
+        }
     }
 }
 
-impl<T: BellwetherView + 'static> Caller for StoreContextMut<'_, T> {
-    fn with<R>(&mut self, with: impl FnOnce(BellwetherCtxView<'_>) -> R) -> R {
-        with(self.data_mut().bellwether())
+impl BellwetherCtxView<'_> {
+    /// The guest, which is suspended while its context is borrowed.
+    pub(super) fn caller(&mut self) -> Caller<'_> {
+        Caller::Suspended(BellwetherCtxView { ctx: self.ctx, table: self.table })
+    }
+}
+
+/// An [`Accessor`] without the type of its store.
+pub(super) trait SharedContext: Sync {
+    fn lend(&self, borrower: &mut dyn FnMut(BellwetherCtxView<'_>));
+}
+
+impl<T: BellwetherView + 'static> SharedContext for Accessor<T> {
+    fn lend(&self, borrower: &mut dyn FnMut(BellwetherCtxView<'_>)) {
+        self.with(|mut access| borrower(access.data_mut().bellwether()));
     }
 }
 

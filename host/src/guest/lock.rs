@@ -38,7 +38,7 @@ impl BellwetherCtxView<'_> {
 }
 
 /// The guest's use of locks, for a call.
-pub(super) fn lock_use(guest: &mut impl Caller) -> LockUse {
+pub(super) fn lock_use(guest: &mut Caller<'_>) -> LockUse {
     guest.with(|view| view.ctx.lock_use.clone())
 }
 
@@ -67,58 +67,58 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]guard.hand-over", hand_over(this))
 }
 
-async fn acquire(mut guest: impl Caller, this: Resource<LockEntry>, wait: Wait) -> Result<Option<Resource<GuardEntry>>, Failure> {
+async fn acquire(mut guest: Caller<'_>, this: Resource<LockEntry>, wait: Wait) -> Result<Option<Resource<GuardEntry>>, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     keep_guard(guest, call, |lock| async move { lock.acquire(wait.into()).await }).await
 }
 
-async fn is_locked(mut guest: impl Caller, this: Resource<LockEntry>) -> Result<bool, Failure> {
+async fn is_locked(mut guest: Caller<'_>, this: Resource<LockEntry>) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|lock| async move { lock.is_locked().await }).await
 }
 
-async fn adopt(mut guest: impl Caller, this: Resource<LockEntry>, token: Token) -> Result<Resource<GuardEntry>, Failure> {
+async fn adopt(mut guest: Caller<'_>, this: Resource<LockEntry>, token: Token) -> Result<Resource<GuardEntry>, Failure> {
     let call = Call::begin(&mut guest, &this, token.len())?;
     let reserved = guest.with(|view| view.reserve(1))?;
     let guard = call.perform(|lock| async move { lock.adopt(&token).await }).await?;
     guest.with(|mut view| view.insert(guard, reserved))
 }
 
-async fn extend(mut guest: impl Caller, this: Resource<GuardEntry>, by: Milliseconds) -> Result<(), Failure> {
+async fn extend(mut guest: Caller<'_>, this: Resource<GuardEntry>, by: Milliseconds) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     let lock_use = lock_use(&mut guest);
     call.perform(|guard| async move { lock_use.extend(&*guard, Duration::from_millis(by)).await }).await
 }
 
-async fn renew(mut guest: impl Caller, this: Resource<GuardEntry>) -> Result<(), Failure> {
+async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.renew().await }).await
 }
 
-async fn remaining(mut guest: impl Caller, this: Resource<GuardEntry>) -> Result<Option<Milliseconds>, Failure> {
+async fn remaining(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Option<Milliseconds>, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     let lock_use = lock_use(&mut guest);
     Ok(call.perform(|guard| async move { lock_use.remaining(&*guard).await }).await?.map(millis))
 }
 
-async fn held(mut guest: impl Caller, this: Resource<GuardEntry>) -> Result<bool, Failure> {
+async fn held(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.held().await }).await
 }
 
-async fn lost(mut guest: impl Caller, this: Resource<GuardEntry>) -> wasmtime::Result<()> {
+async fn lost(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> wasmtime::Result<()> {
     // This function cannot return an error, so a guest that exceeds its quota of calls traps.
     let call = Call::begin(&mut guest, &this, 0).map_err(Failure::into_trap)?;
     call.perform(|guard| async move { Ok(guard.lost().await) }).await.map_err(Failure::into_trap)?;
     Ok(())
 }
 
-async fn release(mut guest: impl Caller, this: Resource<GuardEntry>) -> Result<(), Failure> {
+async fn release(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.release().await }).await
 }
 
-async fn hand_over(mut guest: impl Caller, this: Resource<GuardEntry>) -> Result<Token, Failure> {
+async fn hand_over(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Token, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.hand_over().await }).await
 }

@@ -51,7 +51,7 @@ fn open(guest: &mut BellwetherCtxView<'_>, names: &[String], options: Options) -
 }
 
 async fn acquire(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<MultiLockEntry>,
     wait: Wait,
 ) -> Result<Option<Resource<MultiGuardEntry>>, Failure> {
@@ -63,36 +63,36 @@ async fn acquire(
     }
 }
 
-async fn extend(mut guest: impl Caller, this: Resource<MultiGuardEntry>, by: Milliseconds) -> Result<(), Failure> {
+async fn extend(mut guest: Caller<'_>, this: Resource<MultiGuardEntry>, by: Milliseconds) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     let lock_use = lock_use(&mut guest);
     call.perform(|guard| async move { lock_use.extend(&*guard, Duration::from_millis(by)).await }).await
 }
 
-async fn renew(mut guest: impl Caller, this: Resource<MultiGuardEntry>) -> Result<(), Failure> {
+async fn renew(mut guest: Caller<'_>, this: Resource<MultiGuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.renew().await }).await
 }
 
-async fn remaining(mut guest: impl Caller, this: Resource<MultiGuardEntry>) -> Result<Option<Milliseconds>, Failure> {
+async fn remaining(mut guest: Caller<'_>, this: Resource<MultiGuardEntry>) -> Result<Option<Milliseconds>, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     let lock_use = lock_use(&mut guest);
     Ok(call.perform(|guard| async move { lock_use.remaining(&*guard).await }).await?.map(millis))
 }
 
-async fn held(mut guest: impl Caller, this: Resource<MultiGuardEntry>) -> Result<bool, Failure> {
+async fn held(mut guest: Caller<'_>, this: Resource<MultiGuardEntry>) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.held().await }).await
 }
 
-async fn lost(mut guest: impl Caller, this: Resource<MultiGuardEntry>) -> wasmtime::Result<()> {
+async fn lost(mut guest: Caller<'_>, this: Resource<MultiGuardEntry>) -> wasmtime::Result<()> {
     // Traps as for the guard of one lock.
     let call = Call::begin(&mut guest, &this, 0).map_err(Failure::into_trap)?;
     call.perform(|guard| async move { Ok(guard.lost().await) }).await.map_err(Failure::into_trap)?;
     Ok(())
 }
 
-async fn release(mut guest: impl Caller, this: Resource<MultiGuardEntry>) -> Result<(), Failure> {
+async fn release(mut guest: Caller<'_>, this: Resource<MultiGuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.release().await }).await
 }

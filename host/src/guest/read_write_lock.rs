@@ -24,17 +24,17 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]read-write-lock.is-locked", is_locked(this))
 }
 
-async fn read(mut guest: impl Caller, this: Resource<RwLockEntry>, wait: Wait) -> Result<Option<Resource<GuardEntry>>, Failure> {
+async fn read(mut guest: Caller<'_>, this: Resource<RwLockEntry>, wait: Wait) -> Result<Option<Resource<GuardEntry>>, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     keep_guard(guest, call, |lock| async move { lock.read(wait.into()).await }).await
 }
 
-async fn write(mut guest: impl Caller, this: Resource<RwLockEntry>, wait: Wait) -> Result<Option<Resource<GuardEntry>>, Failure> {
+async fn write(mut guest: Caller<'_>, this: Resource<RwLockEntry>, wait: Wait) -> Result<Option<Resource<GuardEntry>>, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     keep_guard(guest, call, |lock| async move { lock.write(wait.into()).await }).await
 }
 
-async fn is_locked(mut guest: impl Caller, this: Resource<RwLockEntry>) -> Result<bool, Failure> {
+async fn is_locked(mut guest: Caller<'_>, this: Resource<RwLockEntry>) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|lock| async move { lock.is_locked().await }).await
 }

@@ -24,7 +24,7 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
 }
 
 async fn acquire(
-    mut guest: impl Caller,
+    mut guest: Caller<'_>,
     this: Resource<SemaphoreEntry>,
     wait: Wait,
 ) -> Result<Option<Resource<GuardEntry>>, Failure> {
@@ -32,7 +32,7 @@ async fn acquire(
     keep_guard(guest, call, |semaphore| async move { semaphore.acquire(wait.into()).await }).await
 }
 
-async fn available(mut guest: impl Caller, this: Resource<SemaphoreEntry>) -> Result<u32, Failure> {
+async fn available(mut guest: Caller<'_>, this: Resource<SemaphoreEntry>) -> Result<u32, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|semaphore| async move { semaphore.available().await }).await
 }

@@ -245,12 +245,7 @@ pub fn compiler_process() -> Option<ExitCode> {
 /// A linker with everything that this host provides.
 fn linker(engine: &Engine) -> wasmtime::Result<Linker<Host>> {
     let mut linker = Linker::new(engine);
-    wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
-    wasmtime_wasi::p3::add_to_linker(&mut linker)?;
-    #[cfg(feature = "http")]
-    wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
-    #[cfg(feature = "http")]
-    wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
+    bellwether_wasi::add_to_linker(&mut linker)?;
     super::network::add_to_linker(&mut linker)?;
     crate::guest::add_to_linker(&mut linker)?;
     Ok(linker)

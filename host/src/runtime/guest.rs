@@ -11,6 +11,7 @@ use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::{ExitStatus, GuestRun};
+use super::state::GuestState;
 use crate::error::Error;
 
 /// A compiled guest. Clones share the code.
@@ -105,14 +106,15 @@ async fn start(
         },
     };
     // A guest can go on after a write that failed.
-    if let Some(why) = store.data().printed.exceeded() {
+    let state = GuestState::of(store.data());
+    if let Some(why) = state.printed.exceeded() {
         return Err(GuestError::Output { guest: loaded.name.to_string(), why });
     }
     let (why, started) = match end {
         Ok(Ok(Ok(()))) => return Ok(ExitStatus::SUCCESS),
         Ok(Ok(Err(()))) => {
             // Not all languages print an error that nobody catches.
-            if let Some(why) = store.data().last_error().filter(|_| !store.data().printed.has_errors()) {
+            if let Some(why) = state.last_error().filter(|_| !state.printed.has_errors()) {
                 tracing::warn!(
                     guest = &*loaded.name,
                     "a guest failed. The last error that it got from a lock or cache is: {why}"

@@ -13,7 +13,7 @@ use super::error::GuestError;
 use super::metrics;
 use super::policy::{AppliedPolicy, GuestPolicy};
 use super::run::GuestRun;
-use super::state::{Host, Outputs};
+use super::state::{GuestState, Host, Outputs};
 use super::std_stream::StdStream;
 use super::{GuestLimits, GuestMeter, Inner};
 use crate::error::Error;
@@ -56,7 +56,7 @@ impl Loaded {
         let limits = policy.limits.clone();
         let caches = caches.with_guest_memory(limits.memory);
         let outputs = [run.stdout.open(StdStream::Stdout), run.stderr.open(StdStream::Stderr)];
-        let host = Host::new(
+        let host = GuestState::new_host(
             locks.clone(),
             caches,
             &self.name,
@@ -67,7 +67,7 @@ impl Loaded {
             Arc::clone(&self.runtime.http),
         )?;
         let mut store = Store::new(self.runtime.code.engine(), host);
-        GuestMeter::attach(&mut store, |host| &mut host.meter);
+        GuestMeter::attach(&mut store, GuestState::meter);
         Ok(Prepared { store, outputs, limits })
     }
 
@@ -92,9 +92,10 @@ impl Loaded {
 
     /// Why guest code ended that did not return. `started`: whether it had begun to run.
     pub(super) fn error(&self, host: &Host, memory: u64, why: &wasmtime::Error, started: bool) -> GuestError {
-        if let Some(why) = host.printed.exceeded() {
+        let state = GuestState::of(host);
+        if let Some(why) = state.printed.exceeded() {
             GuestError::Output { guest: self.name.to_string(), why }
-        } else if host.meter.was_refused_memory() {
+        } else if state.meter.was_refused_memory() {
             GuestError::memory(&self.name, memory, why)
         } else if started || why.downcast_ref::<I32Exit>().is_some() {
             GuestError::trapped(&self.name, why)

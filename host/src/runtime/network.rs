@@ -217,8 +217,8 @@ impl NetworkAccess {
 /// Puts lookups of allowed names in the place of wasmtime's, which know only all names or none.
 pub(super) fn add_to_linker(linker: &mut Linker<state::Host>) -> wasmtime::Result<()> {
     linker.allow_shadowing(true);
-    p2::add_to_linker::<_, HasLookups>(linker, state::Host::lookups)?;
-    p3::add_to_linker::<_, HasLookups>(linker, state::Host::lookups)?;
+    p2::add_to_linker::<_, HasLookups>(linker, state::GuestState::lookups)?;
+    p3::add_to_linker::<_, HasLookups>(linker, state::GuestState::lookups)?;
     linker.allow_shadowing(false);
     Ok(())
 }

@@ -35,7 +35,7 @@ use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::GuestRun;
-use super::state::{Host, Outputs};
+use super::state::{GuestState, Host, Outputs};
 use super::warm::Warm;
 use super::{GuestLimits, Inner, Runtime, check};
 use crate::error::{Error, Invalid};
@@ -289,7 +289,7 @@ impl<W: PluginWorld> Plugin<W> {
         self.start_missing(warm, &component);
         match ready {
             Some(live) => {
-                let limits = live.0.store.data().meter.limits().clone();
+                let limits = GuestState::of(live.0.store.data()).meter.limits().clone();
                 Ok((Box::pin(std::future::ready(Ok(live))), limits))
             }
             None => self.starting_new(component),

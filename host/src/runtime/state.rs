@@ -1,10 +1,9 @@
 //! The data of a guest's store.
 
-use std::any::Any;
-
+pub use bellwether_wasi::Host;
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::sockets::WasiSocketsCtxView;
-use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView, WasiView};
+use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView};
 
 use super::error::GuestError;
 use super::limits::{GuestMeter, OutputQuota};
@@ -20,36 +19,18 @@ use crate::lock::Locks;
 /// The standard output and the standard error of a run; `None` if discarded.
 pub(super) type Outputs = [Option<GuestOutput>; 2];
 
-/// The data of a guest's store: its locks, caches and limits, and what belongs to the platform.
-///
-/// Dropping it releases the locks that the guest still holds.
-pub struct Host {
-    table: ResourceTable,
-    wasi: WasiCtx,
+/// The runtime's part of a [`Host`].
+pub(super) struct GuestState {
     network: NetworkAccess,
     bellwether: BellwetherCtx,
     pub(super) printed: OutputQuota,
     pub(super) meter: GuestMeter,
     #[cfg(feature = "http")]
-    http: (wasmtime_wasi_http::WasiHttpCtx, super::http::Outgoing),
-    /// At most one value of each type.
-    own: Vec<Box<dyn Any + Send>>,
+    outgoing: super::http::Outgoing,
 }
 
-impl Host {
-    /// The platform's value of this type, for its own imports: pass this function to the `add_to_linker` that `bindgen!` generates. Each instance
-    /// has a value of its own, which is the default at first.
-    #[allow(clippy::expect_used, clippy::missing_panics_doc, reason = "the value that is found has this type")]
-    pub fn own<X: Default + Send + 'static>(&mut self) -> &mut X {
-        let known = self.own.iter().position(|own| own.is::<X>());
-        let at = known.unwrap_or_else(|| {
-            self.own.push(Box::new(X::default()));
-            self.own.len() - 1
-        });
-        self.own.get_mut(at).and_then(|own| own.downcast_mut()).expect("it was found by its type")
-    }
-
-    pub(super) fn new(
+impl GuestState {
+    pub(super) fn new_host(
         locks: Locks,
         caches: Caches,
         name: &str,
@@ -57,11 +38,11 @@ impl Host {
         outputs: &Outputs,
         policy: GuestPolicy,
         #[cfg(feature = "http")] client: std::sync::Arc<super::http::HttpClient>,
-    ) -> Result<Self, GuestError> {
+    ) -> Result<Host, GuestError> {
         let printed = OutputQuota::new(policy.output);
         let (wasi, network) = wasi(name, run, outputs, &printed, &policy)?;
         #[cfg(feature = "http")]
-        let http = (wasmtime_wasi_http::WasiHttpCtx::new(), super::http::Outgoing::new(client, &policy));
+        let outgoing = super::http::Outgoing::new(client, &policy);
         let GuestPolicy { grant, limits, write_bytes, lock_names, max_lease, min_retry, .. } = policy;
         let mut table = ResourceTable::new();
         // A quota already limits locks and caches. This limits the resources that WASI adds.
@@ -72,17 +53,30 @@ impl Host {
             .lock_names(lock_names)
             .max_lease(max_lease)
             .min_retry(min_retry);
-        Ok(Self {
-            table,
-            wasi,
+        let state = Self {
             network,
             bellwether,
             printed,
             meter: GuestMeter::new(limits),
             #[cfg(feature = "http")]
-            http,
-            own: Vec::new(),
-        })
+            outgoing,
+        };
+        Ok(bellwether_wasi::new_host(table, wasi, Box::new(state)))
+    }
+
+    #[allow(clippy::expect_used, reason = "only `new_host` creates hosts")]
+    pub(super) fn of(host: &Host) -> &Self {
+        bellwether_wasi::state(host).downcast_ref().expect("every host has this state")
+    }
+
+    #[allow(clippy::expect_used, reason = "only `new_host` creates hosts")]
+    fn split(host: &mut Host) -> (&mut Self, WasiCtxView<'_>) {
+        let (state, wasi) = bellwether_wasi::split(host);
+        (state.downcast_mut().expect("every host has this state"), wasi)
+    }
+
+    pub(super) fn meter(host: &mut Host) -> &mut GuestMeter {
+        &mut Self::split(host).0.meter
     }
 
     /// The last error that the guest got from a lock or a cache.
@@ -91,35 +85,23 @@ impl Host {
     }
 
     /// The guest's lookups of names.
-    pub(super) fn lookups(&mut self) -> Lookups<'_> {
-        let sockets = WasiSocketsCtxView { ctx: self.wasi.sockets(), table: &mut self.table };
-        Lookups { sockets, access: &mut self.network }
+    pub(super) fn lookups(host: &mut Host) -> Lookups<'_> {
+        let (state, WasiCtxView { ctx, table }) = Self::split(host);
+        Lookups { sockets: WasiSocketsCtxView { ctx: ctx.sockets(), table }, access: &mut state.network }
     }
 }
 
-#[cfg(feature = "http")]
-impl wasmtime_wasi_http::WasiHttpView for Host {
-    fn http(&mut self) -> wasmtime_wasi_http::WasiHttpCtxView<'_> {
-        let (ctx, outgoing) = &mut self.http;
-        wasmtime_wasi_http::WasiHttpCtxView { ctx, table: &mut self.table, hooks: outgoing }
-    }
-}
-
-impl std::fmt::Debug for Host {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Host").finish_non_exhaustive()
-    }
-}
-
-impl WasiView for Host {
-    fn ctx(&mut self) -> WasiCtxView<'_> {
-        WasiCtxView { ctx: &mut self.wasi, table: &mut self.table }
+impl bellwether_wasi::RuntimeState for GuestState {
+    #[cfg(feature = "http")]
+    fn http_hooks(&mut self) -> &mut dyn wasmtime_wasi_http::WasiHttpHooks {
+        &mut self.outgoing
     }
 }
 
 impl BellwetherView for Host {
     fn bellwether(&mut self) -> BellwetherCtxView<'_> {
-        BellwetherCtxView { ctx: &mut self.bellwether, table: &mut self.table }
+        let (state, wasi) = GuestState::split(self);
+        BellwetherCtxView { ctx: &mut state.bellwether, table: wasi.table }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The same seed gives the same faults.
 //!
 //! This test has one more use. Because of it, `cargo test --workspace` builds the program, with the features that all
-//! tests have, and the short run in `cargo xtask test` uses that build.
+//! tests have, and the short run in `cargo xtask release-check` uses that build.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

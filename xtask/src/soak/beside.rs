@@ -1,13 +1,12 @@
 //! Builds the host program of the soak with the library of another commit.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use toml::{Table, Value};
+use toml::Table;
 use xshell::cmd;
 
-use crate::linked_workspace::{self, write};
+use crate::linked_workspace::{self, extract, renamed_manifest, section, write};
 use crate::steps::Steps;
 
 /// The package of the other library. Members of a workspace need different names.
@@ -33,14 +32,19 @@ pub(super) fn build(steps: &Steps, commit: &str) -> Result<PathBuf> {
 }
 
 fn write_library(steps: &Steps, id: &str, to: &Path) -> Result<()> {
-    let shell = steps.shell();
-    shell.create_dir(to)?;
-    // The files get the date of the commit each time, so cargo compiles them only once.
-    let archive = cmd!(shell, "git archive {id} host wit").quiet().output()?.stdout;
-    cmd!(shell, "tar -xf - -C {to}").stdin(archive).quiet().run()?;
+    extract(steps, id, &["host", "wit"], to)?;
     let file = to.join("host/Cargo.toml");
     let mut manifest = renamed_manifest(&file, LIBRARY)?;
     manifest.remove("dev-dependencies");
+    // The library needs its parts from the same commit, if it has any.
+    for part in ["cbor", "wasi"] {
+        let dependency = section(&mut manifest, "dependencies")?.get_mut(&format!("bellwether-{part}"));
+        let Some(dependency) = dependency.and_then(toml::Value::as_table_mut) else { continue };
+        let (package, file) = (format!("{LIBRARY}-{part}"), to.join("host").join(part).join("Cargo.toml"));
+        write(&file, &toml::to_string(&renamed_manifest(&file, &package)?)?)?;
+        dependency.remove("workspace");
+        dependency.extend(toml::toml! { package = package path = part });
+    }
     write(&file, &toml::to_string(&manifest)?)
 }
 
@@ -61,14 +65,4 @@ fn write_program(steps: &Steps, name: &str, to: &Path) -> Result<()> {
         std::os::unix::fs::symlink(original.join(directory), to.join(directory))?;
     }
     Ok(())
-}
-
-fn renamed_manifest(file: &Path, name: &str) -> Result<Table> {
-    let mut manifest = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?.parse()?;
-    section(&mut manifest, "package")?.insert("name".into(), name.into());
-    Ok(manifest)
-}
-
-fn section<'a>(manifest: &'a mut Table, name: &str) -> Result<&'a mut Table> {
-    manifest.get_mut(name).and_then(Value::as_table_mut).with_context(|| format!("a manifest has no [{name}]"))
 }

@@ -6,6 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use xshell::cmd;
 
+use crate::background::Job;
 use crate::steps::Steps;
 use crate::{components, system_packages, toolchain};
 
@@ -14,7 +15,7 @@ mod beside;
 /// The program that starts servers and hosts, sends the requests, and judges.
 const PROGRAM: &str = "bellwether-soak";
 
-/// What the short run among the tests is started with: about a minute for the three topologies.
+/// What the short run of `release-check` is started with: about a minute for the three topologies.
 const SHORT: [&str; 4] = ["--seed", "11", "--seconds", "15"];
 
 /// Runs plugins of several tenants in two host processes, with a rolling deployment half-way, and checks what happened.
@@ -68,10 +69,11 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     Ok(command.run()?)
 }
 
-/// The short run among the tests.
-pub(crate) fn short(steps: &Steps) -> Result<()> {
+/// The short run of `release-check`.
+pub(crate) fn short(steps: &Steps) -> Result<Job> {
     let program = build(steps)?;
-    Ok(cmd!(steps.shell(), "{program} run {SHORT...}").run()?)
+    let command = cmd!(steps.shell(), "{program} run {SHORT...}").envs([components::built_for_tests(steps)]);
+    Ok(Job { title: "soak".to_owned(), commands: vec![command.into()] })
 }
 
 fn build(steps: &Steps) -> Result<PathBuf> {

@@ -9,7 +9,6 @@ use wasmtime::component::{Linker, Resource};
 use self::draft2::wasi::keyvalue::atomics::CasError;
 use super::call::{Call, Entry};
 use super::convert::Failure;
-use super::interface::Caller;
 use super::view::{BellwetherCtxView, BellwetherView, HasBellwether};
 use crate::cache::{Cache, KeyPage};
 use crate::cbor;
@@ -74,12 +73,6 @@ mod draft2 {
     });
 }
 
-impl Caller for BellwetherCtxView<'_> {
-    fn with<R>(&mut self, with: impl FnOnce(BellwetherCtxView<'_>) -> R) -> R {
-        with(BellwetherCtxView { ctx: self.ctx, table: self.table })
-    }
-}
-
 /// What both drafts have in common.
 impl BellwetherCtxView<'_> {
     fn open_bucket(&mut self, name: &str) -> Result<Resource<BucketEntry>, Failure> {
@@ -91,33 +84,33 @@ impl BellwetherCtxView<'_> {
     }
 
     async fn get_value(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<Option<Vec<u8>>, Failure> {
-        let call = Call::begin(self, this, key.len())?;
+        let call = Call::begin(&mut self.caller(), this, key.len())?;
         let value = call.perform(|bucket| async move { bucket.0.get_undelivered(&key, None).await }).await?.take();
         Ok(value.as_ref().map(plain).transpose()?)
     }
 
     async fn set_value(&mut self, this: &Resource<BucketEntry>, key: String, value: Vec<u8>) -> Result<(), Failure> {
-        let call = Call::begin(self, this, key.len() + value.len())?;
+        let call = Call::begin(&mut self.caller(), this, key.len() + value.len())?;
         call.perform(|bucket| async move { bucket.0.set_bytes(&key, &value, None).await }).await
     }
 
     async fn delete_value(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<(), Failure> {
-        let call = Call::begin(self, this, key.len())?;
+        let call = Call::begin(&mut self.caller(), this, key.len())?;
         call.perform(|bucket| async move { bucket.0.delete(&key).await.map(drop) }).await
     }
 
     async fn value_exists(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<bool, Failure> {
-        let call = Call::begin(self, this, key.len())?;
+        let call = Call::begin(&mut self.caller(), this, key.len())?;
         call.perform(|bucket| async move { bucket.0.exists(&key).await }).await
     }
 
     async fn keys_after(&mut self, this: &Resource<BucketEntry>, after: Option<u64>) -> Result<KeyPage, Failure> {
-        let call = Call::begin(self, this, 0)?;
+        let call = Call::begin(&mut self.caller(), this, 0)?;
         call.perform(|bucket| async move { bucket.0.keys_after(after).await }).await
     }
 
     async fn increment_value(&mut self, this: &Resource<BucketEntry>, key: String, by: i64) -> Result<i64, Failure> {
-        let call = Call::begin(self, this, key.len())?;
+        let call = Call::begin(&mut self.caller(), this, key.len())?;
         call.perform(|bucket| async move { bucket.0.increment(&key, by).await }).await
     }
 
@@ -126,7 +119,7 @@ impl BellwetherCtxView<'_> {
         this: &Resource<BucketEntry>,
         keys: Vec<String>,
     ) -> Result<Vec<Option<(String, Vec<u8>)>>, Failure> {
-        let call = Call::begin(self, this, sizes(keys.iter().map(String::len)))?;
+        let call = Call::begin(&mut self.caller(), this, sizes(keys.iter().map(String::len)))?;
         let read = call.perform(|bucket| async move {
             let values = bucket.0.get_many_undelivered(&keys, None).await?;
             Ok((keys, values))
@@ -139,20 +132,20 @@ impl BellwetherCtxView<'_> {
     }
 
     async fn set_values(&mut self, this: &Resource<BucketEntry>, values: Vec<(String, Vec<u8>)>) -> Result<(), Failure> {
-        let call = Call::begin(self, this, sizes(values.iter().map(|(key, value)| key.len() + value.len())))?;
+        let call = Call::begin(&mut self.caller(), this, sizes(values.iter().map(|(key, value)| key.len() + value.len())))?;
         let values = values.into_iter().map(|(key, value)| (key, Bytes::from(cbor::wrap_bytes(&value)))).collect();
         call.perform(|bucket| async move { bucket.0.set_many_cbor(values, None, None).await }).await
     }
 
     async fn delete_values(&mut self, this: &Resource<BucketEntry>, keys: Vec<String>) -> Result<(), Failure> {
-        let call = Call::begin(self, this, sizes(keys.iter().map(String::len)))?;
+        let call = Call::begin(&mut self.caller(), this, sizes(keys.iter().map(String::len)))?;
         call.perform(|bucket| async move { bucket.0.delete_many(&keys, None).await.map(drop) }).await
     }
 
     /// Reads a value that is to be replaced.
     async fn begin_cas(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<Resource<CasEntry>, Failure> {
         let reserved = self.reserve(1)?;
-        let call = Call::begin(self, this, key.len())?;
+        let call = Call::begin(&mut self.caller(), this, key.len())?;
         let cas = call.perform(|bucket| async move {
             let bucket = bucket.0.clone();
             Ok(Cas { seen: bucket.stored_bytes(&key).await?, bucket, key })
@@ -163,7 +156,7 @@ impl BellwetherCtxView<'_> {
 
     /// Replaces a value. If it has changed, returns a handle for the next attempt.
     async fn swap_value(&mut self, this: Resource<CasEntry>, value: Vec<u8>) -> Result<Option<Resource<CasEntry>>, Failure> {
-        let call = Call::last(self, this, value.len())?;
+        let call = Call::last(&mut self.caller(), this, value.len())?;
         let reserved = self.reserve(1)?;
         let swap = call.perform(|cas| async move {
             let Cas { bucket, key, seen } = &*cas;

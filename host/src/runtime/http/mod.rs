@@ -43,7 +43,7 @@ use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::GuestRun;
-use super::state::Host;
+use super::state::{GuestState, Host};
 use super::{Inner, Runtime, accepted, check};
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
@@ -270,7 +270,7 @@ impl HttpGuest {
                 breaking.disarm();
             }
             if end.is_err()
-                && let Some(why) = store.data().last_error()
+                && let Some(why) = GuestState::of(store.data()).last_error()
             {
                 // The trap may be no more than the consequence.
                 tracing::warn!(

@@ -11,7 +11,10 @@ use super::{Fault, Form, MAX_NESTING, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED, addr
 
 /// Reads the first data item, and returns the bytes after it too. Nothing records the form of a value, so the others are tried if it does not
 /// have the `likely` one.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], likely: Form) -> Result<(T, &[u8]), Fault> {
+///
+/// # Errors
+/// If the bytes do not begin with a value of this type.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8], likely: Form) -> Result<(T, &[u8]), Fault> {
     let [first, second] = if likely == Form::Compact { [Expect::Compact, Expect::Text] } else { [Expect::Text, Expect::Compact] };
     let (mut result, mut rest) = attempt(bytes, first);
     for expect in [second, Expect::Either] {

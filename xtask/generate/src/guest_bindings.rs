@@ -1,15 +1,11 @@
 //! The bindings of the crate for guests. They are in the repository, because generating them takes longer than all else that its users compile.
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use wit_bindgen_core::wit_parser::Resolve;
 use wit_bindgen_core::{Files, WorldGenerator as _};
 use wit_bindgen_rust::{Opts, WithOption};
-
-/// Where they are, from the root of the workspace.
-const FOLDER: &str = "guest-sdk/src/bindings";
 
 /// A module of bindings.
 struct Module {
@@ -29,17 +25,7 @@ const MODULES: [Module; 5] = [
     Module { name: "compressor", package: "wit", world: "compressor-stage", export: Some("export_compressor_stage") },
 ];
 
-/// Writes all modules.
-pub(crate) fn write(root: &Path) -> Result<()> {
-    for (name, text) in generate(root)? {
-        let path = root.join(FOLDER).join(name);
-        fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
-    }
-    Ok(())
-}
-
-/// The files, by name.
-fn generate(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
+pub(crate) fn generate(root: &Path) -> Result<crate::Files> {
     let generate = |module: &Module| {
         let mut packages = Resolve::default();
         let (package, _) = packages.push_dir(root.join(module.package))?;
@@ -60,22 +46,7 @@ fn generate(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
         let mut files = Files::default();
         options.build().generate(&mut packages, world, &mut files)?;
         let (_, text) = files.iter().next().context("nothing was generated")?;
-        Ok((format!("{}.rs", module.name), text.to_owned()))
+        Ok((format!("{}.rs", module.name).into(), String::from_utf8(text.to_owned())?))
     };
     MODULES.iter().map(generate).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use super::*;
-
-    #[test]
-    fn bindings_are_those_of_the_wit() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for (name, text) in generate(&root).unwrap() {
-            assert!(fs::read(root.join(FOLDER).join(&name)).unwrap() == text, "{name} differs: run `cargo xtask wit`");
-        }
-    }
 }

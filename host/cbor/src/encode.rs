@@ -10,7 +10,10 @@ use super::decode::{TEXT, decode_compact};
 use super::{Fault, Form, MAX_NESTING, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED};
 
 /// Writes a value as one data item.
-pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, form: Form) -> Result<Encoded, Fault> {
+///
+/// # Errors
+/// If the value's `Serialize` fails, or the form cannot represent it.
+pub fn encode<T: Serialize + ?Sized>(value: &T, form: Form) -> Result<Encoded, Fault> {
     let out = Encoded { bytes: Vec::with_capacity(128), beyond_json: false, has_raw_json: false };
     let mut writer = Writer { out, form, buffered: false, depth: 0 };
     value.serialize(&mut writer)?;
@@ -18,12 +21,13 @@ pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, form: Form) -> Result<Enc
 }
 
 /// A value as CBOR.
-pub(crate) struct Encoded {
-    pub(crate) bytes: Vec<u8>,
+pub struct Encoded {
+    /// One data item.
+    pub bytes: Vec<u8>,
     /// Whether it has byte strings, or map keys that are not text.
-    pub(crate) beyond_json: bool,
+    pub beyond_json: bool,
     /// Whether it has a `RawValue` of `serde_json`.
-    pub(crate) has_raw_json: bool,
+    pub has_raw_json: bool,
 }
 
 type Written = Result<(), Fault>;

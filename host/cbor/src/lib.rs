@@ -1,11 +1,11 @@
 //! Writes serde types as CBOR, and reads them back.
 //!
-//! Hosts and guests read each other's values, so the guest SDK compiles this directory too, through a link. It uses nothing else of either
-//! crate.
+//! Hosts and guests read each other's values, so `bellwether` and `bellwether-guest` share this crate. Use those
+//! instead: this one has no stable API.
 //!
 //! Types such as `IpAddr` and `Uuid` have a compact form and a text form, and ask the format which one it wants (`is_human_readable`). CBOR
 //! libraries give one answer for a whole value, and no single answer is right: stored entries have the compact form, while JSON and
-//! [`buffered`] places need text. So this module connects serde to ciborium's items itself.
+//! buffered places need text. So this crate connects serde to ciborium's items itself.
 
 use std::fmt::Display;
 
@@ -16,13 +16,13 @@ mod buffered;
 mod decode;
 mod encode;
 
-pub(crate) use decode::decode;
-pub(crate) use encode::encode;
+pub use decode::decode;
+pub use encode::{Encoded, encode};
 
 /// How a value is represented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
-    /// As by ciborium, except that types have their text form in [`buffered`] places.
+pub enum Form {
+    /// As by ciborium, except that types have their text form in buffered places.
     Compact,
     /// All types have their text form.
     Text,
@@ -33,10 +33,13 @@ pub(crate) enum Form {
 /// Why a value cannot be written or read.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Fault(Box<str>);
+pub struct Fault(Box<str>);
 
 /// Returns `written`, the CBOR of `value`, if `read` accepts it, or else the value in the form `text` if `read` accepts that.
-pub(crate) fn readable<T: Serialize>(
+///
+/// # Errors
+/// If it accepts neither.
+pub fn readable<T: Serialize>(
     value: &T,
     written: Vec<u8>,
     text: Form,

@@ -1,0 +1,48 @@
+//! The guest of the demo. Many instances run at once, and each does the task that its argument names.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::Duration;
+
+use bellwether_guest::{Cache, Lock, LockOptions, Result};
+
+bellwether_guest::main!(run);
+
+async fn run() -> std::result::Result<(), Box<dyn Error>> {
+    let cache = Cache::open("shop")?;
+    match std::env::args().nth(1).as_deref() {
+        Some("get-then-set") => {
+            if cache.get::<u32>("price").await?.is_none() {
+                cache.set("price", &compute_price()).await?;
+            }
+        }
+        Some("get-or-insert") => {
+            cache.get_or_insert_with("price", async || compute_price()).await?;
+        }
+        Some("increment") => {
+            increment(&cache).await?;
+        }
+        Some("locked-increment") => {
+            let guard = Lock::open("counter", LockOptions::default())?.acquire().await?;
+            println!("{} {}", increment(&cache).await?, guard.fence());
+            guard.release().await?;
+        }
+        _ => return Err("name a task: get-then-set, get-or-insert, increment or locked-increment".into()),
+    }
+    Ok(())
+}
+
+/// Stands for a slow query.
+fn compute_price() -> u32 {
+    println!("computed");
+    sleep(Duration::from_secs(1));
+    120
+}
+
+/// Loses an increment if another guest runs between its read and its write.
+async fn increment(cache: &Cache) -> Result<u64> {
+    let count = cache.get("counter").await?.unwrap_or(0) + 1;
+    sleep(Duration::from_millis(20));
+    cache.set("counter", &count).await?;
+    Ok(count)
+}

@@ -1,0 +1,58 @@
+//! The checks that take too long for every edit.
+
+use anyhow::Result;
+use clap::Args;
+use xshell::cmd;
+
+use crate::steps::Steps;
+use crate::{
+    background, chaos, compatibility, dependencies, package, servers, soak, system_packages, systems, templates, toolchain,
+};
+
+/// Runs the checks that `test` leaves out.
+///
+/// They cover dependencies, templates, packages, compatibility with releases, other features and systems, rustdoc, other versions of the
+/// server, and short runs of chaos and soak. A step whose tools are missing is skipped, and the table at the end names it.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Fails if a step is skipped.
+    #[arg(long)]
+    strict: bool,
+}
+
+/// Runs the chore.
+pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
+    steps.finish(run_all(steps), options.strict)
+}
+
+fn run_all(steps: &Steps) -> Result<()> {
+    let jobs = steps.step("building and installing what is needed", || {
+        toolchain::ensure_lints(steps)?;
+        toolchain::ensure_wasm(steps)?;
+        system_packages::ensure_all(steps)?;
+        let mut jobs = servers::oldest_and_newest(steps)?;
+        jobs.extend([chaos::short(steps)?, soak::short(steps)?]);
+        Ok(jobs)
+    })?;
+    background::run_beside(steps, jobs, |steps| {
+        let shell = steps.shell();
+        dependencies::check(steps)?;
+        let rustdoc = cmd!(shell, "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", "--deny warnings");
+        steps.step("rustdoc", || Ok(rustdoc.run()?))?;
+        steps.step("the library with fewer features", || {
+            for features in ["redis,http-cache", "redis", ""] {
+                cmd!(shell, "cargo check --package bellwether --no-default-features --features {features}").run()?;
+            }
+            Ok(())
+        })?;
+        steps.step("the bench with its peers", || {
+            let clippy =
+                cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
+            Ok(clippy.args(["--", "--deny", "warnings"]).run()?)
+        })?;
+        compatibility::run(steps)?;
+        systems::run(steps, &systems::Options::default())?;
+        templates::run(steps, &templates::Options::default())?;
+        package::run(steps)
+    })
+}
