@@ -19,7 +19,7 @@ pub(crate) struct Fleet {
     route: AtomicU64,
 }
 
-struct Asked<'a> {
+struct FleetPoll<'a> {
     fleet: &'a Fleet,
     route: Route,
     due: Option<Instant>,
@@ -51,11 +51,11 @@ impl Replicas for Fleet {
 
     fn survey<'a>(&'a self, _: &'a LockKeys, _: &'a Token, _: Option<Instant>, route: Route) -> Box<dyn ReplicaPoll + 'a> {
         self.surveys.fetch_add(1, Ordering::Relaxed);
-        Box::new(Asked { fleet: self, route, due: None })
+        Box::new(FleetPoll { fleet: self, route, due: None })
     }
 }
 
-impl ReplicaPoll for Asked<'_> {
+impl ReplicaPoll for FleetPoll<'_> {
     fn ask(&mut self, _: bool) {
         self.due.get_or_insert(Instant::now() + Duration::from_millis(1));
     }
