@@ -89,12 +89,6 @@ pub enum Corrupt {
         /// The name of the identity.
         identity: String,
     },
-    /// A guest has reported that it cannot decode the value.
-    #[error("the value of the entry {key:?} does not fit the guest's type: delete the entry, or give the cache a new `version`")]
-    OtherType {
-        /// The guest's key.
-        key: String,
-    },
     /// Another build of the same stage wrote the entry, possibly in another format.
     #[error(
         "the entry {key:?} was written by another build of the {kind} {name:?}, whose format can differ: delete the entry, or set the stage's \
@@ -109,5 +103,11 @@ pub enum Corrupt {
         name: String,
         /// The digest of the format, as [`Digest::of_format`](crate::envelope::Digest::of_format) reads it.
         format: String,
+    },
+    /// A guest has reported that it cannot decode the value.
+    #[error("the value of the entry {key:?} does not fit the guest's type: delete the entry, or give the cache a new `version`")]
+    OtherType {
+        /// The guest's key.
+        key: String,
     },
 }
