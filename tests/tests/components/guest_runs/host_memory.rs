@@ -29,7 +29,7 @@ struct Measured {
 }
 
 impl Measured {
-    /// Whether the guest got this many values, or so many at once that they filled its own memory.
+    /// Whether the guest received all `count` values, or ran out of memory.
     fn was_flooded(&self, count: usize) -> bool {
         self.end.starts_with("Err(Memory {") || self.end.ends_with(&format!(" {count} values of Some(Ok(Some(15728645)))"))
     }
