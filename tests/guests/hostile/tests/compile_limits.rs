@@ -65,19 +65,20 @@ fn filters(args: &[String]) -> (Vec<&str>, Vec<&str>) {
     (names, skipped)
 }
 
-/// A guest of some 10 bytes for each local. Every one of the nested loops changes all locals, and the compiler keeps track of each in each.
-fn hard_to_compile(loops: usize, locals: usize) -> Vec<u8> {
+/// A guest of some 10 bytes for each local of each function. Every one of the nested loops changes all locals, and the compiler
+/// keeps track of each in each. Loops and locals cost time and memory. More functions cost only time.
+fn hard_to_compile(functions: usize, loops: usize, locals: usize) -> Vec<u8> {
     let changes: Vec<String> =
         (0..locals).map(|n| format!("(local.set {n} (i32.add (local.get {n}) (local.get {})))", (n + 1) % locals)).collect();
     let body = format!("{}{}{}", "(loop ".repeat(loops), changes.concat(), "(br_if 0 (local.get 0)))".repeat(loops));
-    guest(&format!("(local{}) {body}", " i32".repeat(locals)))
+    guest(&format!("(func (local{}) {body})", " i32".repeat(locals)).repeat(functions))
 }
 
-/// A guest whose `run` does this and succeeds. By its names it is a stage too, so that it is compiled as one.
-fn guest(code: &str) -> Vec<u8> {
+/// A guest with these functions, whose `run` succeeds. By its names it is a stage too, so that it is compiled as one.
+fn guest(functions: &str) -> Vec<u8> {
     let text = format!(
         r#"(component
-            (core module $m (func (export "run") (result i32) {code} i32.const 0))
+            (core module $m {functions} (func (export "run") (result i32) i32.const 0))
             (core instance $i (instantiate $m))
             (func $run (result (result)) (canon lift (core func $i "run")))
             (instance (export "wasi:cli/run@0.2.6") (export "run" (func $run)))
@@ -116,20 +117,21 @@ fn refuse(kind: &str, wasm: &[u8], limits: &CompileLimits, text: &str, time: Dur
 }
 
 fn time_is_limited() {
-    let time = Duration::from_secs(3);
+    // Each function takes seconds, so even a fast machine with many cores needs far longer than the limit.
+    let time = Duration::from_secs(1);
     let limits = CompileLimits::default().time(time);
-    refuse("long compilation", &hard_to_compile(200, 2000), &limits, "cannot be compiled within 3s", time);
+    refuse("long compilation", &hard_to_compile(50, 200, 2000), &limits, "cannot be compiled within 1s", time);
 }
 
 fn memory_is_limited() {
     let time = Duration::from_mins(2);
     let limits = CompileLimits::default().memory(256 << 20).time(time);
-    refuse("compilation that takes gigabytes", &hard_to_compile(400, 4000), &limits, "256 MiB of memory", time);
+    refuse("compilation that takes gigabytes", &hard_to_compile(1, 400, 4000), &limits, "256 MiB of memory", time);
 }
 
 fn size_is_limited() {
     let limits = CompileLimits::default().size(1000);
-    refuse("large component", &hard_to_compile(200, 2000), &limits, "more than the 1000 that may be compiled", Duration::ZERO);
+    refuse("large component", &hard_to_compile(1, 200, 2000), &limits, "more than the 1000 that may be compiled", Duration::ZERO);
 }
 
 fn good_guest_runs() {
