@@ -106,7 +106,7 @@ Exit statuses:
        for `lock` also if the command succeeded and only the release failed
   70   a stage failed
   71   the operating system refused a request
-  73   a value or key exceeds its limit, or the store is full
+  73   a value or key exceeds its limit, a quota is spent, or the store is full
   75   the lock was still held by another when the wait was over, or changed
        hands before it could be broken
   77   the configuration forbids it

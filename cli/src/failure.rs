@@ -63,7 +63,7 @@ impl fmt::Display for Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let status = match &error {
-            Error::Invalid(Invalid::Config { .. }) => status::CONFIG,
+            Error::Invalid(Invalid::Config { .. } | Invalid::TenantSetting { .. }) => status::CONFIG,
             Error::Invalid(Invalid::Component { .. }) => status::UNUSABLE,
             Error::Invalid(_) => status::USAGE,
             Error::Denied(_) => status::DENIED,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bellwether::config::ConfiguredGuest;
-use bellwether::runtime::{Capture, GuestPolicy, Input, Output};
+use bellwether::runtime::{Capture, GuestPolicy, Input, Output, Wasm};
 use bellwether::{Guest, GuestError, GuestRun, Runtime};
 use clap::Args;
 use rustix::process::Signal;
@@ -25,7 +25,7 @@ use crate::{entry, output, time};
 /// locks and caches under the prefix, unless the configuration restricts it. Of the machine it sees only what --dir, --env, --allow and
 /// --network give it.
 ///
-/// A guest with a table [guests.NAME] in the configuration is run by its name, and has the rights and limits of that table.
+/// A guest with a table [guests.NAME] in the configuration is run by its name, as a tenant with the rights and quotas of that table.
 ///
 /// If a guest traps, its message and backtrace are printed on stderr, and the exit status is 134. Its locks are released however it ends.
 ///
@@ -112,14 +112,22 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
 
 async fn load(settings: &Settings, runtime: &Runtime, component: &Path) -> Result<Guest, Failure> {
     let configured = settings.guest(component)?;
-    let component = configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned();
-    check_file(&component)?;
+    let component = configured.as_ref().map_or(component, ConfiguredGuest::component);
+    check_file(component)?;
+    match &configured {
+        Some(guest) => Ok(guest.tenant(runtime)?.load(guest.read()?).await?),
+        None => load_without_tenant(runtime, component.into(), Runtime::load).await,
+    }
+}
+
+/// Loads a component that was given by its path. As a tenant it would have default quotas, and its id in every warning.
+pub(crate) async fn load_without_tenant<T: Send + 'static>(
+    runtime: &Runtime,
+    wasm: Wasm,
+    load: impl FnOnce(&Runtime, Wasm) -> Result<T, bellwether::Error> + Send + 'static,
+) -> Result<T, Failure> {
     let runtime = runtime.clone();
-    let loaded = tokio::task::spawn_blocking(move || match configured {
-        Some(guest) => guest.load(&runtime),
-        None => runtime.load(component),
-    });
-    let loaded = loaded.await;
+    let loaded = tokio::task::spawn_blocking(move || load(&runtime, wasm)).await;
     Ok(loaded.map_err(|why| Failure::system("cannot compile the component", &why))??)
 }
 
@@ -160,19 +168,28 @@ fn times(given: &str) -> Result<NonZeroU32, String> {
     given.parse().map_err(|_| format!("give a whole number from 1 to {}", u32::MAX))
 }
 
+/// The text of an error without the end of the guest's standard error, for a user who sees all of that.
+pub(crate) fn without_output(error: &GuestError) -> String {
+    let mut text = error.to_string();
+    text.truncate(text.find("; it printed: ").unwrap_or(text.len()));
+    text
+}
+
 impl From<GuestError> for Failure {
     fn from(error: GuestError) -> Self {
         let status = match &error {
             GuestError::Trapped { .. } | GuestError::Memory { .. } => status::TRAPPED,
             GuestError::Deadline { .. } => status::DEADLINE,
             GuestError::Directory { .. } => status::NO_INPUT,
+            GuestError::Quota { .. } => status::LIMIT,
+            GuestError::Closed { .. } => status::UNAVAILABLE,
             _ => status::UNUSABLE,
         };
         if let GuestError::Deadline { guest, deadline } = &error {
             let why = format!("the guest {guest:?} did not end within {deadline:?} (`deadline`, or --timeout)");
             return Self::new(status, why);
         }
-        let backtrace = error.backtrace().trim_end();
-        Self::new(status, if backtrace.is_empty() { error.to_string() } else { format!("{error}\n{backtrace}") })
+        let (why, backtrace) = (without_output(&error), error.backtrace().trim_end());
+        Self::new(status, if backtrace.is_empty() { why } else { format!("{why}\n{backtrace}") })
     }
 }

@@ -11,12 +11,14 @@ mod corrupt;
 mod invalid;
 pub(crate) mod limited;
 mod stage;
+mod tenant;
 
 #[doc(hidden)]
 pub use crate::former_names::error::*;
 pub use corrupt::Corrupt;
 pub use invalid::{CborFault, Invalid};
 pub use stage::{StageError, StageFault, StageKind};
+pub use tenant::{SpentQuota, TenantClosed};
 
 /// Why a call on a lock or a cache failed.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
@@ -109,6 +111,9 @@ pub enum Denied {
         /// What was asked for.
         what: String,
     },
+    /// A call of a tenant that is no longer served.
+    #[error(transparent)]
+    Closed(TenantClosed),
 }
 
 /// A quota or a size that was exceeded.
@@ -141,6 +146,9 @@ pub enum Limit {
         /// The server's own text.
         why: String,
     },
+    /// A quota of a tenant is spent.
+    #[error(transparent)]
+    Quota(Box<SpentQuota>),
 }
 
 /// A guard that no longer holds its lock.

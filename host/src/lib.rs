@@ -48,6 +48,8 @@
 #[doc = include_str!("../README.md")]
 struct Readme;
 
+#[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
+mod account;
 mod backoff;
 pub mod cache;
 pub mod cbor;
@@ -77,6 +79,8 @@ pub mod store;
 mod test_recorder;
 pub mod text;
 pub mod units;
+#[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
+mod weak_set;
 
 /// The version of wasmtime that runs components, for `bindgen!` and for [`runtime::PluginWorld`].
 #[cfg(feature = "component")]
@@ -86,4 +90,4 @@ pub use cache::{Cache, Caches};
 pub use error::Error;
 pub use lock::{Lock, Locks};
 #[cfg(feature = "component")]
-pub use runtime::{Guest, GuestError, GuestLimits, GuestRun, Runtime, RuntimeBuilder};
+pub use runtime::{Guest, GuestError, GuestLimits, GuestRun, Runtime, RuntimeBuilder, Tenant};

@@ -14,6 +14,7 @@ use super::Options;
 use super::report::Report;
 use crate::entry::read_stdin;
 use crate::failure::Failure;
+use crate::run::{load_without_tenant, without_output};
 
 /// How long a run can take.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -46,7 +47,7 @@ pub(super) async fn check_program(options: &Options, report: &mut Report) -> Res
     let stdin = if io::stdin().is_terminal() { Vec::new() } else { read_stdin(u64::MAX).await? };
     let stdin = Input::Bytes(stdin.into());
     check(options, report, async |runtime: &Runtime, wasm, stdout, stderr| {
-        let guest = loaded(runtime, wasm, Runtime::load).await?;
+        let guest = load_without_tenant(runtime, wasm, Runtime::load).await?;
         let run = GuestRun { env: env.clone(), ..GuestRun::default() }.args(options.args.clone()).stdin(stdin.clone());
         let run = run.stdout(stdout).stderr(stderr);
         Ok(match guest.run(run).await {
@@ -60,7 +61,7 @@ pub(super) async fn check_program(options: &Options, report: &mut Report) -> Res
 
 pub(super) async fn check_handler(options: &Options, report: &mut Report) -> Result<(), Failure> {
     check(options, report, async |runtime: &Runtime, wasm, stdout, stderr| {
-        let guest = loaded(runtime, wasm, Runtime::load_http).await?;
+        let guest = load_without_tenant(runtime, wasm, Runtime::load_http).await?;
         let run = GuestRun { env: options.rights.env()?, ..GuestRun::default() };
         let guest = guest.with_settings(run.stdout(stdout).stderr(stderr));
         let request = http::Request::get(&options.path).header("host", "localhost").body(Full::<Bytes>::default());
@@ -79,17 +80,6 @@ pub(super) async fn check_handler(options: &Options, report: &mut Report) -> Res
         })
     })
     .await
-}
-
-/// Compiles the component, or takes its code from the cache.
-async fn loaded<T: Send + 'static>(
-    runtime: &Runtime,
-    wasm: Wasm,
-    load: impl FnOnce(&Runtime, Wasm) -> Result<T, bellwether::Error> + Send + 'static,
-) -> Result<T, Failure> {
-    let runtime = runtime.clone();
-    let loading = tokio::task::spawn_blocking(move || load(&runtime, wasm));
-    Ok(loading.await.map_err(|why| Failure::system("cannot load the component", &why))??)
 }
 
 /// Runs a guest once with a store that works, and then once for each request that can fail.
@@ -131,7 +121,7 @@ async fn check(
             return Ok(());
         }
         End::Failed(why) => {
-            let result = with_output(&why.to_string(), &first.printed);
+            let result = with_output(&without_output(why), &first.printed);
             report.problem("fails although the store works", "a store in memory, without any entries", result);
             return Ok(());
         }
@@ -164,7 +154,7 @@ async fn check(
 /// A guest may end with an error, but has to do so by itself.
 fn judge(report: &mut Report, run: &Run, what: &str, input: &str) {
     if let End::Failed(why) = &run.end {
-        report.problem(what, input, with_output(&why.to_string(), &run.printed));
+        report.problem(what, input, with_output(&without_output(why), &run.printed));
     }
 }
 

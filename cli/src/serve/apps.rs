@@ -116,11 +116,12 @@ impl Loaded {
         run::check_file(&file)?;
         let version = version(&file);
         let wasm = read(&file, configured.as_ref())?;
-        let loading = runtime.clone();
-        let loaded = tokio::task::spawn_blocking(move || loading.load_http(wasm)).await;
-        let guest = loaded.map_err(|why| Failure::system("cannot compile the component", &why))??;
-        let policy = configured.as_ref().map_or_else(|| guest.policy().clone(), |guest| guest.policy().clone());
-        let stderr = || Output::Capture(Capture::stderr());
+        let (guest, mark) = match &configured {
+            Some(guest) => (guest.tenant(runtime)?.load_http(wasm).await?, format!("[{}] ", guest.name())),
+            None => (run::load_without_tenant(runtime, wasm, Runtime::load_http).await?, String::new()),
+        };
+        let policy = guest.policy().clone();
+        let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         let output = GuestRun { env: options.rights.env()?, ..GuestRun::default() }.stdout(stderr()).stderr(stderr());
         let guest = guest.with_policy(options.rights.extend(policy))?.with_limits(limits.clone()).with_settings(output);
         Ok(Self { guest, file, configured, read: version })
@@ -142,11 +143,7 @@ impl Loaded {
             }
             seen = now;
             let replaced = match read(file, self.configured.as_ref()) {
-                Ok(wasm) => {
-                    let guest = self.guest.clone();
-                    let replaced = tokio::task::spawn_blocking(move || guest.replace(wasm)).await;
-                    replaced.unwrap_or(Ok(()))
-                }
+                Ok(wasm) => self.guest.replace_async(wasm).await,
                 Err(why) => Err(why),
             };
             match replaced {

@@ -25,9 +25,10 @@ mod server;
 /// Serves HTTP with guests: WebAssembly components that handle requests and use locks and caches.
 ///
 /// A component exports `wasi:http/handler` of WASI 0.3 or `wasi:http/incoming-handler` of WASI 0.2. Each request has an instance of its own,
-/// whose locks are released when it ends. What guests print goes to stderr.
+/// whose locks are released when it ends. What guests print goes to stderr as whole lines.
 ///
-/// Without a component, the guests of the configuration answer, as its `[[http.route]]` say.
+/// Without a component, the guests of the configuration answer, as its `[[http.route]]` say. Each is a tenant: its lines begin
+/// with `[NAME]`, and a request that its quotas refuse gets the status 429.
 ///
 /// On SIGTERM and Ctrl-C, no new connections are accepted, and the requests that have begun are answered.
 #[derive(Debug, Args)]
@@ -133,6 +134,7 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     if !ended {
         output::note("some requests were not answered before the end");
     }
-    signals.finish(runtime.wait_idle()).await;
+    // Ends the handlers that are left, so that their locks are released too.
+    signals.finish(runtime.shutdown_within(Duration::ZERO)).await;
     Ok(0)
 }

@@ -45,6 +45,22 @@ fn trap_is_reported_with_guest_and_backtrace() {
 }
 
 #[test]
+fn panic_message_is_printed_once() {
+    let complaint = run(&["run", component("test-hostile").unwrap().to_str().unwrap(), "panic"]).failed(134);
+    assert!(complaint.contains("\non request\n") && complaint.matches("on request").count() == 1, "{complaint}");
+}
+
+#[test]
+fn quota_ends_a_configured_guest_and_names_its_tenant() {
+    let (guest, config) = (guest("(loop br 0) i32.const 0"), tempfile::NamedTempFile::new().unwrap());
+    let file = guest.path().to_str().unwrap();
+    std::fs::write(&config, format!("version = 1\n[guests.shop]\ncomponent = {file:?}\nquotas.processor_time = '20ms/d'"))
+        .unwrap();
+    let complaint = run(&["run", "shop", "--config", config.path().to_str().unwrap()]).failed(73);
+    assert!(complaint.contains("the tenant \"shop\"") && complaint.contains("`processor_time`"), "{complaint}");
+}
+
+#[test]
 fn error_of_a_guest_that_fails_without_a_word_is_printed() {
     let guest = component("test-hostile").unwrap();
     let silent = run(&["run", guest.to_str().unwrap(), "fail"]);

@@ -4,21 +4,27 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::Child;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bellwether_tests::component;
 
+use crate::metrics::{free_port, scrape};
 use crate::support::{bellwether, finish, redis, run, until};
 
 /// The program, and the address that it listens on.
 fn serve(args: &[&str]) -> (Child, String) {
+    let (child, address, _) = serve_with_notes(args);
+    (child, address)
+}
+
+/// The same, and the further lines of its standard error.
+fn serve_with_notes(args: &[&str]) -> (Child, String, JoinHandle<Vec<String>>) {
     let mut child = bellwether(&[&["serve", "--listen", "127.0.0.1:0"], args].concat()).spawn().unwrap();
     let mut notes = BufReader::new(child.stderr.take().unwrap()).lines();
     let address = notes.find_map(|line| line.unwrap().strip_prefix("bellwether: listening on http://").map(str::to_owned));
     let address = address.expect("it listens");
-    // Nobody else reads the notes.
-    std::thread::spawn(move || notes.for_each(drop));
-    (child, address)
+    (child, address, std::thread::spawn(move || notes.map(Result::unwrap).collect()))
 }
 
 /// The response to a request on a connection of its own.
@@ -131,6 +137,49 @@ fn serve_gives_requests_to_the_guests_of_the_configuration() {
     finish(child);
     let nothing = run(&["serve", "--listen", "127.0.0.1:0"]).failed(2);
     assert!(nothing.contains("there is nothing to serve") && nothing.contains("[[http.route]]"), "{nothing}");
+}
+
+#[test]
+fn serve_keeps_the_quotas_output_and_metrics_of_tenants_apart() {
+    let (guest, config) = (component::component("test-http").unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let guest = guest.to_str().unwrap();
+    let text = format!(
+        r#"
+        version = 1
+        metrics.tenants = 2
+        http.route = [{{ host = "noisy.test", guest = "noisy" }}, {{ host = "quiet.test", guest = "quiet" }}]
+        [guests.noisy]
+        component = {guest:?}
+        quotas.processor_time = "20ms/d"
+        [guests.quiet]
+        component = {guest:?}
+        "#
+    );
+    std::fs::write(&config, text).unwrap();
+    let port = free_port();
+    let args = ["--config", config.path().to_str().unwrap(), "--metrics", &format!("127.0.0.1:{port}")];
+    let (child, address, notes) = serve_with_notes(&args);
+    for path in ["/loop", "/hello"] {
+        let answer = get_from(&address, "noisy.test", path);
+        assert!(answer.starts_with("HTTP/1.1 429") && answer.contains("retry-after: "), "{answer}");
+    }
+    assert!(get_from(&address, "quiet.test", "/hello").starts_with("HTTP/1.1 200"));
+    assert!(get_from(&address, "quiet.test", "/trap").starts_with("HTTP/1.1 500"));
+    until("the calls are counted", || scrape(port).contains("bellwether_tenant_calls_total{tenant=\"quiet\"} 2\n"));
+    terminate(&child);
+    finish(child);
+    let notes = notes.join().unwrap();
+    assert!(notes.iter().any(|line| line == "[quiet] on purpose"), "{notes:#?}");
+}
+
+#[test]
+fn serve_names_no_tenant_for_a_component_without_configuration() {
+    let (child, address, notes) = serve_with_notes(&[component::component("test-http").unwrap().to_str().unwrap()]);
+    assert!(get(&address, "/trap").starts_with("HTTP/1.1 500"));
+    terminate(&child);
+    finish(child);
+    let notes = notes.join().unwrap();
+    assert!(notes.iter().any(|line| line == "on purpose") && !notes.concat().contains("tenant="), "{notes:#?}");
 }
 
 /// How long clients send requests in the next test.

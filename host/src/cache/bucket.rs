@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
+use super::metered_store::NUMBER;
 use super::metrics::Operation;
 use super::pipeline::check_size;
 use super::version::split_version;
@@ -37,9 +38,6 @@ struct FirstKeys {
 
 /// The most bytes of the keys of one page, unless a single key has more.
 const PAGE_BYTES: usize = 4 << 20;
-
-/// The longest text of a number.
-const NUMBER: usize = 20;
 
 impl Caches {
     /// Opens a cache of which keys and values are stored as they are. Of its other settings, those for its name apply.
@@ -89,7 +87,7 @@ impl Cache {
             let [key] = &key;
             self.inner.store.increment(key, by, kept).await
         };
-        self.inner.metrics.timed(Operation::Set, increment).await
+        self.timed(Operation::Set, increment).await
     }
 
     /// The bytes of an entry, from the store itself and not from a copy in this process. For a guest they count as memory until they are
@@ -101,7 +99,7 @@ impl Cache {
             let stored = self.fetch(&key, &mut reserved).await?;
             Ok(stored.map(|stored| reserved.keep_stale(stored)).transpose()?)
         };
-        self.inner.metrics.timed(Operation::Get, read).await
+        self.timed(Operation::Get, read).await
     }
 
     /// Sets an entry if its bytes are still those in `seen`, and returns whether it did.
@@ -115,7 +113,7 @@ impl Cache {
             let [entry] = &entry;
             self.inner.store.replace(entry, seen, kept).await
         };
-        self.inner.metrics.timed(Operation::Set, replace).await
+        self.timed(Operation::Set, replace).await
     }
 }
 

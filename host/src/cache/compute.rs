@@ -15,11 +15,11 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
+use super::metered_store::MeteredStore;
 use super::outage::is_outage;
 use super::{Cache, Found, Key, Vacancy};
 use crate::clock::MAX_TIME;
 use crate::error::{Error, Invalid};
-use crate::store::Store;
 
 /// Why there is no value.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
@@ -201,7 +201,7 @@ impl Cache {
         });
         let time_limit = self.inner.resilience.longest_refresh().min(MAX_TIME);
         let (sender, mut receiver) = oneshot::channel();
-        let (cache, has_stale) = (self.name().to_owned(), stale.is_some());
+        let (cache, has_stale) = (self.clone(), stale.is_some());
         let computation = if has_stale { vacancy.background_computation() } else { vacancy.computation() };
         let refresh = async move {
             let computed = vacancy.compute(computation, || compute().map_ok(|value| (value, None)));
@@ -214,7 +214,8 @@ impl Cache {
             };
             drop(vacancy);
             if has_stale && let Err(error) = &computed {
-                tracing::warn!(cache, %error, "an entry could not be refreshed: it keeps its stale value for now");
+                let (tenant, cache) = (cache.tenant(), cache.name());
+                tracing::warn!(tenant, cache, %error, "an entry could not be refreshed: it keeps its stale value for now");
             }
             // A caller that got the stale value does not wait any longer.
             drop(sender.send(computed));
@@ -287,7 +288,8 @@ impl Vacancy {
         let value = self.computation_failed_cbor(&error.to_string()).await;
         let value = value.and_then(|value| value.map(|value| cache.value_from_cbor(&value)).transpose());
         let value = value.unwrap_or_else(|why| {
-            tracing::warn!(cache = cache.name(), error = %why, "a failed computation is not recorded, or the stale value not read");
+            let (tenant, cache) = (cache.tenant(), cache.name());
+            tracing::warn!(tenant, cache, error = %why, "a failed computation is not recorded, or the stale value not read");
             None
         });
         value.ok_or(ComputeError::Compute(error))
@@ -338,8 +340,8 @@ struct ComputedEntry {
 }
 
 /// Identifies a store by its address, which is never used as a pointer.
-fn store_id(store: &Arc<dyn Store>) -> usize {
-    Arc::as_ptr(store).cast::<()>().addr()
+fn store_id(store: &MeteredStore) -> usize {
+    Arc::as_ptr(&store.free).cast::<()>().addr()
 }
 
 impl Computation {

@@ -69,7 +69,7 @@ impl Cache {
     }
 
     async fn count_deleted(&self, operation: Operation, delete: impl Future<Output = Result<u64, Error>>) -> Result<u64, Error> {
-        let deleted = self.inner.metrics.timed(operation, delete).await?;
+        let deleted = self.timed(operation, delete).await?;
         self.inner.metrics.deleted(deleted);
         Ok(deleted)
     }

@@ -1,6 +1,6 @@
 //! Counts the faults that a cache hides from its callers, and logs them from time to time.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::Cache;
+use super::outage::{is_outage, is_refusal};
 use crate::envelope::EntryHeader;
 use crate::error::Error;
 use crate::fallback::Fallback;
@@ -19,21 +20,33 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How much later than the reply to a poll a notification can arrive, as it has a connection of its own.
 const NOTIFICATION_DELAY: Duration = Duration::from_secs(2);
 
-/// Limits the warnings of all caches of a store.
+/// Limits the warnings of all caches of a store, or of one tenant, so that its faults do not hide those of others.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
     without_store: RateLimit,
     unreadable: RateLimit,
     not_stored: RateLimit,
+    /// For outages, which all tenants have at once.
+    of_store: Option<Arc<Self>>,
 }
 
 /// When the last warning was logged, and how many events there have been since.
 #[derive(Debug, Default)]
-struct RateLimit(Mutex<(Option<Instant>, u64)>);
+pub(super) struct RateLimit(Mutex<(Option<Instant>, u64)>);
+
+impl Warnings {
+    pub(super) fn for_tenant(self: &Arc<Self>) -> Arc<Self> {
+        Arc::new(Self { of_store: Some(Arc::clone(self)), ..Self::default() })
+    }
+
+    fn about(&self, error: &Error) -> &Self {
+        self.of_store.as_deref().filter(|_| is_outage(error)).unwrap_or(self)
+    }
+}
 
 impl RateLimit {
     /// Counts an event. If a warning is due, returns the number of events that it stands for.
-    fn record(&self) -> Option<u64> {
+    pub(super) fn record(&self) -> Option<u64> {
         let (logged_at, events) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         *events += 1;
         if logged_at.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
@@ -45,24 +58,35 @@ impl RateLimit {
 }
 
 impl Cache {
+    /// Whether to log an error. A tenant with a spent quota would otherwise log one for each request.
+    #[cfg(feature = "http-cache")]
+    pub(crate) fn is_warning_due(&self, error: &Error) -> bool {
+        let repeats = matches!(error, Error::Denied(_) | Error::Limit(crate::error::Limit::Quota(_)));
+        !repeats || self.inner.warnings.without_store.record().is_some()
+    }
+
     pub(super) fn warn_without_store(&self, error: &Error) {
-        if let Some(reads) = self.inner.warnings.without_store.record() {
-            let cache = self.name();
-            tracing::warn!(cache, reads, %error, "the cache cannot be used: serving old copies, and computing values without storing them");
+        if let Some(reads) = self.inner.warnings.about(error).without_store.record() {
+            let (tenant, cache) = (self.tenant(), self.name());
+            tracing::warn!(tenant, cache, reads, %error, "the cache cannot be used: serving old copies, and computing values without storing them");
         }
     }
 
     pub(super) fn count_unreadable(&self, error: &Error) {
+        if is_refusal(error) {
+            return;
+        }
         Fallback::UnreadableEntry.count();
-        if let Some(reads) = self.inner.warnings.unreadable.record() {
-            tracing::warn!(cache = self.name(), reads, %error, "an entry cannot be read: its value is computed again");
+        if let Some(reads) = self.inner.warnings.about(error).unreadable.record() {
+            let (tenant, cache) = (self.tenant(), self.name());
+            tracing::warn!(tenant, cache, reads, %error, "an entry cannot be read: its value is computed again");
         }
     }
 
     pub(super) fn count_not_stored(&self, error: &Error) {
         Fallback::NotStored.count();
-        if let Some(values) = self.inner.warnings.not_stored.record() {
-            tracing::warn!(cache = self.name(), values, %error, "a computed value is not stored");
+        if let Some(values) = self.inner.warnings.about(error).not_stored.record() {
+            tracing::warn!(tenant = self.tenant(), cache = self.name(), values, %error, "a computed value is not stored");
         }
     }
 }

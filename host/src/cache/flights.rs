@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 
 use super::fallbacks::count_poll;
 use super::in_process::ComputeOutcome;
+use super::metered_store::MeteredStore;
 use super::outage::is_outage;
 use super::read_memory::{ReadMemory, Reservation};
 use super::tags::any_invalidated;
@@ -96,7 +97,7 @@ const LEASE_MARGIN: Duration = Duration::from_millis(2);
 /// The store of a cache, and the prefix of its keys.
 #[derive(Clone, Copy)]
 pub(super) struct CacheStore<'a> {
-    pub(super) store: &'a Arc<dyn Store>,
+    pub(super) store: &'a MeteredStore,
     pub(super) key_prefix: &'a str,
     /// What the caller can use for entries that arrive; `None`: without a limit.
     pub(super) memory: Option<&'a Arc<ReadMemory>>,
@@ -144,7 +145,7 @@ impl Flights {
                 Ok(ClaimOutcome::Yours { stale: Some(stale) }) if cache.is_invalidated(&stale.bytes).await? => {
                     // The stale value must not be served during the computation, so a placeholder replaces it.
                     let renewal = ClaimRenewal { key, claim: request.claim, lease: request.lease, serves: false };
-                    if store.prolong(renewal).await? {
+                    if store.free.prolong(renewal).await? {
                         break Ok(ClaimOutcome::Yours { stale: None });
                     }
                 }
@@ -196,6 +197,7 @@ impl Flights {
         let (shared, earlier_claims) = (flight.shared.subscribe(), flight.claims_seen.load(Ordering::Acquire));
         let outcome = tokio::select! {
             biased;
+            closed = cache.store.closed() => Err(closed),
             outcome = next_sent(shared) => Ok(FlightOutcome::Shared(outcome)),
             found = found.wait_for(|(poll, _)| *poll > earlier_polls) => match found {
                 Ok(found) => Ok(FlightOutcome::Hit(found.1.clone())),
@@ -272,7 +274,7 @@ impl CacheStore<'_> {
     }
 
     async fn is_invalidated(&self, stored: &[u8]) -> Result<bool, Error> {
-        any_invalidated(&**self.store, self.key_prefix, &tags(stored)).await
+        any_invalidated(self.store, self.key_prefix, &tags(stored)).await
     }
 }
 
@@ -325,7 +327,7 @@ impl Flight {
                     // Wakes the other waiters only if there was an error.
                     self.last_error.send_if_modified(|error| error.take().is_some());
                     if subscription.is_none() {
-                        *subscription = subscribe(cache.store, key).await;
+                        *subscription = subscribe(&cache.store.free, key).await;
                         // Polls again at once, because earlier notifications were missed. Without a subscription, that would not
                         // help.
                         if subscription.is_some() {

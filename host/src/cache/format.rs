@@ -96,8 +96,9 @@ fn list_names(choices: &[StageChoice]) -> String {
     format!("[{}]", names.join(", "))
 }
 
-/// The envelope, serializer and compressor with which entries are written: whether they are bare, and the ids of both stages.
-pub(super) type EntryFormat = (bool, [StageId; 2]);
+/// The envelope, serializer and compressor with which entries are written: whether they are bare, the ids of both stages, and
+/// the set of stages that the ids belong to.
+pub(super) type EntryFormat = (bool, [StageId; 2], u64);
 
 /// The formats that one cache reads, in addition to the stages with which it writes.
 #[derive(Debug)]

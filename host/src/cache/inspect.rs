@@ -157,7 +157,7 @@ impl Cache {
             let due = self.is_due(&stored);
             Ok(Some(Peeked { value: self.inner.pipeline.decode(&key, stored).await?, due }))
         };
-        self.inner.metrics.timed(Operation::Get, peek).await
+        self.timed(Operation::Get, peek).await
     }
 
     fn is_due(&self, stored: &[u8]) -> bool {
@@ -181,7 +181,7 @@ impl Cache {
                 _ => Ok(None),
             }
         };
-        self.inner.metrics.timed(Operation::Ttl, lifetime).await
+        self.timed(Operation::Ttl, lifetime).await
     }
 
     /// The lifetime of an entry that begins with these bytes, unless it has no value.

@@ -14,7 +14,7 @@ use super::freshness::Freshness;
 use super::in_process::ComputeOutcome;
 use super::metrics::{Operation, WaitOutcome};
 use super::near::CopyLifetime;
-use super::outage::{is_mistake, is_outage};
+use super::outage::{is_mistake, is_outage, is_refusal};
 #[cfg(any(test, feature = "component"))]
 use super::read::UndeliveredRead;
 use super::read_memory::Reservation;
@@ -144,7 +144,7 @@ impl Cache {
 
     /// [`Found::Failed`] as an error, for interfaces that have no other way to report it.
     pub(crate) fn no_value(&self, why: String) -> Error {
-        Unavailable { store: self.inner.store.address().to_owned(), why: UnavailableReason::NoValue(why) }.into()
+        Unavailable { store: self.inner.store.free.address().to_owned(), why: UnavailableReason::NoValue(why) }.into()
     }
 
     /// [`Cache::lookup_key`] with content that is not checked yet.
@@ -185,7 +185,7 @@ impl Cache {
             }
             self.lookup_readable(Lookup { key: &key, name, wait, deadline }, reserved, &read).await
         };
-        self.inner.metrics.timed(Operation::Lookup, lookup).await
+        self.timed(Operation::Lookup, lookup).await
     }
 
     /// Looks an entry up in the store, and replaces it if it cannot be read. Does without the store if neither is possible.
@@ -212,7 +212,7 @@ impl Cache {
                     }
                     return Ok(Found::Hit(value));
                 }
-                Err(error) if self.inner.resilience.replaces_unreadable() => error,
+                Err(error) if self.inner.resilience.replaces_unreadable() && !is_refusal(&error) => error,
                 Err(error) => return Err(error),
             };
             if replacements == 0 {
@@ -330,7 +330,7 @@ impl Cache {
         reserved: &mut Reservation,
     ) -> Result<(FlightOutcome, Option<CopyLifetime>), Error> {
         let (stored, copy_lifetime) = match self.near_cache() {
-            Some(near) => Box::pin(self.fetch_for_copy(near, key, reserved)).await?,
+            Some(near) => Box::pin(self.fetch_for_copy(&near, key, reserved)).await?,
             None => (self.fetch(key, reserved).await?, None),
         };
         let mut stored = self.validate(key, stored).await?;

@@ -107,6 +107,12 @@ const OPERATIONS: [&str; 13] = [
     "invalidate_tag",
 ];
 
+impl Operation {
+    pub(super) fn name(self) -> &'static str {
+        OPERATIONS.get(self as usize).copied().unwrap_or_default()
+    }
+}
+
 /// The end of a wait for a value that another caller computes.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum WaitOutcome {

@@ -45,20 +45,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tracing::Instrument as _;
 
 use self::claims::PendingClaims;
 use self::fallbacks::Warnings;
 use self::flights::Flights;
 use self::in_process::InProcess;
 use self::key::KeyParts;
-use self::metrics::Metrics;
+use self::metered_store::MeteredStore;
+use self::metrics::{Metrics, Operation};
 use self::named_keys::NamedKeys;
 use self::near::{LazyNearCache, NearCaches};
 use self::options::{Expiry, OwnPolicy};
-use self::pipeline::{Pipeline, ReadyOrLater, check_size};
+use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate};
 use self::read_memory::ReadMemory;
 use self::version::Versions;
 use self::write_quota::WriteQuota;
+use crate::account::Account;
 #[cfg(any(test, feature = "component"))]
 use crate::error::Invalid;
 use crate::error::{Error, Limit, StageKind, limited};
@@ -82,6 +85,8 @@ mod in_process;
 mod inspect;
 mod key;
 mod lookup;
+mod memory_pool;
+mod metered_store;
 pub mod metrics;
 mod named_keys;
 mod near;
@@ -92,6 +97,8 @@ mod pipeline;
 mod read;
 mod read_memory;
 mod tags;
+#[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
+mod tenant;
 mod unreadable;
 mod vacancy;
 mod version;
@@ -119,11 +126,16 @@ pub use crate::store::Ttl;
 /// The caches of one store. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Caches {
-    store: Arc<dyn Store>,
+    store: MeteredStore,
     prefix: Prefix,
     /// As `tenant` uses them.
     stages: Stages,
     tenant: Option<Arc<str>>,
+    account: Option<Arc<Account>>,
+    /// See [`Pipeline::stage_set`].
+    stage_set: u64,
+    /// For the reads of all guests of the tenant together.
+    tenant_memory: Option<Arc<ReadMemory>>,
     named_keys: NamedKeys,
     policy: Arc<CachePolicy>,
     /// By the names of caches.
@@ -151,7 +163,7 @@ pub struct Cache {
 }
 
 struct Inner {
-    store: Arc<dyn Store>,
+    store: MeteredStore,
     pipeline: Pipeline,
     metrics: Arc<Metrics>,
     expiry: Expiry,
@@ -184,10 +196,13 @@ impl Caches {
         let (resilience, in_process) = (Resilience::default(), InProcess::default());
         let (named_keys, own_policies) = (NamedKeys::default(), Arc::default());
         Self {
-            store,
+            store: MeteredStore::new(store, None),
             prefix,
             stages,
             tenant,
+            account: None,
+            stage_set: 0,
+            tenant_memory: None,
             named_keys,
             policy,
             own_policies,
@@ -213,9 +228,10 @@ impl Caches {
     /// The same caches with a choice of these stages.
     #[must_use]
     pub fn with_stages(&self, stages: Stages) -> Self {
-        let stages = match &self.tenant {
-            Some(tenant) => stages.for_tenant(tenant),
-            None => stages,
+        let stages = match (&self.tenant, &self.account) {
+            (Some(tenant), Some(account)) => stages.for_account(tenant, account),
+            (Some(tenant), None) => stages.for_tenant(tenant),
+            (None, _) => stages,
         };
         // A name can mean another stage now, so copies that were decoded by the former one must not be served, and the names that it gave
         // to keys no longer count.
@@ -275,7 +291,8 @@ impl Caches {
     /// `Runtime` does this for every run of a guest. Use it for a `BellwetherCtx` of your own.
     #[must_use]
     pub fn with_guest_memory(&self, bytes: u64) -> Self {
-        Self { read_memory: Some(ReadMemory::new(bytes)), ..self.clone() }
+        let memory = self.tenant_memory.as_ref().map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));
+        Self { read_memory: Some(memory), ..self.clone() }
     }
 
     /// The stages to choose from.
@@ -311,7 +328,8 @@ impl Caches {
             compressor: self.stages.compressor(&options.compressor)?,
             formats: format::Formats::new(&self.stages, &options.formats)?,
             stages: self.stages.clone(),
-            named_keys: self.named_keys.clone(),
+            stage_set: self.stage_set,
+            named_keys: self.named_keys.of_stage_set(self.stage_set),
             limits: self.policy.limits,
             key_prefix,
             key_suffix: self.versions.key_suffix(name)?,
@@ -324,7 +342,7 @@ impl Caches {
             expiry: options.expiry,
             pending_claims,
             flights: self.flights.clone(),
-            near: LazyNearCache::new(self.near.clone(), options.near),
+            near: LazyNearCache::new(self.near.clone(), options.near, self.account.clone()),
             resilience: self.resilience,
             in_process: self.in_process.clone(),
             warnings: self.warnings.clone(),
@@ -397,6 +415,21 @@ impl Cache {
         self.stored_key(key.into().parts()).await
     }
 
+    /// The field `tenant` of logs and spans.
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        self.inner.store.account()?.label()
+    }
+
+    /// [`Metrics::timed`] in a span.
+    fn timed<'a, T>(
+        &'a self,
+        operation: Operation,
+        call: impl Future<Output = Result<T, Error>> + 'a,
+    ) -> impl Future<Output = Result<T, Error>> + 'a {
+        let span = tracing::debug_span!("cache", cache = self.name(), operation = operation.name(), tenant = self.tenant());
+        self.inner.metrics.timed(operation, call).instrument(span)
+    }
+
     /// A typed value as the CBOR that this cache's serializer gets.
     fn value_to_cbor<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes, Error> {
         Ok(self.inner.pipeline.value_format().write(value)?.into())
@@ -408,6 +441,10 @@ impl Cache {
     }
 
     fn stored_key<'a>(&'a self, (key, content): KeyParts<'a>) -> ReadyOrLater<'a, String> {
+        // Here, because a read of a copy never reaches the store.
+        if let Some(Err(closed)) = self.inner.store.account().map(Account::check_open) {
+            return immediate(Err(closed.into()));
+        }
         self.inner.pipeline.stored_key(key, content.map(Content::as_cbor))
     }
 

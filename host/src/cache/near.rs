@@ -3,21 +3,24 @@
 //! A copy is served only while the store sends notifications of changes. It is dropped by a notification of its entry, and when
 //! the connection for notifications breaks. It is never served for longer than [`NearLimits::age`], whatever the store sends.
 
+use std::borrow::Cow;
 use std::fmt;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join;
 use tokio::time::Instant;
 
+use super::fallbacks::RateLimit;
 use super::format::EntryFormat;
 use super::freshness::fresh_for;
 use super::in_process::{InvalidateComputations, Keyed};
 use super::read::Read;
 use super::read_memory::Reservation;
 use super::{Cache, Inner};
+use crate::account::{Account, Holding};
 use crate::backoff::random;
 use crate::clock::after;
 use crate::envelope::is_tagged;
@@ -25,8 +28,10 @@ use crate::error::Error;
 use crate::store::{InvalidationListener, Store, Tracking, Ttl};
 
 mod invalidation;
+mod places;
 
 use invalidation::{Copies, InvalidationState, ReadToken, copies};
+use places::Places;
 
 /// Limits of the copies that all caches of a [`super::Caches`] keep together.
 ///
@@ -45,8 +50,9 @@ use invalidation::{Copies, InvalidationState, ReadToken, copies};
 /// another process.
 ///
 /// # How many caches have copies
-/// At most 64 of a [`super::Caches`], over all its prefixes: those that are read first, until the process ends. A cache that is
-/// opened with several serializers or compressors counts once for each. All further caches read the store.
+/// At most 64 of a [`super::Caches`], over all its prefixes, and at most 32 of one tenant. A cache that is opened with several
+/// serializers or compressors counts once for each. A further cache takes the place of one that was not read for a minute, whose
+/// guest was dropped, or whose tenant has at least two places more than its own. Until there is one, it reads the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NearLimits {
     /// The total size of keys and values in bytes, with about 100 bytes more for each copy. Default: 64 MiB.
@@ -61,8 +67,8 @@ impl Default for NearLimits {
     }
 }
 
-/// How many caches can have copies. For every write, the server checks the prefix of each.
-const MAX_CACHES: usize = 64;
+/// How long a handle without a place waits before it asks again.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// The near caches of a [`super::Caches`]. Cheap to clone.
 #[derive(Clone)]
@@ -72,12 +78,15 @@ pub(super) struct NearCaches {
     opened: Arc<OpenedNearCaches>,
 }
 
-/// The caches that have copies, in the order in which they were first read. They are never removed, so that writers find them
-/// without a lock.
+/// The caches that have copies.
+#[derive(Default)]
 struct OpenedNearCaches {
-    caches: [OnceLock<Arc<NearCache>>; MAX_CACHES],
-    /// Held while a cache is added.
-    adding: Mutex<()>,
+    places: RwLock<Places>,
+    /// How many were ever opened. Writers take no lock while there was none.
+    count: AtomicU64,
+    /// Whether the store keeps its entries in this process, so that copies would save nothing.
+    is_pointless: AtomicBool,
+    warnings: RateLimit,
 }
 
 /// The copies of one cache with one entry format.
@@ -88,6 +97,11 @@ pub(super) struct NearCache {
     max_age: Duration,
     /// The store sends notifications until this is dropped.
     tracking: Mutex<Option<Tracking>>,
+    /// Once this is false, it learns of no changes and must not be read.
+    has_place: AtomicBool,
+    opened_at: Instant,
+    /// In whole seconds after `opened_at`, so that few reads have to write it.
+    last_read: AtomicU64,
 }
 
 /// The near cache of a handle. It is opened by the first read, so that a handle which only writes has the store track nothing.
@@ -95,65 +109,124 @@ pub(super) struct NearCache {
 pub(super) struct LazyNearCache {
     near_caches: NearCaches,
     enabled: bool,
+    account: Option<Arc<Account>>,
+    /// The result of the first attempt, which is read without a lock.
     opened: OnceLock<Option<Arc<NearCache>>>,
+    /// The time and the result of the last attempt, if the first one gave no place or that was lost.
+    reopened: Mutex<Option<(Instant, Option<Arc<NearCache>>)>>,
 }
 
 impl NearCaches {
     pub(super) fn new(limits: NearLimits) -> Self {
-        let copies = copies(limits.bytes);
-        let opened = OpenedNearCaches { caches: [const { OnceLock::new() }; MAX_CACHES], adding: Mutex::new(()) };
-        Self { copies, max_age: limits.age, opened: Arc::new(opened) }
+        Self { copies: copies(limits.bytes), max_age: limits.age, opened: Arc::default() }
     }
 
     /// Opens the near cache of the cache with this key prefix and entry format. Must be called within a tokio runtime. Returns
     /// `None` if the store keeps its entries in this process, or if too many caches have copies already.
-    fn open(&self, key_prefix: &str, format: EntryFormat, store: &dyn Store) -> Option<Arc<NearCache>> {
-        let _adding = self.opened.adding.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(near) = self.all().find(|near| near.key_prefix == key_prefix && near.format == format) {
-            return Some(near.clone());
+    fn open(
+        &self,
+        key_prefix: &str,
+        format: EntryFormat,
+        store: &dyn Store,
+        account: Option<&Arc<Account>>,
+    ) -> Option<Arc<NearCache>> {
+        let mut places = self.opened.places.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(near) = places.find(account, |near| near.key_prefix == key_prefix && near.format == format) {
+            return Some(near);
         }
-        let number = self.all().count();
-        let Some(slot) = self.opened.caches.get(number) else {
-            tracing::warn!(key_prefix, max = MAX_CACHES, "too many caches have copies in this process: this one reads the store");
+        if !places.make_room(account, Instant::now()) {
+            drop(places);
+            if let Some(refusals) = self.opened.warnings.record() {
+                let tenant = account.and_then(|account| account.label());
+                tracing::warn!(
+                    tenant,
+                    key_prefix,
+                    refusals,
+                    "too many caches have copies in this process: this one reads the store"
+                );
+            }
+            return None;
+        }
+        let state = Arc::new(InvalidationState::new(self.copies.clone(), self.opened.count.load(Ordering::SeqCst)));
+        let Some(tracking) = store.track(key_prefix, state.clone()) else {
+            self.opened.is_pointless.store(true, Ordering::Relaxed);
             return None;
         };
-        let state = Arc::new(InvalidationState::new(self.copies.clone(), number as u64));
-        let tracking = store.track(key_prefix, state.clone())?;
-        let (key_prefix, tracking) = (key_prefix.to_owned(), Mutex::new(Some(tracking)));
-        let near = Arc::new(NearCache { key_prefix, format, state, max_age: self.max_age, tracking });
-        Some(slot.get_or_init(|| near).clone())
+        self.opened.count.fetch_add(1, Ordering::SeqCst);
+        let near = Arc::new(NearCache {
+            key_prefix: key_prefix.to_owned(),
+            format,
+            state,
+            max_age: self.max_age,
+            tracking: Mutex::new(Some(tracking)),
+            has_place: AtomicBool::new(true),
+            opened_at: Instant::now(),
+            last_read: AtomicU64::new(0),
+        });
+        places.add(&near, account);
+        Some(near)
     }
 
-    fn all(&self) -> impl Iterator<Item = &Arc<NearCache>> {
-        self.opened.caches.iter().map_while(OnceLock::get)
+    /// The near caches whose key prefix matches, for all entry formats.
+    fn matching(&self, matches: impl Fn(&str) -> bool) -> Vec<Arc<NearCache>> {
+        if self.opened.count.load(Ordering::SeqCst) == 0 {
+            return Vec::new();
+        }
+        let places = self.opened.places.read().unwrap_or_else(PoisonError::into_inner);
+        places.all().filter(|near| matches(&near.key_prefix)).cloned().collect()
     }
 
-    /// The near caches with this key prefix, for all entry formats.
-    fn with_prefix(&self, key_prefix: &str) -> impl Iterator<Item = &NearCache> {
-        self.all().filter(move |near| near.key_prefix == key_prefix).map(|near| &**near)
+    /// Invalidates the copies of all caches under a prefix: now, and again when the result is dropped, which also frees them.
+    pub(super) fn invalidate_under<'a>(&'a self, prefix: &'a str) -> impl Drop + 'a {
+        struct Again<'a>(&'a NearCaches, &'a str);
+        impl Drop for Again<'_> {
+            fn drop(&mut self) {
+                for near in self.0.matching(|other| other.starts_with(self.1)) {
+                    near.state.all_changed();
+                    near.state.free_copies();
+                }
+            }
+        }
+        self.matching(|other| other.starts_with(prefix)).iter().for_each(|near| near.state.all_changed());
+        Again(self, prefix)
     }
 
     /// Invalidates the copies of entries that are about to be written.
     fn invalidate<'a, 'k>(&'a self, key_prefix: &'a str, keys: impl Iterator<Item = &'k str>) -> InvalidateCopies<'a> {
-        let keys = self.with_prefix(key_prefix).next().map(|_| keys.map(str::to_owned).collect());
+        let keys = self.matching(|other| other == key_prefix).first().map(|_| keys.map(str::to_owned).collect());
         InvalidateCopies::begin(self, key_prefix, keys)
     }
 }
 
 impl LazyNearCache {
-    pub(super) fn new(near_caches: NearCaches, enabled: bool) -> Self {
-        Self { near_caches, enabled, opened: OnceLock::new() }
+    pub(super) fn new(near_caches: NearCaches, enabled: bool, account: Option<Arc<Account>>) -> Self {
+        Self { near_caches, enabled, account, opened: OnceLock::new(), reopened: Mutex::default() }
     }
 }
 
 impl Cache {
     /// The copies in this process, if the cache has any. Must be called within a tokio runtime.
-    pub(super) fn near_cache(&self) -> Option<&NearCache> {
+    pub(super) fn near_cache(&self) -> Option<Cow<'_, Arc<NearCache>>> {
         let Inner { pipeline, store, near, .. } = &*self.inner;
-        if !near.enabled {
+        if !near.enabled || near.near_caches.opened.is_pointless.load(Ordering::Relaxed) {
             return None;
         }
-        near.opened.get_or_init(|| near.near_caches.open(&pipeline.key_prefix, pipeline.entry_format(), &**store)).as_deref()
+        let open = || near.near_caches.open(&pipeline.key_prefix, pipeline.entry_format(), &*store.free, near.account.as_ref());
+        let mut is_first = false;
+        let first = near.opened.get_or_init(|| {
+            is_first = true;
+            open()
+        });
+        let first = first.as_ref().filter(|first| first.has_place());
+        if first.is_some() || is_first {
+            return first.map(Cow::Borrowed);
+        }
+        let mut reopened = near.reopened.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*reopened {
+            Some((_, Some(last))) if last.has_place() => Some(Cow::Owned(Arc::clone(last))),
+            Some((at, _)) if at.elapsed() < RETRY => None,
+            _ => reopened.insert((Instant::now(), open())).1.clone().map(Cow::Owned),
+        }
     }
 
     /// Reads an entry from the store, and keeps a copy of its value.
@@ -172,10 +245,12 @@ impl Cache {
         reserved: &mut Reservation,
     ) -> Result<(Option<Bytes>, Option<CopyLifetime>), Error> {
         let Some(token) = near.state.begin_read(key, Instant::now()) else {
-            near.restart_tracking(&self.inner.pipeline.key_prefix, &*self.inner.store);
+            near.restart_tracking(&self.inner.pipeline.key_prefix, &*self.inner.store.free);
             return Ok((self.fetch(key, reserved).await?, None));
         };
-        let (stored, ttl) = try_join(self.fetch(key, reserved), self.inner.store.ttl(key)).await?;
+        // Both are one round trip.
+        let prepaid = self.inner.store.prepaid();
+        let (stored, ttl) = try_join(self.fetch(key, reserved), prepaid.ttl(key)).await?;
         let early = |took| self.inner.expiry.rules.early(took, random());
         let fresh = stored.as_deref().and_then(|stored| fresh_for(stored, self.inner.store.now(), early));
         // Invalidating a tag sends no notification of the entry's key.
@@ -210,7 +285,8 @@ impl Cache {
     /// back.
     pub(super) fn drop_expired_copies<'k>(&self, keys: impl Iterator<Item = &'k String>) {
         if self.inner.resilience.max_copy_age().is_some()
-            && let Some(Some(near)) = self.inner.near.opened.get()
+            && self.inner.near.opened.get().is_some()
+            && let Some(near) = self.near_cache()
         {
             let now = Instant::now();
             keys.for_each(|key| near.state.remove_expired(key, now));
@@ -243,7 +319,7 @@ impl<'a> InvalidateCopies<'a> {
     }
 
     fn run(&self) {
-        for near in self.near_caches.with_prefix(self.key_prefix) {
+        for near in self.near_caches.matching(|other| other == self.key_prefix) {
             match &self.keys {
                 Some(keys) => keys.iter().for_each(|key| near.state.changed(key)),
                 None => near.state.all_changed(),
@@ -261,7 +337,12 @@ impl Drop for InvalidateCopies<'_> {
 impl NearCache {
     /// The copy of a value, if it is valid.
     pub(super) fn get(&self, key: &str) -> Option<Bytes> {
-        self.state.get(key, Instant::now())
+        let now = Instant::now();
+        let second = now.saturating_duration_since(self.opened_at).as_secs();
+        if self.last_read.load(Ordering::Relaxed) < second {
+            self.last_read.store(second, Ordering::Relaxed);
+        }
+        self.state.get(key, now)
     }
 
     /// A copy to serve while the store is away, if it was read within `max_age`.
@@ -272,7 +353,7 @@ impl NearCache {
     /// Copies a value that was read. Without a lifetime, removes the former copy, because the store has another value by now.
     pub(super) fn insert(&self, key: &str, value: Option<&Bytes>, lifetime: Option<CopyLifetime>) {
         match (value, lifetime) {
-            (Some(value), Some(CopyLifetime { token, lasts })) => {
+            (Some(value), Some(CopyLifetime { token, lasts })) if self.has_place() => {
                 self.state.insert(key, value, token, after(token.sent_at, lasts.min(self.max_age)));
             }
             _ => self.state.remove(key),
@@ -282,9 +363,31 @@ impl NearCache {
     /// Tracks changes in the current runtime, if the one that did so has ended.
     fn restart_tracking(&self, key_prefix: &str, store: &dyn Store) {
         if self.state.ended.swap(false, Ordering::SeqCst) {
-            let tracking = store.track(key_prefix, self.state.clone());
-            *self.tracking.lock().unwrap_or_else(PoisonError::into_inner) = tracking;
+            let mut tracking = self.tracking.lock().unwrap_or_else(PoisonError::into_inner);
+            if self.has_place() {
+                *tracking = store.track(key_prefix, self.state.clone());
+            }
         }
+    }
+
+    fn has_place(&self) -> bool {
+        self.has_place.load(Ordering::SeqCst)
+    }
+
+    fn unused_for(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.opened_at).saturating_sub(Duration::from_secs(self.last_read.load(Ordering::Relaxed)))
+    }
+
+    fn give_up_place(&self) {
+        self.has_place.store(false, Ordering::SeqCst);
+        *self.tracking.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
+
+impl Holding for NearCache {
+    fn close(&self) {
+        self.give_up_place();
+        self.state.free_copies();
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::in_process::{ComputeOutcome, ComputePermit};
 use super::lookup::{Lookup, is_endless};
 use super::{Cache, Found, Vacancy};
-use crate::error::{Error, Invalid, Limit};
+use crate::error::{Error, Invalid, Limit, StageFault};
 use crate::fallback::Fallback;
 
 /// What caches do while their store is away or an entry cannot be read, and how long readers wait for a refresh. See
@@ -115,6 +115,16 @@ pub(super) fn is_outage(error: &Error) -> bool {
 pub(super) fn is_mistake(error: &Error) -> bool {
     match error {
         Error::Invalid(invalid) => !matches!(invalid, Invalid::ForeignKey { .. } | Invalid::NotYet { .. }),
+        error => is_refusal(error),
+    }
+}
+
+/// Whether the caller is not served, although nothing is wrong with the store or the entry.
+pub(super) fn is_refusal(error: &Error) -> bool {
+    match error {
+        // A value that cannot be written can still be computed and returned.
+        Error::Limit(Limit::Quota(quota)) => quota.setting != "write_bytes",
+        Error::Stage(stage) => matches!(stage.why, StageFault::Removed),
         error => matches!(error, Error::Denied(_)),
     }
 }
@@ -137,7 +147,12 @@ impl Cache {
         }
         self.allow_without_store(lookup.wait, error)?;
         self.refuse_recursion(lookup.key, lookup.name)?;
-        Ok(match self.inner.in_process.join(lookup.key).await {
+        let joined = tokio::select! {
+            biased;
+            closed = self.inner.store.closed() => return Err(closed),
+            joined = self.inner.in_process.join(lookup.key) => joined,
+        };
+        Ok(match joined {
             Ok(permit) => self.unclaimed(permit),
             Err(ComputeOutcome::Value(value)) => match read(value) {
                 Ok(value) => {

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use super::CacheLimits;
 use super::format::{EntryFormat, Formats};
 use super::named_keys::NamedKeys;
+use super::outage::is_refusal;
 use super::version::split_version;
 use crate::cbor::{self, ValueFormat};
 use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
@@ -36,6 +37,8 @@ pub(super) struct Pipeline {
     pub(super) formats: Formats,
     /// All stages, to name those that wrote an entry which cannot be read.
     pub(super) stages: Stages,
+    /// Tells sets of a tenant's own stages apart, in which one name can mean different stages. 0: the platform's stages.
+    pub(super) stage_set: u64,
     /// The keys of the names that an identity gave which is not built in.
     pub(super) named_keys: NamedKeys,
     pub(super) limits: CacheLimits,
@@ -305,8 +308,8 @@ impl Pipeline {
     /// The value of an entry without an envelope, which any program may have written.
     async fn decode_bare(&self, key: &str, stored: Bytes) -> Result<Bytes, Error> {
         self.decode_payload(stored.clone()).await.map_err(|why| match Envelope::open(key, stored) {
-            Ok(_) => Corrupt::Enveloped { key: key.to_owned() }.into(),
-            Err(_) => why,
+            Ok(_) if !is_refusal(&why) => Corrupt::Enveloped { key: key.to_owned() }.into(),
+            _ => why,
         })
     }
 
@@ -387,13 +390,21 @@ fn decompression_error(stage: &Registered<dyn Compressor>) -> impl Fn(StageFault
 }
 
 fn stage_error<T: ?Sized>(stage: &Registered<T>, kind: StageKind, doing: &'static str) -> impl Fn(StageFault) -> Error + Copy {
-    move |why| StageError { kind, name: stage.name().to_owned(), doing, why }.into()
+    move |why| match why {
+        StageFault::Quota(quota) => quota.into(),
+        StageFault::Closed(closed) => closed.into(),
+        why => StageError { kind, name: stage.name().to_owned(), doing, why }.into(),
+    }
 }
 
 impl Pipeline {
     /// The stages and envelope that decide which value the bytes of an entry stand for.
     pub(super) fn entry_format(&self) -> EntryFormat {
-        (self.formats.bare, [stage_id(self.serializer.as_ref()), stage_id(self.compressor.as_ref())])
+        let writes = [stage_id(self.serializer.as_ref()), stage_id(self.compressor.as_ref())];
+        let reads = [StageKind::Serializer, StageKind::Compressor].into_iter().flat_map(|kind| self.formats.ids(kind));
+        let mut all = reads.chain(writes).chain([stage_id(self.identity.as_ref())]);
+        // Built-in stages are the same in every set.
+        (self.formats.bare, writes, if all.all(|id| id == StageId::NONE || id.is_built_in()) { 0 } else { self.stage_set })
     }
 
     /// The name of the stage of a kind, `none` without one.
@@ -415,7 +426,7 @@ pub(super) fn stage_id<T: ?Sized>(stage: Option<&Registered<T>>) -> StageId {
 /// built-in stages do.
 pub(super) type ReadyOrLater<'a, T, E = Error> = Either<Ready<Result<T, E>>, BoxFuture<'a, Result<T, E>>>;
 
-fn immediate<'a, T, E>(result: Result<T, E>) -> ReadyOrLater<'a, T, E> {
+pub(super) fn immediate<'a, T, E>(result: Result<T, E>) -> ReadyOrLater<'a, T, E> {
     Either::Left(ready(result))
 }
 

@@ -94,7 +94,7 @@ impl Cache {
     pub async fn exists(&self, key: impl Into<Key<'_>>) -> Result<bool, Error> {
         let key = key.into();
         let exists = async { Ok(self.read_ttl(&key).await? != Ttl::Absent) };
-        self.inner.metrics.timed(Operation::Exists, exists).await
+        self.timed(Operation::Exists, exists).await
     }
 
     /// How much longer the store keeps an entry.
@@ -103,7 +103,7 @@ impl Cache {
     /// As [`Cache::exists`].
     pub async fn ttl(&self, key: impl Into<Key<'_>>) -> Result<Ttl, Error> {
         let key = key.into();
-        self.inner.metrics.timed(Operation::Ttl, self.read_ttl(&key)).await
+        self.timed(Operation::Ttl, self.read_ttl(&key)).await
     }
 
     async fn read_ttl(&self, key: &Key<'_>) -> Result<Ttl, Error> {
@@ -134,13 +134,13 @@ impl Cache {
                     Ok((Some(value), None))
                 }
                 // Boxed, so that reads without a near cache do not reserve room for this future.
-                None => match Box::pin(self.read_and_copy(near, &key, reserved)).await {
+                None => match Box::pin(self.read_and_copy(&near, &key, reserved)).await {
                     Err(error) => self.outage_copy(&key, &error).map(|value| (Some(value), None)).ok_or(error),
                     read => read,
                 },
             }
         };
-        self.inner.metrics.timed(Operation::Get, read).await
+        self.timed(Operation::Get, read).await
     }
 
     /// The value in what was read from the store, or the claim that was made to refresh it.
@@ -180,7 +180,7 @@ impl Cache {
         keys: impl Iterator<Item = KeyParts<'k>>,
         reserved: &mut Reservation,
     ) -> Result<ReadMany, Error> {
-        self.inner.metrics.timed(Operation::GetMany, self.read_in_chunks(keys, reserved)).await
+        self.timed(Operation::GetMany, self.read_in_chunks(keys, reserved)).await
     }
 
     async fn read_in_chunks<'k>(

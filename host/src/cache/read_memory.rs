@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 #[cfg(feature = "component")]
 use super::Vacancy;
+use super::memory_pool::{Permit, Pool};
 use super::pipeline::stage_id;
 #[cfg(feature = "component")]
 use super::read::UndeliveredRead;
@@ -23,14 +23,14 @@ use crate::envelope::{EntryOrigin, StageId};
 use crate::error::{Error, Limit};
 use crate::store::{ClaimOutcome, ClaimRequest, Reply, StaleValue};
 
-/// The memory that all reads of one guest can use together.
+/// The memory that all reads of one guest, or of one tenant, can use together.
 #[derive(Debug)]
 pub(super) struct ReadMemory {
     /// For reads, in units of a KiB.
-    free: Arc<Semaphore>,
+    free: Pool,
     /// The same for stale values that vacancies keep. They are apart, because a read could wait for ever until the guest fills a
     /// vacancy.
-    free_for_stale: Arc<Semaphore>,
+    free_for_stale: Pool,
     units: u32,
 }
 
@@ -39,13 +39,13 @@ pub(super) struct ReadMemory {
 pub(crate) struct Reservation {
     /// `None` for callers without a limit, which reserve nothing.
     memory: Option<Arc<ReadMemory>>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Permit>,
 }
 
 /// A value, and the memory that is reserved for it.
 struct Kept {
     bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 /// The size of a unit in bytes. A value of less counts as nothing once it is read: the overhead of ten thousand calls is larger.
@@ -66,8 +66,14 @@ const ZLIB_EXPANSION: usize = 2 * 1032;
 impl ReadMemory {
     pub(super) fn new(bytes: u64) -> Arc<Self> {
         let units = u32::try_from(bytes / UNIT as u64).unwrap_or(u32::MAX).clamp(1, MAX_UNITS);
-        let [free, free_for_stale] = [(); 2].map(|()| Arc::new(Semaphore::new(units as usize)));
+        let [free, free_for_stale] = [(); 2].map(|()| Pool::new(units));
         Arc::new(Self { free, free_for_stale, units })
+    }
+
+    /// The memory of one of this tenant's guests. What it uses counts for both.
+    pub(super) fn part(&self, bytes: u64) -> Arc<Self> {
+        let units = u32::try_from(bytes / UNIT as u64).unwrap_or(u32::MAX).min(self.units).max(1);
+        Arc::new(Self { free: self.free.part(units), free_for_stale: self.free_for_stale.part(units), units })
     }
 
     /// The units for this many bytes. What is larger than all memory gets all of it, so that every read can be done alone.
@@ -96,7 +102,7 @@ impl Reservation {
     }
 
     fn reserved_units(&self) -> u32 {
-        self.permit.as_ref().map_or(0, |permit| u32::try_from(permit.num_permits()).unwrap_or(u32::MAX))
+        self.permit.as_ref().map_or(0, |permit| u32::try_from(permit.units()).unwrap_or(u32::MAX))
     }
 
     /// Reserves at least this many bytes in all, unless they are not free now.
@@ -106,7 +112,7 @@ impl Reservation {
         if missing == 0 {
             return true;
         }
-        let Ok(more) = Arc::clone(&memory.free).try_acquire_many_owned(missing) else { return false };
+        let Some(more) = memory.free.try_take(missing) else { return false };
         match &mut self.permit {
             Some(permit) => permit.merge(more),
             none => *none = Some(more),
@@ -118,8 +124,7 @@ impl Reservation {
     pub(super) async fn reserve(&mut self, bytes: usize) {
         let Some(memory) = &self.memory else { return };
         self.permit = None;
-        // The semaphore is never closed.
-        self.permit = Arc::clone(&memory.free).acquire_many_owned(memory.units(bytes)).await.ok();
+        self.permit = memory.free.take(memory.units(bytes)).await;
     }
 
     /// Returns what is not needed for this many bytes.
@@ -127,7 +132,7 @@ impl Reservation {
         let Some(permit) = &mut self.permit else { return };
         match bytes / UNIT {
             0 => self.permit = None,
-            units => drop(permit.split(permit.num_permits().saturating_sub(units))),
+            units => permit.shrink(units),
         }
     }
 
@@ -164,9 +169,9 @@ impl Reservation {
     /// [`Limit::Count`] if there is none. Waiting for the guest's other vacancies could take for ever.
     pub(super) fn keep_stale(&self, stored: Bytes) -> Result<Bytes, Limit> {
         let Some(memory) = &self.memory else { return Ok(stored) };
-        let permit = Arc::clone(&memory.free_for_stale).try_acquire_many_owned(memory.units(stored.len()));
-        let full = |_| Limit::Count { what: "bytes of stale values that vacancies keep", max: memory.bytes() as u64 };
-        Ok(Bytes::from_owner(Kept { bytes: stored, _permit: permit.map_err(full)? }))
+        let permit = memory.free_for_stale.try_take(memory.units(stored.len()));
+        let full = Limit::Count { what: "bytes of stale values that vacancies keep", max: memory.bytes() as u64 };
+        Ok(Bytes::from_owner(Kept { bytes: stored, _permit: permit.ok_or(full)? }))
     }
 }
 
@@ -332,7 +337,7 @@ mod tests {
     const KIB: usize = 1024;
 
     fn free(memory: &ReadMemory) -> usize {
-        memory.free.available_permits()
+        memory.free.available()
     }
 
     /// Caches with values of up to 64 KiB, for a guest with this much memory.
@@ -370,6 +375,20 @@ mod tests {
         other.shrink(1);
         assert_eq!(free(&memory), 100);
         assert!(Reservation::default().try_reserve(usize::MAX));
+    }
+
+    #[test]
+    fn reservations_of_all_runs_stay_within_the_memory_of_their_tenant() {
+        let tenant = ReadMemory::new(100 * KIB as u64);
+        let (small, large) = (tenant.part(60 * KIB as u64), tenant.part(u64::MAX));
+        let [mut one, mut second, mut other] = [&small, &small, &large].map(|run| Reservation::of(Some(run)));
+        assert!(one.try_reserve(30 * KIB) && one.try_reserve(60 * KIB) && !second.try_reserve(KIB));
+        assert!(!other.try_reserve(41 * KIB) && other.try_reserve(40 * KIB));
+        one.shrink(10 * KIB);
+        assert_eq!(free(&tenant), 50);
+        assert!(other.reserve(usize::MAX).now_or_never().is_none());
+        drop(one);
+        assert!(other.reserve(usize::MAX).now_or_never().is_some());
     }
 
     #[test]

@@ -15,12 +15,13 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Cache;
+use super::metered_store::MeteredStore;
 use super::metrics::Operation;
 use crate::clock::Millis;
 use crate::envelope::{Generation, Tag, TagState, is_tagged, tags};
 use crate::error::{Error, Invalid};
 use crate::names::{check_tag, check_tags, tag_key};
-use crate::store::{INVALIDATION_RETENTION, Store, TagRequest, TagVersion};
+use crate::store::{INVALIDATION_RETENTION, TagRequest, TagVersion};
 
 /// For how long, at least, the store keeps the generation of a tag for a computation without a renewal.
 pub(super) const TAG_LEASE: Millis = Millis::seconds(60);
@@ -100,7 +101,7 @@ impl Cache {
             self.count_bytes(std::iter::once(key.len()))?;
             self.inner.store.invalidate(&key).await
         };
-        let invalidated = self.inner.metrics.timed(Operation::InvalidateTag, invalidate).await?;
+        let invalidated = self.timed(Operation::InvalidateTag, invalidate).await?;
         self.inner.metrics.invalidated(invalidated);
         Ok(invalidated)
     }
@@ -120,7 +121,7 @@ impl Cache {
 
     async fn validate_tagged(&self, key: &str, stored: Bytes) -> Result<Option<Bytes>, Error> {
         if self.any_invalidated(&tags(&stored)).await? {
-            delete_invalidated(&*self.inner.store, key, &stored).await;
+            delete_invalidated(&self.inner.store, key, &stored).await;
             return Ok(None);
         }
         Ok(Some(stored))
@@ -146,7 +147,7 @@ impl Cache {
                 invalidated.extend(stored.take().map(|stored| (key, stored)));
             }
         }
-        join_all(invalidated.iter().map(|(key, stored)| delete_invalidated(&*self.inner.store, key, stored))).await;
+        join_all(invalidated.iter().map(|(key, stored)| delete_invalidated(&self.inner.store, key, stored))).await;
         Ok(stored)
     }
 
@@ -157,25 +158,24 @@ impl Cache {
 
     /// Whether one of these tags has another generation by now.
     pub(super) async fn any_invalidated(&self, tags: &[Tag]) -> Result<bool, Error> {
-        any_invalidated(&*self.inner.store, &self.inner.pipeline.key_prefix, tags).await
+        any_invalidated(&self.inner.store, &self.inner.pipeline.key_prefix, tags).await
     }
 
     /// Reads the present generations of these tags, each once.
     pub(super) async fn tag_states<'t>(&self, tags: impl IntoIterator<Item = &'t Tag>) -> Result<TagStates<'t>, Error> {
-        tag_states(&*self.inner.store, &self.inner.pipeline.key_prefix, tags).await
+        tag_states(&self.inner.store, &self.inner.pipeline.key_prefix, tags).await
     }
 
     /// Reads the state of these tags, for values that are kept for this long. A tag without a generation gets one.
     pub(super) async fn tag_snapshot(&self, names: &[String], kept: Option<Millis>) -> Result<TagSnapshot, Error> {
-        self.tag_snapshot_at(&*self.inner.store, names, kept).await
+        self.tag_snapshot_at(&self.inner.store, names, kept).await
     }
 
-    async fn tag_snapshot_at(&self, store: &dyn Store, names: &[String], kept: Option<Millis>) -> Result<TagSnapshot, Error> {
+    async fn tag_snapshot_at(&self, store: &MeteredStore, names: &[String], kept: Option<Millis>) -> Result<TagSnapshot, Error> {
         let versions = if names.is_empty() {
             Vec::new()
         } else {
-            let (key_prefix, fresh) = (&self.inner.pipeline.key_prefix, Generation::random()?);
-            let requests: Vec<_> = names.iter().map(|name| TagRequest { key: tag_key(key_prefix, name), fresh, kept }).collect();
+            let requests = self.tag_requests(names, kept)?;
             self.count_bytes(requests.iter().map(|request| request.key.len()))?;
             store.tag(&requests).await?
         };
@@ -187,17 +187,23 @@ impl Cache {
         })
     }
 
+    fn tag_requests(&self, names: &[String], kept: Option<Millis>) -> Result<Vec<TagRequest>, Error> {
+        let (key_prefix, fresh) = (&self.inner.pipeline.key_prefix, Generation::random()?);
+        Ok(names.iter().map(|name| TagRequest { key: tag_key(key_prefix, name), fresh, kept }).collect())
+    }
+
     /// Has the store keep the generations of this handle's tags during a computation, until the result is dropped.
     pub(super) fn renew_tags(&self) -> Option<AbortOnDropHandle<()>> {
         let first = tag_key(&self.inner.pipeline.key_prefix, self.tags.first()?);
-        let runtime = self.inner.store.renewal_runtime(&Handle::try_current().ok()?);
+        let runtime = self.inner.store.free.renewal_runtime(&Handle::try_current().ok()?);
         let cache = self.clone();
         Some(AbortOnDropHandle::new(runtime.spawn(async move {
             loop {
                 sleep(TAG_LEASE.duration() / 3).await;
-                let store =
-                    cache.inner.store.renewal_store(&first, TAG_LEASE.duration() / 5).await.unwrap_or(&*cache.inner.store);
-                if let Err(error) = cache.tag_snapshot_at(store, &cache.tags, Some(TAG_LEASE)).await {
+                let store = &*cache.inner.store.free;
+                let store = store.renewal_store(&first, TAG_LEASE.duration() / 5).await.unwrap_or(store);
+                let renewal = async { store.tag(&cache.tag_requests(&cache.tags, Some(TAG_LEASE))?).await };
+                if let Err(error) = renewal.await {
                     tracing::debug!(cache = cache.name(), %error, "the tags of a computation could not be renewed: trying again");
                 }
             }
@@ -208,12 +214,14 @@ impl Cache {
     /// value's computation began.
     pub(super) async fn tags_if_unchanged(
         &self,
+        store: &MeteredStore,
         names: &[String],
         kept: Option<Millis>,
         preconditions: &TagPreconditions,
     ) -> Result<Option<Arc<[Tag]>>, Error> {
         let others: Vec<_> = preconditions.tags_except(names).cloned().collect();
-        let (snapshot, invalidated) = try_join(self.tag_snapshot(names, kept), self.any_invalidated(&others)).await?;
+        let invalidated = any_invalidated(store, &self.inner.pipeline.key_prefix, &others);
+        let (snapshot, invalidated) = try_join(self.tag_snapshot_at(store, names, kept), invalidated).await?;
         Ok((!invalidated && snapshot.satisfies(preconditions)).then_some(snapshot.tags))
     }
 }
@@ -264,13 +272,13 @@ fn is_current(tag: &Tag, state: Option<&[u8]>) -> bool {
 }
 
 /// Whether one of these tags has another generation by now, in the cache with this key prefix.
-pub(super) async fn any_invalidated(store: &dyn Store, key_prefix: &str, tags: &[Tag]) -> Result<bool, Error> {
+pub(super) async fn any_invalidated(store: &MeteredStore, key_prefix: &str, tags: &[Tag]) -> Result<bool, Error> {
     let states = tag_states(store, key_prefix, tags).await?;
     Ok(!tags.iter().all(|tag| states.is_current(tag)))
 }
 
 async fn tag_states<'t>(
-    store: &dyn Store,
+    store: &MeteredStore,
     key_prefix: &str,
     tags: impl IntoIterator<Item = &'t Tag>,
 ) -> Result<TagStates<'t>, Error> {
@@ -286,7 +294,7 @@ async fn tag_states<'t>(
 }
 
 /// Deletes an invalidated entry, so that its next reader does not have to check its tags.
-async fn delete_invalidated(store: &dyn Store, key: &str, stored: &Bytes) {
+async fn delete_invalidated(store: &MeteredStore, key: &str, stored: &Bytes) {
     if let Err(error) = store.discard(key, stored).await {
         tracing::debug!(key, %error, "an invalidated entry could not be deleted: its next reader tries again");
     }

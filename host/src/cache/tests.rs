@@ -29,6 +29,7 @@ mod policy;
 mod recursion;
 mod refresh;
 mod tags;
+mod tenants;
 mod tuning;
 mod version;
 

@@ -18,12 +18,14 @@ use super::failure_notice::{NOTICE_TIME, notice};
 use super::flights::Background;
 use super::freshness::EntryLifetime;
 use super::in_process::{ComputeOutcome, ComputePermit};
+use super::metered_store::MeteredStore;
 use super::metrics::Operation;
 use super::outage::is_outage;
 use super::pipeline::check_cbor;
 use super::tags::{TAG_LEASE, TagPreconditions};
 use super::write::WritePlan;
 use super::{Cache, Inner};
+use crate::account::Account;
 use crate::backoff::{back_off, random};
 use crate::clock::{Millis, after, millis};
 use crate::envelope::{Claim, Envelope, PayloadKind, has_no_value, tags};
@@ -54,11 +56,12 @@ pub(super) struct ClaimLease {
     release: ReleaseOnDrop,
     stale: Option<StaleValue>,
     renewal: AbortHandle,
+    is_prepaid: AtomicBool,
 }
 
 /// Releases a claim when it is dropped, unless the claim was answered.
 pub(super) struct ReleaseOnDrop {
-    store: Arc<dyn Store>,
+    store: MeteredStore,
     background: Background,
     runtime: Handle,
     key: String,
@@ -218,8 +221,8 @@ impl Vacancy {
         let Some(ClaimLease { release, .. }) = self.lease.as_deref() else { return Ok(false) };
         let renewal =
             ClaimRenewal { key: &release.key, claim: release.claim, lease: release.lease, serves: release.serves_stale() };
-        Ok(self.cache.tags_if_unchanged(tags, Some(TAG_LEASE), &self.preconditions).await?.is_some()
-            && self.cache.inner.store.prolong(renewal).await?)
+        Ok(self.cache.tags_if_unchanged(&release.store, tags, Some(TAG_LEASE), &self.preconditions).await?.is_some()
+            && self.cache.inner.store.free.prolong(renewal).await?)
     }
 
     /// Gives the value to the callers in this process that wait for it while the store is away.
@@ -238,9 +241,11 @@ impl Vacancy {
         tags: &[String],
     ) -> Result<bool, Error> {
         let release = &lease.release;
-        let Some(tags) = self.cache.tags_if_unchanged(tags, lifetime.kept, &self.preconditions).await? else {
+        // The claim has paid for one attempt, so that a computed value is not lost to the quota of requests.
+        let payer = if lease.is_prepaid.swap(false, Ordering::Relaxed) { release.store.prepaid() } else { release.store.clone() };
+        let Some(tags) = self.cache.tags_if_unchanged(&payer, tags, lifetime.kept, &self.preconditions).await? else {
             // The next caller computes the value from the present data.
-            self.cache.inner.store.abandon(release.request(None)).await?;
+            self.cache.inner.store.free.abandon(release.request(None)).await?;
             self.cache.inner.metrics.filled(false);
             lease.set_answered();
             return Ok(false);
@@ -252,7 +257,7 @@ impl Vacancy {
         let bytes = request.entry.bytes.len();
         let Inner { store, metrics, .. } = &*self.cache.inner;
         let fill = async { store.fill(&[request]).await.pop().unwrap_or(Ok(false)) };
-        let filled = metrics.timed(Operation::Fill, fill).await?;
+        let filled = self.cache.timed(Operation::Fill, fill).await?;
         metrics.filled(filled);
         if filled {
             metrics.written(1, bytes);
@@ -299,7 +304,8 @@ impl Vacancy {
                 if let Some(retry_after) = rules.retry_after()
                     && let Err(unrecorded) = self.record_failure(lease, why, retry_after, true).await
                 {
-                    tracing::warn!(cache = self.cache.name(), error = %unrecorded, "a failed computation is not recorded");
+                    let (tenant, cache) = (self.cache.tenant(), self.cache.name());
+                    tracing::warn!(tenant, cache, error = %unrecorded, "a failed computation is not recorded");
                 }
                 return Err(error);
             }
@@ -315,7 +321,7 @@ impl Vacancy {
             (Ok(false), _) => self.current_entry(lease).await?,
             (Ok(true), stale) => stale.map(|(_, stored)| stored.clone()),
             (Err(error), Some((key, stored))) => {
-                tracing::warn!(key, %error, "a failed computation is not recorded");
+                tracing::warn!(tenant = self.cache.tenant(), key, %error, "a failed computation is not recorded");
                 Some(stored.clone())
             }
             (Err(error), None) => return Err(error),
@@ -372,7 +378,7 @@ impl Vacancy {
     async fn record_failure(&self, lease: &ClaimLease, why: &str, retry_after: Millis, has_stale: bool) -> Result<bool, Error> {
         let (store, release) = (&self.cache.inner.store, &lease.release);
         let recorded = if has_stale {
-            store.abandon(release.request(Some(retry_after))).await?
+            store.free.abandon(release.request(Some(retry_after))).await?
         } else {
             let envelope = Envelope { holds: PayloadKind::Failure, created: store.now(), ..Envelope::default() };
             self.store_failure(lease, envelope, why, retry_after).await?
@@ -423,15 +429,15 @@ impl Vacancy {
 
     /// Has the other callers get the stale value for at most `time` longer. After that, they wait for the new one.
     pub(crate) fn limit_stale(&mut self, time: Duration) {
-        let Some(ClaimLease { release, stale: Some(_), renewal }) = self.lease.as_deref_mut() else { return };
+        let Some(ClaimLease { release, stale: Some(_), renewal, .. }) = self.lease.as_deref_mut() else { return };
         let end = after(Instant::now(), time);
         if release.stale_until.is_some_and(|until| until <= end) {
             return;
         }
         renewal.abort();
         release.stale_until = Some(end);
-        let renew = renew(Arc::clone(&release.store), release.key.clone(), release.claim, release.lease, Some(end));
-        *renewal = release.store.renewal_runtime(&release.runtime).spawn(renew).abort_handle();
+        let renew = renew(Arc::clone(&release.store.free), release.key.clone(), release.claim, release.lease, Some(end));
+        *renewal = release.store.free.renewal_runtime(&release.runtime).spawn(renew).abort_handle();
     }
 
     /// [`Vacancy::fill_tagged_cbor`] with a value that is due after one time and kept for another, whatever the cache's options
@@ -462,10 +468,10 @@ impl ClaimLease {
 
 impl ReleaseOnDrop {
     /// For a claim that is about to be requested.
-    pub(super) fn new(store: &Arc<dyn Store>, background: &Background, key: &str, request: &ClaimRequest) -> Result<Self, Error> {
+    pub(super) fn new(store: &MeteredStore, background: &Background, key: &str, request: &ClaimRequest) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(|_| Invalid::NoRuntime)?;
         Ok(Self {
-            store: Arc::clone(store),
+            store: store.clone(),
             background: background.clone(),
             runtime,
             key: key.to_owned(),
@@ -493,9 +499,9 @@ impl ReleaseOnDrop {
     /// Starts to renew the claim, which was made.
     pub(super) fn into_lease(mut self, stale: Option<StaleValue>) -> ClaimLease {
         self.in_flight = false;
-        let renewal = renew(Arc::clone(&self.store), self.key.clone(), self.claim, self.lease, self.stale_until);
-        let renewal = self.store.renewal_runtime(&self.runtime).spawn(renewal).abort_handle();
-        ClaimLease { release: self, stale, renewal }
+        let renewal = renew(Arc::clone(&self.store.free), self.key.clone(), self.claim, self.lease, self.stale_until);
+        let renewal = self.store.free.renewal_runtime(&self.runtime).spawn(renewal).abort_handle();
+        ClaimLease { release: self, stale, renewal, is_prepaid: AtomicBool::new(true) }
     }
 
     /// The request that releases the claim.
@@ -524,10 +530,12 @@ impl Drop for ReleaseOnDrop {
         if *self.answered.get_mut() {
             return;
         }
-        let (store, key, claim) = (Arc::clone(&self.store), std::mem::take(&mut self.key), self.claim);
+        let (store, key, claim) = (Arc::clone(&self.store.free), std::mem::take(&mut self.key), self.claim);
         let deadline = after(Instant::now(), self.lease.duration());
         let (in_flight, stale_until) = (self.in_flight, self.stale_until);
+        let cleanup = self.store.account().map(Account::cleanup_token);
         let release = async move {
+            let _cleanup = cleanup;
             let request = || ClaimRelease { left: time_left(stale_until), ..ClaimRelease::of(&key, claim) };
             let found = release_claim(&*store, request, deadline).await;
             if in_flight && !found {

@@ -110,7 +110,7 @@ impl Cache {
                 None => Ok(()),
             }
         };
-        self.inner.metrics.timed(Operation::Set, write).await
+        self.timed(Operation::Set, write).await
     }
 
     async fn write_many<'k>(
@@ -118,7 +118,7 @@ impl Cache {
         values: impl Iterator<Item = (KeyParts<'k>, Bytes)>,
         expire: Option<Duration>,
     ) -> Result<(), Error> {
-        self.inner.metrics.timed(Operation::SetMany, self.write_in_chunks(values, expire)).await
+        self.timed(Operation::SetMany, self.write_in_chunks(values, expire)).await
     }
 
     async fn write_in_chunks<'k>(
@@ -183,7 +183,8 @@ impl Cache {
         let Some(claim) = self.pending_claim(key, now) else {
             return Ok(Some(WritePlan::unclaimed(self.tag_snapshot(&self.tags, lifetime.kept).await?.tags)));
         };
-        if let Some(tags) = self.tags_if_unchanged(&self.tags, lifetime.kept, &TagPreconditions::from(&claim)).await? {
+        let preconditions = TagPreconditions::from(&claim);
+        if let Some(tags) = self.tags_if_unchanged(&self.inner.store, &self.tags, lifetime.kept, &preconditions).await? {
             return Ok(Some(WritePlan::claimed(&claim, tags, now)));
         }
         self.release_claim(key, &claim).await?;
@@ -223,7 +224,7 @@ impl Cache {
 
     /// Releases a claim, so that another caller computes the value from the present data.
     async fn release_claim(&self, key: &str, claim: &PendingClaim) -> Result<(), Error> {
-        self.inner.store.abandon(ClaimRelease::of(key, claim.claim)).await?;
+        self.inner.store.free.abandon(ClaimRelease::of(key, claim.claim)).await?;
         self.inner.metrics.filled(false);
         self.inner.pending_claims.remove(key, claim.claim);
         Ok(())

@@ -8,7 +8,7 @@ use super::Config;
 use super::caches::{own_policy, policy};
 use super::explain::most_similar;
 use super::file;
-use super::guests::{ConfiguredGuest, Digest};
+use super::guests::{ConfiguredGuest, Digest, mark_shared_prefixes};
 use super::http::{HttpConfig, HttpRoute};
 use super::secret::{Secret, Secrets};
 use super::units::{Size, Time};
@@ -17,7 +17,7 @@ use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names, Quotas};
 use crate::lock::Quorum;
 use crate::names::{Holder, Prefix};
-use crate::runtime::{CodeCache, GuestLimits, GuestPolicy, Runtime, StageLimits};
+use crate::runtime::{CodeCache, GuestLimits, GuestPolicy, Runtime, StageLimits, StageOptions, TenantQuotas};
 use crate::store::StoreOptions;
 
 /// Why a well-formed configuration cannot be used.
@@ -45,7 +45,7 @@ impl From<Error> for Refused {
 
 /// `resolve` makes paths of the file relative to the working directory.
 pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
-    let file::File { _version, store, lock, cache, caches, stages, guest, guests, http, code } = file;
+    let file::File { _version, store, lock, cache, caches, stages, guest, guests, http, code, metrics } = file;
     let mut runtime = Runtime::builder()
         .store_options(store_options(&store))
         .lazy_store(store.lazy)
@@ -54,6 +54,7 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         .cache_version(cache.version.clone().unwrap_or_default())
         .cache_resilience(resilience(&cache))
         .guest_policy(default_policy(&guest, resolve)?)
+        .tenants_in_metrics(metrics.tenants)
         .code_cache(code_cache(code, resolve)?);
     let names_store = store.url.is_some() || store.url_env.is_some();
     let secrets = secrets(&store, names_store, resolve)?;
@@ -80,17 +81,18 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         }
     }
     for stage in stages {
-        let limits = stage_limits(&stage)?;
-        runtime = runtime.stage_with_limits(stage.name, resolve(&stage.file), limits).shared_stage(stage.shared);
+        let mut options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared);
         if let Some(format) = stage.format {
-            runtime = runtime.stage_format(format);
+            options = options.format(format);
         }
+        runtime = runtime.stage_with(stage.name, resolve(&stage.file), options);
     }
     let guests = guests.into_iter().map(|(name, guest)| {
         let configured = configured_guest(&name, &guest, resolve).map_err(|why| why.within(format!("guests.{name}")))?;
         Ok((name, configured))
     });
-    let guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
+    let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
+    mark_shared_prefixes(guests.values_mut());
     let http = http_config(http, &guests)?;
     Ok(Config { runtime, store_env, secrets, guests, http })
 }
@@ -251,7 +253,24 @@ fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<
     policy.lock_names = guest.lock_names.unwrap_or(policy.lock_names);
     set_time(&mut policy.max_lease, guest.max_lease);
     set_time(&mut policy.min_retry, guest.min_retry);
-    Ok(policy)
+    Ok(policy.tenant_quotas(tenant_quotas(&guest.quotas)?))
+}
+
+fn tenant_quotas(given: &file::Quotas) -> Result<TenantQuotas, Error> {
+    let default = TenantQuotas::default();
+    let quotas = TenantQuotas {
+        write_bytes: given.write_bytes.map(|budget| budget.0),
+        requests: given.requests.map(|budget| budget.0),
+        requests_at_once: given.requests_at_once.unwrap_or(default.requests_at_once),
+        processor_time: given.processor_time.map(|budget| budget.0),
+        cores: given.cores,
+        memory: given.memory.map(|size| size.0),
+        calls: given.calls,
+        wait: given.wait.map_or(default.wait, |time| time.0),
+    };
+    // The explanation names the table in place of the tenant.
+    quotas.check("")?;
+    Ok(quotas)
 }
 
 fn grant(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Grant, Refused> {

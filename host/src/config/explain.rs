@@ -47,6 +47,9 @@ fn other_form(written: &str, header: &str, message: &str) -> Option<String> {
     if message.contains("expected a sequence") {
         return Some(format!("write `[[{name}]]`, not `[{name}]`, because there can be several"));
     }
+    if matches!(name, "quota" | "quotas" | "guest.quota") {
+        return Some("write `[guests.NAME.quotas]` for one guest, or `[guest.quotas]` for all others".to_owned());
+    }
     // `[guest.reports]` and `[cache.pages]` are read as settings of `[guest]` and `[cache]`.
     let (what, own) = name.split_once('.').filter(|_| message.contains("unknown field"))?;
     matches!(what, "guest" | "cache").then(|| format!("write `[{what}s.{own}]` for a {what} with this name"))
@@ -87,10 +90,9 @@ fn distance(one: &str, other: &str) -> usize {
 pub(super) fn refusal(text: &str, table: &str, why: Refused) -> String {
     match why {
         Refused::Table(table, why) => refusal(text, &table, *why),
-        Refused::Field(field, why) => {
-            let field = if table.is_empty() { field.to_owned() } else { format!("{table}.{field}") };
-            let line = line_of(text, &field).map(|line| format!("line {line}: ")).unwrap_or_default();
-            format!("{line}`{field}` {why}")
+        Refused::Field(field, why) => wrong_field(text, table, field, why),
+        Refused::Error(Error::Invalid(Invalid::TenantSetting { setting, why, .. })) => {
+            wrong_field(text, table, &format!("quotas.{setting}"), &why)
         }
         Refused::Error(why) => {
             let why = match why {
@@ -101,6 +103,12 @@ pub(super) fn refusal(text: &str, table: &str, why: Refused) -> String {
             if table.is_empty() { why } else { format!("`[{table}]`: {why}") }
         }
     }
+}
+
+fn wrong_field(text: &str, table: &str, field: &str, why: &str) -> String {
+    let field = if table.is_empty() { field.to_owned() } else { format!("{table}.{field}") };
+    let line = line_of(text, &field).map(|line| format!("line {line}: ")).unwrap_or_default();
+    format!("{line}`{field}` {why}")
 }
 
 /// The line of a setting such as `store.url`, or that of its table.

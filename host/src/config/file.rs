@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::units::{OrNone, Size, Time};
+use super::units::{OrNone, PerPeriod, Size, Time};
 
 /// Only the version. All other fields are ignored.
 #[derive(Debug, Deserialize)]
@@ -41,7 +41,7 @@ pub(super) struct File {
     /// What guests without a table in `[guests]` may do and use.
     #[serde(default)]
     pub(super) guest: Guest,
-    /// Guests with settings of their own, by name, for `bellwether run NAME` and for routes.
+    /// Guests with settings of their own, by name, for `bellwether run NAME` and for routes. Each is a tenant.
     #[serde(default)]
     pub(super) guests: BTreeMap<String, Guest>,
     /// The settings of `bellwether serve`.
@@ -50,6 +50,9 @@ pub(super) struct File {
     /// The cache of compiled code.
     #[serde(default)]
     pub(super) code: Code,
+    /// What appears in metrics.
+    #[serde(default)]
+    pub(super) metrics: Metrics,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -317,6 +320,30 @@ pub(super) struct Guest {
     pub(super) max_lease: Option<Time>,
     /// The shortest pause between two attempts while a guest waits for a lock. A shorter one counts as this.
     pub(super) min_retry: Option<Time>,
+    /// What all runs and HTTP requests of a guest can use together, in each process.
+    #[serde(default)]
+    pub(super) quotas: Quotas,
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table")]
+pub(super) struct Quotas {
+    /// What it can write to caches in each period. By default there is no limit.
+    pub(super) write_bytes: Option<PerPeriod<Size>>,
+    /// Its requests to the store in each period. By default there is no limit.
+    pub(super) requests: Option<PerPeriod<u64>>,
+    /// How many requests of its caches the store gets at once. Further ones wait.
+    pub(super) requests_at_once: Option<usize>,
+    /// Its processor time in each period. Calls end when it is spent. By default there is no limit.
+    pub(super) processor_time: Option<PerPeriod<Time>>,
+    /// How many cores it can keep busy. It is slowed down to that. By default there is no limit.
+    pub(super) cores: Option<f64>,
+    /// The memory of all its instances together, including those of stages. By default there is no limit.
+    pub(super) memory: Option<Size>,
+    /// How many runs and HTTP requests it can have at once. By default there is no limit.
+    pub(super) calls: Option<usize>,
+    /// How long a further one waits for its turn. Then it fails; an HTTP request gets the status 429.
+    pub(super) wait: Option<Time>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -367,4 +394,13 @@ pub(super) struct Code {
     pub(super) cache: Option<bool>,
     /// Where to keep compiled code. The default is the user's cache directory.
     pub(super) directory: Option<PathBuf>,
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table")]
+pub(super) struct Metrics {
+    /// How many tenants have their usage in metrics under their own name. All others appear as `other`.
+    /// 0 turns these metrics off.
+    #[serde(default)]
+    pub(super) tenants: usize,
 }

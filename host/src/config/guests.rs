@@ -6,7 +6,8 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::error::{Error, Invalid};
-use crate::runtime::{Guest, GuestPolicy, Runtime, Wasm};
+use crate::names::CACHES;
+use crate::runtime::{Guest, GuestPolicy, Runtime, Tenant, Wasm};
 
 /// A guest with a table `[guests.NAME]` in the configuration.
 #[derive(Debug, Clone)]
@@ -57,12 +58,38 @@ impl ConfiguredGuest {
         }
     }
 
+    /// Adds the tenant with its name and its policy. Load the result of [`ConfiguredGuest::read`] with it.
+    ///
+    /// The prefix is that of the configuration. It is [shared](GuestPolicy::shared_prefix) if it is empty, or overlaps `cache:` or
+    /// that of another guest there.
+    ///
+    /// # Errors
+    /// As [`Runtime::tenant`], which refuses a second call: [`Runtime::find_tenant`] returns the tenant again.
+    pub fn tenant(&self, runtime: &Runtime) -> Result<Tenant, Error> {
+        runtime.tenant(&self.name, self.policy.clone())
+    }
+
     /// Reads and checks the component, compiles it, and gives it its policy. Takes long, as [`Runtime::load`].
+    /// It adds no tenant to the runtime, and each load has the quotas for itself.
     ///
     /// # Errors
     /// As of [`ConfiguredGuest::read`] and [`Runtime::load`].
     pub fn load(&self, runtime: &Runtime) -> Result<Guest, Error> {
-        runtime.load(self.read()?)?.with_policy(self.policy.clone())
+        runtime.load(self.read()?)?.with_own_tenant(&self.name, self.policy.clone())
+    }
+}
+
+/// A configuration can give guests the same locks and caches, which tenants have only if their policies say so.
+pub(super) fn mark_shared_prefixes<'a>(guests: impl Iterator<Item = &'a mut ConfiguredGuest>) {
+    let mut policies: Vec<_> = guests.map(|guest| &mut guest.policy).collect();
+    // In this order, a prefix is directly followed by all that begin with it.
+    policies.sort_by(|one, other| one.prefix.cmp(&other.prefix));
+    let mut policies = policies.into_iter().peekable();
+    while let Some(first) = policies.next() {
+        first.shared_prefix = CACHES.starts_with(&first.prefix) || first.prefix.starts_with(CACHES);
+        while let Some(longer) = policies.next_if(|next| next.prefix.starts_with(&first.prefix)) {
+            (first.shared_prefix, longer.shared_prefix) = (true, true);
+        }
     }
 }
 

@@ -33,6 +33,8 @@ fn config_sample_shows_the_defaults() {
     let cache = ["herd", "expire", "stale_if_error", "failures", "identity", "serializer", "compressor", "near", "in_metrics"];
     remove(&mut trimmed, "cache", &cache);
     remove(&mut trimmed, "guest", &["locks", "lock_classes", "caches", "deadline", "write_bytes", "directory"]);
+    let guest = trimmed.get_mut("guest").unwrap().as_table_mut().unwrap();
+    remove(guest, "quotas", &["write_bytes", "requests", "processor_time", "cores", "memory", "calls"]);
     remove(&mut trimmed, "code", &["directory"]);
     let written = Config::parse(&trimmed.to_string()).unwrap();
     let default = Config::parse("version = 1").unwrap();
@@ -158,6 +160,9 @@ fn config_errors_name_what_was_meant() {
         ("[guest.directory]\nhost = \"a\"", "write `[[guest.directory]]`, not `[guest.directory]`"),
         ("[http.route]\npath = \"/\"", "write `[[http.route]]`, not `[http.route]`"),
         ("[guest.reports]\nnetwork = true", "write `[guests.reports]`"),
+        ("[quotas]\ncalls = 1", "write `[guests.NAME.quotas]`"),
+        ("[guest.quota]\ncalls = 1", "or `[guest.quotas]`"),
+        ("[guest.quotas]\ncore = 1", "did you mean `cores`?"),
         ("[[guests]]\nnetwork = true", "write `[guests.NAME]`"),
         ("[guests]\nnetwork = true", "write `[guests.NAME]` for one guest"),
     ] {
@@ -228,6 +233,74 @@ fn config_has_guests_with_their_own_policies() {
     assert_eq!((policy.max_lease, policy.min_retry), (Duration::from_hours(1), Duration::from_secs(1)));
 }
 
+#[test]
+fn config_quotas_are_those_of_a_tenant() {
+    let text = r#"
+        version = 1
+        [guests.a]
+        component = "a.wasm"
+        [guests.a.quotas]
+        write_bytes = "100MiB/1d"
+        requests = "1_000/s"
+        requests_at_once = 8
+        processor_time = "1m30s / hour"
+        cores = 2
+        memory = "1GiB"
+        calls = 3
+        wait = "0s"
+    "#;
+    let quotas = crate::runtime::TenantQuotas::default()
+        .write_bytes(100 << 20, Duration::from_hours(24))
+        .requests(1_000, Duration::from_secs(1))
+        .requests_at_once(8)
+        .processor_time(Duration::from_secs(90), Duration::from_hours(1))
+        .cores(2.0)
+        .memory(1 << 30)
+        .calls(3)
+        .wait(Duration::ZERO);
+    assert_eq!(Config::parse(text).unwrap().guest("a").unwrap().policy().tenant_quotas, quotas);
+}
+
+#[test]
+fn config_quotas_are_refused_with_their_line_and_the_remedy() {
+    for (line, why) in [
+        ("write_bytes = '1GiB'", "has no period: write it as in \"100MiB/1d\""),
+        ("write_bytes = '100MB/1d'", "write 100MiB"),
+        ("requests = 1000", "such as \"1000/s\""),
+        ("requests = '-1/s'", "write a whole number"),
+        ("requests = '1/'", "the period of \"1/\": the value is empty"),
+        ("requests = '1/60'", "write 60s"),
+        ("requests = '1/month'", "is not a time"),
+        ("requests = '1/0s'", "`guests.a.quotas.requests` has a period of 0"),
+        ("processor_time = '5/h'", "write 5s"),
+        ("calls = 0", "`guests.a.quotas.calls` is 0"),
+        ("cores = nan", "at least 0.001"),
+    ] {
+        let refused = refusal(&format!("version = 1\n[guests.a]\ncomponent = 'a'\n[guests.a.quotas]\n{line}"));
+        assert!(refused.contains(why) && refused.contains("line 5"), "{why:?} in {refused}");
+    }
+}
+
+#[tokio::test]
+async fn config_guests_keep_their_prefixes_as_tenants_and_share_only_those_that_overlap() {
+    for prefixes in [
+        &[("", true)] as &[_],
+        &[("a:", true), ("", true)],
+        &[("a:y:", true), ("b:", false), ("a:", true), ("a:x:", true), ("d:", true), ("d:", true)],
+        &[("ca", true), ("cb", false)],
+        &[("cache:a:", true), ("caches:", false)],
+    ] {
+        let tables =
+            prefixes.iter().enumerate().map(|(n, (prefix, _))| format!("{n} = {{ component = 'a', prefix = '{prefix}' }}"));
+        let config = Config::parse(&format!("version = 1\n[guests]\n{}", tables.collect::<Vec<_>>().join("\n"))).unwrap();
+        let runtime = crate::Runtime::builder().build().await.unwrap();
+        for (guest, expected) in config.guests().zip(prefixes) {
+            let tenant = guest.tenant(&runtime).unwrap();
+            assert_eq!((tenant.id(), (tenant.prefix().as_str(), tenant.policy().shared_prefix)), (guest.name(), *expected));
+        }
+    }
+}
+
 /// The names that the parser expects in place of a wrong one.
 fn expected(text: &str) -> BTreeSet<String> {
     let why = toml::from_str::<file::File>(text).unwrap_err();
@@ -258,6 +331,8 @@ fn config_schema_has_the_settings_of_the_parser() {
         ("[[guest.directory]]\nwrong = 1", "/properties/guest/properties/directory/items/properties"),
         ("[http]\nwrong = 1", "/properties/http/properties"),
         ("[[http.route]]\nwrong = 1", "/properties/http/properties/route/items/properties"),
+        ("[guest.quotas]\nwrong = 1", "/properties/guest/properties/quotas/properties"),
+        ("[metrics]\nwrong = 1", "/properties/metrics/properties"),
         ("[code]\nwrong = 1", "/properties/code/properties"),
         ("[guests.a]\nwrong = 1", "/properties/guests/additionalProperties/properties"),
     ] {

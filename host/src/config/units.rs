@@ -1,4 +1,4 @@
-//! Times and sizes in the configuration, in the syntax of [`crate::units`].
+//! Times, sizes and budgets in the configuration, in the syntax of [`crate::units`].
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,6 +9,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, Deserialize, Deserializer, IntoDeserializer as _, MapAccess, Visitor};
 
+use crate::runtime::Budget;
 use crate::units::{self, UnitFault};
 
 /// A time: `"250ms"`, `"1.5s"`, `"10m"`, `"1h30m"`, `"7d"`.
@@ -75,6 +76,71 @@ impl<'de> Deserialize<'de> for Size {
             }
         }
         deserializer.deserialize_any(Number)
+    }
+}
+
+/// An amount in each period: `"100MiB/1d"`, `"1000/s"`, `"10m/h"`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct PerPeriod<T: Amount>(pub(super) Budget<T::Value>);
+
+/// What a budget counts.
+pub(super) trait Amount {
+    type Value;
+    /// A whole budget, for errors and editors.
+    const EXAMPLE: &str;
+
+    fn parse(text: &str) -> Result<Self::Value, String>;
+}
+
+impl Amount for Size {
+    type Value = u64;
+    const EXAMPLE: &str = "100MiB/1d";
+
+    fn parse(text: &str) -> Result<u64, String> {
+        units::size(text).map_err(|why| why.to_string())
+    }
+}
+
+impl Amount for Time {
+    type Value = Duration;
+    const EXAMPLE: &str = "10m/1h";
+
+    fn parse(text: &str) -> Result<Duration, String> {
+        units::time(text).map_err(|why| why.to_string())
+    }
+}
+
+impl Amount for u64 {
+    type Value = u64;
+    const EXAMPLE: &str = "1000/s";
+
+    fn parse(text: &str) -> Result<u64, String> {
+        text.replace('_', "").parse().map_err(|_| format!("{text:?} is not a count: write a whole number such as 1000"))
+    }
+}
+
+impl<'de, T: Amount> Deserialize<'de> for PerPeriod<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Text<T>(PhantomData<T>);
+        impl<T: Amount> Visitor<'_> for Text<T> {
+            type Value = PerPeriod<T>;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(f, "an amount and its period, such as {:?}", T::EXAMPLE)
+            }
+
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<PerPeriod<T>, E> {
+                let Some((amount, period)) = text.split_once('/') else {
+                    return Err(E::custom(format_args!("{text:?} has no period: write it as in {:?}", T::EXAMPLE)));
+                };
+                let (amount, period) = (T::parse(amount.trim()).map_err(E::custom)?, period.trim());
+                let one = if period.starts_with(char::is_alphabetic) { "1" } else { "" };
+                let period = units::time(&format!("{one}{period}"));
+                let period = period.map_err(|why| E::custom(format_args!("the period of {text:?}: {why}")))?;
+                Ok(PerPeriod(Budget { amount, period }))
+            }
+        }
+        deserializer.deserialize_any(Text(PhantomData))
     }
 }
 
@@ -154,6 +220,16 @@ impl JsonSchema for Size {
             "pattern": r"^\s*[0-9.]+\s*[A-Za-z]*\s*$",
             "examples": ["64KiB", "16MiB", "1GiB"],
         })
+    }
+}
+
+impl<T: Amount + JsonSchema> JsonSchema for PerPeriod<T> {
+    fn schema_name() -> Cow<'static, str> {
+        format!("{}PerPeriod", T::schema_name()).into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "string", "pattern": "^[^/]+/[^/]+$", "examples": [T::EXAMPLE] })
     }
 }
 

@@ -285,6 +285,28 @@ pub enum Invalid {
         /// What is wrong, and what to do.
         why: String,
     },
+    /// An id that no tenant has.
+    #[error("there is no tenant {tenant:?}: add it with `Runtime::tenant`")]
+    UnknownTenant {
+        /// The id.
+        tenant: String,
+    },
+    /// An id that is taken.
+    #[error("the tenant {tenant:?} exists already: get it with `Runtime::find_tenant`, or wait until it is removed")]
+    DuplicateTenant {
+        /// The id.
+        tenant: String,
+    },
+    /// A setting of a tenant that cannot be used.
+    #[error("the tenant {tenant:?}: `{setting}` {why}")]
+    TenantSetting {
+        /// The tenant's id.
+        tenant: String,
+        /// The setting's name.
+        setting: &'static str,
+        /// What is wrong, and what to do.
+        why: String,
+    },
 }
 
 /// What is wrong with bytes that should be one CBOR data item.

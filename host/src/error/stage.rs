@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use thiserror::Error as ThisError;
 
-use super::CborFault;
+use super::{CborFault, SpentQuota, TenantClosed};
 
 /// The kinds of stages that a cache has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -86,4 +86,13 @@ pub enum StageFault {
     /// An instance could not be started.
     #[error("it could not be started: {0}")]
     Start(String),
+    /// A quota of the caller's tenant is spent. Caches report this as [`Limit::Quota`](super::Limit::Quota).
+    #[error(transparent)]
+    Quota(Box<SpentQuota>),
+    /// The caller's tenant is no longer served. Caches report this as [`Denied::Closed`](super::Denied::Closed).
+    #[error(transparent)]
+    Closed(TenantClosed),
+    /// The stage was removed from its tenant.
+    #[error("it was removed from its tenant: open the cache again")]
+    Removed,
 }

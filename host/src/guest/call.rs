@@ -25,6 +25,7 @@ use super::interface::Caller;
 use super::lock::GuardEntry;
 use super::quota::{CallShare, Share};
 use super::view::BellwetherCtxView;
+use crate::account::Account;
 use crate::error::Error;
 use crate::lock::Guard;
 
@@ -62,6 +63,11 @@ impl<N: Send + Sync + 'static> Call<N> {
             let entry = view.table.delete(this).map_err(|why| Failure::Trap(why.into()))?;
             Ok(Self { native: entry.native, share: view.ctx.quota.call(bytes)?, executor: view.ctx.executor.clone() })
         })
+    }
+
+    /// Charges renewals that the guest asks for to its tenant. Those of the host are free, but a guest could send these in a loop.
+    pub(super) fn charge_renewals(&self, locks: usize) -> Result<(), Error> {
+        self.executor.account.as_ref().map_or(Ok(()), |account| account.charge_requests(locks as u64))
     }
 
     /// Runs the call, which continues while the guest computes. The future is boxed at once, because every async function on the way would
@@ -266,6 +272,8 @@ pub(super) struct CallExecutor {
     task: Arc<Mutex<Option<ExecutorTask>>>,
     /// Where the task runs; `None`: in the runtime that polls the guest. That can be one with a low priority.
     home: Option<Handle>,
+    /// Pays for the processor time of the task. The task never pauses for it, because its calls would be late.
+    pub(super) account: Option<Arc<Account>>,
 }
 
 /// A task that is running or has ended.
@@ -307,7 +315,7 @@ impl CallExecutor {
         let inbox = Arc::new(Mutex::new(Inbox { new: vec![work], ..Inbox::default() }));
         *task = Some(ExecutorTask { runtime: runtime.id(), inbox: Arc::clone(&inbox) });
         drop(task);
-        runtime.spawn(InboxReceiver(inbox).run());
+        runtime.spawn(InboxReceiver(inbox).run(self.account.clone()));
     }
 }
 
@@ -330,9 +338,13 @@ impl ExecutorTask {
 struct InboxReceiver(Arc<Mutex<Inbox>>);
 
 impl InboxReceiver {
-    async fn run(self) {
+    async fn run(self, account: Option<Arc<Account>>) {
         let mut running = FuturesUnordered::new();
-        std::future::poll_fn(|cx| self.poll(&mut running, cx)).await;
+        std::future::poll_fn(|cx| match &account {
+            Some(account) => account.measure(|| self.poll(&mut running, cx)),
+            None => self.poll(&mut running, cx),
+        })
+        .await;
     }
 
     fn poll(&self, running: &mut FuturesUnordered<BoxFuture<'static, ()>>, cx: &mut Context<'_>) -> Poll<()> {

@@ -92,6 +92,7 @@ async fn extend(mut guest: Caller<'_>, this: Resource<GuardEntry>, by: Milliseco
 
 async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
+    call.charge_renewals(1)?;
     call.perform(|guard| async move { guard.renew().await }).await
 }
 

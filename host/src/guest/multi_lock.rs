@@ -71,6 +71,7 @@ async fn extend(mut guest: Caller<'_>, this: Resource<MultiGuardEntry>, by: Mill
 
 async fn renew(mut guest: Caller<'_>, this: Resource<MultiGuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
+    call.charge_renewals(call.native.names().count())?;
     call.perform(|guard| async move { guard.renew().await }).await
 }
 

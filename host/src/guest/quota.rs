@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::view::BellwetherCtx;
+use crate::account::{Account, MemoryShare};
 use crate::clock::{MAX_TIME, Millis};
 use crate::error::{Denied, Error, Limit, limited};
 use crate::lock::{Guard, Kind, LockOptions, MultiGuard};
@@ -36,12 +37,17 @@ impl Default for Quotas {
     }
 }
 
+/// Arguments up to this size are not charged to the tenant, so that one without memory can still use locks and keys.
+const SMALL_ARGUMENTS: usize = 1_024;
+
 /// The use of a guest's quotas.
 #[derive(Debug)]
 pub(super) struct Quota {
     resources: Arc<Pool>,
     calls: Arc<Pool>,
     bytes: Arc<Pool>,
+    /// Arguments count as memory of this tenant.
+    pub(super) account: Option<Arc<Account>>,
 }
 
 impl Quota {
@@ -50,6 +56,7 @@ impl Quota {
             resources: Pool::new(limited::RESOURCES, quotas.resources),
             calls: Pool::new(limited::CALLS, quotas.calls),
             bytes: Pool::new(limited::ARGUMENT_BYTES, quotas.bytes),
+            account: None,
         }
     }
 
@@ -60,7 +67,14 @@ impl Quota {
 
     /// Takes the share of one call whose arguments have this many bytes.
     pub(super) fn call(&self, bytes: usize) -> Result<CallShare, Limit> {
-        Ok(CallShare { _call: self.calls.take(1)?, _bytes: self.bytes.take(bytes as u64)? })
+        Ok(CallShare { _call: self.calls.take(1)?, _bytes: self.bytes.take(bytes as u64)?, _memory: self.memory(bytes)? })
+    }
+
+    fn memory(&self, bytes: usize) -> Result<Option<MemoryShare>, Limit> {
+        let Some(account) = self.account.as_ref().filter(|_| bytes > SMALL_ARGUMENTS) else { return Ok(None) };
+        let mut memory = account.memory_share();
+        memory.grow(bytes as u64).map_err(Limit::Quota)?;
+        Ok(Some(memory))
     }
 }
 
@@ -69,6 +83,7 @@ impl Quota {
 pub(super) struct CallShare {
     _call: Share,
     _bytes: Share,
+    _memory: Option<MemoryShare>,
 }
 
 /// A share of a pool. Dropping it returns it.
@@ -300,6 +315,17 @@ mod tests {
         drop((call, other));
         quota.call(10).unwrap();
         assert!(quota.call(usize::MAX).is_err());
+    }
+
+    #[test]
+    fn quota_charges_large_arguments_to_the_tenant() {
+        let account = Account::new("a", crate::account::TenantQuotas::default().memory(5_000), true, None);
+        let quota = Quota { account: Some(account), ..Quota::new(Quotas::default()) };
+        let call = quota.call(5_000).unwrap();
+        assert!(matches!(quota.call(2_000), Err(Limit::Quota(_))));
+        quota.call(100).unwrap();
+        drop(call);
+        quota.call(2_000).unwrap();
     }
 
     #[test]

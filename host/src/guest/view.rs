@@ -1,5 +1,6 @@
 //! How the bindings reach the guest's context in a wasmtime store, and how they are added to a linker.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use wasmtime::component::{HasData, Linker, ResourceTable};
@@ -10,6 +11,7 @@ use super::interface::{Calls, Interface};
 use super::keyvalue;
 use super::quota::{LockRules, LockUse, Quota, Quotas};
 use super::{cache, lock, multi_lock, read_write_lock, semaphore};
+use crate::account::Account;
 use crate::cache::Caches;
 use crate::error::Error;
 use crate::lock::Locks;
@@ -128,6 +130,13 @@ impl BellwetherCtx {
     #[must_use]
     pub fn min_retry(self, retry: Duration) -> Self {
         self.with_rules(|rules| rules.min_retry = retry)
+    }
+
+    /// Charges the work and the arguments of the guest's calls to a tenant.
+    pub(crate) fn account(mut self, account: &Arc<Account>) -> Self {
+        self.executor.account = account.is_metered().then(|| Arc::clone(account));
+        self.quota.account.clone_from(&self.executor.account);
+        self
     }
 
     /// The last error that the guest got from a call.

@@ -29,6 +29,7 @@ use crate::backoff::{back_off, random};
 use crate::cache::Vacancy;
 use crate::clock::after;
 use crate::envelope::Claim;
+use crate::error::Error;
 
 /// The cache and the service behind it, for one request.
 pub(super) struct Exchange<S> {
@@ -319,15 +320,17 @@ impl ResponseStore {
     /// Ends stored responses. If the store is away, that is repeated in the background.
     async fn invalidate_or_retry(self: &Arc<Self>, keys: Vec<String>) {
         let Err(error) = self.invalidate(&keys).await else { return };
-        tracing::warn!(cache = self.cache.name(), %error, "outdated responses are still stored: trying again");
+        self.warn(&error, "outdated responses are still stored: trying again");
         self.in_background(async move |store| {
             for failures in 1..=INVALIDATION_ATTEMPTS {
                 sleep(back_off(failures, random())).await;
-                if store.invalidate(&keys).await.is_ok() {
+                // A tenant that is closed stays closed.
+                if matches!(store.invalidate(&keys).await, Ok(()) | Err(Error::Denied(_))) {
                     return;
                 }
             }
-            tracing::warn!(cache = store.cache.name(), ?keys, "outdated responses remain stored until they expire");
+            let (tenant, cache) = (store.cache.tenant(), store.cache.name());
+            tracing::warn!(tenant, cache, ?keys, "outdated responses remain stored until they expire");
         });
     }
 }

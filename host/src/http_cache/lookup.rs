@@ -72,6 +72,12 @@ const RETRY_TIME: Duration = Duration::from_secs(5);
 const VARIES_KEPT: Duration = Duration::from_millis(MAX_KEPT);
 
 impl ResponseStore {
+    pub(super) fn warn(&self, error: &Error, what: &str) {
+        if self.cache.is_warning_due(error) {
+            tracing::warn!(tenant = self.cache.tenant(), cache = self.cache.name(), %error, "{what}");
+        }
+    }
+
     pub(super) fn now(&self) -> u64 {
         self.cache.store_now()
     }
@@ -89,7 +95,7 @@ impl ResponseStore {
                 Ok(Some(Found::Failed(_) | Found::Busy)) => return forward(miss, None),
                 Ok(None) => return forward(miss, Some("timeout")),
                 Err(error) => {
-                    tracing::warn!(cache = self.cache.name(), %error, "a response cannot be looked up: the handler answers");
+                    self.warn(&error, "a response cannot be looked up: the handler answers");
                     return forward(miss, Some("store"));
                 }
             };
@@ -143,7 +149,7 @@ impl ResponseStore {
 
     async fn begin(&self, vacancy: Vacancy, place: Place, miss: ForwardReason) -> Answer {
         let stale = vacancy.stale_cbor().await.unwrap_or_else(|error| {
-            tracing::warn!(cache = self.cache.name(), %error, "a stale response cannot be read: the handler sends a new one");
+            self.warn(&error, "a stale response cannot be read: the handler sends a new one");
             None
         });
         let (stale, why) = match stale.as_ref().map(Entry::read) {
@@ -207,7 +213,7 @@ impl ResponseStore {
 
     async fn fill(&self, vacancy: &Vacancy, value: Bytes, due: Option<Duration>, kept: Duration, tags: &[String]) {
         if let Err(error) = vacancy.fill_kept(value, due, kept, tags).await {
-            tracing::warn!(cache = self.cache.name(), %error, "a response is not stored");
+            self.warn(&error, "a response is not stored");
         }
     }
 }

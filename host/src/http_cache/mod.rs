@@ -31,6 +31,7 @@ use http::{Request, Response};
 use http_body::Body;
 use tower_layer::Layer;
 use tower_service::Service;
+use tracing::Instrument as _;
 
 use self::exchange::Exchange;
 use self::lookup::ResponseStore;
@@ -138,7 +139,9 @@ where
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let exchange = Exchange { store: Arc::clone(&self.store), handler: self.service.clone() };
-        Box::pin(exchange.run(request))
+        let (cache, method) = (&self.store.cache, request.method().as_str());
+        let span = tracing::debug_span!("http_cache", cache = cache.name(), method, tenant = cache.tenant());
+        Box::pin(exchange.run(request).instrument(span))
     }
 }
 

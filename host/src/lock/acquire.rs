@@ -216,7 +216,7 @@ impl<'a> PendingAcquire<'a> {
         let request = self.request.clone()?;
         let Lock { shared, keys, options, .. } = self.lock;
         self.in_use = Some(TokenInUse::begin(&request.token));
-        let waiter = self.waiter.insert(shared.queues.join(keys, request, queueing, options, &self.runtime));
+        let waiter = self.waiter.insert(shared.queues.join(keys, request, queueing, options, &self.lock.owner, &self.runtime));
         // Not sooner: a grant for the place that was asked for may have arrived already.
         drop(direct);
         let wakeup = match deadline {
@@ -248,7 +248,8 @@ impl<'a> PendingAcquire<'a> {
     async fn confirm_with_replicas(&self, wait: Wait, deadline: Option<Instant>, lease: &Lease) -> Result<bool, Error> {
         let confirm_deadline = confirm_deadline(wait, deadline, lease.ends(), Instant::now());
         let Lock { shared, keys, options, .. } = self.lock;
-        let target = ConfirmTarget { store: shared.queues.store(), lock: keys, quorum: options.quorum, route: self.route };
+        let (store, tenant) = (shared.queues.store(), self.lock.owner.label());
+        let target = ConfirmTarget { tenant, store, lock: keys, quorum: options.quorum, route: self.route };
         let confirmed = confirm(target, &self.token()?, lease.ends(), confirm_deadline).await;
         if matches!(confirmed, Ok(false)) {
             metrics::no_quorum();
@@ -289,6 +290,6 @@ impl Drop for PendingAcquire<'_> {
         let until = PendingRelease::until(request.lease, None, Instant::now());
         let (token, withdraws) = (request.token.clone(), self.in_use.is_some().then_some(request));
         let release = PendingRelease { lock: Arc::clone(&self.lock.keys), token, withdraws, until, may_arrive_late: true };
-        self.lock.shared.background.release(release, &self.runtime);
+        self.lock.shared.background.release(release, &self.lock.owner, &self.runtime);
     }
 }

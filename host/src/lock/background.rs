@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
 use super::metrics;
+use super::owner::Owner;
 use super::wait_queue::WaitQueues;
 use super::wait_queue::queue::HandoffOffer;
 use crate::backoff::{back_off, random};
@@ -55,13 +57,14 @@ impl Background {
     }
 
     /// Releases a token, and retries until its lease has ended. If the runtime has shut down, only the lease ends it.
-    pub(super) fn release(&self, pending: PendingRelease, runtime: &Handle) {
-        self.tasks.spawn_on(release_until_done(self.queues.clone(), pending), runtime);
+    pub(super) fn release(&self, pending: PendingRelease, owner: &Owner, runtime: &Handle) {
+        self.spawn(release_until_done(self.queues.clone(), pending, owner.clone()), owner, runtime);
     }
 
-    /// Runs another task that [`Background::wait_idle`] waits for.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
-        self.tasks.spawn_on(task, runtime);
+    /// Runs another task that [`Background::wait_idle`] and the removal of the owner wait for.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, owner: &Owner, runtime: &Handle) {
+        let cleanup = owner.cleanup_token();
+        self.tasks.spawn_on(task.map(|()| drop(cleanup)), runtime);
     }
 
     /// Waits until no task is under way.
@@ -78,7 +81,7 @@ impl PendingRelease {
     }
 }
 
-async fn release_until_done(queues: WaitQueues, pending: PendingRelease) {
+async fn release_until_done(queues: WaitQueues, pending: PendingRelease, owner: Owner) {
     let lock = pending.lock.name();
     let released = match retry_release(&queues, &pending, pending.until).await {
         // A full store may have released the token and failed only to record that.
@@ -97,7 +100,7 @@ async fn release_until_done(queues: WaitQueues, pending: PendingRelease) {
     match released {
         Ok(released) => tracing::debug!(lock, ?released, "released in the background"),
         Err(error) => {
-            tracing::warn!(lock, %error, "not released: it stays held until its lease ends");
+            tracing::warn!(tenant = owner.label(), lock, %error, "not released: it stays held until its lease ends");
             if pending.withdraws.is_some() && may_change(&error) {
                 // Waiters of this process keep the place alive, so the lock would be granted to it. `wait_idle` need not wait for
                 // this: the place ends with the process.
@@ -112,13 +115,13 @@ async fn release_until_done(queues: WaitQueues, pending: PendingRelease) {
 
 /// Releases a lock that was granted to a token that is not in use; see [`super::wait_queue::TokenInUse`]. If that fails, the
 /// grant ends soon.
-pub(super) async fn release_unclaimed_grant(queues: WaitQueues, lock: LockKeys, token: Token) {
+pub(super) async fn release_unclaimed_grant(queues: WaitQueues, lock: LockKeys, token: Token, owner: Owner) {
     tracing::debug!(lock = lock.name(), "granted to a waiter that has left");
     let until = after(Instant::now(), MAX_GRANT);
     for lock in possible_modes(&lock) {
         let pending =
             PendingRelease { lock: Arc::new(lock), token: token.clone(), withdraws: None, until, may_arrive_late: false };
-        release_until_done(queues.clone(), pending).await;
+        release_until_done(queues.clone(), pending, owner.clone()).await;
     }
 }
 

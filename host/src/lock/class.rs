@@ -13,6 +13,7 @@ use std::time::Duration;
 pub use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
+use super::owner::Owner;
 use super::{Guard, Lock};
 use crate::clock::Wait;
 use crate::error::{Error, Invalid, Limit, LossReason};
@@ -173,7 +174,8 @@ impl ClassMember {
     pub(super) async fn begin(&self, guard: Guard) -> Result<Guard, Error> {
         let note = self.note.as_deref().map(str::to_owned);
         let hold = Arc::new(Hold { lock: guard.name().to_owned(), fence: guard.fence(), note });
-        guard.held.notify_class_at_end(EndNotice { class: Arc::clone(&self.class), hold: Arc::clone(&hold) });
+        let owner = guard.held.owner.clone();
+        guard.held.notify_class_at_end(EndNotice { owner, class: Arc::clone(&self.class), hold: Arc::clone(&hold) });
         self.class.acquired(&hold).await?;
         Ok(guard)
     }
@@ -182,6 +184,7 @@ impl ClassMember {
 /// A class to notify of the end of a hold.
 #[derive(Debug)]
 pub(super) struct EndNotice {
+    owner: Owner,
     class: Arc<dyn LockClass>,
     hold: Arc<Hold>,
 }
@@ -190,7 +193,8 @@ impl EndNotice {
     pub(super) async fn send(self, why: LossReason) {
         if timeout(END_TIMEOUT, self.class.ended(&self.hold, why)).await.is_err() {
             let Hold { lock, fence, .. } = &*self.hold;
-            tracing::warn!(lock, fence, class = ?self.class, "the class took too long to handle the end of a hold");
+            let tenant = self.owner.label();
+            tracing::warn!(tenant, lock, fence, class = ?self.class, "the class took too long to handle the end of a hold");
         }
     }
 }

@@ -205,6 +205,7 @@ impl Guard {
 
     async fn query_lease(&self) -> Result<LeaseStatus, Error> {
         self.confirm().await?;
+        self.held.owner.charge_holder()?;
         let store = self.held.lease_store().await;
         let sent = Instant::now();
         let status = store.holding(&self.held.lock, &self.held.token).await?;

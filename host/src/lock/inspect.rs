@@ -63,6 +63,7 @@ impl Locks {
     /// # Errors
     /// [`Error::Unavailable`] if the store cannot be reached.
     pub async fn held_locks(&self) -> Result<Vec<HeldLock>, Error> {
+        self.owner.charge(1)?;
         let mut held: Vec<_> = self.shared.queues.store().sightings(&self.prefix).await?.into_iter().map(HeldLock::new).collect();
         held.sort_unstable_by(|one, other| (one.name(), one.lock_type()).cmp(&(other.name(), other.lock_type())));
         Ok(held)
@@ -85,6 +86,7 @@ impl Locks {
     /// As of [`Locks::inspect`].
     pub async fn inspect_type(&self, name: &str, lock_type: LockType) -> Result<Option<HeldLock>, Error> {
         let keys = LockKeys::for_type(&self.prefix, name, lock_type)?;
+        self.owner.charge(1)?;
         Ok(self.shared.queues.store().sight(&keys).await?.map(HeldLock::new))
     }
 
@@ -99,11 +101,13 @@ impl Locks {
     pub async fn break_lock(&self, seen: &HeldLock, holder: &HolderInfo) -> Result<BreakOutcome, Error> {
         let HeldLock(LockInfo { lock, .. }) = seen;
         let fingerprint = &holder.fingerprint;
+        self.owner.charge(1)?;
         let broken = self.shared.queues.store().break_lock(lock, fingerprint).await?;
         if let BreakOutcome::Yes { fence, handed_on } = broken {
             let label = holder.label.as_ref().map(crate::names::Holder::as_str);
             let (name, lock_type) = (lock.name(), lock.form().as_str());
-            tracing::warn!(lock = name, "type" = lock_type, holder = label, %fingerprint, fence, handed_on, "broken");
+            let tenant = self.owner.label();
+            tracing::warn!(tenant, lock = name, "type" = lock_type, holder = label, %fingerprint, fence, handed_on, "broken");
             metrics::broken();
         }
         Ok(broken)

@@ -35,6 +35,7 @@
 //! and [`Lock::acquire`] take options and waits as values, for example from a configuration.
 
 use std::num::NonZeroU32;
+use std::pin::pin;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
@@ -44,6 +45,7 @@ use self::background::Background;
 use self::class::{ClassMember, Classes};
 use self::lease::watchdog::Watchdog;
 use self::options::{HandoffLease, ValidatedOptions};
+use self::owner::Owner;
 use self::wait_queue::WaitQueues;
 use self::wait_reason::RetryError;
 use crate::clock::Wait;
@@ -64,6 +66,7 @@ mod lease;
 pub mod metrics;
 mod multi;
 mod options;
+mod owner;
 mod quorum;
 mod read_write;
 mod semaphore;
@@ -93,6 +96,7 @@ pub struct Locks {
     prefix: Arc<Prefix>,
     quorum: Quorum,
     holder: Holder,
+    owner: Owner,
     classes: Classes,
     handoff_lease: HandoffLease,
 }
@@ -117,6 +121,7 @@ impl Locks {
             prefix: Arc::default(),
             quorum: Quorum::default(),
             holder: Holder::default(),
+            owner: Owner::default(),
             classes: Classes::default(),
             handoff_lease: HandoffLease::Full,
         }
@@ -227,7 +232,7 @@ impl Locks {
         let keys = Arc::new(LockKeys::with_mode(&self.prefix, name, mode)?);
         let (shared, retry_error) = (Arc::clone(&self.shared), Arc::default());
         let options = ValidatedOptions { handoff_lease: self.handoff_lease, ..options };
-        Ok(Lock { shared, keys, options, holder: self.holder.clone(), member: None, retry_error })
+        Ok(Lock { shared, keys, options, holder: self.holder.clone(), owner: self.owner.clone(), member: None, retry_error })
     }
 
     /// Waits until the background has finished: the releases of guards that were dropped and of acquires that were cancelled, and
@@ -246,6 +251,7 @@ pub struct Lock {
     keys: Arc<LockKeys>,
     options: ValidatedOptions,
     holder: Holder,
+    owner: Owner,
     member: Option<ClassMember>,
     retry_error: Arc<RetryError>,
 }
@@ -272,18 +278,20 @@ impl Lock {
     /// few replicas for the quorum.
     pub async fn acquire(&self, wait: Wait) -> Result<Option<Guard>, Error> {
         if let Some(member) = &self.member {
-            return member.acquire(self, wait).await;
+            return self.owner.while_open(pin!(member.acquire(self, wait))).await;
         }
+        self.owner.charge(1)?;
         let labels = self.labels();
         let span = tracing::debug_span!(
             "acquire",
+            tenant = self.owner.label(),
             lock = self.name(),
             "type" = labels.lock_type(),
             access = labels.access(),
             kind = labels.kind()
         );
         let waiting = metrics::AcquireTimer::begin(labels);
-        let outcome = acquire::acquire(self, wait).instrument(span).await;
+        let outcome = self.owner.while_open(pin!(acquire::acquire(self, wait).instrument(span))).await;
         waiting.end(&outcome);
         outcome
     }
@@ -305,6 +313,7 @@ impl Lock {
     /// # Errors
     /// [`Error::Unavailable`] if the store cannot be reached.
     pub async fn is_locked(&self) -> Result<bool, Error> {
+        self.owner.charge(1)?;
         self.shared.queues.store().is_locked(&self.keys).await
     }
 
@@ -322,6 +331,7 @@ impl Lock {
     /// [`Error::NotHeld`] if the token does not hold this lock (any more); [`Error::Invalid`] if it is not a token, or outside of
     /// a tokio runtime; [`Error::Unavailable`] if the store or a quorum of its replicas cannot be reached.
     pub async fn adopt(&self, token: &str) -> Result<Guard, Error> {
+        self.owner.charge(1)?;
         let guard = acquire::adopt(self, &Token::parse(token)?).await?;
         match &self.member {
             None => Ok(guard),

@@ -1,6 +1,7 @@
 //! Locks over several names at once: all of them or none.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,9 +80,11 @@ impl MultiLock {
     pub async fn acquire(&self, wait: Wait) -> Result<Option<MultiGuard>, Error> {
         let Some(first) = self.locks.first() else { return Err(Invalid::NoNames.into()) };
         let (labels, names) = (first.labels(), self.locks.len());
-        let span = tracing::debug_span!("acquire", lock = first.name(), "type" = labels.lock_type(), kind = labels.kind(), names);
+        first.owner.charge(names)?;
+        let (tenant, lock) = (first.owner.label(), first.name());
+        let span = tracing::debug_span!("acquire", tenant, lock, "type" = labels.lock_type(), kind = labels.kind(), names);
         let waiting = metrics::AcquireTimer::begin(labels);
-        let outcome = acquire(&self.locks, wait).instrument(span).await;
+        let outcome = first.owner.while_open(pin!(acquire(&self.locks, wait).instrument(span))).await;
         waiting.end(&outcome);
         outcome
     }

@@ -166,6 +166,7 @@ pub(super) fn confirm_deadline(wait: Wait, deadline: Option<Instant>, ends: Opti
 /// A lock to confirm.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ConfirmTarget<'a> {
+    pub(super) tenant: Option<&'a str>,
     pub(super) store: &'a dyn Store,
     pub(super) lock: &'a LockKeys,
     pub(super) quorum: Option<Quorum>,
@@ -197,7 +198,7 @@ pub(super) async fn confirm(
         }
     }
     if let Err(seen) = seen {
-        tracing::warn!(lock = lock.name(), ?quorum, ?seen, "too few replicas hold it");
+        tracing::warn!(tenant = target.tenant, lock = lock.name(), ?quorum, ?seen, "too few replicas hold it");
     }
     Ok(seen.is_ok())
 }

@@ -56,6 +56,7 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`] if the store cannot be reached.
     pub async fn available(&self) -> Result<u32, Error> {
+        self.lock.owner.charge(1)?;
         let holders = self.lock.shared.queues.store().holders(&self.lock.keys).await?;
         Ok(self.permits.get().saturating_sub(u32::try_from(holders).unwrap_or(u32::MAX)))
     }

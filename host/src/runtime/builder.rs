@@ -7,7 +7,7 @@ use tokio_util::task::TaskTracker;
 use super::code::{Code, Wasm};
 use super::limits::GuestLimits;
 use super::policy::DefaultPolicy;
-use super::stages::{LoadedStages, Stage};
+use super::stages::{LoadedStages, Stage, StageOptions};
 use super::{CodeCache, CompileLimits, GuestPolicy, Inner, Runtime, StageLimits};
 use crate::cache::{CacheOptions, CachePolicy, Caches, EnvelopeChoice, Pins, Resilience, StageChoice};
 use crate::error::{Error, StageKind};
@@ -43,6 +43,7 @@ pub struct RuntimeBuilder {
     code_cache: CodeCache,
     compile_limits: CompileLimits,
     reserved_instances: u32,
+    tenants_in_metrics: usize,
 }
 
 /// Parts of the policy's defaults that were set one by one.
@@ -55,6 +56,14 @@ struct CacheDefaults {
 }
 
 impl CacheDefaults {
+    fn stage(&mut self, kind: StageKind) -> &mut Option<StageChoice> {
+        match kind {
+            StageKind::Identity => &mut self.identity,
+            StageKind::Serializer => &mut self.serializer,
+            StageKind::Compressor => &mut self.compressor,
+        }
+    }
+
     /// The policy with these parts in place of its own.
     fn apply(self, mut policy: CachePolicy) -> CachePolicy {
         let defaults = &mut policy.defaults;
@@ -94,6 +103,7 @@ impl Default for RuntimeBuilder {
             code_cache: CodeCache::default(),
             compile_limits: CompileLimits::default(),
             reserved_instances: 0,
+            tenants_in_metrics: 0,
         }
     }
 }
@@ -163,20 +173,26 @@ impl RuntimeBuilder {
 
     /// Registers a component under this name for each type of stage that it exports. `wasm` is a path or bytes.
     pub fn stage(self, name: impl Into<String>, wasm: impl Into<Wasm>) -> Self {
-        self.stage_with_limits(name, wasm, StageLimits::default())
+        self.stage_with(name, wasm, StageOptions::default())
+    }
+
+    /// Registers a component as [`RuntimeBuilder::stage`] does, with options. [`RuntimeBuilder::default_stage`] takes precedence
+    /// over [`StageOptions::by_default`], whichever is called first.
+    pub fn stage_with(mut self, name: impl Into<String>, wasm: impl Into<Wasm>, options: StageOptions) -> Self {
+        self.stages.push(Stage { name: name.into(), wasm: wasm.into(), options });
+        self
     }
 
     /// Registers a component as [`RuntimeBuilder::stage`] does, with its own limits.
-    pub fn stage_with_limits(mut self, name: impl Into<String>, wasm: impl Into<Wasm>, limits: StageLimits) -> Self {
-        self.stages.push(Stage { name: name.into(), wasm: wasm.into(), limits, shared: false, format: None });
-        self
+    pub fn stage_with_limits(self, name: impl Into<String>, wasm: impl Into<Wasm>, limits: StageLimits) -> Self {
+        self.stage_with(name, wasm, StageOptions::default().limits(limits))
     }
 
     /// Sets whether all guests use the same instances of the stage that was registered last: see
     /// [`StageComponent::shared`](crate::stage::component::StageComponent::shared).
     pub fn shared_stage(mut self, shared: bool) -> Self {
         if let Some(stage) = self.stages.last_mut() {
-            stage.shared = shared;
+            stage.options.shared = shared;
         }
         self
     }
@@ -185,7 +201,7 @@ impl RuntimeBuilder {
     /// [`StageComponent::format`](crate::stage::component::StageComponent::format).
     pub fn stage_format(mut self, name: impl Into<String>) -> Self {
         if let Some(stage) = self.stages.last_mut() {
-            stage.format = Some(name.into());
+            stage.options.format = Some(name.into());
         }
         self
     }
@@ -241,12 +257,7 @@ impl RuntimeBuilder {
 
     /// Sets the stage of one type for caches that do not choose one by name.
     pub fn default_stage(mut self, kind: StageKind, stage: StageChoice) -> Self {
-        let defaults = &mut self.cache_defaults;
-        match kind {
-            StageKind::Identity => defaults.identity = Some(stage),
-            StageKind::Serializer => defaults.serializer = Some(stage),
-            StageKind::Compressor => defaults.compressor = Some(stage),
-        }
+        *self.cache_defaults.stage(kind) = Some(stage);
         self
     }
 
@@ -289,6 +300,13 @@ impl RuntimeBuilder {
         self
     }
 
+    /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` ids get a label of their own, and all
+    /// later ones share `other`. With 0, the default, there are no such metrics.
+    pub fn tenants_in_metrics(mut self, max: usize) -> Self {
+        self.tenants_in_metrics = max;
+        self
+    }
+
     /// Sets the limits of the compiler for each guest and stage. Call [`super::compiler_process`] first in `main`, so that they hold.
     pub fn compile_limits(mut self, limits: CompileLimits) -> Self {
         self.compile_limits = limits;
@@ -297,7 +315,7 @@ impl RuntimeBuilder {
 
     /// The registered components, with their names and limits.
     pub fn stages(&self) -> impl Iterator<Item = (&str, &Wasm, &StageLimits)> {
-        self.stages.iter().map(|stage| (stage.name.as_str(), &stage.wasm, &stage.limits))
+        self.stages.iter().map(|stage| (stage.name.as_str(), &stage.wasm, &stage.options.limits))
     }
 
     pub(super) fn compiler_settings(&self) -> (&CodeCache, &CompileLimits) {
@@ -309,15 +327,13 @@ impl RuntimeBuilder {
     /// # Errors
     /// [`crate::error::Unavailable`] when the store cannot be reached; [`crate::error::Invalid`] for an address, a prefix, a stage, a
     /// lock class or a setting that cannot be used.
-    pub async fn build(self) -> Result<Runtime, Error> {
+    pub async fn build(mut self) -> Result<Runtime, Error> {
         let prefix = Prefix::new(&self.prefix)?;
-        let (stages, loaded_stages) = if self.stages.is_empty() {
-            (self.native_stages, LoadedStages::default())
-        } else {
-            let native = self.native_stages;
-            let (stages, cache, limits) = (self.stages, self.code_cache.clone(), self.compile_limits.clone());
-            blocking(move || LoadedStages::load(native, stages, cache, limits)).await?
-        };
+        let loaded_stages = LoadedStages::new(self.code_cache.clone(), self.compile_limits.clone());
+        let (stages, defaults) = loaded_stages.load(self.native_stages, self.stages).await?;
+        for (kind, name) in defaults {
+            self.cache_defaults.stage(kind).get_or_insert(StageChoice::Named(name));
+        }
         let code = Code::new(self.code_cache, self.compile_limits, self.reserved_instances)?;
         let store = match self.opened_store {
             None => self.store.open().await?,
@@ -356,6 +372,7 @@ impl RuntimeBuilder {
                 #[cfg(feature = "http")]
                 http: Arc::default(),
                 defaults: self.defaults.build(),
+                tenants: super::tenant::Registry::new(self.tenants_in_metrics),
                 ending_guests,
             }),
         })

@@ -3,18 +3,19 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Cache, Config, Enabled, Engine, PoolingAllocationConfig};
 
+use super::slots::Slots;
 use super::state::Host;
 use super::{accepted, check};
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
-use crate::stage::component::{
-    CodeCache, CompileLimits, EpochTicker, Order, StageEngineOptions, Target, compile_only, compile_within,
-};
+use crate::stage::component::{CodeCache, CompileLimits, EpochTicker, Order, SharedCode, Target, compile_only, compile_within};
 
 /// A component: a file, or bytes with a name for errors.
 #[derive(Clone)]
@@ -117,8 +118,19 @@ pub(super) struct Code {
     opened_cache: Option<Cache>,
     compile_limits: CompileLimits,
     engine: Engine,
-    linker: Linker<Host>,
+    linker: Arc<Linker<Host>>,
+    shared: SharedCode<Component>,
     pub(super) ticker: EpochTicker,
+    pub(super) slots: Slots,
+    /// The turns of asynchronous loads. Each can take the memory of the compiler's limits.
+    pub(super) compilers: Arc<Semaphore>,
+}
+
+/// A component that was found to have the exports `E`.
+pub(super) struct Build<E> {
+    pub(super) exports: E,
+    /// Later loads of the same bytes find the code for as long as this lives.
+    _code: Arc<Component>,
 }
 
 impl Code {
@@ -126,11 +138,13 @@ impl Code {
     pub(super) fn new(code_cache: CodeCache, compile_limits: CompileLimits, reserved: u32) -> Result<Self, Error> {
         let cannot = |why: String| Error::from(Invalid::Config { what: "the engine for guests".to_owned(), why });
         let opened_cache = code_cache.open()?;
-        let engine = engine(opened_cache.clone(), reserved)?;
-        let linker = linker(&engine).map_err(|why| cannot(format!("{why:#}")))?;
+        let (engine, reserved) = engine(opened_cache.clone(), reserved)?;
+        let linker = linker(&engine).map(Arc::new).map_err(|why| cannot(format!("{why:#}")))?;
         let ticker = EpochTicker::start("bellwether-guests", vec![engine.clone()])
             .map_err(|why| cannot(format!("no thread could be started: {why}")))?;
-        Ok(Self { cache: code_cache, opened_cache, compile_limits, engine, linker, ticker })
+        let compilers = Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(4)));
+        let (shared, slots) = (SharedCode::default(), Slots::new(reserved));
+        Ok(Self { cache: code_cache, opened_cache, compile_limits, engine, linker, shared, ticker, slots, compilers })
     }
 
     pub(super) fn engine(&self) -> &Engine {
@@ -138,7 +152,7 @@ impl Code {
     }
 
     /// What every guest can import.
-    pub(super) fn linker(&self) -> &Linker<Host> {
+    pub(super) fn linker(&self) -> &Arc<Linker<Host>> {
         &self.linker
     }
 
@@ -148,7 +162,7 @@ impl Code {
     }
 
     /// Compiles a program and finds its entry point.
-    pub(super) fn command(&self, wasm: &Wasm) -> Result<check::Command, Error> {
+    pub(super) fn command(&self, wasm: &Wasm) -> Result<Arc<Build<check::Command>>, Error> {
         let wasm = Wasm::named(wasm.name(), wasm.read()?);
         let refusal = accepted::of_program(&ComponentInfo::read(wasm.clone())?);
         refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
@@ -156,33 +170,43 @@ impl Code {
     }
 
     /// Compiles a component, and checks it. The check's error says why it cannot be used, and what to do.
-    pub(super) fn compile<C>(&self, wasm: &Wasm, check: impl FnOnce(&Component) -> Result<C, String>) -> Result<C, Error> {
-        let refuse = |why: String| Error::from(Invalid::Component { name: wasm.name(), why });
-        let bytes = wasm.read()?;
-        let info = ComponentInfo::parse(&bytes).map_err(refuse)?;
-        info.is_no_component().map_or(Ok(()), |why| Err(refuse(why)))?;
+    pub(super) fn compile<E>(
+        &self,
+        wasm: &Wasm,
+        check: impl FnOnce(&Component) -> Result<E, String>,
+    ) -> Result<Arc<Build<E>>, Error> {
+        let (name, bytes) = (wasm.name(), wasm.read()?);
+        let code = self.shared.get_or_compile(&bytes, || self.compile_new(&name, &bytes));
+        let build = code.and_then(|code| Ok(Arc::new(Build { exports: check(&code)?, _code: code })));
+        build.map_err(|why| Invalid::Component { name, why }.into())
+    }
+
+    fn compile_new(&self, name: &str, bytes: &[u8]) -> Result<Component, String> {
+        ComponentInfo::parse(bytes)?.is_no_component().map_or(Ok(()), Err)?;
         let began = std::time::Instant::now();
-        let compiled = compile_within(&self.compile_limits, &wasm.name(), &bytes, Target::Guest, &self.cache, {
+        let compiled = compile_within(&self.compile_limits, name, bytes, Target::Guest, &self.cache, {
             let engine = self.engine.clone();
             move |wasm| Component::from_binary(&engine, wasm)
         });
-        let component = compiled.map_err(refuse)?.map_err(|why| refuse(cannot_compile(&why)))?;
-        tracing::debug!(guest = wasm.name(), took = ?began.elapsed(), "compiled a guest, or found it in the code cache");
-        check(&component).map_err(refuse)
+        let component = compiled?.map_err(|why| cannot_compile(&why))?;
+        tracing::debug!(guest = name, took = ?began.elapsed(), "compiled a guest, or found it in the code cache");
+        Ok(component)
     }
 }
 
-fn engine(code_cache: Option<Cache>, reserved: u32) -> Result<Engine, Error> {
+/// An engine, and the number of instances that it could reserve.
+fn engine(code_cache: Option<Cache>, reserved: u32) -> Result<(Engine, u32), Error> {
     let mut config = Config::new();
     config.wasm_component_model_async(true).epoch_interruption(true).cache(code_cache);
     if reserved > 0 {
         // This does not change the compiled code.
         match Engine::new(config.clone().allocation_strategy(slots(reserved))) {
-            Ok(engine) => return Ok(engine),
+            Ok(engine) => return Ok((engine, reserved)),
             Err(why) => tracing::info!("no address space could be reserved, so guests start more slowly: {why:#}"),
         }
     }
     Engine::new(&config)
+        .map(|engine| (engine, 0))
         .map_err(|why| Invalid::Config { what: "the engine for guests".to_owned(), why: format!("{why:#}") }.into())
 }
 
@@ -235,10 +259,10 @@ fn cannot_compile(why: &wasmtime::Error) -> String {
 pub fn compiler_process() -> Option<ExitCode> {
     crate::stage::component::compiler_process(|Order { target, code_cache, wasm }| match target {
         Target::Guest => {
-            let engine = code_cache.open().and_then(|cache| engine(cache, 0)).map_err(|why| why.to_string())?;
+            let (engine, _) = code_cache.open().and_then(|cache| engine(cache, 0)).map_err(|why| why.to_string())?;
             Component::from_binary(&engine, &wasm).map(drop).map_err(|why| cannot_compile(&why))
         }
-        Target::Stage(reserved) => compile_only(&StageEngineOptions { code_cache, reserved }, &wasm),
+        Target::Stage { has_images } => compile_only(&code_cache, has_images, &wasm),
     })
 }
 

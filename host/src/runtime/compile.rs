@@ -6,7 +6,7 @@ use super::code::{Code, Wasm};
 use super::{CodeCache, CompileLimits, RuntimeBuilder};
 use crate::component_info::{ComponentInfo, ComponentKind};
 use crate::error::{Error, Invalid};
-use crate::stage::component::{StageComponent, StageEngine, StageEngineOptions, StageLimits, Target, needs_trial};
+use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits, Target, needs_trial};
 
 /// Compiles guests and stages for the code cache of a [`RuntimeBuilder`]: see [`RuntimeBuilder::compiler`].
 ///
@@ -15,8 +15,6 @@ pub struct Compiler {
     code_cache: CodeCache,
     guests: Code,
     stages: StageEngine,
-    /// Kept, so that later ones get the same share of the address space as when a runtime is built.
-    loaded: Vec<StageComponent>,
 }
 
 /// What [`Compiler::compile`] did.
@@ -50,7 +48,7 @@ impl Compiler {
         }
         let options = StageEngineOptions { code_cache: code_cache.clone(), ..StageEngineOptions::default() };
         let stages = StageEngine::new(&options)?.with_compile_limits(limits.clone());
-        Ok(Self { guests: Code::new(code_cache.clone(), limits, 0)?, stages, code_cache, loaded: Vec::new() })
+        Ok(Self { guests: Code::new(code_cache.clone(), limits, 0)?, stages, code_cache })
     }
 
     /// Compiles a guest, a handler, a plugin or a stage, and checks it as far as that is possible without its platform. This blocks the thread.
@@ -72,7 +70,7 @@ impl Compiler {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),
             None if matches!(kind, ComponentKind::Guest { .. }) => drop(self.guests.command(&wasm)?),
             // Only the platform knows what a plugin exports and imports.
-            None => self.guests.compile(&wasm, |_| Ok(()))?,
+            None => drop(self.guests.compile(&wasm, |_| Ok(()))?),
         }
         let was_cached = !is_new && self.guests.cache_hits() > hits;
         Ok(Compiled { kind, was_cached, took: began.elapsed() })
@@ -82,12 +80,13 @@ impl Compiler {
     ///
     /// # Errors
     /// As [`Compiler::compile`].
-    pub fn compile_stage(&mut self, name: &str, wasm: impl Into<Wasm>, limits: StageLimits) -> Result<Compiled, Error> {
+    pub fn compile_stage(&mut self, name: &str, wasm: impl Into<Wasm>, mut limits: StageLimits) -> Result<Compiled, Error> {
         let bytes = wasm.into().read()?;
-        let target = Target::Stage(StageEngineOptions::default().reserved);
-        let is_new = needs_trial(&bytes, target, &self.code_cache);
+        let is_new = needs_trial(&bytes, Target::Stage { has_images: true }, &self.code_cache);
         let (began, hits) = (Instant::now(), self.stages.code_cache_hits());
-        self.loaded.push(self.stages.load(name, &bytes, limits)?);
+        // A fresh stage has the same code. It would load it twice, and the second time from the cache.
+        limits.fresh = false;
+        self.stages.load(name, &bytes, limits)?;
         let was_cached = !is_new && self.stages.code_cache_hits() > hits;
         Ok(Compiled { kind: ComponentKind::Stage, was_cached, took: began.elapsed() })
     }

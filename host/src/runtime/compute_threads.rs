@@ -16,6 +16,8 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument as _;
 
+use crate::account::processor_clock::thread_time;
+
 /// How long a guest can compute on its caller's thread at a stretch. Somewhat less than an epoch, after which it yields.
 const BURST: Duration = Duration::from_millis(4);
 
@@ -189,18 +191,6 @@ impl Clock {
             Self::Thread(began) => thread_time().unwrap_or(began).saturating_sub(began),
         }
     }
-}
-
-/// How long this thread has had a processor. `None` on systems that do not tell.
-#[cfg(target_os = "linux")]
-fn thread_time() -> Option<Duration> {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn thread_time() -> Option<Duration> {
-    None
 }
 
 impl Computed {

@@ -7,6 +7,7 @@ use thiserror::Error as ThisError;
 use wasmtime::{Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
+use crate::error::{SpentQuota, TenantClosed};
 use crate::stage::component::out_of_hostcall_fuel;
 
 /// Why a guest did not end by itself. In all cases its locks are released in the background.
@@ -70,6 +71,31 @@ pub enum GuestError {
         /// The cause.
         why: String,
     },
+    /// A quota of the guest's tenant refused the call, or ended it.
+    #[error("the guest {guest:?} was stopped: {quota}")]
+    Quota {
+        /// The guest's name.
+        guest: String,
+        /// The quota.
+        quota: Box<SpentQuota>,
+    },
+    /// The guest's tenant was removed, or the runtime was shut down.
+    #[error("the guest {guest:?} was stopped: {why}")]
+    Closed {
+        /// The guest's name.
+        guest: String,
+        /// The cause.
+        why: TenantClosed,
+    },
+}
+
+/// What refused a guest more memory.
+#[derive(Debug, Clone)]
+pub(super) enum MemoryRefusal {
+    /// Its own limit, in bytes.
+    Limit(u64),
+    /// The quota of its tenant.
+    Quota(Box<SpentQuota>),
 }
 
 impl GuestError {
@@ -78,17 +104,34 @@ impl GuestError {
     pub fn backtrace(&self) -> &str {
         match self {
             Self::Trapped { backtrace, .. } | Self::Memory { backtrace, .. } => backtrace,
-            Self::Deadline { .. } | Self::Start { .. } | Self::Output { .. } | Self::Directory { .. } => "",
+            _ => "",
         }
     }
 
-    pub(super) fn trapped(guest: &str, trap: &wasmtime::Error) -> Self {
-        Self::Trapped { guest: guest.to_owned(), message: message(trap), backtrace: frames(trap) }
+    pub(super) fn quota(guest: &str, quota: Box<SpentQuota>) -> Self {
+        Self::Quota { guest: guest.to_owned(), quota }
     }
 
-    pub(super) fn memory(guest: &str, max: u64, trap: &wasmtime::Error) -> Self {
-        Self::Memory { guest: guest.to_owned(), max, message: message(trap), backtrace: frames(trap) }
+    pub(super) fn closed(guest: &str, why: TenantClosed) -> Self {
+        Self::Closed { guest: guest.to_owned(), why }
     }
+
+    /// The error of a trap. `refusal` is from the same call, and so is `printed`, the end of the standard error.
+    pub(super) fn of_trap(guest: &str, trap: &wasmtime::Error, refusal: Option<MemoryRefusal>, printed: &str) -> Self {
+        let (guest, backtrace) = (guest.to_owned(), frames(trap));
+        let message = if printed.is_empty() { message(trap) } else { format!("{}; it printed: {printed}", message(trap)) };
+        match refusal.filter(|_| !is_unrelated_panic(printed)) {
+            Some(MemoryRefusal::Limit(max)) => Self::Memory { guest, max, message, backtrace },
+            Some(MemoryRefusal::Quota(quota)) => Self::Quota { guest, quota },
+            None => Self::Trapped { guest, message, backtrace },
+        }
+    }
+}
+
+/// Whether a guest in Rust says that it ended for another reason than memory. Its traps all look the same.
+fn is_unrelated_panic(printed: &str) -> bool {
+    const OF_MEMORY: [&str; 5] = ["memory allocation", "AllocError", "OutOfMemory", "out of memory", "MemoryError"];
+    printed.contains("panicked at") && !OF_MEMORY.iter().any(|words| printed.contains(words))
 }
 
 fn message(trap: &wasmtime::Error) -> String {

@@ -1,30 +1,48 @@
 //! Guests: compiled once, then run any number of times, also at the same time.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use wasmtime_wasi::I32Exit;
 
-use super::Inner;
+use super::Tenant;
 use super::check::Command;
-use super::code::Wasm;
+use super::code::{Build, Wasm};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::{ExitStatus, GuestRun};
 use super::state::GuestState;
+use super::tenant::held::Held;
 use crate::error::Error;
 
 /// A compiled guest. Clones share the code.
 #[derive(Clone)]
 pub struct Guest {
     loaded: Loaded,
-    command: Arc<RwLock<Arc<Command>>>,
+    build: Arc<Held<Arc<Build<Command>>>>,
+}
+
+impl Tenant {
+    /// [`Runtime::load`](super::Runtime::load) for this tenant, without blocking the thread. Equal components share their compiled code,
+    /// and each load can be replaced by itself.
+    ///
+    /// # Errors
+    /// As that function, and [`Error::Denied`] if the tenant was removed.
+    pub async fn load(&self, wasm: impl Into<Wasm>) -> Result<Guest, Error> {
+        let (tenant, wasm) = (self.clone(), wasm.into());
+        self.loading(move || Guest::load(tenant, &wasm)).await
+    }
 }
 
 impl Guest {
-    pub(super) fn load(runtime: Arc<Inner>, wasm: &Wasm) -> Result<Self, Error> {
-        let command = runtime.code.command(wasm)?;
-        Ok(Self { loaded: Loaded::new(runtime, wasm)?, command: Arc::new(RwLock::new(Arc::new(command))) })
+    pub(super) fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
+        let loaded = Loaded::new(tenant, "program", &wasm.name());
+        Ok(Self { build: Held::new(loaded.account(), loaded.code().command(wasm)?), loaded })
+    }
+
+    /// [`Guest::with_policy`] for a guest without a tenant, with the id that errors and logs show for its own one.
+    pub(crate) fn with_own_tenant(&self, id: &str, policy: GuestPolicy) -> Result<Self, Error> {
+        Ok(Self { loaded: self.loaded.with_own_tenant(id, policy)?, build: Arc::clone(&self.build) })
     }
 
     /// Puts another build in the place of this guest, for all its clones. Runs that have begun end with the old one. The name and the policy
@@ -33,17 +51,25 @@ impl Guest {
     /// # Errors
     /// As [`Runtime::load`](super::Runtime::load). The guest is then unchanged.
     pub fn replace(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        let command = self.loaded.runtime.code.command(&wasm.into())?;
-        *self.command.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(command);
-        Ok(())
+        Ok(self.build.put(self.loaded.code().command(&wasm.into())?)?)
     }
 
-    /// The same guest with a policy of its own, in place of the runtime's. Both share the code.
+    /// [`Guest::replace`] without blocking the thread. If the future is dropped, the former build stays.
+    ///
+    /// # Errors
+    /// As [`Guest::replace`].
+    pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
+        let (this, wasm) = (self.clone(), wasm.into());
+        Ok(self.build.put(self.loaded.tenant.loading(move || this.loaded.code().command(&wasm)).await?)?)
+    }
+
+    /// The same guest with a policy of its own, in place of the runtime's. Both share the code, also after `replace`.
+    /// One that a [`Tenant`] has loaded keeps that tenant's prefix and quotas.
     ///
     /// # Errors
     /// [`Error::Invalid`] or [`Error::Limit`] for a prefix that cannot be used.
     pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self { loaded: self.loaded.with_policy(policy)?, command: Arc::clone(&self.command) })
+        Ok(Self { loaded: self.loaded.with_policy(policy)?, build: Arc::clone(&self.build) })
     }
 
     /// The guest's policy.
@@ -65,13 +91,14 @@ impl Guest {
     /// # Errors
     /// [`GuestError`] if the guest trapped, exceeded a limit, or could not be started.
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
-        let Prepared { store, outputs, limits } = self.loaded.prepare(run)?;
-        let command = Arc::clone(&self.command.read().unwrap_or_else(PoisonError::into_inner));
-        let (loaded, memory) = (self.loaded.clone(), limits.memory);
+        let (turn, deadline) = (self.loaded.admit().await?, self.loaded.deadline(&run));
+        let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
+        let prepared = self.loaded.prepare(run).await?;
+        let (loaded, outputs) = (self.loaded.clone(), prepared.outputs.clone());
         let running = async move {
-            let _ticking = loaded.runtime.code.ticker.keep_ticking();
+            let _ticking = loaded.code().ticker.keep_ticking();
             // The store is dropped at the end of this call, so the guest's locks do not wait for readers of its output.
-            let end = start(&loaded, &command, store, memory).await;
+            let end = start(&loaded, &build.exports, prepared).await;
             for output in outputs.iter().flatten() {
                 if let Err(why) = output.written().await {
                     end.as_ref().map_err(Clone::clone)?;
@@ -80,28 +107,24 @@ impl Guest {
             }
             end
         };
-        let end = self.loaded.run(limits.deadline, Box::pin(running)).await;
-        tracing::debug!(guest = self.name(), ?end, "a guest ended");
+        let end = self.loaded.run(turn, deadline, Box::pin(running)).await;
+        tracing::debug!(tenant = self.loaded.account().label(), guest = self.name(), ?end, "a guest ended");
         end
     }
 }
 
-async fn start(
-    loaded: &Loaded,
-    command: &Command,
-    mut store: wasmtime::Store<super::Host>,
-    memory: u64,
-) -> Result<ExitStatus, GuestError> {
+async fn start(loaded: &Loaded, command: &Command, mut prepared: Prepared) -> Result<ExitStatus, GuestError> {
+    let store = &mut prepared.store;
     let end = match command {
-        Command::P3(command) => match command.instantiate_async(&mut store).await {
+        Command::P3(command) => match command.instantiate_async(&mut *store).await {
             Ok(command) => {
                 let running = store.run_concurrent(async |store| command.wasi_cli_run().call_run(store).await);
                 Ok(running.await.flatten())
             }
             Err(why) => Err(why),
         },
-        Command::P2(command) => match command.instantiate_async(&mut store).await {
-            Ok(command) => Ok(command.wasi_cli_run().call_run(&mut store).await),
+        Command::P2(command) => match command.instantiate_async(&mut *store).await {
+            Ok(command) => Ok(command.wasi_cli_run().call_run(&mut *store).await),
             Err(why) => Err(why),
         },
     };
@@ -127,7 +150,7 @@ async fn start(
     };
     match why.downcast_ref() {
         Some(I32Exit(code)) => Ok(ExitStatus::of(*code)),
-        None => Err(loaded.error(store.data(), memory, &why, started)),
+        None => Err(loaded.error(store.data(), &why, started)),
     }
 }
 

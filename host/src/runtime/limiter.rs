@@ -89,6 +89,7 @@ impl GuestLimiter {
     {
         GuestMeter::attach(&mut store, meter);
         let (ticker, guest) = (Arc::clone(&self.ticker), name.to_owned());
+        meter(store.data_mut()).begin_call();
         let deadline = meter(store.data_mut()).limits().deadline;
         let work = async move {
             let _ticking = ticker.keep_ticking();
@@ -96,9 +97,7 @@ impl GuestLimiter {
                 Ok(returned) => Ok((store, returned)),
                 Err(why) => {
                     let meter = meter(store.data_mut());
-                    let is_memory = meter.was_refused_memory();
-                    let memory = meter.limits().memory;
-                    Err(if is_memory { GuestError::memory(&guest, memory, &why) } else { GuestError::trapped(&guest, &why) })
+                    Err(GuestError::of_trap(&guest, &meter.explain(&why).unwrap_or(why), meter.refusal(), ""))
                 }
             }
         };

@@ -1,18 +1,24 @@
 //! The limits of guests on this machine's resources.
 
-use std::io;
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::io::AsyncWrite;
+use wasmtime::component::ResourceTableError;
 use wasmtime::{ResourceLimiter, Store};
-use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
-use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
+use super::error::MemoryRefusal;
+use crate::account::{Account, MemoryShare};
 use crate::guest::Quotas;
+
+/// The most memories of a guest. Each takes 4 GiB of address space, however small it is.
+const MEMORIES: u32 = 64;
+
+/// The most core instances of a guest, and the most tables. Each shared library of a component needs a few.
+const INSTANCES: usize = 1_000;
+
+/// What an empty memory costs a tenant.
+const PAGE: u64 = 64 << 10;
 
 /// The limits of one run of a guest.
 ///
@@ -20,8 +26,8 @@ use crate::guest::Quotas;
 /// a loop keeps a processor busy, and the guest keeps its locks. Set [`GuestLimits::deadline`] for every untrusted guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GuestLimits {
-    /// The size of all its memories together, in bytes. What it reads from caches can take as much of the host's memory again. 256 MiB by
-    /// default.
+    /// The size of all its memories together, in bytes. What it reads from caches can take as much of the host's memory again. So can its
+    /// WASI resources, such as HTTP fields, open files and sockets, and so can its outgoing HTTP requests. 256 MiB by default.
     pub memory: u64,
     /// The elements of all of its tables together. 1,000,000 by default.
     pub table: u64,
@@ -40,20 +46,54 @@ impl Default for GuestLimits {
     }
 }
 
+impl GuestLimits {
+    /// The bytes that the host keeps for WASI resources, and again for outgoing requests. Even a tiny guest may have a few.
+    pub(super) fn host_memory(&self) -> u64 {
+        self.memory.max(8 << 20)
+    }
+
+    /// The most entries in wasmtime's table of tasks, streams, futures and waitable sets. One takes less than a KiB.
+    fn tasks(&self) -> u64 {
+        (self.host_memory() >> 10).saturating_add(self.quotas.calls.saturating_mul(2))
+    }
+}
+
 /// The limits of an instance, and how much memory it still can have. If you have a linker of your own, each of your stores needs one in its
 /// data, for [`GuestLimiter`](super::GuestLimiter).
 #[derive(Debug)]
 pub struct GuestMeter {
     limits: GuestLimits,
-    memory: Gauge,
-    table: Gauge,
+    memory_left: u64,
+    table_left: u64,
+    memories: u32,
+    /// The bytes of its WASI resources.
+    resources: u64,
+    /// `None` without a metered tenant. It is only counters, which a panic leaves intact.
+    share: AssertUnwindSafe<Option<MemoryShare>>,
+    refusal: Option<MemoryRefusal>,
+    /// No guest survives this one, though it may notice only in a later call.
+    resource_refusal: Option<MemoryRefusal>,
 }
 
 impl GuestMeter {
     /// The meter of a new instance.
     #[must_use]
     pub fn new(limits: GuestLimits) -> Self {
-        Self { memory: Gauge::new(limits.memory), table: Gauge::new(limits.table), limits }
+        Self {
+            memory_left: limits.memory,
+            table_left: limits.table,
+            memories: 0,
+            resources: 0,
+            share: AssertUnwindSafe(None),
+            refusal: None,
+            resource_refusal: None,
+            limits,
+        }
+    }
+
+    /// The meter of a new instance that also counts against the memory of its tenant.
+    pub(super) fn of_tenant(limits: GuestLimits, account: &Arc<Account>) -> Self {
+        Self { share: AssertUnwindSafe(account.is_metered().then(|| account.memory_share())), ..Self::new(limits) }
     }
 
     /// The limits.
@@ -64,7 +104,11 @@ impl GuestMeter {
 
     /// Applies the limits to the store that has this meter, except for the deadline.
     pub(super) fn attach<T: 'static>(store: &mut Store<T>, meter: fn(&mut T) -> &mut Self) {
-        let call_bytes = meter(store.data_mut()).limits.call_bytes;
+        let limits = &meter(store.data_mut()).limits;
+        let (call_bytes, tasks) = (limits.call_bytes, limits.tasks());
+        if let Some(table) = store.concurrent_resource_table() {
+            table.set_max_capacity(usize::try_from(tasks).unwrap_or(usize::MAX));
+        }
         store.limiter(move |data| meter(data));
         store.set_hostcall_fuel(usize::try_from(call_bytes).unwrap_or(usize::MAX));
         // At each epoch, a guest that computes yields to other tasks, including the timer of its deadline.
@@ -72,9 +116,53 @@ impl GuestMeter {
         store.epoch_deadline_async_yield_and_update(1);
     }
 
-    /// Whether the guest was refused memory at any time.
-    pub(super) fn was_refused_memory(&self) -> bool {
-        self.memory.refused
+    /// Why the guest was refused memory during this call, if it was.
+    pub(super) fn refusal(&self) -> Option<MemoryRefusal> {
+        self.resource_refusal.as_ref().or(self.refusal.as_ref()).cloned()
+    }
+
+    /// Forgets refusals that the guest has survived.
+    pub(super) fn begin_call(&mut self) {
+        self.refusal = None;
+    }
+
+    /// An error that names the limit, if a trap is about a table of resources. Wasmtime's own does not.
+    pub(super) fn explain(&self, trap: &wasmtime::Error) -> Option<wasmtime::Error> {
+        let why = if self.resource_refusal.is_some() {
+            "the host kept too much for its HTTP fields, bodies, open files and sockets"
+        } else if matches!(trap.downcast_ref(), Some(ResourceTableError::Full)) {
+            "it has too many resources (`resources`), or too many tasks, streams and futures (`memory`): drop some, or raise the limit"
+        } else {
+            return None;
+        };
+        Some(wasmtime::Error::msg(why))
+    }
+
+    /// Sets the bytes of its WASI resources, and returns whether they fit.
+    pub(super) fn allow_resources(&mut self, bytes: u64) -> bool {
+        if let Some(share) = &mut *self.share {
+            share.shrink(self.resources.saturating_sub(bytes));
+        }
+        self.resource_refusal = if bytes > self.limits.host_memory() {
+            Some(MemoryRefusal::Limit(self.limits.memory))
+        } else {
+            self.charge(bytes.saturating_sub(self.resources)).err()
+        };
+        self.resources = bytes;
+        self.resource_refusal.is_none()
+    }
+
+    pub(super) fn share(&mut self) -> Option<&mut MemoryShare> {
+        self.share.as_mut()
+    }
+
+    fn charge(&mut self, bytes: u64) -> Result<(), MemoryRefusal> {
+        self.share.as_mut().map_or(Ok(()), |share| share.grow(bytes).map_err(MemoryRefusal::Quota))
+    }
+
+    fn refuse(&mut self, why: MemoryRefusal) -> bool {
+        self.refusal = Some(why);
+        false
     }
 }
 
@@ -82,161 +170,72 @@ impl GuestMeter {
 // `memory_grow_failed` for growth that it never passed to `memory_growing`. If that were subtracted, a guest could exceed its limit.
 impl ResourceLimiter for GuestMeter {
     fn memory_growing(&mut self, current: usize, desired: usize, maximum: Option<usize>) -> wasmtime::Result<bool> {
-        Ok(self.memory.grow(current, desired, maximum))
+        let Some(more) = growth(current, desired, maximum) else { return Ok(false) };
+        // The first growth of an empty memory looks like a new memory, so such a memory counts twice.
+        let memories = self.memories + u32::from(current == 0);
+        wasmtime::ensure!(memories <= MEMORIES, "it has more than {MEMORIES} memories: compose it of fewer components");
+        let Some(left) = self.memory_left.checked_sub(more) else {
+            return Ok(self.refuse(MemoryRefusal::Limit(self.limits.memory)));
+        };
+        if let Err(why) = self.charge(if desired == 0 { PAGE } else { more }) {
+            return Ok(self.refuse(why));
+        }
+        (self.memory_left, self.memories) = (left, memories);
+        Ok(true)
     }
 
     fn table_growing(&mut self, current: usize, desired: usize, maximum: Option<usize>) -> wasmtime::Result<bool> {
-        Ok(self.table.grow(current, desired, maximum))
-    }
-}
-
-#[derive(Debug)]
-struct Gauge {
-    left: u64,
-    refused: bool,
-}
-
-impl Gauge {
-    fn new(left: u64) -> Self {
-        Self { left, refused: false }
-    }
-
-    fn grow(&mut self, current: usize, desired: usize, maximum: Option<usize>) -> bool {
-        if maximum.is_some_and(|maximum| desired > maximum) {
-            // This is the limit that the component itself declares.
-            return false;
+        let Some(more) = growth(current, desired, maximum).filter(|more| *more <= self.table_left) else { return Ok(false) };
+        if let Err(why) = self.charge(more.saturating_mul(size_of::<usize>() as u64)) {
+            return Ok(self.refuse(why));
         }
-        let more = desired.saturating_sub(current) as u64;
-        let left = self.left.checked_sub(more);
-        self.left = left.unwrap_or(self.left);
-        self.refused |= left.is_none();
-        left.is_some()
+        self.table_left -= more;
+        Ok(true)
+    }
+
+    fn instances(&self) -> usize {
+        INSTANCES
+    }
+
+    fn tables(&self) -> usize {
+        INSTANCES
     }
 }
 
-/// Counts what a run prints. Clones share the count.
-#[derive(Debug, Clone)]
-pub(super) struct OutputQuota(Arc<Mutex<Printed>>);
-
-#[derive(Debug)]
-struct Printed {
-    max: u64,
-    /// The bytes since `began`, which is at most a day ago.
-    today: u64,
-    began: Instant,
-    exceeded: bool,
-    /// Whether anything was written to the standard error.
-    errors: bool,
-}
-
-const DAY: Duration = Duration::from_hours(24);
-
-impl OutputQuota {
-    /// Allows this many bytes a day.
-    pub(super) fn new(max: u64) -> Self {
-        Self(Arc::new(Mutex::new(Printed { max, today: 0, began: Instant::now(), exceeded: false, errors: false })))
-    }
-
-    /// Counts what is written to a stream. `errors`: whether it is the standard error.
-    pub(super) fn count<S>(&self, stream: S, errors: bool) -> Counted<S> {
-        Counted { stream, quota: self.clone(), errors }
-    }
-
-    /// Whether the guest wrote anything to its standard error.
-    pub(super) fn has_errors(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).errors
-    }
-
-    /// Why the run is over its quota, if it is.
-    pub(super) fn exceeded(&self) -> Option<String> {
-        let printed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        printed.exceeded.then(|| format!("it is over the {} bytes that one run may print within a day (`output`)", printed.max))
-    }
-
-    fn add(&self, bytes: usize, errors: bool) -> io::Result<()> {
-        let mut printed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        printed.errors |= errors && bytes > 0;
-        if printed.began.elapsed() >= DAY {
-            (printed.today, printed.began) = (0, Instant::now());
-        }
-        printed.today = printed.today.saturating_add(bytes as u64);
-        printed.exceeded |= printed.today > printed.max;
-        if printed.exceeded { Err(io::Error::other("the guest has printed more than it may")) } else { Ok(()) }
-    }
-}
-
-/// An output stream whose bytes count against the quota of a run.
-pub(super) struct Counted<S> {
-    stream: S,
-    quota: OutputQuota,
-    errors: bool,
-}
-
-impl<S: IsTerminal> IsTerminal for Counted<S> {
-    fn is_terminal(&self) -> bool {
-        self.stream.is_terminal()
-    }
-}
-
-impl<S: StdoutStream> StdoutStream for Counted<S> {
-    fn async_stream(&self) -> Box<dyn AsyncWrite + Send + Sync> {
-        Box::new(self.quota.count(Box::into_pin(self.stream.async_stream()), self.errors))
-    }
-
-    fn p2_stream(&self) -> Box<dyn OutputStream> {
-        Box::new(self.quota.count(self.stream.p2_stream(), self.errors))
-    }
-}
-
-impl AsyncWrite for Counted<Pin<Box<dyn AsyncWrite + Send + Sync>>> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.quota.add(0, false)?;
-        let written = std::task::ready!(self.stream.as_mut().poll_write(cx, bytes))?;
-        Poll::Ready(self.quota.add(written, self.errors).map(|()| written))
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.stream.as_mut().poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.stream.as_mut().poll_shutdown(cx)
-    }
-}
-
-impl OutputStream for Counted<Box<dyn OutputStream>> {
-    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
-        self.quota.add(bytes.len(), self.errors).map_err(|why| StreamError::Trap(why.into()))?;
-        self.stream.write(bytes)
-    }
-
-    fn flush(&mut self) -> StreamResult<()> {
-        self.stream.flush()
-    }
-
-    fn check_write(&mut self) -> StreamResult<usize> {
-        self.stream.check_write()
-    }
-}
-
-#[wasmtime_wasi::async_trait]
-impl Pollable for Counted<Box<dyn OutputStream>> {
-    async fn ready(&mut self) {
-        self.stream.ready().await;
-    }
+/// `None` beyond the maximum that the component itself declares.
+fn growth(current: usize, desired: usize, maximum: Option<usize>) -> Option<u64> {
+    maximum.is_none_or(|maximum| desired <= maximum).then_some(desired.saturating_sub(current) as u64)
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
     use super::*;
+    use crate::account::TenantQuotas;
 
     #[test]
     fn guest_memories_share_one_limit() {
-        let mut gauge = Gauge::new(100);
-        assert!(gauge.grow(0, 60, None));
-        assert!(!gauge.grow(60, 80, Some(70)) && !gauge.refused);
-        assert!(gauge.grow(0, 40, Some(40)));
-        assert!(!gauge.grow(60, 61, None) && gauge.refused);
-        assert!(gauge.grow(60, 60, None), "growth is possible after a refusal");
+        let mut meter = GuestMeter::new(GuestLimits { memory: 100, ..GuestLimits::default() });
+        assert!(meter.memory_growing(0, 60, None).unwrap());
+        assert!(!meter.memory_growing(60, 80, Some(70)).unwrap() && meter.refusal().is_none());
+        assert!(meter.memory_growing(0, 40, Some(40)).unwrap());
+        assert!(!meter.memory_growing(60, 61, None).unwrap() && meter.refusal().is_some());
+        assert!(meter.memory_growing(60, 60, None).unwrap(), "growth is possible after a refusal");
+    }
+
+    #[test]
+    fn guest_meter_charges_its_tenant_until_it_is_dropped() {
+        let account = Account::new("a", TenantQuotas::default().memory(2 * PAGE), true, None);
+        let mut meter = GuestMeter::of_tenant(GuestLimits::default(), &account);
+        assert!(meter.memory_growing(0, 0, None).unwrap() && meter.table_growing(0, 10, None).unwrap());
+        assert!(meter.allow_resources(500) && meter.allow_resources(100));
+        assert_eq!(account.usage().memory, PAGE + 80 + 100);
+        assert!(!meter.memory_growing(0, 1 << 16, None).unwrap());
+        assert!(matches!(meter.refusal(), Some(MemoryRefusal::Quota(_))));
+        meter.begin_call();
+        assert!(meter.refusal().is_none());
+        drop(meter);
+        assert_eq!(account.usage().memory, 0);
     }
 }

@@ -1,104 +1,168 @@
-//! What programs and plugins have in common: a policy, stores with its limits, and calls that end at their deadline.
+//! What programs, plugins and HTTP handlers have in common: a tenant, stores with its limits, and calls that end at their deadline.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tracing::{Instrument as _, Span};
 use wasmtime::Store;
 use wasmtime_wasi::I32Exit;
 
-use super::code::Wasm;
+use super::code::{Code, Wasm};
 use super::compute_threads::{RecentMoves, Run};
 use super::error::GuestError;
-use super::metrics;
-use super::policy::{AppliedPolicy, GuestPolicy};
+use super::policy::GuestPolicy;
 use super::run::GuestRun;
+use super::slots::Slot;
 use super::state::{GuestState, Host, Outputs};
 use super::std_stream::StdStream;
-use super::{GuestLimits, GuestMeter, Inner};
-use crate::error::Error;
+use super::tenant::calls::{Charged, Turn};
+use super::tenant::invalid_prefix;
+use super::{Inner, Tenant, TenantQuotas, metrics};
+use crate::account::{Account, MemoryShare};
+use crate::error::{Error, Invalid, TenantClosed};
 
-/// The name and the policy of a compiled component. Clones share them.
+/// The name, the tenant and the policy of a compiled component. Clones share them.
 #[derive(Clone)]
 pub(super) struct Loaded {
-    pub(super) runtime: Arc<Inner>,
+    pub(super) tenant: Tenant,
     pub(super) name: Arc<str>,
+    /// `program`, `plugin` or `http`, for spans.
+    kind: &'static str,
+    policy: Arc<GuestPolicy>,
     moves: Arc<RecentMoves>,
-    policy: Arc<AppliedPolicy>,
 }
 
 /// A store for one instance.
 pub(super) struct Prepared {
     pub(super) store: Store<Host>,
     pub(super) outputs: Outputs,
-    pub(super) limits: GuestLimits,
+    _slot: Slot,
+}
+
+impl Prepared {
+    pub(super) fn memory_share(&mut self) -> Option<&mut MemoryShare> {
+        GuestState::meter(self.store.data_mut()).share()
+    }
 }
 
 impl Loaded {
-    pub(super) fn new(runtime: Arc<Inner>, wasm: &Wasm) -> Result<Self, Error> {
-        let name: Arc<str> = wasm.name().into();
-        let policy = Arc::new(AppliedPolicy::new(&runtime, &name, runtime.defaults.clone())?);
-        Ok(Self { name, moves: Arc::default(), policy, runtime })
+    pub(super) fn new(tenant: Tenant, kind: &'static str, name: &str) -> Self {
+        Self { name: name.into(), kind, policy: Arc::clone(&tenant.state.policy), moves: Arc::default(), tenant }
     }
 
+    /// The tenant of a component that the runtime loads. Guests do not trust each other, so each gets its own.
+    pub(super) fn own_tenant(runtime: &Arc<Inner>, wasm: &Wasm) -> Result<Tenant, Error> {
+        Tenant::of_one_guest(runtime, &wasm.name(), &wasm.name(), runtime.defaults.clone())
+    }
+
+    /// The same component in a new tenant that has no other guests.
+    pub(super) fn with_own_tenant(&self, id: &str, policy: GuestPolicy) -> Result<Self, Error> {
+        Ok(Self::new(Tenant::of_one_guest(&self.tenant.runtime, id, &self.name, policy)?, self.kind, &self.name))
+    }
+
+    /// The guest of a listed tenant never leaves it.
     pub(super) fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self { policy: Arc::new(AppliedPolicy::new(&self.runtime, &self.name, policy)?), ..self.clone() })
+        let id = self.tenant.id();
+        if !self.tenant.state.is_listed {
+            return self.with_own_tenant(id, policy);
+        }
+        let GuestPolicy { prefix, tenant_quotas, shared_prefix, .. } = self.tenant.policy().clone();
+        let why = "is the same for all its guests: leave it out of the guest's policy, or add another tenant".to_owned();
+        if !policy.prefix.is_empty() && policy.prefix != prefix {
+            return Err(invalid_prefix(id, why));
+        }
+        if policy.tenant_quotas != TenantQuotas::default() && policy.tenant_quotas != tenant_quotas {
+            return Err(Invalid::TenantSetting { tenant: id.to_owned(), setting: "tenant_quotas", why }.into());
+        }
+        Ok(Self { policy: Arc::new(GuestPolicy { prefix, tenant_quotas, shared_prefix, ..policy }), ..self.clone() })
     }
 
     pub(super) fn policy(&self) -> &GuestPolicy {
-        &self.policy.policy
+        &self.policy
     }
 
-    /// Makes a store with the policy's limits, in which one instance can be started.
-    pub(super) fn prepare(&self, mut run: GuestRun) -> Result<Prepared, GuestError> {
-        let AppliedPolicy { policy, locks, caches } = &*self.policy;
-        let policy = policy.of_run(&mut run);
-        let limits = policy.limits.clone();
-        let caches = caches.with_guest_memory(limits.memory);
-        let outputs = [run.stdout.open(StdStream::Stdout), run.stderr.open(StdStream::Stderr)];
-        let host = GuestState::new_host(
-            locks.clone(),
-            caches,
-            &self.name,
-            run,
-            &outputs,
-            policy,
-            #[cfg(feature = "http")]
-            Arc::clone(&self.runtime.http),
-        )?;
-        let mut store = Store::new(self.runtime.code.engine(), host);
-        GuestMeter::attach(&mut store, GuestState::meter);
-        Ok(Prepared { store, outputs, limits })
+    pub(super) fn account(&self) -> &Arc<Account> {
+        &self.tenant.state.account
+    }
+
+    pub(super) fn code(&self) -> &Code {
+        &self.tenant.runtime.code
+    }
+
+    pub(super) fn deadline(&self, run: &GuestRun) -> Option<Duration> {
+        run.limits.as_ref().unwrap_or(&self.policy.limits).deadline
+    }
+
+    /// Waits until a call may begin.
+    pub(super) async fn admit(&self) -> Result<Turn, GuestError> {
+        self.tenant.admit(&self.name).await
+    }
+
+    /// Makes a store with the policy's limits, in which one instance can be started. Call it on the caller's tokio runtime: the
+    /// guest's locks and caches work there, even if the guest moves to other threads.
+    pub(super) async fn prepare(&self, run: GuestRun) -> Result<Prepared, GuestError> {
+        let slot = self.code().slots.take().await.ok_or_else(|| GuestError::Start {
+            guest: self.name.to_string(),
+            why: "all reserved instances are in use: raise `reserve_instances`, or limit the `calls` and `memory` of tenants"
+                .to_owned(),
+        })?;
+        self.prepare_in(slot, run)
+    }
+
+    pub(super) fn prepare_in(&self, slot: Slot, mut run: GuestRun) -> Result<Prepared, GuestError> {
+        let policy = self.policy.of_run(&mut run);
+        let (tenant, guest) = (self.account().id(), &self.name);
+        let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
+        let store = GuestState::new_store(&self.tenant, guest, run, &outputs, policy)?;
+        Ok(Prepared { store, outputs, _slot: slot })
     }
 
     /// Runs guest code until it returns, or until its deadline. While it computes, it is kept away from the threads that serve everybody.
     pub(super) async fn run<R: Send + 'static>(
         &self,
+        turn: Turn,
         deadline: Option<Duration>,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> Result<R, GuestError> {
-        metrics::counted(self.run_uncounted(deadline, work)).await
+        metrics::counted(self.run_uncounted(turn, deadline, work)).await
     }
 
     /// The same for what metrics do not count as a run, such as a start in advance.
     pub(super) async fn run_uncounted<R: Send + 'static>(
         &self,
+        turn: Turn,
         deadline: Option<Duration>,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> Result<R, GuestError> {
-        let running = Run::new(work, Arc::clone(&self.moves), self.runtime.ending_guests.clone());
+        let work = Box::pin(Charged::new(&self.tenant, &self.name, turn, work).instrument(self.span()));
+        let running = Run::new(work, Arc::clone(&self.moves), self.tenant.runtime.ending_guests.clone());
         until(&self.name, deadline, running).await
     }
 
+    fn span(&self) -> Span {
+        let (kind, guest) = (self.kind, &*self.name);
+        // A filter that lets a warning pass also has to keep the span that names its tenant.
+        self.account().label().map_or_else(
+            || tracing::debug_span!("guest", kind, guest),
+            |tenant| tracing::warn_span!("guest", tenant, kind, guest),
+        )
+    }
+
+    pub(super) fn closed(&self, why: TenantClosed) -> GuestError {
+        GuestError::closed(&self.name, why)
+    }
+
     /// Why guest code ended that did not return. `started`: whether it had begun to run.
-    pub(super) fn error(&self, host: &Host, memory: u64, why: &wasmtime::Error, started: bool) -> GuestError {
+    pub(super) fn error(&self, host: &Host, why: &wasmtime::Error, started: bool) -> GuestError {
         let state = GuestState::of(host);
         if let Some(why) = state.printed.exceeded() {
-            GuestError::Output { guest: self.name.to_string(), why }
-        } else if state.meter.was_refused_memory() {
-            GuestError::memory(&self.name, memory, why)
-        } else if started || why.downcast_ref::<I32Exit>().is_some() {
-            GuestError::trapped(&self.name, why)
+            return GuestError::Output { guest: self.name.to_string(), why };
+        }
+        let explained = state.meter.explain(why);
+        let (why, refusal) = (explained.as_ref().unwrap_or(why), state.meter.refusal());
+        if started || refusal.is_some() || why.downcast_ref::<I32Exit>().is_some() {
+            GuestError::of_trap(&self.name, why, refusal, &state.printed.last_errors())
         } else {
             GuestError::Start { guest: self.name.to_string(), why: format!("{why:#}") }
         }

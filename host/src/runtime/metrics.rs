@@ -15,6 +15,7 @@ const SECONDS: &str = "bellwether_guest_run_seconds";
 
 /// Describes the metrics to the recorder. [`super::RuntimeBuilder::build`] does that; call it again if the recorder is installed later.
 pub fn describe() {
+    crate::account::metrics::describe();
     to_recorders! {
         describe_gauge!(RUNNING, Unit::Count, "guests that run");
         describe_counter!(RUNS, Unit::Count, "runs of guests that have ended");
@@ -60,6 +61,8 @@ impl Running {
             Some(GuestError::Deadline { .. }) => "deadline",
             Some(GuestError::Output { .. }) => "output",
             Some(GuestError::Start { .. } | GuestError::Directory { .. }) => "start",
+            Some(GuestError::Quota { .. }) => "quota",
+            Some(GuestError::Closed { .. }) => "closed",
         };
     }
 }

@@ -48,14 +48,18 @@ mod loaded;
 pub mod metrics;
 mod network;
 mod output;
+mod output_quota;
 mod plugin;
 mod policy;
 mod run;
+mod slots;
 mod stages;
 mod state;
 mod std_stream;
+mod tenant;
 mod warm;
 
+pub use crate::account::{Budget, TenantQuotas, Usage};
 pub use crate::component_info::{ComponentInfo, ComponentKind, Language, Need};
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits};
 pub use builder::RuntimeBuilder;
@@ -68,11 +72,13 @@ pub use http::{HttpGuest, HttpLimits, ResponseBody};
 pub use limiter::GuestLimiter;
 pub use limits::{GuestLimits, GuestMeter};
 pub use network::AllowedHost;
-pub use output::{Capture, Output};
+pub use output::{Capture, Output, OutputLine};
 pub use plugin::{Plugin, PluginInstance, PluginWorld, Plugins};
 pub use policy::GuestPolicy;
 pub use run::{ExitStatus, GuestRun, Input};
+pub use stages::StageOptions;
 pub use state::Host;
+pub use tenant::{Shutdown, Tenant};
 
 /// A store, the locks and caches on it, and an engine for guests. Clones share all of it.
 #[derive(Clone)]
@@ -90,6 +96,7 @@ pub(crate) struct Inner {
     #[cfg(feature = "http")]
     http: Arc<http::HttpClient>,
     defaults: GuestPolicy,
+    tenants: tenant::Registry,
     /// Guests whose run was dropped while they were computing.
     ending_guests: TaskTracker,
 }
@@ -102,13 +109,14 @@ impl Runtime {
 
     /// Compiles a guest, or takes its code from the code cache, and checks that it can run here. `wasm` is a path or bytes.
     ///
-    /// Compiling a large component blocks this thread for seconds. Call it in `tokio::task::spawn_blocking` where that matters.
+    /// Compiling a large component blocks this thread for seconds. [`Tenant::load`] does not.
     ///
     /// # Errors
     /// [`crate::error::Invalid::Component`] if the bytes are not a component, or it cannot be run, or it imports what the host does not
     /// provide. The text names the problem and the remedy.
     pub fn load(&self, wasm: impl Into<Wasm>) -> Result<Guest, Error> {
-        Guest::load(Arc::clone(&self.inner), &wasm.into())
+        let wasm = wasm.into();
+        Guest::load(loaded::Loaded::own_tenant(&self.inner, &wasm)?, &wasm)
     }
 
     /// The locks under the runtime's prefix, for use without a guest.
@@ -147,10 +155,12 @@ impl Runtime {
     }
 
     /// Waits until all locks and vacancies that were dropped so far are released in the store, whether a guest or the host dropped them.
-    /// Call it after the last guest has ended and before the process exits. It stops nothing: running guests continue.
+    /// Call it after the last guest has ended and before the process exits. It stops nothing: see [`Runtime::shutdown_within`].
+    ///
+    /// It also waits until what guests have printed to the streams of this process is written, unless that makes no progress for 2 s.
     pub async fn wait_idle(&self) {
         self.inner.ending_guests.wait().await;
-        tokio::join!(self.inner.locks.wait_idle(), self.inner.caches.wait_idle());
+        tokio::join!(self.inner.locks.wait_idle(), self.inner.caches.wait_idle(), std_stream::BACKLOG.drain());
     }
 }
 

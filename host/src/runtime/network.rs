@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use tokio::sync::Semaphore;
 use wasmtime::component::{Accessor, HasData, Linker, Resource};
 use wasmtime_wasi::WasiCtxBuilder;
 use wasmtime_wasi::p2::SocketError;
@@ -131,6 +132,9 @@ impl AllowedHost {
 /// The most lookups that one guest can have under way. Each of them occupies a thread.
 const LOOKUPS: usize = 8;
 
+/// The most bytes of a name, which its lookup keeps. DNS allows 253 characters.
+const NAME_BYTES: usize = 1_024;
+
 /// The most addresses of allowed names that are remembered for one run.
 const FOUND: usize = 10_000;
 
@@ -140,7 +144,6 @@ struct Allowed {
     hosts: Vec<AllowedHost>,
     /// With the allowed port; `None` for any port.
     found: Mutex<HashSet<(IpAddr, Option<u16>)>>,
-    lookups: tokio::sync::Semaphore,
 }
 
 impl Allowed {
@@ -150,7 +153,7 @@ impl Allowed {
             Host::Name(_) => None,
         });
         let found = Mutex::new(addresses.collect());
-        Arc::new(Self { hosts, found, lookups: tokio::sync::Semaphore::new(LOOKUPS) })
+        Arc::new(Self { hosts, found })
     }
 
     /// Whether the guest may look this up. An address is its own answer, without a lookup.
@@ -191,9 +194,15 @@ pub(super) struct NetworkAccess {
     allowed: Option<Arc<Allowed>>,
     /// The names of the lookups whose addresses a guest of WASI 0.2 can read, by the number of their stream.
     streams: HashMap<u32, String>,
+    turns: Option<Arc<Semaphore>>,
 }
 
 impl NetworkAccess {
+    /// The turns of the lookups of WASI 0.3.
+    fn turns(&mut self) -> Arc<Semaphore> {
+        Arc::clone(self.turns.get_or_insert_with(|| Arc::new(Semaphore::new(LOOKUPS))))
+    }
+
     /// Gives a guest the network of its policy.
     pub(super) fn grant(policy: &GuestPolicy, wasi: &mut WasiCtxBuilder) -> Self {
         if policy.grant.network {
@@ -210,7 +219,7 @@ impl NetworkAccess {
             let permitted = checked.permits(address, purpose);
             Box::pin(std::future::ready(permitted))
         });
-        Self { allowed: Some(allowed), streams: HashMap::new() }
+        Self { allowed: Some(allowed), ..Self::default() }
     }
 }
 
@@ -259,6 +268,9 @@ impl p2::Host for Lookups<'_> {
         network: Resource<Network>,
         name: String,
     ) -> Result<Resource<ResolveAddressStream>, SocketError> {
+        if name.len() > NAME_BYTES {
+            return Err(ErrorCode::InvalidArgument.into());
+        }
         let Some(allowed) = &self.access.allowed else { return self.sockets.resolve_addresses(network, name) };
         if !allowed.has_name(&name) {
             return Err(ErrorCode::AccessDenied.into());
@@ -305,6 +317,10 @@ impl p3::HostWithStore<state::Host> for HasLookups {
         store: &Accessor<state::Host, Self>,
         name: String,
     ) -> wasmtime::Result<Result<Vec<types::IpAddress>, p3::ErrorCode>> {
+        if name.len() > NAME_BYTES {
+            return Ok(Err(p3::ErrorCode::InvalidArgument));
+        }
+        let _turn = store.with(|mut access| access.get().access.turns()).acquire_owned().await;
         let sockets = store.with_getter::<WasiSockets>(state::Host::sockets);
         let Some(allowed) = store.with(|mut access| access.get().access.allowed.clone()) else {
             return WasiSockets::resolve_addresses(&sockets, name).await;
@@ -312,7 +328,6 @@ impl p3::HostWithStore<state::Host> for HasLookups {
         if !allowed.has_name(&name) {
             return Ok(Err(p3::ErrorCode::AccessDenied));
         }
-        let _turn = allowed.lookups.acquire().await;
         let found = WasiSockets::resolve_addresses(&sockets, name.clone()).await?;
         for address in found.iter().flatten() {
             allowed.add(

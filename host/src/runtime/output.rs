@@ -4,6 +4,7 @@
 //! counted and discarded.
 
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
@@ -11,9 +12,14 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
-use wasmtime_wasi::p2::{OutputStream, Pollable, StreamResult};
+use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
-use super::std_stream::{CHUNK, StdOutput, StdStream, StdWriter};
+use self::lines::{Lines, Receiver, Sink};
+use super::std_stream::{CHUNK, StdOutput, StdStream, StdWriter, no_room};
+
+pub(super) mod lines;
+
+pub use lines::OutputLine;
 
 /// Where a guest's standard output or standard error goes.
 #[derive(Debug, Clone, Default)]
@@ -23,19 +29,29 @@ pub enum Output {
     Null,
     /// To the same stream of this process. While nobody reads that, the guest waits, and nothing else does.
     Inherit,
-    /// Into memory.
+    /// Where the capture says, such as into memory.
     Capture(Capture),
 }
 
 impl Output {
     /// The stream of a run; `None` if its output is discarded. `stream` is that of this process.
-    pub(super) fn open(&self, stream: StdStream) -> Option<GuestOutput> {
+    pub(super) fn open(&self, stream: StdStream, tenant: &Arc<str>, guest: &Arc<str>) -> Option<GuestOutput> {
         match self {
             Self::Null => None,
-            Self::Inherit => Some(GuestOutput::Std { output: StdOutput::new(stream), ignore_closed_pipe: false }),
-            Self::Capture(Capture(Target::Memory(buffer))) => Some(GuestOutput::Memory(Arc::clone(buffer))),
+            Self::Inherit => Some(GuestOutput::Std { output: StdOutput::new(stream), lines: None, ignore_closed_pipe: false }),
+            Self::Capture(Capture(Target::Memory(buffer))) => Some(GuestOutput::Direct(DirectWriter::Memory(Arc::clone(buffer)))),
             Self::Capture(Capture(Target::Std(output))) => {
-                Some(GuestOutput::Std { output: output.clone(), ignore_closed_pipe: true })
+                Some(GuestOutput::Std { output: output.clone(), lines: None, ignore_closed_pipe: true })
+            }
+            Self::Capture(Capture(Target::Lines(receiver))) => {
+                let (receiver, tenant, guest) = (Arc::clone(receiver), Arc::clone(tenant), Arc::clone(guest));
+                let sink = Sink::Platform { receiver, tenant, guest, is_stderr: matches!(stream, StdStream::Stderr) };
+                Some(GuestOutput::Direct(DirectWriter::Lines(Lines::new(sink))))
+            }
+            Self::Capture(Capture(Target::StderrLines { mark })) => {
+                let output = StdOutput::new(StdStream::Stderr);
+                let lines = Some(Lines::new(Sink::Std { output: output.clone(), mark: Arc::clone(mark) }));
+                Some(GuestOutput::Std { output, lines, ignore_closed_pipe: true })
             }
         }
     }
@@ -45,7 +61,7 @@ impl Output {
 ///
 /// Output beyond the limit is counted and discarded.
 ///
-/// [`Capture::stdout`] and [`Capture::stderr`] keep nothing; they write to the streams of this process.
+/// [`Capture::stdout`], [`Capture::stderr`] and [`Capture::stderr_lines`] keep nothing; they write to the streams of this process.
 #[derive(Debug, Clone)]
 pub struct Capture(Target);
 
@@ -53,6 +69,8 @@ pub struct Capture(Target);
 enum Target {
     Memory(Arc<Mutex<Buffer>>),
     Std(StdOutput),
+    Lines(Arc<Receiver>),
+    StderrLines { mark: Arc<str> },
 }
 
 #[derive(Debug)]
@@ -89,8 +107,22 @@ impl Capture {
         Self(Target::Std(StdOutput::new(StdStream::Stderr)))
     }
 
+    /// Writes whole lines to the standard error of this process, so that those of several instances do not mix. Each begins with
+    /// `mark`. Unless that is empty, control characters are escaped.
+    ///
+    /// The lines are those of [`GuestRun::output_lines`](super::GuestRun::output_lines). While nobody reads them, the guest waits.
+    /// If the reader has gone away, they are discarded.
+    #[must_use]
+    pub fn stderr_lines(mark: &str) -> Self {
+        Self(Target::StderrLines { mark: mark.into() })
+    }
+
+    pub(super) fn lines(receive: impl Fn(&OutputLine<'_>) + Send + Sync + 'static) -> Self {
+        Self(Target::Lines(Arc::new(Receiver(AssertUnwindSafe(Box::new(receive))))))
+    }
+
     /// Waits until the guest writes to a stream whose reader has gone away, as with `| head`. Never returns for output that is kept in
-    /// memory.
+    /// memory or written as lines.
     pub async fn reader_left(&self) {
         if let Target::Std(output) = &self.0
             && output.failed().await == io::ErrorKind::BrokenPipe
@@ -121,7 +153,7 @@ impl Capture {
     fn buffer(&self) -> Option<MutexGuard<'_, Buffer>> {
         match &self.0 {
             Target::Memory(buffer) => Some(lock(buffer)),
-            Target::Std(_) => None,
+            _ => None,
         }
     }
 }
@@ -143,60 +175,89 @@ fn lock(buffer: &Mutex<Buffer>) -> MutexGuard<'_, Buffer> {
 /// One of the two streams that a run prints to.
 #[derive(Debug, Clone)]
 pub(super) enum GuestOutput {
-    Memory(Arc<Mutex<Buffer>>),
+    Direct(DirectWriter),
     Std {
         output: StdOutput,
+        /// The way to `output`, if that gets whole lines.
+        lines: Option<Arc<Lines>>,
         /// Whether the guest gets no error when nobody reads its output any longer.
         ignore_closed_pipe: bool,
     },
 }
 
 impl GuestOutput {
-    /// Waits until everything has been written.
+    /// Waits until everything has been written. Call it after the instance has ended.
     ///
     /// # Errors
     /// The first error of a write.
     pub(super) async fn written(&self) -> io::Result<()> {
         match self {
-            Self::Memory(_) => Ok(()),
-            Self::Std { output, ignore_closed_pipe } => match output.written().await {
-                Err(why) if *ignore_closed_pipe && why.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-                written => written,
-            },
+            Self::Direct(DirectWriter::Memory(_)) => Ok(()),
+            Self::Direct(DirectWriter::Lines(lines)) => lines.finish(),
+            Self::Std { output, lines, ignore_closed_pipe } => {
+                lines.as_deref().map_or(Ok(()), Lines::finish)?;
+                match output.written().await {
+                    Err(why) if *ignore_closed_pipe && why.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+                    written => written,
+                }
+            }
         }
     }
 }
 
 impl IsTerminal for GuestOutput {
     fn is_terminal(&self) -> bool {
-        matches!(self, Self::Std { output, .. } if output.is_terminal())
+        matches!(self, Self::Std { output, lines, .. } if output.is_terminal() && !lines.as_deref().is_some_and(Lines::is_marked))
     }
 }
 
 impl StdoutStream for GuestOutput {
     fn async_stream(&self) -> Box<dyn AsyncWrite + Send + Sync> {
         match self {
-            Self::Memory(buffer) => Box::new(MemoryWriter(Arc::clone(buffer))),
-            Self::Std { output, ignore_closed_pipe } => Box::new(StdWriter::new(output.clone(), *ignore_closed_pipe)),
+            Self::Direct(writer) => Box::new(writer.clone()),
+            Self::Std { output, lines, ignore_closed_pipe } => {
+                Box::new(StdWriter::new(output.clone(), lines.clone(), *ignore_closed_pipe))
+            }
         }
     }
 
     // The default implementation is a task, which may not have written everything when the guest ends.
     fn p2_stream(&self) -> Box<dyn OutputStream> {
         match self {
-            Self::Memory(buffer) => Box::new(MemoryWriter(Arc::clone(buffer))),
-            Self::Std { output, ignore_closed_pipe } => Box::new(StdWriter::new(output.clone(), *ignore_closed_pipe)),
+            Self::Direct(writer) => Box::new(writer.clone()),
+            Self::Std { output, lines, ignore_closed_pipe } => {
+                Box::new(StdWriter::new(output.clone(), lines.clone(), *ignore_closed_pipe))
+            }
         }
     }
 }
 
-/// Writes into memory.
-struct MemoryWriter(Arc<Mutex<Buffer>>);
+/// Writes to a target for which the guest never has to wait.
+#[derive(Debug, Clone)]
+pub(super) enum DirectWriter {
+    Memory(Arc<Mutex<Buffer>>),
+    Lines(Arc<Lines>),
+}
 
-impl AsyncWrite for MemoryWriter {
+impl DirectWriter {
+    /// Returns how many bytes it took. Lines take the host's time, so it takes only a chunk of them at once.
+    fn accept(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Memory(buffer) => {
+                lock(buffer).keep(bytes);
+                Ok(bytes.len())
+            }
+            Self::Lines(lines) => {
+                let chunk = bytes.get(..CHUNK).unwrap_or(bytes);
+                lines.write(chunk).map(|()| chunk.len())
+            }
+        }
+    }
+}
+
+impl AsyncWrite for DirectWriter {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        lock(&self.0).keep(bytes);
-        Poll::Ready(Ok(bytes.len()))
+        Poll::Ready(self.accept(bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -208,10 +269,10 @@ impl AsyncWrite for MemoryWriter {
     }
 }
 
-impl OutputStream for MemoryWriter {
+impl OutputStream for DirectWriter {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
-        lock(&self.0).keep(&bytes);
-        Ok(())
+        let taken = self.accept(&bytes).map_err(|why| StreamError::LastOperationFailed(why.into()))?;
+        if taken < bytes.len() { Err(no_room()) } else { Ok(()) }
     }
 
     fn flush(&mut self) -> StreamResult<()> {
@@ -224,7 +285,7 @@ impl OutputStream for MemoryWriter {
 }
 
 #[wasmtime_wasi::async_trait]
-impl Pollable for MemoryWriter {
+impl Pollable for DirectWriter {
     async fn ready(&mut self) {}
 }
 

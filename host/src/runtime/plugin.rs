@@ -24,20 +24,23 @@
 //! Each [`Plugin::call`] has an instance of its own, so that no call can leave anything behind for the next. [`Plugin::start`] starts an instance
 //! for several calls.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use wasmtime::Store;
 use wasmtime::component::{Accessor, InstancePre, Linker};
 
-use super::code::Wasm;
+use super::code::{Build, Wasm};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::GuestRun;
-use super::state::{GuestState, Host, Outputs};
+use super::state::{GuestState, Host};
+use super::tenant::held::Held;
 use super::warm::Warm;
-use super::{GuestLimits, Inner, Runtime, check};
+use super::{Inner, Runtime, Tenant, check};
+use crate::account::MemoryShare;
 use crate::error::{Error, Invalid};
 
 /// A world of a platform, as `bindgen!` has generated it. [`plugin_world!`](crate::plugin_world) implements this.
@@ -83,6 +86,7 @@ macro_rules! plugin_world {
 }
 
 /// Loads plugins that can import functions of the platform: see [`Runtime::plugins`]. Clones share the linker.
+#[derive(Clone)]
 pub struct Plugins {
     runtime: Arc<Inner>,
     linker: Arc<Linker<Host>>,
@@ -105,7 +109,7 @@ impl Runtime {
     /// # Errors
     /// As [`Runtime::load`], and if an export of the world is missing or has another type.
     pub fn load_plugin<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
-        self.plugins(|_| Ok(()))?.load(wasm)
+        Plugins::without_imports(&self.inner).load(wasm)
     }
 
     /// Prepares to load plugins that can import functions of the platform. `imports` adds them to the linker, with the `add_to_linker` that
@@ -147,10 +151,35 @@ impl Runtime {
     /// # Errors
     /// [`Invalid::Config`] if the linker already has one of the imports.
     pub fn plugins(&self, imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>) -> Result<Plugins, Error> {
-        let mut linker = self.inner.code.linker().clone();
+        let mut linker = Linker::clone(self.inner.code.linker());
         imports(&mut linker)
             .map_err(|why| Invalid::Config { what: "the imports of plugins".to_owned(), why: format!("{why:#}") })?;
         Ok(Plugins { runtime: Arc::clone(&self.inner), linker: Arc::new(linker) })
+    }
+}
+
+impl Tenant {
+    /// [`Runtime::load_plugin`] for this tenant, without blocking the thread. Equal components share their compiled code,
+    /// and each load can be replaced by itself.
+    ///
+    /// # Errors
+    /// As that function, and [`Error::Denied`] if the tenant was removed.
+    pub async fn load_plugin<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
+        self.load_plugin_with(&Plugins::without_imports(&self.runtime), wasm).await
+    }
+
+    /// [`Plugins::load`] for this tenant, without blocking the thread. Equal components share their compiled code,
+    /// and each load can be replaced by itself.
+    ///
+    /// # Errors
+    /// As that function, and [`Error::Denied`] if the tenant was removed.
+    pub async fn load_plugin_with<W: PluginWorld>(&self, plugins: &Plugins, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
+        if !Arc::ptr_eq(&plugins.runtime, &self.runtime) {
+            let why = "belong to another runtime: call `plugins` on the runtime of this tenant".to_owned();
+            return Err(Invalid::TenantSetting { tenant: self.id().to_owned(), setting: "plugins", why }.into());
+        }
+        let (plugins, tenant, wasm) = (plugins.clone(), self.clone(), wasm.into());
+        self.loading(move || plugins.load_for(tenant, &wasm)).await
     }
 }
 
@@ -161,12 +190,20 @@ impl Plugins {
     /// As [`Runtime::load_plugin`].
     pub fn load<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
         let wasm = wasm.into();
-        let component = Arc::new(RwLock::new(Arc::new(self.compile::<W>(&wasm)?)));
-        let loaded = Loaded::new(Arc::clone(&self.runtime), &wasm)?;
-        Ok(Plugin { plugins: self.clone(), loaded, component, settings: GuestRun::default(), warm: None })
+        self.load_for(Loaded::own_tenant(&self.runtime, &wasm)?, &wasm)
     }
 
-    fn compile<W: PluginWorld>(&self, wasm: &Wasm) -> Result<W::Pre, Error> {
+    fn without_imports(runtime: &Arc<Inner>) -> Self {
+        Self { runtime: Arc::clone(runtime), linker: Arc::clone(runtime.code.linker()) }
+    }
+
+    fn load_for<W: PluginWorld>(&self, tenant: Tenant, wasm: &Wasm) -> Result<Plugin<W>, Error> {
+        let loaded = Loaded::new(tenant, "plugin", &wasm.name());
+        let build = Held::new(loaded.account(), self.compile::<W>(wasm)?);
+        Ok(Plugin { plugins: self.clone(), loaded, build, settings: GuestRun::default(), warm: None })
+    }
+
+    fn compile<W: PluginWorld>(&self, wasm: &Wasm) -> Result<Arc<Build<W::Pre>>, Error> {
         self.runtime.code.compile(wasm, |component| {
             check::refuse_calls_that_trap(component)?;
             W::check(check::linked(component, &self.linker)?)
@@ -175,52 +212,58 @@ impl Plugins {
     }
 }
 
-impl Clone for Plugins {
-    fn clone(&self) -> Self {
-        Self { runtime: Arc::clone(&self.runtime), linker: Arc::clone(&self.linker) }
-    }
-}
-
 /// A component with exports of the platform's own. Clones share the code.
 pub struct Plugin<W: PluginWorld> {
     plugins: Plugins,
     loaded: Loaded,
-    component: Arc<RwLock<Arc<W::Pre>>>,
+    build: Arc<Held<Arc<Build<W::Pre>>>>,
     settings: GuestRun,
     warm: Option<Arc<WarmOf<W>>>,
 }
 
 impl<W: PluginWorld> Plugin<W> {
-    /// The same plugin with a policy of its own, in place of the runtime's. Both share the code.
+    /// The same plugin with a policy of its own, in place of the runtime's. Both share the code, also after `replace`.
+    /// One that a [`Tenant`] has loaded keeps that tenant's prefix and quotas.
     ///
     /// # Errors
     /// [`Error::Invalid`] or [`Error::Limit`] for a prefix that cannot be used.
     pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self { loaded: self.loaded.with_policy(policy)?, warm: self.new_warm(), ..self.clone() })
+        Ok(Self { loaded: self.loaded.with_policy(policy)?, ..self.clone() }.with_new_warm(self.wanted()))
     }
 
     /// The same plugin, of which this many instances are started in advance, so that a call does not wait for that. An instance still serves one
     /// call. Worth it for plugins in languages that start slowly, such as Python. Outside of a tokio runtime, the first call starts them.
+    ///
+    /// They give way when a call needs their [reserved place](super::RuntimeBuilder::reserve_instances), or their tenant its memory.
     #[must_use]
     pub fn keep_warm(&self, instances: usize) -> Self {
-        let warm = Arc::new(Warm::new(instances));
-        let plugin = Self { warm: Some(Arc::clone(&warm)), ..self.clone() };
-        if tokio::runtime::Handle::try_current().is_ok() {
-            let component = Arc::clone(&plugin.component.read().unwrap_or_else(PoisonError::into_inner));
-            plugin.start_missing(&warm, &component);
+        let plugin = self.clone().with_new_warm(instances);
+        if tokio::runtime::Handle::try_current().is_ok()
+            && let Ok(build) = plugin.build.get()
+        {
+            plugin.start_missing(&build);
         }
         plugin
     }
 
-    /// Instances have the policy and the settings with which they were started.
-    fn new_warm(&self) -> Option<Arc<WarmOf<W>>> {
-        self.warm.as_ref().map(|warm| Arc::new(Warm::new(warm.wanted())))
+    /// Instances have the policy and the settings with which they were started, so a changed plugin needs new ones.
+    fn with_new_warm(self, instances: usize) -> Self {
+        let warm = (instances > 0).then(|| Arc::new(Warm::new(instances)));
+        if let Some(warm) = &warm {
+            self.loaded.account().hold(warm);
+            self.loaded.code().slots.add_spare(warm);
+        }
+        Self { warm, ..self }
+    }
+
+    fn wanted(&self) -> usize {
+        self.warm.as_ref().map_or(0, |warm| warm.wanted())
     }
 
     /// The same plugin with these arguments, this environment and this input and output. By default it has none of them.
     #[must_use]
     pub fn with_settings(&self, settings: GuestRun) -> Self {
-        Self { settings, warm: self.new_warm(), ..self.clone() }
+        Self { settings, ..self.clone() }.with_new_warm(self.wanted())
     }
 
     /// The name in errors: the path of its file, or the name that was given with its bytes.
@@ -235,9 +278,16 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Runtime::load_plugin`]. The plugin is then unchanged.
     pub fn replace(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        let component = self.plugins.compile::<W>(&wasm.into())?;
-        *self.component.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(component);
-        Ok(())
+        Ok(self.build.put(self.plugins.compile::<W>(&wasm.into())?)?)
+    }
+
+    /// [`Plugin::replace`] without blocking the thread. If the future is dropped, the former build stays.
+    ///
+    /// # Errors
+    /// As [`Plugin::replace`].
+    pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
+        let (this, wasm) = (self.clone(), wasm.into());
+        Ok(self.build.put(self.loaded.tenant.loading(move || this.plugins.compile::<W>(&wasm)).await?)?)
     }
 
     /// Calls a function of a new instance. `call` gets the instance and its store, whose data is a [`Host`].
@@ -252,9 +302,9 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let (start, limits) = self.starting()?;
+        let (turn, start) = (self.loaded.admit().await?, self.starting().await?);
         let work = async move { start.await?.perform(call).await.map(|(_, answer)| answer) };
-        self.loaded.run(limits.deadline, Box::pin(work)).await
+        self.loaded.run(turn, self.deadline(), Box::pin(work)).await
     }
 
     /// The same as [`Plugin::call`] for an `async func` of the world.
@@ -266,9 +316,9 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let (start, limits) = self.starting()?;
+        let (turn, start) = (self.loaded.admit().await?, self.starting().await?);
         let work = async move { start.await?.perform_concurrent(call).await.map(|(_, answer)| answer) };
-        self.loaded.run(limits.deadline, Box::pin(work)).await
+        self.loaded.run(turn, self.deadline(), Box::pin(work)).await
     }
 
     /// Starts an instance for several calls. They can leave data in it for the next ones, and hold locks between them.
@@ -276,52 +326,63 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Plugin::call`].
     pub async fn start(&self) -> Result<PluginInstance<W>, GuestError> {
-        let (start, limits) = self.starting()?;
-        let started = self.loaded.run(limits.deadline, start).await?;
-        Ok(PluginInstance { loaded: self.loaded.clone(), limits, live: Some(started) })
+        let (turn, start) = (self.loaded.admit().await?, self.starting().await?);
+        let account = Arc::clone(self.loaded.account());
+        let work = async move { Ok(Held::new(&account, start.await?)) };
+        let live = self.loaded.run(turn, self.deadline(), Box::pin(work)).await?;
+        Ok(PluginInstance { loaded: self.loaded.clone(), deadline: self.deadline(), live: Some(live) })
+    }
+
+    fn deadline(&self) -> Option<Duration> {
+        self.loaded.deadline(&self.settings)
     }
 
     /// An instance for one caller, once it is awaited.
-    fn starting(&self) -> Result<(Starting<W>, GuestLimits), GuestError> {
-        let component = Arc::clone(&self.component.read().unwrap_or_else(PoisonError::into_inner));
-        let Some(warm) = &self.warm else { return self.starting_new(component) };
-        let ready = warm.take(&component);
-        self.start_missing(warm, &component);
-        match ready {
-            Some(live) => {
-                let limits = GuestState::of(live.0.store.data()).meter.limits().clone();
-                Ok((Box::pin(std::future::ready(Ok(live))), limits))
-            }
-            None => self.starting_new(component),
-        }
+    async fn starting(&self) -> Result<Starting<W>, GuestError> {
+        let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
+        let start = match self.warm.as_ref().and_then(|warm| warm.take(&build)) {
+            Some(live) => Box::pin(std::future::ready(Ok(live))),
+            None => self.starting_new(Arc::clone(&build), self.loaded.prepare(self.settings.clone()).await?),
+        };
+        self.start_missing(&build);
+        Ok(start)
     }
 
-    /// Starts as many instances as are missing. Has to be called inside a tokio runtime.
-    fn start_missing(&self, warm: &Arc<WarmOf<W>>, component: &Arc<W::Pre>) {
-        for mut place in warm.missing() {
-            let (plugin, component) = (self.clone(), Arc::clone(component));
+    /// Starts as many instances as are missing, if there are free slots. Has to be called inside a tokio runtime.
+    fn start_missing(&self, build: &Arc<Build<W::Pre>>) {
+        for place in self.warm.iter().flat_map(Warm::missing) {
+            let Some(slot) = self.loaded.code().slots.try_take() else { return };
+            let (plugin, build, turn) = (self.clone(), Arc::clone(build), self.loaded.tenant.background_turn());
             tokio::spawn(async move {
                 // A call that finds no instance starts one itself, and reports why it cannot.
-                let Ok((start, limits)) = plugin.starting_new(Arc::clone(&component)) else { return };
-                if let Ok(started) = plugin.loaded.run_uncounted(limits.deadline, start).await {
-                    place.fill(component, started);
+                let Ok(mut prepared) = plugin.loaded.prepare_in(slot, plugin.settings.clone()) else { return };
+                if let Some(share) = prepared.memory_share() {
+                    share.defer();
                 }
+                let start = plugin.starting_new(Arc::clone(&build), prepared);
+                let work = async move {
+                    let mut place = place;
+                    if let Some(Ok(mut started)) = place.unwanted.run_until_cancelled(start).await
+                        && started.0.prepared.memory_share().is_none_or(MemoryShare::settle)
+                    {
+                        place.fill(build, started);
+                    }
+                    Ok(())
+                };
+                let _ = plugin.loaded.run_uncounted(turn, plugin.deadline(), Box::pin(work)).await;
             });
         }
     }
 
-    fn starting_new(&self, component: Arc<W::Pre>) -> Result<(Starting<W>, GuestLimits), GuestError> {
-        let Prepared { mut store, outputs, limits } = self.loaded.prepare(self.settings.clone())?;
-        let (loaded, memory) = (self.loaded.clone(), limits.memory);
-        let start = async move {
-            let _ticking = loaded.runtime.code.ticker.keep_ticking();
-            let world = match W::start(&component, &mut store).await {
-                Ok(world) => world,
-                Err(why) => return Err(loaded.error(store.data(), memory, &why, false)),
-            };
-            Ok(Live(Box::new(Running { world, store, loaded, memory, _outputs: outputs })))
-        };
-        Ok((Box::pin(start), limits))
+    fn starting_new(&self, build: Arc<Build<W::Pre>>, mut prepared: Prepared) -> Starting<W> {
+        let loaded = self.loaded.clone();
+        Box::pin(async move {
+            let _ticking = loaded.code().ticker.keep_ticking();
+            match W::start(&build.exports, &mut prepared.store).await {
+                Ok(world) => Ok(Live(Box::new(Running { world, prepared, loaded }))),
+                Err(why) => Err(loaded.error(prepared.store.data(), &why, false)),
+            }
+        })
     }
 }
 
@@ -330,7 +391,7 @@ impl<W: PluginWorld> Clone for Plugin<W> {
         Self {
             plugins: self.plugins.clone(),
             loaded: self.loaded.clone(),
-            component: Arc::clone(&self.component),
+            build: Arc::clone(&self.build),
             settings: self.settings.clone(),
             warm: self.warm.clone(),
         }
@@ -340,14 +401,14 @@ impl<W: PluginWorld> Clone for Plugin<W> {
 /// An instance of a plugin, for several calls. Dropping it releases the locks that it holds.
 pub struct PluginInstance<W> {
     loaded: Loaded,
-    limits: GuestLimits,
+    deadline: Option<Duration>,
     /// `None` after a call that did not return.
-    live: Option<Live<W>>,
+    live: Option<Arc<Held<Live<W>>>>,
 }
 
 impl<W: PluginWorld> PluginInstance<W> {
     /// Calls a function, as [`Plugin::call`] does. The deadline is for each call. After an error, and after a call whose future was dropped, the
-    /// instance has ended.
+    /// instance has ended. It stays if a quota refuses the call before it begins.
     ///
     /// # Errors
     /// As [`Plugin::call`]; [`GuestError::Start`] if the instance has ended.
@@ -356,10 +417,7 @@ impl<W: PluginWorld> PluginInstance<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let live = self.take()?;
-        let (live, answer) = self.loaded.run(self.limits.deadline, Box::pin(live.perform(call))).await?;
-        self.live = Some(live);
-        Ok(answer)
+        self.run(|live| live.perform(call)).await
     }
 
     /// The same as [`PluginInstance::call`] for an `async func` of the world.
@@ -371,27 +429,36 @@ impl<W: PluginWorld> PluginInstance<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let live = self.take()?;
-        let (live, answer) = self.loaded.run(self.limits.deadline, Box::pin(live.perform_concurrent(call))).await?;
-        self.live = Some(live);
-        Ok(answer)
+        self.run(|live| live.perform_concurrent(call)).await
     }
 
     /// Whether it has ended: another call would fail.
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        self.live.is_none()
+        self.live.is_none() || self.loaded.account().check_open().is_err()
     }
 
-    fn take(&mut self) -> Result<Live<W>, GuestError> {
-        self.live.take().ok_or_else(|| GuestError::Start {
+    async fn run<R: Send + 'static, F>(&mut self, perform: impl FnOnce(Live<W>) -> F) -> Result<R, GuestError>
+    where
+        F: Future<Output = Result<(Live<W>, R), GuestError>> + Send + 'static,
+    {
+        let turn = self.loaded.admit().await?;
+        let held = self.live.take().ok_or_else(|| GuestError::Start {
             guest: self.loaded.name.to_string(),
             why: "this instance has ended in an earlier call: start another one".to_owned(),
-        })
+        })?;
+        let call = perform(held.take().map_err(|why| self.loaded.closed(why))?);
+        let work = async move {
+            let (live, answer) = call.await?;
+            Ok((held.put(live).ok().map(|()| held), answer))
+        };
+        let (live, answer) = self.loaded.run(turn, self.deadline, Box::pin(work)).await?;
+        self.live = live;
+        Ok(answer)
     }
 }
 
-type WarmOf<W> = Warm<<W as PluginWorld>::Pre, Live<W>>;
+type WarmOf<W> = Warm<Build<<W as PluginWorld>::Pre>, Live<W>>;
 
 type Starting<W> = BoxFuture<'static, Result<Live<W>, GuestError>>;
 
@@ -400,10 +467,8 @@ struct Live<W>(Box<Running<W>>);
 
 struct Running<W> {
     world: W,
-    store: Store<Host>,
+    prepared: Prepared,
     loaded: Loaded,
-    memory: u64,
-    _outputs: Outputs,
 }
 
 impl<W: PluginWorld> Live<W> {
@@ -411,8 +476,9 @@ impl<W: PluginWorld> Live<W> {
     where
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>>,
     {
-        let Running { world, store, loaded, .. } = &mut *self.0;
-        let _ticking = loaded.runtime.code.ticker.keep_ticking();
+        let Running { world, prepared: Prepared { store, .. }, loaded } = &mut *self.0;
+        GuestState::begin_call(store.data_mut());
+        let _ticking = loaded.code().ticker.keep_ticking();
         let answer = call(world, store).await;
         self.end(answer)
     }
@@ -422,8 +488,9 @@ impl<W: PluginWorld> Live<W> {
         R: Send,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send,
     {
-        let Running { world, store, loaded, .. } = &mut *self.0;
-        let _ticking = loaded.runtime.code.ticker.keep_ticking();
+        let Running { world, prepared: Prepared { store, .. }, loaded } = &mut *self.0;
+        GuestState::begin_call(store.data_mut());
+        let _ticking = loaded.code().ticker.keep_ticking();
         let answer = store.run_concurrent(async |store| call(world, store).await).await.flatten();
         self.end(answer)
     }
@@ -431,10 +498,7 @@ impl<W: PluginWorld> Live<W> {
     fn end<R>(self, answer: wasmtime::Result<R>) -> Result<(Self, R), GuestError> {
         match answer {
             Ok(answer) => Ok((self, answer)),
-            Err(why) => {
-                let Running { store, loaded, memory, .. } = &*self.0;
-                Err(loaded.error(store.data(), *memory, &why, true))
-            }
+            Err(why) => Err(self.0.loaded.error(self.0.prepared.store.data(), &why, true)),
         }
     }
 }

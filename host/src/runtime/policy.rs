@@ -1,18 +1,14 @@
-//! What one guest may do and use.
+//! What a tenant or a guest may do and use.
 
 use std::time::Duration;
 
-use super::Inner;
 use super::limits::GuestLimits;
 use super::network::AllowedHost;
 use super::run::GuestRun;
-use crate::cache::Caches;
-use crate::error::Error;
+use crate::account::TenantQuotas;
 use crate::guest::{BellwetherCtx, Grant};
-use crate::lock::Locks;
-use crate::names::Prefix;
 
-/// What a guest may do, and how much it may use: see [`Guest::with_policy`](super::Guest::with_policy).
+/// What the guests of a [tenant](super::Runtime::tenant) may do, and how much they may use.
 ///
 /// ```
 /// use std::time::Duration;
@@ -54,6 +50,11 @@ pub struct GuestPolicy {
     pub max_lease: Duration,
     /// The shortest pause between two attempts while it waits for a lock. A shorter one counts as this. 10 ms by default.
     pub min_retry: Duration,
+    /// What all calls of the tenant may use together. The other limits are for each run.
+    pub tenant_quotas: TenantQuotas,
+    /// Whether the tenant's prefix may be empty, and may overlap those of other tenants that allow it. Such tenants can use each
+    /// other's locks and entries. False by default.
+    pub shared_prefix: bool,
 }
 
 impl Default for GuestPolicy {
@@ -69,6 +70,8 @@ impl Default for GuestPolicy {
             lock_names: BellwetherCtx::LOCK_NAMES,
             max_lease: BellwetherCtx::MAX_LEASE,
             min_retry: BellwetherCtx::MIN_RETRY,
+            tenant_quotas: TenantQuotas::default(),
+            shared_prefix: false,
         }
     }
 }
@@ -111,7 +114,7 @@ impl GuestPolicy {
         self
     }
 
-    /// Sets how many bytes a run may write to caches within a day.
+    /// Sets how many bytes a run may write to caches within a day. [`TenantQuotas::write_bytes`] counts across runs.
     pub fn write_bytes(mut self, bytes: impl Into<Option<u64>>) -> Self {
         self.write_bytes = bytes.into();
         self
@@ -135,6 +138,18 @@ impl GuestPolicy {
         self
     }
 
+    /// Sets what all calls of the tenant may use together.
+    pub fn tenant_quotas(mut self, quotas: TenantQuotas) -> Self {
+        self.tenant_quotas = quotas;
+        self
+    }
+
+    /// Sets whether the tenant shares its prefix with others.
+    pub fn shared_prefix(mut self, shared: bool) -> Self {
+        self.shared_prefix = shared;
+        self
+    }
+
     /// The policy of one run, which can have a grant and limits of its own.
     pub(super) fn of_run(&self, run: &mut GuestRun) -> Self {
         let mut env = self.env.clone();
@@ -145,6 +160,7 @@ impl GuestPolicy {
             limits: run.limits.take().unwrap_or_else(|| self.limits.clone()),
             hosts: self.hosts.clone(),
             prefix: self.prefix.clone(),
+            tenant_quotas: self.tenant_quotas.clone(),
             env,
             ..*self
         }
@@ -164,27 +180,5 @@ impl DefaultPolicy {
     pub(super) fn build(self) -> GuestPolicy {
         let Self { policy, grant, limits } = self;
         GuestPolicy { grant: grant.unwrap_or(policy.grant), limits: limits.unwrap_or(policy.limits), ..policy }
-    }
-}
-
-/// A policy, with the locks and caches under its prefix.
-#[derive(Debug)]
-pub(super) struct AppliedPolicy {
-    pub(super) policy: GuestPolicy,
-    pub(super) locks: Locks,
-    pub(super) caches: Caches,
-}
-
-impl AppliedPolicy {
-    /// `name` is the guest's.
-    pub(super) fn new(runtime: &Inner, name: &str, policy: GuestPolicy) -> Result<Self, Error> {
-        // Guests do not trust each other, so each is a tenant.
-        let (mut locks, mut caches) = (runtime.locks.clone(), runtime.caches.with_tenant(name));
-        if !policy.prefix.is_empty() {
-            let prefix = Prefix::new(&format!("{}{}", runtime.prefix.as_str(), policy.prefix))?;
-            locks = locks.with_prefix(prefix.clone());
-            caches = caches.with_prefix(prefix);
-        }
-        Ok(Self { policy, locks, caches })
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::limits::GuestLimits;
-use super::output::Output;
+use super::output::{Capture, Output, OutputLine};
 use crate::guest::Grant;
 
 /// The settings of one run of a guest. By default it has no arguments, no environment and an empty standard input, and its output is
@@ -58,6 +58,21 @@ impl GuestRun {
     pub fn stderr(mut self, stderr: Output) -> Self {
         self.stderr = stderr;
         self
+    }
+
+    /// Gives standard output and standard error to `receive` as whole lines, each with its tenant.
+    ///
+    /// Lines of different instances and streams never mix. One of more than 16 KiB arrives in parts. A last line without an end
+    /// arrives when its instance ends, also after a trap or at the deadline.
+    ///
+    /// `receive` runs on the thread of the guest, so it must not block.
+    ///
+    /// ```
+    /// let run = bellwether::GuestRun::default().output_lines(|line| tracing::info!(tenant = line.tenant, text = line.text));
+    /// ```
+    pub fn output_lines(self, receive: impl Fn(&OutputLine<'_>) + Send + Sync + 'static) -> Self {
+        let lines = Output::Capture(Capture::lines(receive));
+        self.stdout(lines.clone()).stderr(lines)
     }
 
     /// Uses the standard input, output and error of this process.

@@ -1,95 +1,138 @@
 //! The stages of a runtime that are components: how they are loaded, and replaced while caches use them.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::builder::blocking;
-use super::{CodeCache, CompileLimits, Runtime, StageLimits, Wasm};
-use crate::error::{Error, Invalid};
+use super::{CodeCache, CompileLimits, Runtime, Wasm};
+use crate::account::Account;
+use crate::error::{Error, Invalid, StageKind};
 use crate::stage::Stages;
 use crate::stage::component::{StageComponent, StageEngine, StageEngineOptions};
+
+mod options;
+mod tenant;
+
+pub use options::StageOptions;
+pub(super) use tenant::TenantStages;
 
 /// A component that is registered as a stage.
 #[derive(Debug)]
 pub(super) struct Stage {
     pub(super) name: String,
     pub(super) wasm: Wasm,
-    pub(super) limits: StageLimits,
-    pub(super) shared: bool,
-    pub(super) format: Option<String>,
+    pub(super) options: StageOptions,
 }
 
-/// The loaded components by name, with what another build of them needs. Cheap to clone.
-#[derive(Debug, Clone, Default)]
-pub(super) struct LoadedStages(Option<Arc<Loaded>>);
+/// The platform's components, and the engine that they share with those of tenants. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(super) struct LoadedStages(Arc<Loaded>);
 
 #[derive(Debug)]
 struct Loaded {
-    engine: StageEngine,
-    stages: BTreeMap<String, LoadedStage>,
+    code_cache: CodeCache,
+    compile_limits: CompileLimits,
+    /// Created for the first component, because it has a thread.
+    engine: Mutex<Option<StageEngine>>,
+    /// Locked while another build is loaded, so that builds follow each other.
+    stages: Mutex<Vec<LoadedStage>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct LoadedStage {
     component: StageComponent,
-    limits: StageLimits,
-    /// The name of the present format. Locked while another build is loaded, so that builds follow each other.
-    format: Mutex<Option<String>>,
+    options: StageOptions,
 }
 
+/// The names of the stages for caches that choose none, at most one of each kind.
+type Defaults = Vec<(StageKind, String)>;
+
 impl LoadedStages {
-    /// Loads components, and adds them to the other stages.
-    pub(super) fn load(
-        mut stages: Stages,
-        components: Vec<Stage>,
-        code_cache: CodeCache,
-        compile_limits: CompileLimits,
-    ) -> Result<(Stages, Self), Error> {
-        let options = StageEngineOptions { code_cache, ..StageEngineOptions::default() };
-        let engine = StageEngine::new(&options)?.with_compile_limits(compile_limits);
-        let mut loaded = BTreeMap::new();
-        for Stage { name, wasm, limits, shared, format } in components {
-            let component = load(&engine, &name, &wasm, &limits, format.as_deref())?.shared(shared);
-            if let Some(identity) = component.identity() {
-                stages = stages.with_identity(&name, identity)?;
-            }
-            if let Some(serializer) = component.serializer() {
-                stages = stages.with_serializer(&name, serializer)?;
-            }
-            if let Some(compressor) = component.compressor() {
-                stages = stages.with_compressor(&name, compressor)?;
-            }
-            loaded.insert(name, LoadedStage { component, limits, format: Mutex::new(format) });
-        }
-        Ok((stages, Self(Some(Arc::new(Loaded { engine, stages: loaded })))))
+    pub(super) fn new(code_cache: CodeCache, compile_limits: CompileLimits) -> Self {
+        Self(Arc::new(Loaded { code_cache, compile_limits, engine: Mutex::default(), stages: Mutex::default() }))
     }
 
-    fn replace(&self, name: &str, wasm: &Wasm, new_format: Option<String>) -> Result<(), Error> {
-        let Some((engine, stage)) = self.0.as_deref().and_then(|loaded| Some((&loaded.engine, loaded.stages.get(name)?))) else {
-            let known: Vec<_> = self.0.iter().flat_map(|loaded| loaded.stages.keys()).map(|name| format!("`{name}`")).collect();
-            let known = if known.is_empty() { "there are none".to_owned() } else { format!("there are {}", known.join(", ")) };
-            let why = format!("is not registered, so it cannot be replaced: name a stage that is a component; {known}");
-            return Err(Invalid::Component { name: name.to_owned(), why }.into());
-        };
-        let mut format = stage.format.lock().unwrap_or_else(PoisonError::into_inner);
-        let new_format = new_format.or_else(|| format.clone());
-        stage.component.replace(&load(engine, name, wasm, &stage.limits, new_format.as_deref())?)?;
-        *format = new_format;
+    /// Loads the platform's components, and adds them to the other stages.
+    pub(super) async fn load(&self, stages: Stages, components: Vec<Stage>) -> Result<(Stages, Defaults), Error> {
+        let mut loaded = Vec::new();
+        for Stage { name, wasm, options } in components {
+            let this = self.clone();
+            loaded.push(blocking(move || this.load_one(&name, &wasm, options, None)).await?);
+        }
+        let registered = register(stages, &loaded);
+        *self.0.stages.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
+        registered
+    }
+
+    fn replace(&self, name: &str, wasm: &Wasm, format: Option<String>) -> Result<(), Error> {
+        let mut stages = self.0.stages.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = position(&stages, name, "replaced")?;
+        let mut options = stages[at].options.clone();
+        options.format = format.or(options.format);
+        stages[at].replace(self.load_one(name, wasm, options, None)?)
+    }
+
+    /// This blocks the thread.
+    fn load_one(
+        &self,
+        name: &str,
+        wasm: &Wasm,
+        options: StageOptions,
+        owner: Option<&Arc<Account>>,
+    ) -> Result<LoadedStage, Error> {
+        let mut component = self.engine()?.load_for(owner, name, &wasm.read()?, options.limits.clone())?;
+        if let Some(format) = &options.format {
+            component = component.format(format);
+        }
+        Ok(LoadedStage { component, options })
+    }
+
+    fn engine(&self) -> Result<StageEngine, Error> {
+        let mut engine = self.0.engine.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(engine) = &*engine {
+            return Ok(engine.clone());
+        }
+        let options = StageEngineOptions { code_cache: self.0.code_cache.clone(), ..StageEngineOptions::default() };
+        Ok(engine.insert(StageEngine::new(&options)?.with_compile_limits(self.0.compile_limits.clone())).clone())
+    }
+}
+
+impl LoadedStage {
+    fn replace(&mut self, new: Self) -> Result<(), Error> {
+        self.component.replace(&new.component)?;
+        self.options = new.options;
         Ok(())
     }
 }
 
-fn load(
-    engine: &StageEngine,
-    name: &str,
-    wasm: &Wasm,
-    limits: &StageLimits,
-    format: Option<&str>,
-) -> Result<StageComponent, Error> {
-    let component = engine.load(name, &wasm.read()?, limits.clone())?;
-    Ok(match format {
-        Some(format) => component.format(format),
-        None => component,
+/// Adds components to other stages.
+fn register(mut stages: Stages, loaded: &[LoadedStage]) -> Result<(Stages, Defaults), Error> {
+    let mut defaults = Defaults::new();
+    for LoadedStage { component, options } in loaded {
+        let (name, component) = (component.name(), component.clone().shared(options.shared));
+        if let Some(identity) = component.identity() {
+            stages = stages.with_identity(name, identity)?;
+        }
+        if let Some(serializer) = component.serializer() {
+            stages = stages.with_serializer(name, serializer)?;
+        }
+        if let Some(compressor) = component.compressor() {
+            stages = stages.with_compressor(name, compressor)?;
+        }
+        for kind in component.kinds().filter(|_| options.by_default) {
+            defaults.retain(|(other, _)| *other != kind);
+            defaults.push((kind, name.to_owned()));
+        }
+    }
+    Ok((stages, defaults))
+}
+
+/// Finds a stage. `changed` says what is to be done with it.
+fn position(stages: &[LoadedStage], name: &str, changed: &str) -> Result<usize, Error> {
+    stages.iter().rposition(|stage| stage.component.name() == name).ok_or_else(|| {
+        let known: Vec<_> = stages.iter().map(|stage| format!("`{}`", stage.component.name())).collect();
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        let why = format!("is not registered, so it cannot be {changed}: name a stage that is a component; there are {known}");
+        Invalid::Component { name: name.to_owned(), why }.into()
     })
 }
 

@@ -1,20 +1,21 @@
 //! The data of a guest's store.
 
 pub use bellwether_wasi::Host;
+use wasmtime::Store;
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::sockets::WasiSocketsCtxView;
-use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView};
+use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView, WasiView as _};
 
+use super::Tenant;
 use super::error::GuestError;
-use super::limits::{GuestMeter, OutputQuota};
+use super::limits::GuestMeter;
 use super::network::{Lookups, NetworkAccess};
 use super::output::GuestOutput;
+use super::output_quota::OutputQuota;
 use super::policy::GuestPolicy;
 use super::run::{GuestRun, Input};
-use crate::cache::Caches;
 use crate::error::Error;
 use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, Directory};
-use crate::lock::Locks;
 
 /// The standard output and the standard error of a run; `None` if discarded.
 pub(super) type Outputs = [Option<GuestOutput>; 2];
@@ -30,25 +31,27 @@ pub(super) struct GuestState {
 }
 
 impl GuestState {
-    pub(super) fn new_host(
-        locks: Locks,
-        caches: Caches,
+    /// Makes the store of one instance.
+    pub(super) fn new_store(
+        tenant: &Tenant,
         name: &str,
         run: GuestRun,
         outputs: &Outputs,
         policy: GuestPolicy,
-        #[cfg(feature = "http")] client: std::sync::Arc<super::http::HttpClient>,
-    ) -> Result<Host, GuestError> {
+    ) -> Result<Store<Host>, GuestError> {
+        let (locks, caches) = (tenant.locks(), tenant.caches().with_guest_memory(policy.limits.memory));
         let printed = OutputQuota::new(policy.output);
         let (wasi, network) = wasi(name, run, outputs, &printed, &policy)?;
         #[cfg(feature = "http")]
-        let outgoing = super::http::Outgoing::new(client, &policy);
+        let outgoing = super::http::Outgoing::new(std::sync::Arc::clone(&tenant.runtime.http), &policy, &tenant.state.account);
+        let has_descriptors = policy.grant.network || !policy.hosts.is_empty() || !policy.grant.directories.is_empty();
         let GuestPolicy { grant, limits, write_bytes, lock_names, max_lease, min_retry, .. } = policy;
         let mut table = ResourceTable::new();
         // A quota already limits locks and caches. This limits the resources that WASI adds.
         let max = limits.quotas.resources.saturating_add(WASI_RESOURCES);
         table.set_max_capacity(usize::try_from(max).unwrap_or(usize::MAX));
         let bellwether = BellwetherCtx::new(locks, caches, grant, limits.quotas)
+            .account(&tenant.state.account)
             .write_bytes(write_bytes)
             .lock_names(lock_names)
             .max_lease(max_lease)
@@ -57,19 +60,29 @@ impl GuestState {
             network,
             bellwether,
             printed,
-            meter: GuestMeter::new(limits),
+            meter: GuestMeter::of_tenant(limits, &tenant.state.account),
             #[cfg(feature = "http")]
             outgoing,
         };
-        Ok(bellwether_wasi::new_host(table, wasi, Box::new(state)))
+        let mut store =
+            Store::new(tenant.runtime.code.engine(), bellwether_wasi::new_host(table, wasi, has_descriptors, Box::new(state)));
+        GuestMeter::attach(&mut store, Self::meter);
+        Ok(store)
     }
 
-    #[allow(clippy::expect_used, reason = "only `new_host` creates hosts")]
+    /// Forgets what could be mistaken for the cause of a trap in the next call.
+    pub(super) fn begin_call(host: &mut Host) {
+        let state = Self::split(host).0;
+        state.meter.begin_call();
+        state.printed.begin_call();
+    }
+
+    #[allow(clippy::expect_used, reason = "only `new_store` creates hosts")]
     pub(super) fn of(host: &Host) -> &Self {
         bellwether_wasi::state(host).downcast_ref().expect("every host has this state")
     }
 
-    #[allow(clippy::expect_used, reason = "only `new_host` creates hosts")]
+    #[allow(clippy::expect_used, reason = "only `new_store` creates hosts")]
     fn split(host: &mut Host) -> (&mut Self, WasiCtxView<'_>) {
         let (state, wasi) = bellwether_wasi::split(host);
         (state.downcast_mut().expect("every host has this state"), wasi)
@@ -86,12 +99,18 @@ impl GuestState {
 
     /// The guest's lookups of names.
     pub(super) fn lookups(host: &mut Host) -> Lookups<'_> {
+        // This counts the call, so that lookups are measured like other resources.
+        host.ctx();
         let (state, WasiCtxView { ctx, table }) = Self::split(host);
         Lookups { sockets: WasiSocketsCtxView { ctx: ctx.sockets(), table }, access: &mut state.network }
     }
 }
 
 impl bellwether_wasi::RuntimeState for GuestState {
+    fn allow_resources(&mut self, bytes: u64) -> bool {
+        self.meter.allow_resources(bytes)
+    }
+
     #[cfg(feature = "http")]
     fn http_hooks(&mut self) -> &mut dyn wasmtime_wasi_http::WasiHttpHooks {
         &mut self.outgoing
@@ -117,6 +136,7 @@ fn wasi(
 ) -> Result<(WasiCtx, NetworkAccess), GuestError> {
     let mut wasi = WasiCtx::builder();
     wasi.arg(name).args(&run.args).envs(&policy.env);
+    wasi.max_random_size(policy.limits.memory.min(wasmtime_wasi::random::DEFAULT_MAX_SIZE));
     match run.stdin {
         Input::Empty => {}
         Input::Inherit => {
@@ -126,13 +146,7 @@ fn wasi(
             wasi.stdin(wasmtime_wasi::p2::pipe::MemoryInputPipe::new(bytes));
         }
     }
-    let [stdout, stderr] = outputs;
-    if let Some(stdout) = stdout {
-        wasi.stdout(printed.count(stdout.clone(), false));
-    }
-    if let Some(stderr) = stderr {
-        wasi.stderr(printed.count(stderr.clone(), true));
-    }
+    printed.connect(outputs, &mut wasi);
     for Directory { host, guest, write } in &policy.grant.directories {
         let perms = if *write { FsPerms::ReadWrite } else { FsPerms::ReadOnly };
         wasi.preopened_dir(host, guest, perms)

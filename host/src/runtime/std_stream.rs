@@ -6,18 +6,71 @@
 
 use std::io::{self, Write};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, mpsc};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::io::AsyncWrite;
+use tokio::sync::Notify;
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
+
+use super::output::lines::Lines;
 
 /// The most bytes that a guest can write in one call.
 pub(super) const CHUNK: usize = 64 << 10;
 
 /// From this many unwritten bytes on, the guest has to wait.
 const BUFFER: usize = 256 << 10;
+
+/// From this many bytes in the backlog on, all guests have to wait.
+const MAX_BACKLOG: u64 = 16 << 20;
+
+/// About the memory that a chunk takes besides its bytes.
+const CHUNK_OVERHEAD: u64 = 256;
+
+/// If a write takes this long, its stream counts as unread.
+const STALLED: Duration = Duration::from_secs(2);
+
+/// The output of all guests that the thread has not written yet. It outlives their instances, so it needs a bound of its own.
+pub(super) static BACKLOG: Backlog = Backlog::new();
+
+pub(super) struct Backlog {
+    added: AtomicU64,
+    removed: AtomicU64,
+    progress: Notify,
+}
+
+impl Backlog {
+    const fn new() -> Self {
+        Self { added: AtomicU64::new(0), removed: AtomicU64::new(0), progress: Notify::const_new() }
+    }
+
+    /// Waits until the output so far has been written, or nobody reads it.
+    pub(super) async fn drain(&self) {
+        let added = self.added.load(SeqCst);
+        loop {
+            let progress = self.progress.notified();
+            if self.removed.load(SeqCst) >= added || tokio::time::timeout(STALLED, progress).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.added.load(SeqCst).saturating_sub(self.removed.load(SeqCst)) < MAX_BACKLOG
+    }
+
+    fn add(&self, bytes: usize) {
+        self.added.fetch_add(bytes as u64 + CHUNK_OVERHEAD, SeqCst);
+    }
+
+    fn remove(&self, bytes: usize) {
+        self.removed.fetch_add(bytes as u64 + CHUNK_OVERHEAD, SeqCst);
+        self.progress.notify_waiters();
+    }
+}
 
 /// A standard stream of this process.
 #[derive(Debug, Clone, Copy)]
@@ -50,15 +103,20 @@ impl StdStream {
 #[derive(Debug, Clone)]
 pub(super) struct StdOutput {
     stream: StdStream,
-    state: Arc<Mutex<State>>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    state: Mutex<State>,
+    /// Notified after each write.
+    progress: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// The bytes that the thread has not written yet.
     unwritten: usize,
-    /// Woken after each write.
-    waiting: Vec<Waker>,
     /// The first error of a write. What comes after it is discarded.
     failed: Option<io::ErrorKind>,
 }
@@ -95,7 +153,7 @@ static THREAD: LazyLock<Result<mpsc::Sender<Chunk>, io::ErrorKind>> = LazyLock::
 
 impl StdOutput {
     pub(super) fn new(stream: StdStream) -> Self {
-        Self { stream, state: Arc::default() }
+        Self { stream, shared: Arc::default() }
     }
 
     pub(super) fn is_terminal(&self) -> bool {
@@ -107,12 +165,12 @@ impl StdOutput {
     /// # Errors
     /// The first error of a write.
     pub(super) async fn written(&self) -> io::Result<()> {
-        std::future::poll_fn(|cx| self.poll(cx, Until::Written)).await
+        self.wait(Until::Written).await
     }
 
     /// Waits until a write fails.
     pub(super) async fn failed(&self) -> io::ErrorKind {
-        let failed = std::future::poll_fn(|cx| self.poll(cx, Until::Failed)).await;
+        let failed = self.wait(Until::Failed).await;
         failed.map_or_else(|why| why.kind(), |()| io::ErrorKind::Other)
     }
 
@@ -122,9 +180,13 @@ impl StdOutput {
     }
 
     /// Gives bytes to the thread. Callers should wait for room before.
-    fn send(&self, bytes: Bytes) -> io::Result<()> {
+    pub(super) fn send(&self, bytes: Bytes) -> io::Result<()> {
+        if bytes.is_empty() || self.failure().is_some() {
+            return Ok(());
+        }
         let sender = THREAD.as_ref().map_err(|why| io::Error::from(*why))?;
         self.state().unwritten += bytes.len();
+        BACKLOG.add(bytes.len());
         // The thread never ends, because the sender is static.
         sender.send(Chunk { output: self.clone(), bytes }).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
@@ -133,45 +195,54 @@ impl StdOutput {
         let mut state = self.state();
         state.unwritten = state.unwritten.saturating_sub(count);
         state.failed = state.failed.or(written.err().map(|why| why.kind()));
-        let waiting = std::mem::take(&mut state.waiting);
         drop(state);
-        waiting.into_iter().for_each(Waker::wake);
+        BACKLOG.remove(count);
+        self.shared.progress.notify_waiters();
     }
 
-    fn poll(&self, cx: &mut Context<'_>, until: Until) -> Poll<io::Result<()>> {
-        let mut state = self.state();
-        if let Some(why) = state.failed {
-            return Poll::Ready(Err(why.into()));
+    /// A caller that leaves while nobody reads leaves no waker behind.
+    async fn wait(&self, until: Until) -> io::Result<()> {
+        loop {
+            let (own, any) = (self.shared.progress.notified(), BACKLOG.progress.notified());
+            if !self.is(until)? {
+                own.await;
+            } else if until == Until::Room && !BACKLOG.has_room() {
+                any.await;
+            } else {
+                return Ok(());
+            }
         }
-        if state.is(until) {
-            return Poll::Ready(Ok(()));
+    }
+
+    /// Looks at this output alone, and not at the backlog.
+    fn is(&self, until: Until) -> io::Result<bool> {
+        let state = self.state();
+        match (state.failed, until) {
+            (Some(why), _) => Err(why.into()),
+            (None, Until::Room) => Ok(state.unwritten < BUFFER),
+            (None, Until::Written) => Ok(state.unwritten == 0),
+            (None, Until::Failed) => Ok(false),
         }
-        if !state.waiting.iter().any(|waker| waker.will_wake(cx.waker())) {
-            state.waiting.push(cx.waker().clone());
-        }
-        Poll::Pending
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         // Nothing that holds the lock can panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
-    fn is(&self, until: Until) -> bool {
-        match until {
-            Until::Room => self.unwritten < BUFFER,
-            Until::Written => self.unwritten == 0,
-            Until::Failed => false,
-        }
-    }
-}
+type Waiting = Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>;
 
 /// A guest's handle of its output.
-#[derive(Debug)]
 pub(super) struct StdWriter {
     output: StdOutput,
+    /// The way to `output`, if that gets whole lines.
+    lines: Option<Arc<Lines>>,
+    waiting: Option<(Until, Waiting)>,
+    /// Whether the guest was told that the stream is ready. That holds even if others have filled the backlog since.
+    has_turn: bool,
+    /// The bytes that the guest was promised for its next write.
+    permit: usize,
     /// Whether the guest has to wait until everything has been written before it writes again.
     flushing: bool,
     /// Whether output that nobody reads any longer is discarded without an error.
@@ -179,12 +250,28 @@ pub(super) struct StdWriter {
 }
 
 impl StdWriter {
-    pub(super) fn new(output: StdOutput, ignore_closed_pipe: bool) -> Self {
-        Self { output, flushing: false, ignore_closed_pipe }
+    pub(super) fn new(output: StdOutput, lines: Option<Arc<Lines>>, ignore_closed_pipe: bool) -> Self {
+        Self { output, lines, waiting: None, has_turn: false, permit: 0, flushing: false, ignore_closed_pipe }
     }
 
-    fn poll(&self, cx: &mut Context<'_>, until: Until) -> Poll<io::Result<()>> {
-        self.output.poll(cx, until).map(|answer| match answer {
+    fn send(&self, bytes: Bytes) -> io::Result<()> {
+        match &self.lines {
+            Some(lines) => lines.write(&bytes),
+            None => self.output.send(bytes),
+        }
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>, until: Until) -> Poll<io::Result<()>> {
+        let mut waiting: Waiting = match self.waiting.take() {
+            Some((awaited, waiting)) if awaited == until => waiting,
+            _ => {
+                let output = self.output.clone();
+                Box::pin(async move { output.wait(until).await })
+            }
+        };
+        let polled = waiting.as_mut().poll(cx);
+        self.waiting = polled.is_pending().then_some((until, waiting));
+        polled.map(|answer| match answer {
             Err(why) if self.ignores(why.kind()) => Ok(()),
             answer => answer,
         })
@@ -200,14 +287,14 @@ impl StdWriter {
 }
 
 impl AsyncWrite for StdWriter {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         std::task::ready!(self.poll(cx, Until::Room))?;
         let count = bytes.len().min(CHUNK);
-        let sent = self.output.send(Bytes::copy_from_slice(bytes.get(..count).unwrap_or(bytes)));
+        let sent = self.send(Bytes::copy_from_slice(bytes.get(..count).unwrap_or(bytes)));
         Poll::Ready(sent.map(|()| count))
     }
 
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll(cx, Until::Written)
     }
 
@@ -219,10 +306,13 @@ impl AsyncWrite for StdWriter {
 impl OutputStream for StdWriter {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
         // A guest that asks several handles for room before it writes to them gets more than there is, but not without end.
-        if self.output.state().unwritten > 4 * BUFFER {
-            return Err(StreamError::Trap(wasmtime::Error::msg("the guest wrote without asking for room")));
+        let overflows = self.output.state().unwritten > 4 * BUFFER;
+        let is_promised = bytes.len() <= std::mem::take(&mut self.permit);
+        let fits = BACKLOG.has_room() && (self.lines.is_none() || bytes.len() <= CHUNK);
+        if overflows || !(is_promised || fits) {
+            return Err(no_room());
         }
-        self.output.send(bytes).map_err(failed)
+        self.send(bytes).map_err(failed)
     }
 
     fn flush(&mut self) -> StreamResult<()> {
@@ -231,16 +321,18 @@ impl OutputStream for StdWriter {
     }
 
     fn check_write(&mut self) -> StreamResult<usize> {
-        let state = self.output.state();
-        match state.failed {
-            Some(why) if !self.ignores(why) => return Err(failed(why.into())),
-            None if !state.is(self.awaits()) => return Ok(0),
+        match self.output.is(self.awaits()) {
+            Err(why) if !self.ignores(why.kind()) => return Err(failed(why)),
+            Ok(is_ready) if !(is_ready && (self.has_turn || BACKLOG.has_room())) => return Ok(0),
             _ => {}
         }
-        drop(state);
-        self.flushing = false;
+        (self.flushing, self.has_turn, self.permit) = (false, false, CHUNK);
         Ok(CHUNK)
     }
+}
+
+pub(super) fn no_room() -> StreamError {
+    StreamError::Trap(wasmtime::Error::msg("the guest wrote without asking for room"))
 }
 
 /// The error for the guest. Guests know a closed pipe by one of its own.
@@ -252,7 +344,41 @@ fn failed(why: io::Error) -> StreamError {
 impl Pollable for StdWriter {
     async fn ready(&mut self) {
         // The guest learns of an error from `check_write`.
-        let until = self.awaits();
-        let _ = std::future::poll_fn(|cx| self.output.poll(cx, until)).await;
+        if self.flushing {
+            let _ = self.output.written().await;
+        }
+        self.has_turn = self.output.wait(Until::Room).await.is_ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn backlog_has_no_room_from_its_bound_on() {
+        let backlog = Backlog::new();
+        while backlog.has_room() {
+            backlog.add(1);
+        }
+        assert!(backlog.added.load(SeqCst) <= MAX_BACKLOG + CHUNK_OVERHEAD);
+        backlog.remove(1);
+        assert!(backlog.has_room());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn backlog_is_awaited_while_it_is_read_and_without_later_output() {
+        let backlog = Backlog::new();
+        (0..5).for_each(|_| backlog.add(1));
+        let mut drained = std::pin::pin!(backlog.drain());
+        for _ in 0..5 {
+            assert!(tokio::time::timeout(STALLED / 2, &mut drained).await.is_err());
+            backlog.add(1);
+            backlog.remove(1);
+        }
+        assert!(drained.now_or_never().is_some());
+        assert!(tokio::time::timeout(STALLED * 2, backlog.drain()).await.is_ok(), "nobody reads the rest");
     }
 }

@@ -2,6 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use tokio_util::sync::CancellationToken;
+
+use super::slots::SpareInstances;
+use crate::account::Holding;
+
 /// Instances `I` of builds `B`. An instance serves one call, so that it leaves nothing behind for the next.
 pub(super) struct Warm<B, I> {
     wanted: usize,
@@ -12,11 +17,13 @@ struct Instances<B, I> {
     ready: Vec<(Arc<B>, I)>,
     /// How many are being started.
     starting: usize,
+    /// Cancelled when the starts that are under way are no longer wanted.
+    unwanted: CancellationToken,
 }
 
 impl<B, I> Warm<B, I> {
     pub(super) fn new(wanted: usize) -> Self {
-        Self { wanted, instances: Mutex::new(Instances { ready: Vec::new(), starting: 0 }) }
+        Self { wanted, instances: Mutex::new(Instances { ready: Vec::new(), starting: 0, unwanted: CancellationToken::new() }) }
     }
 
     pub(super) fn wanted(&self) -> usize {
@@ -41,7 +48,30 @@ impl<B, I> Warm<B, I> {
         let mut instances = self.instances.lock().unwrap_or_else(PoisonError::into_inner);
         let missing = self.wanted.saturating_sub(instances.ready.len() + instances.starting);
         instances.starting += missing;
-        (0..missing).map(|_| Place { warm: Arc::clone(self), started: None }).collect()
+        (0..missing).map(|_| Place { warm: Arc::clone(self), started: None, unwanted: instances.unwanted.clone() }).collect()
+    }
+}
+
+impl<B: Send + Sync, I: Send> SpareInstances for Warm<B, I> {
+    fn give_way(&self) -> bool {
+        let mut instances = self.instances.lock().unwrap_or_else(PoisonError::into_inner);
+        let had_any = instances.ready.len() + instances.starting > 0;
+        if had_any {
+            std::mem::take(&mut instances.unwanted).cancel();
+            // Under the lock, so that another call that finds none here finds their slots free.
+            instances.ready.clear();
+        }
+        had_any
+    }
+}
+
+impl<B: Send + Sync, I: Send> Holding for Warm<B, I> {
+    fn close(&self) {
+        self.give_way();
+    }
+
+    fn release_idle(&self) {
+        self.give_way();
     }
 }
 
@@ -49,6 +79,7 @@ impl<B, I> Warm<B, I> {
 pub(super) struct Place<B, I> {
     warm: Arc<Warm<B, I>>,
     started: Option<(Arc<B>, I)>,
+    pub(super) unwanted: CancellationToken,
 }
 
 impl<B, I> Place<B, I> {
@@ -61,7 +92,7 @@ impl<B, I> Drop for Place<B, I> {
     fn drop(&mut self) {
         let mut instances = self.warm.instances.lock().unwrap_or_else(PoisonError::into_inner);
         instances.starting -= 1;
-        instances.ready.extend(self.started.take());
+        instances.ready.extend(self.started.take().filter(|_| !self.unwanted.is_cancelled()));
     }
 }
 

@@ -16,6 +16,7 @@ use crate::envelope::Digest;
 use crate::error::StageFault;
 use crate::glob::Glob;
 
+mod binding;
 pub mod builtin;
 #[cfg(feature = "component")]
 pub mod component;
@@ -64,6 +65,9 @@ pub trait Identity: fmt::Debug + Send + Sync + 'static {
 
     /// Returns the stage that the caches of this tenant use, which shares no data with that of any other:
     /// [`Caches::with_tenant`](crate::cache::Caches::with_tenant). `None`: this one, because it keeps nothing of a call.
+    ///
+    /// Two guests can have the same name. A stage that wraps a component has to call the component's `for_tenant` within this call,
+    /// and must not reuse the result for an equal name. The component then keeps such guests apart.
     fn for_tenant(&self, tenant: &str) -> Option<Arc<dyn Identity>> {
         let _ = tenant;
         None

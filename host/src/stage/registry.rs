@@ -5,7 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::builtin::{CborStage, DefaultIdentity, JsonStage, PostcardStage, ZlibStage};
-use super::{Compressor, Identity, Serializer};
+use super::{Compressor, Identity, Serializer, binding};
+use crate::account::Account;
 use crate::envelope::StageId;
 use crate::error::{Error, Invalid, StageKind};
 use crate::names::check_name;
@@ -90,12 +91,21 @@ impl Stages {
         }
     }
 
-    /// The same stages, as this tenant uses them.
+    /// The same stages, as the tenant with this account uses them. Native stages see only the name.
+    #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has accounts"))]
+    pub(crate) fn for_account(mut self, name: &str, account: &Arc<Account>) -> Self {
+        Arc::make_mut(&mut self.0).account = Some(Arc::clone(account));
+        self.for_tenant(name)
+    }
+
+    /// The same stages, as the tenant with this name uses them. They stay within their account.
     pub(crate) fn for_tenant(mut self, tenant: &str) -> Self {
         let tables = Arc::make_mut(&mut self.0);
-        tables.identities.replace(|stage| stage.for_tenant(tenant));
-        tables.serializers.replace(|stage| stage.for_tenant(tenant));
-        tables.compressors.replace(|stage| stage.for_tenant(tenant));
+        binding::within(tables.account.clone(), || {
+            tables.identities.replace(|stage| stage.for_tenant(tenant));
+            tables.serializers.replace(|stage| stage.for_tenant(tenant));
+            tables.compressors.replace(|stage| stage.for_tenant(tenant));
+        });
         self
     }
 
@@ -232,6 +242,7 @@ impl<T: ?Sized> fmt::Debug for Registered<T> {
 
 #[derive(Clone, Default)]
 struct StageTables {
+    account: Option<Arc<Account>>,
     identities: StageTable<dyn Identity>,
     serializers: StageTable<dyn Serializer>,
     compressors: StageTable<dyn Compressor>,

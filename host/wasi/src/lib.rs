@@ -11,11 +11,25 @@ use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 #[cfg(feature = "http")]
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpHooks, WasiHttpView};
 
+#[cfg(feature = "http")]
+pub use self::http::BODY_CHUNK;
+use self::usage::Usage;
+
+mod files;
+#[cfg(feature = "http")]
+mod http;
+mod usage;
+
 /// The data of a guest's store: its locks, caches and limits, and what belongs to the platform.
 ///
 /// Dropping it releases the locks that the guest still holds.
 pub struct Host {
     table: ResourceTable,
+    /// The table of a guest that has exceeded its limit. Its locks have to stay held for as long as it runs.
+    withdrawn: Option<ResourceTable>,
+    usage: Usage,
+    /// Without files and sockets, only calls of `wasi:http` can make large resources.
+    has_descriptors: bool,
     wasi: WasiCtx,
     state: Box<dyn RuntimeState>,
     #[cfg(feature = "http")]
@@ -26,6 +40,10 @@ pub struct Host {
 
 /// What the runtime keeps in a [`Host`]. A type parameter would move the compilation of WASI back to the runtime's crate.
 pub trait RuntimeState: Any + Send {
+    /// Takes note of the bytes that the guest's WASI resources use now, and returns whether they may. If not, the guest traps when it next
+    /// uses or creates any resource.
+    fn allow_resources(&mut self, bytes: u64) -> bool;
+
     /// Sends the guest's HTTP requests.
     #[cfg(feature = "http")]
     fn http_hooks(&mut self) -> &mut dyn WasiHttpHooks;
@@ -43,15 +61,33 @@ impl Host {
         });
         self.own.get_mut(at).and_then(|own| own.downcast_mut()).expect("it was found by its type")
     }
+
+    #[inline]
+    fn count_call(&mut self) {
+        if self.usage.count_call() {
+            self.measure();
+        }
+    }
+
+    fn measure(&mut self) {
+        if self.withdrawn.is_none() && !self.state.allow_resources(self.usage.measure(&mut self.table)) {
+            // A view cannot fail, and a call hook would slow down every call. An empty table without room makes the function fail.
+            self.withdrawn = Some(std::mem::take(&mut self.table));
+            self.table.set_max_capacity(0);
+        }
+    }
 }
 
 // The next functions are not methods, because `bellwether` exports `Host` with all its methods.
 
-/// Creates the data of a store.
+/// Creates the data of a store. `has_descriptors`: whether the guest may open files or sockets.
 #[must_use]
-pub fn new_host(table: ResourceTable, wasi: WasiCtx, state: Box<dyn RuntimeState>) -> Host {
+pub fn new_host(table: ResourceTable, wasi: WasiCtx, has_descriptors: bool, state: Box<dyn RuntimeState>) -> Host {
     Host {
         table,
+        withdrawn: None,
+        usage: Usage::default(),
+        has_descriptors,
         wasi,
         state,
         #[cfg(feature = "http")]
@@ -85,11 +121,19 @@ pub fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
         wasmtime_wasi_http::p2::add_only_http_to_linker_async(linker)?;
         wasmtime_wasi_http::p3::add_to_linker(linker)?;
     }
+    linker.allow_shadowing(true);
+    files::replace_in(linker)?;
+    #[cfg(feature = "http")]
+    http::replace_in(linker)?;
+    linker.allow_shadowing(false);
     Ok(())
 }
 
 impl WasiView for Host {
     fn ctx(&mut self) -> WasiCtxView<'_> {
+        if self.has_descriptors {
+            self.count_call();
+        }
         split(self).1
     }
 }
@@ -97,6 +141,7 @@ impl WasiView for Host {
 #[cfg(feature = "http")]
 impl WasiHttpView for Host {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
+        self.count_call();
         WasiHttpCtxView { ctx: &mut self.http, table: &mut self.table, hooks: self.state.http_hooks() }
     }
 }

@@ -9,3 +9,4 @@ mod plugins;
 mod stage_component;
 mod stage_entries;
 mod stage_replacement;
+mod tenants;

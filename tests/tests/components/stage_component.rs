@@ -243,16 +243,14 @@ async fn is_leaked(component: &StageComponent) -> bool {
 #[tokio::test]
 async fn stage_instance_never_serves_two_tenants() {
     assert!(!is_leaked(&load(limits())).await);
-    assert!(!is_leaked(&load(StageLimits { instances: 1, ..limits() })).await, "although both need the same slot");
+    assert!(!is_leaked(&load(StageLimits { instances: 1, ..limits() })).await, "with one instance each");
     assert!(is_leaked(&load(limits()).shared(true)).await, "that is why a shared stage has to be trusted");
 }
 
 #[tokio::test]
 async fn stage_keeps_an_instance_for_each_tenant() {
-    // With fewer slots than tenants, the instance that has been idle longest is replaced.
-    let enough = [("one", "1"), ("two", "1"), ("", "1"), ("one", "2"), ("two", "2"), ("", "2")];
-    let too_few = [("one", "1"), ("two", "1"), ("one", "2"), ("", "1"), ("one", "3"), ("two", "1")];
-    for (instances, expected) in [(3, enough), (2, too_few)] {
+    let expected = [("one", "1"), ("two", "1"), ("", "1"), ("one", "2"), ("two", "2"), ("", "2")];
+    for instances in [3, 2, 1] {
         let native = serializer(StageLimits { instances, ..limits() });
         for (tenant, calls) in expected {
             let stage = if tenant.is_empty() { native.clone() } else { native.for_tenant(tenant).unwrap() };

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::clock::after;
@@ -13,6 +14,9 @@ use crate::store::InvalidationListener;
 
 /// The approximate size of a copy besides its key and value, in bytes.
 const OVERHEAD: usize = 100;
+
+/// Among how many copies a search is short enough for an asynchronous task.
+const SHORT_SEARCH: u64 = 4_096;
 
 /// The copies of all caches, by the store's keys.
 pub(super) type Copies = moka::sync::Cache<String, CachedCopy>;
@@ -96,6 +100,19 @@ impl InvalidationState {
 
     pub(super) fn remove(&self, key: &str) {
         self.copies.invalidate(key);
+    }
+
+    /// Frees the memory of all its copies. They have to be invalid already, because this can end in the background.
+    pub(super) fn free_copies(&self) {
+        let (copies, number) = (self.copies.clone(), self.number);
+        let free = move || {
+            copies.iter().filter(|(_, copy)| copy.owner == number).for_each(|(key, _)| copies.invalidate(&*key));
+            copies.run_pending_tasks();
+        };
+        match Handle::try_current() {
+            Ok(runtime) if self.copies.entry_count() > SHORT_SEARCH => drop(runtime.spawn_blocking(free)),
+            _ => free(),
+        }
     }
 
     pub(super) fn remove_expired(&self, key: &str, now: Instant) {

@@ -6,6 +6,7 @@ use super::super::{CacheOptions, Caches};
 use super::*;
 use crate::envelope::StageId;
 use crate::store::memory::MemoryStore;
+use crate::store::unreliable::UnreliableStore;
 
 fn state() -> InvalidationState {
     InvalidationState::new(NearCaches::new(NearLimits::default()).copies, 0)
@@ -158,23 +159,16 @@ async fn near_cache_tracks_nothing_before_the_first_read() {
     }
 }
 
-/// A tracking that does nothing.
-#[derive(Debug)]
-struct Silent;
-
 #[test]
 fn near_copy_made_during_a_write_is_dropped() {
     let near_caches = NearCaches::new(NearLimits::default());
-    let formats = [StageId::CBOR, StageId::JSON].map(|serializer| (false, [serializer, StageId::NONE]));
+    let formats = [StageId::CBOR, StageId::JSON].map(|serializer| (false, [serializer, StageId::NONE], 0));
     let (now, until) = (Instant::now(), Instant::now() + Duration::from_mins(1));
     for (number, format) in formats.into_iter().enumerate() {
         // First without any near cache, then with one.
         let writing = near_caches.invalidate("cache:", ["cache:a"].into_iter());
         assert_eq!(writing.keys.is_some(), number > 0);
-        let state = Arc::new(InvalidationState::new(near_caches.copies.clone(), number as u64));
-        let tracking = Mutex::new(Some(Tracking::new(Box::new(Silent))));
-        let near = NearCache { key_prefix: "cache:".to_owned(), format, state, max_age: Duration::from_mins(1), tracking };
-        let near = near_caches.opened.caches[number].get_or_init(|| Arc::new(near));
+        let near = near_caches.open("cache:", format, &UnreliableStore::default(), None).unwrap();
         near.state.trust();
         let token = near.state.begin_read("cache:a", now).unwrap();
         near.state.insert("cache:a", &value(1), token, until);

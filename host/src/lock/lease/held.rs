@@ -17,6 +17,7 @@ use crate::error::{Error, Invalid, LossReason, NotHeld, Unavailable, Unavailable
 use crate::fallback::Fallback;
 use crate::lock::background::PendingRelease;
 use crate::lock::class::EndNotice;
+use crate::lock::owner::Owner;
 use crate::lock::quorum::{ConfirmTarget, Quorum, confirm, confirm_deadline, route};
 use crate::lock::wait_queue::TokenInUse;
 use crate::lock::{Lock, Shared, metrics};
@@ -30,6 +31,7 @@ const LATE_GRANT: Duration = Duration::from_secs(10);
 pub(in crate::lock) struct HeldState {
     pub(in crate::lock) shared: Arc<Shared>,
     pub(in crate::lock) lock: Arc<LockKeys>,
+    pub(in crate::lock) owner: Owner,
     pub(in crate::lock) token: Token,
     pub(in crate::lock) fence: u64,
     pub(in crate::lock) runtime: Handle,
@@ -76,12 +78,14 @@ impl HeldState {
         let held = Arc::new(Self {
             shared: Arc::clone(&lock.shared),
             lock: Arc::clone(&lock.keys),
+            owner: lock.owner.clone(),
             token,
             fence,
             runtime,
             changed: Notify::new(),
             span: tracing::debug_span!(
                 "hold",
+                tenant = lock.owner.label(),
                 lock = lock.name(),
                 "type" = labels.lock_type(),
                 access = labels.access(),
@@ -202,7 +206,7 @@ impl HeldState {
         if ends <= known {
             return Ok(status);
         }
-        let target = ConfirmTarget { store, lock: &self.lock, quorum: Some(quorum), route };
+        let target = ConfirmTarget { tenant: self.owner.label(), store, lock: &self.lock, quorum: Some(quorum), route };
         let confirmed = confirm(target, &self.token, ends, confirm_deadline(Wait::None, None, known, now)).await;
         let mut state = self.state();
         state.tries_shared_path = confirmed != Ok(true) && !state.tries_shared_path;
@@ -346,7 +350,7 @@ impl HeldState {
     pub(in crate::lock) fn notify_class_at_end(self: &Arc<Self>, notice: EndNotice) {
         let mut state = self.state();
         if let Some(why) = state.lost {
-            self.shared.background.spawn(notice.send(why), &self.runtime);
+            self.shared.background.spawn(notice.send(why), &self.owner, &self.runtime);
             return;
         }
         state.end_notices.push(notice);
@@ -421,7 +425,7 @@ impl HeldState {
         let until = PendingRelease::until(state.lease.length(), state.lease.ends(), now);
         let (lock, token) = (Arc::clone(&self.lock), self.token.clone());
         let pending = PendingRelease { lock, token, withdraws: None, until, may_arrive_late: false };
-        self.shared.background.release(pending, &self.runtime);
+        self.shared.background.release(pending, &self.owner, &self.runtime);
     }
 
     fn mark_lost(&self, state: &mut State, why: LossReason) {
@@ -443,7 +447,7 @@ impl HeldState {
         metrics::held(self.labels, self.acquired_at.elapsed());
         metrics::lost(why);
         for notice in state.end_notices.drain(..) {
-            self.shared.background.spawn(notice.send(why), &self.runtime);
+            self.shared.background.spawn(notice.send(why), &self.owner, &self.runtime);
         }
         let (lock, fence) = (self.lock.name(), self.fence);
         match why {
@@ -451,7 +455,7 @@ impl HeldState {
             _ => {
                 let (why, now) = (LossReport::new(why, state.renewal_failures.as_ref()), Instant::now());
                 let without_answer = state.renewal_failures.as_ref().map(|failures| failures.duration(now));
-                tracing::warn!(parent: &self.span, lock, fence, %why, ?without_answer, "lost");
+                tracing::warn!(parent: &self.span, tenant = self.owner.label(), lock, fence, %why, ?without_answer, "lost");
             }
         }
     }

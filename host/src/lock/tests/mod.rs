@@ -25,6 +25,7 @@ mod quorum;
 mod reasons;
 mod shared;
 mod spans;
+mod tenants;
 mod watchdog;
 
 const SECOND: Duration = Duration::from_secs(1);

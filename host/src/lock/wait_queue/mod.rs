@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use self::queue::{HandoffOffer, NewWaiter, WaitQueue, WaiterId};
 use self::queue_task::{QueueTaskEnd, run_queue};
 use super::options::ValidatedOptions;
+use super::owner::Owner;
 use super::wait_reason::WaitReason;
 use crate::backoff::random;
 use crate::error::Error;
@@ -116,6 +117,7 @@ impl WaitQueues {
         request: AcquireRequest,
         queueing: QueueMode,
         options: &ValidatedOptions,
+        owner: &Owner,
         runtime: &Handle,
     ) -> WaiterHandle {
         let (reply, wakeup) = oneshot::channel();
@@ -132,7 +134,7 @@ impl WaitQueues {
         ServedQueue::wake_waiter(woken);
         if needs_task {
             // Not under the mutex: a runtime that has shut down drops the task at once, and that locks the mutex.
-            runtime.spawn(run_queue(QueueTaskEnd::new(self.clone(), lock.clone())));
+            runtime.spawn(run_queue(QueueTaskEnd::new(self.clone(), lock.clone()), owner.clone()));
         }
         WaiterHandle { queues: self.clone(), lock: lock.clone(), id, wakeup }
     }

@@ -15,6 +15,7 @@ use crate::fallback::Fallback;
 use crate::lock::acquire::may_pass;
 use crate::lock::background::release_unclaimed_grant;
 use crate::lock::metrics;
+use crate::lock::owner::Owner;
 use crate::names::LockKeys;
 use crate::store::{Attempt, Notification, Token, Watch};
 
@@ -24,8 +25,8 @@ const LINGER: Duration = Duration::from_secs(1);
 /// How long to wait before the next attempt to listen for grants.
 const LISTEN_RETRY: Duration = Duration::from_secs(1);
 
-/// Serves the queue of a lock until there have been no waiters for a while.
-pub(super) async fn run_queue(mut ending: QueueTaskEnd) {
+/// Serves the queue of a lock until there have been no waiters for a while. Logs name the `owner` of the first one.
+pub(super) async fn run_queue(mut ending: QueueTaskEnd, owner: Owner) {
     let (queues, lock) = (ending.queues.clone(), ending.lock.clone());
     let Some(changed) = queues.with(&lock, |served| served.task.clone()) else { return };
     let (mut watch, mut listen_from) = (None, Instant::now());
@@ -71,7 +72,7 @@ pub(super) async fn run_queue(mut ending: QueueTaskEnd) {
                 if let Notification::Granted { token, .. } = &notification
                     && !is_in_use(token)
                 {
-                    tokio::spawn(release_unclaimed_grant(queues.clone(), lock.clone(), token.clone()));
+                    tokio::spawn(release_unclaimed_grant(queues.clone(), lock.clone(), token.clone(), owner.clone()));
                 }
                 let woken = queues.with(&lock, |served| served.queue.on_notification(notification, Instant::now()));
                 if matches!(woken, Some((_, Wakeup::Granted { .. }))) {
@@ -84,7 +85,7 @@ pub(super) async fn run_queue(mut ending: QueueTaskEnd) {
                     let token = queues.with(&lock, |served| served.queue.expects_notification(id));
                     polled.0.extend(token.map(|token| (token, Instant::now())));
                 }
-                record_answer(&queues, &lock, id, sent, answer);
+                record_answer(&queues, &lock, &owner, id, sent, answer);
             }
             Some(listened) = OptionFuture::from(listening.as_mut()) => {
                 listening = None;
@@ -129,14 +130,21 @@ async fn next_notification(watch: Option<&mut Watch>) -> Notification {
     }
 }
 
-fn record_answer(queues: &WaitQueues, lock: &LockKeys, id: WaiterId, sent: Instant, answer: Result<Attempt, Error>) {
+fn record_answer(
+    queues: &WaitQueues,
+    lock: &LockKeys,
+    owner: &Owner,
+    id: WaiterId,
+    sent: Instant,
+    answer: Result<Attempt, Error>,
+) {
     let now = Instant::now();
     ServedQueue::wake_waiter(queues.with(lock, |served| match answer {
         Ok(answer) => served.queue.on_answer(id, answer, sent, now),
         Err(error) => {
             let may_pass = may_pass(&error);
             if may_pass && served.queue.last_error().is_none() {
-                tracing::warn!(lock = lock.name(), %error, "cannot be acquired yet, will retry");
+                tracing::warn!(tenant = owner.label(), lock = lock.name(), %error, "cannot be acquired yet, will retry");
             }
             served.queue.on_failure(id, error, may_pass, now, random())
         }

@@ -13,6 +13,7 @@ use http_body_util::Full;
 use tokio::task::JoinHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use crate::account::Account;
 use crate::runtime::GuestError;
 
 /// The body of a request, which ends with an error when it exceeds its limit.
@@ -62,11 +63,17 @@ pub(super) struct Handler {
     rest: Duration,
     /// Whether it has failed.
     broken: Arc<AtomicBool>,
+    account: Arc<Account>,
 }
 
 impl Handler {
-    pub(super) fn new(task: JoinHandle<Result<(), GuestError>>, rest: Duration, broken: Arc<AtomicBool>) -> Self {
-        Self { task: Some(task), rest, broken }
+    pub(super) fn new(
+        task: JoinHandle<Result<(), GuestError>>,
+        rest: Duration,
+        broken: Arc<AtomicBool>,
+        account: Arc<Account>,
+    ) -> Self {
+        Self { task: Some(task), rest, broken, account }
     }
 
     /// Waits for its end. `None` if it was ended from outside.
@@ -143,7 +150,9 @@ impl Body for ResponseBody {
                         let size = frame.data_ref().map_or(0, |data| data.len() as u64);
                         *left = left.map(|left| left.saturating_sub(size));
                     }
-                    Some(Err(why)) => tracing::warn!("the response of a guest broke off: {why}"),
+                    Some(Err(why)) => {
+                        tracing::warn!(tenant = handler.account.label(), "the response of a guest broke off: {why}");
+                    }
                 }
                 Poll::Ready(frame)
             }

@@ -19,8 +19,8 @@
 use std::convert::Infallible;
 use std::error::Error as StdError;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -32,19 +32,21 @@ use http_body::Body;
 use http_body_util::{BodyExt as _, Full};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
+use tracing::Instrument as _;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{AsContextMut as _, Store};
 use wasmtime_wasi::I32Exit;
 use wasmtime_wasi_http::handler::{Prepared as Handling, ProxyPre};
 use wasmtime_wasi_http::{WasiBody, WasiHttpView as _, p2, p3};
 
-use super::code::Wasm;
+use super::code::{Build, Code, Wasm};
 use super::error::GuestError;
-use super::loaded::{Loaded, Prepared};
+use super::loaded::Loaded;
 use super::policy::GuestPolicy;
 use super::run::GuestRun;
 use super::state::{GuestState, Host};
-use super::{Inner, Runtime, accepted, check};
+use super::tenant::held::Held;
+use super::{Runtime, Tenant, accepted, check};
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
 
@@ -54,6 +56,9 @@ mod outgoing;
 pub use body::ResponseBody;
 use body::{Handler, LimitedBody};
 pub(super) use outgoing::{HttpClient, Outgoing};
+
+/// How long a handler that responded with an error gets to end.
+const ENDING: Duration = Duration::from_secs(2);
 
 /// The limits of an [`HttpGuest`], in addition to those of its policy.
 ///
@@ -119,7 +124,7 @@ impl HttpLimits {
 #[derive(Clone)]
 pub struct HttpGuest {
     loaded: Loaded,
-    component: Arc<RwLock<Arc<ProxyPre<Host>>>>,
+    build: Arc<Held<Arc<Build<ProxyPre<Host>>>>>,
     settings: GuestRun,
     limits: HttpLimits,
     turns: Arc<Semaphore>,
@@ -132,16 +137,33 @@ impl Runtime {
     /// As [`Runtime::load`], and if the component exports no handler.
     pub fn load_http(&self, wasm: impl Into<Wasm>) -> Result<HttpGuest, Error> {
         let wasm = wasm.into();
-        let component = Arc::new(RwLock::new(Arc::new(compile(&self.inner, &wasm)?)));
-        let loaded = Loaded::new(Arc::clone(&self.inner), &wasm)?;
-        let (settings, limits) = (GuestRun::default(), HttpLimits::default());
-        let turns = Arc::new(Semaphore::new(limits.concurrency));
-        Ok(HttpGuest { loaded, component, settings, limits, turns })
+        HttpGuest::load(Loaded::own_tenant(&self.inner, &wasm)?, &wasm)
+    }
+}
+
+impl Tenant {
+    /// [`Runtime::load_http`] for this tenant, without blocking the thread. Equal components share their compiled code,
+    /// and each load can be replaced by itself.
+    ///
+    /// # Errors
+    /// As that function, and [`Error::Denied`] if the tenant was removed.
+    pub async fn load_http(&self, wasm: impl Into<Wasm>) -> Result<HttpGuest, Error> {
+        let (tenant, wasm) = (self.clone(), wasm.into());
+        self.loading(move || HttpGuest::load(tenant, &wasm)).await
     }
 }
 
 impl HttpGuest {
-    /// The same handler with a policy of its own, in place of the runtime's. Both share the code.
+    fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
+        let loaded = Loaded::new(tenant, "http", &wasm.name());
+        let build = Held::new(loaded.account(), compile(loaded.code(), wasm)?);
+        let (settings, limits) = (GuestRun::default(), HttpLimits::default());
+        let turns = Arc::new(Semaphore::new(limits.concurrency));
+        Ok(Self { loaded, build, settings, limits, turns })
+    }
+
+    /// The same handler with a policy of its own, in place of the runtime's. Both share the code, also after `replace`.
+    /// One that a [`Tenant`] has loaded keeps that tenant's prefix and quotas.
     ///
     /// # Errors
     /// [`Error::Invalid`] or [`Error::Limit`] for a prefix that cannot be used.
@@ -178,9 +200,16 @@ impl HttpGuest {
     /// # Errors
     /// As [`Runtime::load_http`]. The handler is then unchanged.
     pub fn replace(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        let component = compile(&self.loaded.runtime, &wasm.into())?;
-        *self.component.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(component);
-        Ok(())
+        Ok(self.build.put(compile(self.loaded.code(), &wasm.into())?)?)
+    }
+
+    /// [`HttpGuest::replace`] without blocking the thread. If the future is dropped, the former build stays.
+    ///
+    /// # Errors
+    /// As [`HttpGuest::replace`].
+    pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
+        let (this, wasm) = (self.clone(), wasm.into());
+        Ok(self.build.put(self.loaded.tenant.loading(move || compile(this.loaded.code(), &wasm)).await?)?)
     }
 
     /// Handles a request. Its URI or its `Host` says for which host it is.
@@ -189,18 +218,22 @@ impl HttpGuest {
     /// handler takes too long, and 500 if it fails; the log has the reasons. If it fails after its response has begun, the body ends with an
     /// error. Dropping the future or the body ends the handler.
     ///
-    /// If the handler failed, the response has the [`GuestError`] in its extensions.
+    /// A spent quota of the tenant gives 429 with `Retry-After`, and a removed tenant or a shutdown 503.
+    ///
+    /// In these cases, and if the handler failed, the response has the [`GuestError`] in its extensions.
     pub async fn handle<B>(&self, request: Request<B>) -> Response<ResponseBody>
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
-        match self.answer(request).await {
-            Ok(response) => response,
-            Err(refusal) => {
-                tracing::warn!(guest = self.name(), status = refusal.status.as_u16(), "{}", refusal.why);
-                refusal.into_response()
-            }
-        }
+        let (tenant, guest) = (self.loaded.account().label(), self.name());
+        let span =
+            tracing::debug_span!("http", tenant, guest, method = request.method().as_str(), status = tracing::field::Empty);
+        let response = self.answer(request).instrument(span.clone()).await.unwrap_or_else(|refusal| {
+            tracing::warn!(tenant, guest, status = refusal.status.as_u16(), "{}", refusal.why);
+            refusal.into_response()
+        });
+        span.record("status", response.status().as_u16());
+        response
     }
 
     /// Waits until no request is handled any more.
@@ -227,12 +260,16 @@ impl HttpGuest {
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
         };
         let (head, response) = oneshot::channel();
-        let mut handler = self.spawn(request, head, turn)?;
+        let mut handler = self.spawn(request, head, turn).await.map_err(|why| failed(&why))?;
         let response = match timeout(self.limits.response, response).await {
             // Whatever the handler made of a part of the body.
             Ok(_) if body_excess.load(Relaxed) => return Err(too_large(max)),
             Ok(Ok(Ok(response))) => response,
-            Ok(Ok(Err(why))) => return Err(failed(&GuestError::trapped(self.name(), &why))),
+            // Wasmtime also sends an error for a handler of WASI 0.2 that is ending. Its own error says more.
+            Ok(Ok(Err(why))) => {
+                let own = timeout(ENDING, handler.end()).await.ok().flatten().and_then(Result::err);
+                return Err(failed(&own.unwrap_or_else(|| GuestError::of_trap(self.name(), &why, None, ""))));
+            }
             // The handler has ended. Its own error says more.
             Ok(Err(oneshot::Canceled)) => {
                 return Err(match handler.end().await {
@@ -249,19 +286,21 @@ impl HttpGuest {
     }
 
     /// Starts the handler on a task of its own, which goes on while the client reads.
-    fn spawn(&self, request: Request<WasiBody>, head: Head, turn: OwnedSemaphorePermit) -> Result<Handler, Refusal> {
-        let prepared = self.loaded.prepare(self.settings.clone()).map_err(|why| failed(&why))?;
-        let Prepared { mut store, outputs, limits } = prepared;
-        let component = Arc::clone(&self.component.read().unwrap_or_else(PoisonError::into_inner));
+    async fn spawn(&self, request: Request<WasiBody>, head: Head, turn: OwnedSemaphorePermit) -> Result<Handler, GuestError> {
+        let (tenant_turn, deadline) = (self.loaded.admit().await?, self.loaded.deadline(&self.settings));
+        let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
+        let prepared = self.loaded.prepare(self.settings.clone()).await?;
         let loaded = self.loaded.clone();
         let broken = Arc::<AtomicBool>::default();
         let breaks = Arc::clone(&broken);
         let running = async move {
+            // The block has to own the slot too, and not only the store.
+            let mut prepared = prepared;
+            let store = &mut prepared.store;
             // Dropped before the store, however this ends.
             let breaking = SetOnDrop(Some(breaks));
-            let _ticking = loaded.runtime.code.ticker.keep_ticking();
-            let _outputs = outputs;
-            let end = match handle(&mut store, &component, request, head).await {
+            let _ticking = loaded.code().ticker.keep_ticking();
+            let end = match handle(store, &build.exports, request, head).await {
                 // A program that ends like this has said everything.
                 Err(why) if matches!(why.downcast_ref(), Some(I32Exit(0))) => Ok(()),
                 end => end,
@@ -278,14 +317,14 @@ impl HttpGuest {
                     "a handler failed. The last error that it got from a lock or cache is: {why}"
                 );
             }
-            end.map_err(|why| loaded.error(store.data(), limits.memory, &why, true))
+            end.map_err(|why| loaded.error(store.data(), &why, true))
         };
         let loaded = self.loaded.clone();
-        let task = tokio::spawn(async move {
+        let task = async move {
             let _turn = turn;
-            loaded.run(limits.deadline, Box::pin(running)).await
-        });
-        Ok(Handler::new(task, self.limits.response, broken))
+            loaded.run(tenant_turn, deadline, Box::pin(running)).await
+        };
+        Ok(Handler::new(tokio::spawn(task.in_current_span()), self.limits.response, broken, Arc::clone(self.loaded.account())))
     }
 }
 
@@ -325,11 +364,11 @@ async fn handle(
     store.run_concurrent(handling).await.flatten()
 }
 
-fn compile(runtime: &Inner, wasm: &Wasm) -> Result<ProxyPre<Host>, Error> {
+fn compile(code: &Code, wasm: &Wasm) -> Result<Arc<Build<ProxyPre<Host>>>, Error> {
     let wasm = Wasm::named(wasm.name(), wasm.read()?);
     let refusal = accepted::unknown_imports(&ComponentInfo::read(wasm.clone())?);
     refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
-    runtime.code.compile(&wasm, |component| handler(component, runtime.code.linker()))
+    code.compile(&wasm, |component| handler(component, code.linker()))
 }
 
 /// Finds the handler of a component. An error says why it has none.
@@ -373,6 +412,8 @@ fn too_large(max: u64) -> Refusal {
 fn failed(why: &GuestError) -> Refusal {
     let status = match why {
         GuestError::Deadline { .. } => StatusCode::GATEWAY_TIMEOUT,
+        GuestError::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
+        GuestError::Closed { .. } => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
     Refusal { error: Some(why.clone()), ..Refusal::new(status, why.to_string()) }
@@ -396,6 +437,10 @@ impl Refusal {
         let text = self.status.canonical_reason().unwrap_or_default();
         let mut response = Response::new(ResponseBody::of_host(Full::from(format!("{text}\n"))));
         *response.status_mut() = self.status;
+        if let Some(GuestError::Quota { quota, .. }) = &self.error {
+            let seconds = quota.renews_in.unwrap_or_default().as_secs().saturating_add(1);
+            response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+        }
         if let Some(error) = self.error {
             response.extensions_mut().insert(error);
         }

@@ -8,19 +8,19 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use futures_util::future::Either;
 
-use super::stage_component::Stage;
+use super::instance::Blueprint;
 use crate::envelope::Digest;
 
 /// A loaded component, with the name of its format.
 #[derive(Debug)]
 pub(super) struct Build {
-    pub(super) stage: Arc<Stage>,
+    pub(super) stage: Arc<Blueprint>,
     pub(super) format: Digest,
 }
 
-/// The present build of a component. All stages that were taken from one [`super::StageComponent`] share it.
+/// The present build of a component, until it is removed. All stages that were taken from one [`super::StageComponent`] share it.
 #[derive(Debug)]
-pub(super) struct Builds(RwLock<Arc<Build>>);
+pub(super) struct Builds(RwLock<Option<Arc<Build>>>);
 
 /// The builds that an operation uses.
 type Used = RefCell<Vec<(Arc<Builds>, Arc<Build>)>>;
@@ -30,30 +30,30 @@ tokio::task_local! {
 }
 
 impl Builds {
-    pub(super) fn new(build: Arc<Build>) -> Arc<Self> {
+    pub(super) fn new(build: Option<Arc<Build>>) -> Arc<Self> {
         Arc::new(Self(RwLock::new(build)))
     }
 
     /// The build for a call: the one that the operation uses already, or else the present one.
-    pub(super) fn of_operation(self: &Arc<Self>) -> Arc<Build> {
+    pub(super) fn of_operation(self: &Arc<Self>) -> Option<Arc<Build>> {
         let of_operation = USED.try_with(|used| {
             let mut used = used.borrow_mut();
             if let Some((_, build)) = used.iter().find(|(builds, _)| Arc::ptr_eq(builds, self)) {
-                return Arc::clone(build);
+                return Some(Arc::clone(build));
             }
-            let build = self.present();
+            let build = self.present()?;
             used.push((Arc::clone(self), Arc::clone(&build)));
-            build
+            Some(build)
         });
         of_operation.unwrap_or_else(|_| self.present())
     }
 
-    pub(super) fn present(&self) -> Arc<Build> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+    pub(super) fn present(&self) -> Option<Arc<Build>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Lets all operations that begin from now on use another build.
-    pub(super) fn replace(&self, build: Arc<Build>) {
+    pub(super) fn replace(&self, build: Option<Arc<Build>>) {
         let old = std::mem::replace(&mut *self.0.write().unwrap_or_else(PoisonError::into_inner), build);
         // Instances can take a while to end, so this is done without the lock.
         drop(old);
@@ -76,7 +76,7 @@ pub(crate) fn use_present_builds() -> bool {
     let forget = |used: &Used| {
         let mut used = used.borrow_mut();
         let before = used.len();
-        used.retain(|(builds, build)| Arc::ptr_eq(&builds.present(), build));
+        used.retain(|(builds, build)| builds.present().is_some_and(|present| Arc::ptr_eq(&present, build)));
         used.len() < before
     };
     USED.try_with(forget).unwrap_or(false)

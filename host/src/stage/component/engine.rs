@@ -1,21 +1,21 @@
 //! Compiles and loads stages, on an engine that all stages of a program share.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use wasmtime::component::Component;
 use wasmtime::{Cache, Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
+use super::code::Code;
 use super::code_cache::CodeCache;
 use super::epoch_ticker::EpochTicker;
-use super::exports::Exports;
 use super::instance::Blueprint;
-use super::pool::Pool;
-use super::sandbox::{self, Unlinked};
-use super::stage_component::Stage;
+use super::kept::Kept;
+use super::threads::Threads;
 use super::trial::{CompileLimits, Target, compile_within};
-use super::{StageComponent, StageLimits, accepted};
+use super::{SharedCode, StageComponent, StageLimits, accepted};
+use crate::account::Account;
 use crate::clock::MAX_TIME;
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid, StageFault};
@@ -23,13 +23,17 @@ use crate::error::{Error, Invalid, StageFault};
 /// The most table elements in a reserved slot. Instances of a component with larger tables use no reserved slots.
 const TABLE: usize = 20_000;
 
+/// The number of copy-on-write images from which the stages of tenants get none, because each takes a file descriptor. Their data is
+/// copied into each instance instead.
+const MAX_IMAGES: usize = 128;
+
 /// The settings of a [`StageEngine`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StageEngineOptions {
     /// Where compiled code is kept between starts. In the user's cache directory by default.
     pub code_cache: CodeCache,
-    /// The number of instances, of all stages together, for which address space is reserved. They start several times as fast. Each
-    /// reservation takes some 4 GiB of addresses, and no memory. 256 by default, 0 for none.
+    /// The number of instances, of all [fresh](StageLimits::fresh) stages together, for which address space is reserved. They start
+    /// several times as fast as further ones. Each reservation takes some 4 GiB of addresses, and no memory. 256 by default, 0 for none.
     pub reserved: u32,
 }
 
@@ -54,15 +58,22 @@ impl StageEngine {
     /// [`Invalid::Config`] if the code cache's directory cannot be used, or this machine cannot run WebAssembly.
     pub fn new(options: &StageEngineOptions) -> Result<Self, Error> {
         let cache = options.code_cache.open()?;
-        let mut config = config();
-        config.cache(cache.clone());
-        let on_demand = Engine::new(&config).map_err(|error| unusable(&format!("{error:#}")))?;
-        let pooling = pooling(&mut config, options.reserved);
-        let engines = pooling.iter().chain([&on_demand]).cloned().collect();
-        let ticker = EpochTicker::start("bellwether-epoch", engines)
+        let (mapping, copying) = (on_demand(cache.clone(), true)?, on_demand(cache.clone(), false)?);
+        let ticker = EpochTicker::start("bellwether-epoch", vec![mapping.clone(), copying.clone()])
             .map_err(|error| unusable(&format!("no thread could be started: {error}")))?;
-        let left = AtomicU32::new(if pooling.is_some() { options.reserved } else { 0 });
-        let shared = Arc::new(Shared { on_demand, pooling, left, ticker, cache, options: options.clone() });
+        let shared = Arc::new(Shared {
+            mapping,
+            copying,
+            pooling: OnceLock::new(),
+            code: SharedCode::default(),
+            pooled_code: SharedCode::default(),
+            images: Arc::default(),
+            kept: Arc::default(),
+            threads: Threads::new(),
+            ticker,
+            cache,
+            options: options.clone(),
+        });
         Ok(Self { shared, compile_limits: CompileLimits::default() })
     }
 
@@ -73,7 +84,8 @@ impl StageEngine {
         self
     }
 
-    /// Compiles a component, or takes its code from the code cache, and starts a first instance. `name` is its name in messages.
+    /// Compiles a component, or takes its code from the code cache, and checks that it starts. `name` is its name in messages.
+    /// Stages with equal bytes share their code.
     ///
     /// Compiling blocks the thread: 50 ms for a small Rust component, seconds for one that contains an interpreter.
     ///
@@ -81,7 +93,7 @@ impl StageEngine {
     /// [`Invalid::Component`] if the bytes are not a component, or if it imports what stages cannot import, exports no stage, or does not
     /// start. [`Invalid::Config`] for limits under which no call can succeed.
     pub fn load(&self, name: &str, wasm: &[u8], limits: StageLimits) -> Result<StageComponent, Error> {
-        Ok(StageComponent::new(load(&self.shared, name, wasm, limits, &self.compile_limits)?, wasm))
+        self.load_for(None, name, wasm, limits)
     }
 
     /// The number of components whose code was found in the code cache since this engine was created.
@@ -89,56 +101,91 @@ impl StageEngine {
     pub fn code_cache_hits(&self) -> usize {
         self.shared.cache.as_ref().map_or(0, Cache::cache_hits)
     }
+
+    /// [`StageEngine::load`] for a stage that can belong to one tenant.
+    pub(crate) fn load_for(
+        &self,
+        owner: Option<&Arc<Account>>,
+        name: &str,
+        wasm: &[u8],
+        limits: StageLimits,
+    ) -> Result<StageComponent, Error> {
+        let unusable = |why: String| Error::from(Invalid::Component { name: name.to_owned(), why });
+        check(name, &limits)?;
+        owner.map_or(Ok(()), |owner| owner.check_processor_time())?;
+        let shared = &self.shared;
+        let engine = if owner.is_none() || shared.images.load(Relaxed) < MAX_IMAGES { &shared.mapping } else { &shared.copying };
+        let code = shared.code.get_or_compile(wasm, || self.compile(engine, name, wasm)).map_err(unusable)?;
+        let pooled = (limits.fresh && code.has_images()).then(|| self.pooled_code(name, wasm)).flatten();
+        let blueprint = Blueprint::new(name, code, pooled, limits, shared);
+        let start = || blueprint.start(owner, false).map(drop);
+        owner.map_or_else(start, |owner| owner.measure(start)).map_err(|fault| match fault {
+            StageFault::Quota(quota) => quota.into(),
+            StageFault::Closed(why) => why.into(),
+            StageFault::Start(why) => unusable(format!("does not start: {why}")),
+            fault => unusable(format!("does not start: {fault}")),
+        })?;
+        Ok(StageComponent::new(blueprint, wasm, owner))
+    }
+
+    /// The code for reserved slots, if there are any and the component fits them. The code cache has it by now, because the way
+    /// in which instances are allocated does not change it.
+    fn pooled_code(&self, name: &str, wasm: &[u8]) -> Option<Arc<Code>> {
+        let Shared { cache, options, ticker, .. } = &*self.shared;
+        let reserve = || pooling(&mut config(cache.clone()), options.reserved).inspect(|engine| ticker.add(engine));
+        let engine = self.shared.pooling.get_or_init(reserve).as_ref()?;
+        let code = self.shared.pooled_code.get_or_compile(wasm, || self.compile(engine, name, wasm));
+        code.inspect_err(|why| tracing::debug!(stage = name, "a stage has no reserved address space, where it {why}")).ok()
+    }
+
+    fn compile(&self, engine: &Engine, name: &str, wasm: &[u8]) -> Result<Code, String> {
+        accepted::refusal(&ComponentInfo::parse(wasm)?).map_or(Ok(()), Err)?;
+        let (target, engine) = (Target::Stage { has_images: engine.get_memory_init_cow() }, engine.clone());
+        let code_cache = &self.shared.options.code_cache;
+        let component =
+            compile_within(&self.compile_limits, name, wasm, target, code_cache, move |wasm| compile(&engine, wasm))??;
+        Code::link(&component, &self.shared.images)
+    }
 }
 
 /// The state that all stages of an engine share.
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) on_demand: Engine,
-    pub(super) pooling: Option<Engine>,
-    /// The number of free reserved slots.
-    left: AtomicU32,
+    /// Maps the data of a component into its instances.
+    mapping: Engine,
+    /// Copies it: see [`MAX_IMAGES`].
+    copying: Engine,
+    /// Has the reserved slots, from the first fresh stage on. Other stages would fill them with idle instances.
+    pooling: OnceLock<Option<Engine>>,
+    code: SharedCode<Code>,
+    pooled_code: SharedCode<Code>,
+    images: Arc<AtomicUsize>,
+    pub(super) kept: Arc<Kept>,
+    pub(super) threads: Threads,
     pub(super) ticker: EpochTicker,
     cache: Option<Cache>,
     options: StageEngineOptions,
-}
-
-impl Shared {
-    /// Takes reserved slots for a stage, if `count` are free.
-    fn take_slots(self: &Arc<Self>, count: u32) -> Option<ReservedSlots> {
-        self.left
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(count))
-            .is_ok()
-            .then(|| ReservedSlots { shared: Arc::clone(self), count })
-    }
-}
-
-/// Reserved slots of one stage, until this is dropped.
-#[derive(Debug)]
-pub(super) struct ReservedSlots {
-    shared: Arc<Shared>,
-    count: u32,
-}
-
-impl Drop for ReservedSlots {
-    fn drop(&mut self) {
-        self.shared.left.fetch_add(self.count, Ordering::AcqRel);
-    }
 }
 
 fn unusable(why: &str) -> Error {
     Invalid::Config { what: "the stage engine".to_owned(), why: why.to_owned() }.into()
 }
 
-/// The common settings of both engines. Floating-point results are deterministic, so that an entry has the same name on all machines.
-fn config() -> Config {
+/// The common settings of all engines. Floating-point results are deterministic, so that an entry has the same name on all machines.
+fn config(cache: Option<Cache>) -> Config {
     let mut config = Config::new();
     config
+        .cache(cache)
         .concurrency_support(false)
         .epoch_interruption(true)
         .cranelift_nan_canonicalization(true)
         .relaxed_simd_deterministic(true);
     config
+}
+
+/// An engine whose instances get their address space when they start.
+fn on_demand(cache: Option<Cache>, has_images: bool) -> Result<Engine, Error> {
+    Engine::new(config(cache).memory_init_cow(has_images)).map_err(|error| unusable(&format!("{error:#}")))
 }
 
 /// The engine whose instances use reserved slots.
@@ -166,47 +213,6 @@ fn pooling(config: &mut Config, reserved: u32) -> Option<Engine> {
         .ok()
 }
 
-/// Loads a component and starts its first instance.
-///
-/// # Errors
-/// [`Invalid::Component`], [`Invalid::Config`].
-fn load(
-    shared: &Arc<Shared>,
-    name: &str,
-    wasm: &[u8],
-    limits: StageLimits,
-    compile_limits: &CompileLimits,
-) -> Result<Arc<Stage>, Error> {
-    let unusable = |why: String| Invalid::Component { name: name.to_owned(), why };
-    check(name, &limits)?;
-    let info = ComponentInfo::parse(wasm).map_err(unusable)?;
-    if let Some(why) = accepted::refusal(&info) {
-        return Err(unusable(why).into());
-    }
-    let StageEngineOptions { code_cache, reserved } = &shared.options;
-    let compiled = compile_within(compile_limits, name, wasm, Target::Stage(*reserved), code_cache, {
-        let (shared, limits) = (Arc::clone(shared), limits.clone());
-        move |wasm| compile(&shared, wasm, &limits)
-    });
-    let (engine, component, slots) = compiled
-        .map_err(unusable)?
-        .map_err(|error| unusable(format!("is not a component that this version can run: {error:#}")))?;
-    let pre = sandbox::link(&engine, &component)
-        .and_then(|linker| Ok(linker.instantiate_pre(&component)?))
-        .map_err(|error| unusable(explain(error)))?;
-    let exports = Exports::of(&component).map_err(unusable)?;
-    let ticks = shared.ticker.ticks(limits.deadline);
-    let (name, peak) = (name.to_owned(), AtomicUsize::default());
-    let blueprint = Blueprint { name, pre, exports, limits, ticks, shared: Arc::clone(shared), peak };
-    let first = blueprint.start().map_err(|fault| {
-        unusable(match fault {
-            StageFault::Start(why) => format!("does not start: {why}"),
-            fault => format!("does not start: {fault}"),
-        })
-    })?;
-    Ok(Arc::new(Stage::new(Pool::new(blueprint, first, slots))))
-}
-
 fn check(name: &str, limits: &StageLimits) -> Result<(), Invalid> {
     let of = |what: &str, why: &str| Invalid::Config { what: format!("the {what} of the stage {name:?}"), why: why.to_owned() };
     if limits.instances == 0 {
@@ -221,46 +227,12 @@ fn check(name: &str, limits: &StageLimits) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Compiles a component for the engine with reserved slots if enough of them are free and the component fits them.
-fn compile(
-    shared: &Arc<Shared>,
-    wasm: &[u8],
-    limits: &StageLimits,
-) -> wasmtime::Result<(Engine, Component, Option<ReservedSlots>)> {
-    if let Some(pooling) = &shared.pooling {
-        match Component::from_binary(pooling, wasm) {
-            Ok(component) => {
-                if let Some(slots) = slots(&component, limits).and_then(|count| shared.take_slots(count)) {
-                    return Ok((pooling.clone(), component, Some(slots)));
-                }
-                tracing::debug!(
-                    "a stage has no reserved address space, because not enough is left: its instances start more slowly"
-                );
-            }
-            Err(error) => tracing::debug!("a stage has no reserved address space, because it is too large for it: {error:#}"),
-        }
-    }
-    let component = Component::from_binary(&shared.on_demand, wasm)?;
-    Ok((shared.on_demand.clone(), component, None))
+fn compile(engine: &Engine, wasm: &[u8]) -> Result<Component, String> {
+    Component::from_binary(engine, wasm).map_err(|why| format!("is not a component that this version can run: {why:#}"))
 }
 
-/// Compiles a component for nothing but the code cache. An error says why that is not possible.
-pub(crate) fn compile_only(options: &StageEngineOptions, wasm: &[u8]) -> Result<(), String> {
-    let engine = StageEngine::new(options).map_err(|why| why.to_string())?;
-    let compiled = compile(&engine.shared, wasm, &StageLimits::default());
-    compiled.map(drop).map_err(|why| format!("is not a component that this version can run: {why:#}"))
-}
-
-/// The number of slots for all instances of a component.
-fn slots(component: &Component, limits: &StageLimits) -> Option<u32> {
-    let needs = component.resources_required()?;
-    let each = needs.num_memories.max(needs.num_tables).max(1);
-    each.checked_mul(u32::try_from(limits.instances).ok()?)
-}
-
-fn explain(error: Unlinked) -> String {
-    match error {
-        Unlinked::Ungranted(imports) => accepted::ungranted_imports(&imports),
-        Unlinked::Mismatch(error) => format!("imports WASI interfaces whose types differ from the published ones: {error:#}"),
-    }
+/// Compiles a component for nothing but the code cache.
+pub(crate) fn compile_only(code_cache: &CodeCache, has_images: bool, wasm: &[u8]) -> Result<(), String> {
+    let engine = code_cache.open().and_then(|cache| on_demand(cache, has_images));
+    compile(&engine.map_err(|why| why.to_string())?, wasm).map(drop)
 }

@@ -3,13 +3,15 @@
 //!
 //! The ticker is a thread, not a task: stages and guests that compute may keep every worker of tokio busy.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
 use wasmtime::Engine;
+
+use super::lock;
 
 /// The length of an epoch.
 const TICK: Duration = Duration::from_millis(5);
@@ -23,6 +25,7 @@ pub(crate) struct EpochTicker {
 
 #[derive(Debug, Default)]
 struct Shared {
+    engines: Mutex<Vec<Engine>>,
     /// Whether a call began since the last tick.
     used: AtomicBool,
     /// How many [`KeepTicking`] there are.
@@ -40,10 +43,14 @@ struct Shared {
 impl EpochTicker {
     /// Starts the thread, under this name, for these engines.
     pub(crate) fn start(thread: &str, engines: Vec<Engine>) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared { engines: Mutex::new(engines), ..Shared::default() });
         let theirs = Arc::clone(&shared);
-        let handle = thread::Builder::new().name(thread.to_owned()).spawn(move || theirs.run(&engines))?;
+        let handle = thread::Builder::new().name(thread.to_owned()).spawn(move || theirs.run())?;
         Ok(Self { shared, thread: handle.thread().clone() })
+    }
+
+    pub(super) fn add(&self, engine: &Engine) {
+        lock(&self.shared.engines).push(engine.clone());
     }
 
     /// Keeps the thread ticking until the result is dropped. For what may run without a deadline, as guests do.
@@ -98,17 +105,16 @@ impl Drop for KeepTicking {
 }
 
 impl Shared {
-    fn run(&self, engines: &[Engine]) {
+    fn run(&self) {
         let mut idle = 0;
         loop {
             thread::park_timeout(TICK);
             if self.stop.load(SeqCst) {
                 return;
             }
-            for engine in engines {
-                engine.increment_epoch();
-            }
+            // First, so that a call which its epoch interrupts sees the new time.
             self.ticks.fetch_add(1, Relaxed);
+            lock(&self.engines).iter().for_each(Engine::increment_epoch);
             if self.used.swap(false, SeqCst) || self.kept.load(SeqCst) > 0 {
                 idle = 0;
             } else if idle <= self.longest.load(SeqCst) {

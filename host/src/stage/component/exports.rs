@@ -7,7 +7,7 @@ use bytes::Bytes;
 use wasmtime::Store;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, TypedFunc};
 
-use super::instance::InstanceState;
+use super::state::InstanceState;
 
 /// The versions whose stages have the functions below, the newest first.
 const VERSIONS: [&str; 2] = ["0.2.0", "0.1.0"];

@@ -1,14 +1,21 @@
 //! One running instance of a stage: its start, its calls, its limits, and the errors it can end with.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
-use wasmtime::component::InstancePre;
-use wasmtime::{ResourceLimiter, Store, Trap, WasmBacktrace};
+use tokio::runtime::Handle;
+use wasmtime::{PoolConcurrencyLimitError, Store, Trap, UpdateDeadline, WasmBacktrace};
 
 use super::StageLimits;
+use super::code::Code;
 use super::engine::Shared;
-use super::exports::{Answer, Exports, Functions};
+use super::epoch_ticker::{EpochTicker, KeepTicking};
+use super::exports::{Answer, Functions};
+use super::kept::Ticket;
+use super::state::InstanceState;
+use super::threads::SLOW_TICKS;
+use crate::account::Account;
 use crate::error::StageFault;
 
 /// How much an instance's memory may grow before the instance is replaced, in bytes. Large enough to reuse a stage that works on megabytes,
@@ -21,72 +28,121 @@ const MIN_HOSTCALL_BYTES: usize = 64 * 1024;
 /// The longest text of an error, in bytes.
 const MAX_ERROR_TEXT: usize = 4096;
 
-/// Everything that is needed to start instances of one component.
+/// The most resource handles that an instance can hold. Standard libraries need a few, for their streams.
+const MAX_HANDLES: usize = 4096;
+
+/// The time in the [`StageFault::Deadline`] of a call that has to be repeated on a blocking thread. No stage has this deadline.
+pub(super) const MOVED: Duration = Duration::ZERO;
+
+/// Everything that is needed to start instances of one component. Its idle instances end with it.
+#[derive(Debug)]
 pub(super) struct Blueprint {
+    pub(super) id: u64,
     /// The stage's name, for the log.
     pub(super) name: String,
-    pub(super) pre: InstancePre<InstanceState>,
-    pub(super) exports: Exports,
+    pub(super) code: Arc<Code>,
+    /// The same code for reserved slots.
+    pooled: Option<Arc<Code>>,
     pub(super) limits: StageLimits,
     /// The deadline in epochs.
-    pub(super) ticks: u64,
+    ticks: u64,
     pub(super) shared: Arc<Shared>,
     /// The most memory that an instance has had, in bytes.
     pub(super) peak: AtomicUsize,
 }
 
-/// Whose calls an instance gets: those of a tenant with a name, or those without a tenant.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Tenant(Option<Arc<str>>);
-
-impl Tenant {
-    pub(super) fn named(name: &str) -> Self {
-        Self(Some(name.into()))
-    }
-}
-
 /// One instance.
 pub(super) struct Instance {
-    /// `None` until the first call. From then on it may remember data of this tenant.
-    tenant: Option<Tenant>,
+    /// The id of its blueprint.
+    pub(super) blueprint: u64,
     store: Store<InstanceState>,
     functions: Functions,
     /// The size of its memory above which it is replaced.
     replace_at: usize,
+    /// `None` until it is kept for another call.
+    pub(super) ticket: Option<Ticket>,
+}
+
+/// Decides at each epoch whether a call goes on.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// The tick of its deadline.
+    ends: u64,
+    /// In how many epochs it has computed. A wait for a processor counts as one, however long it is.
+    epochs: u64,
+    may_move: bool,
+    /// Without this, the ticker could fall asleep while the thread is suspended just before it sets its next epoch.
+    ticking: Option<KeepTicking>,
+}
+
+impl Watch {
+    fn at_epoch(&mut self, ticker: &EpochTicker, owner: Option<&Account>) -> Result<UpdateDeadline, StageFault> {
+        self.ticking.get_or_insert_with(|| ticker.keep_ticking());
+        self.epochs += 1;
+        if let Some(owner) = owner {
+            owner.check_open().map_err(StageFault::Closed)?;
+            owner.check_processor_time().map_err(StageFault::Quota)?;
+        }
+        if ticker.now() >= self.ends {
+            Ok(UpdateDeadline::Interrupt)
+        } else if self.may_move && self.epochs >= SLOW_TICKS && Handle::try_current().is_ok() {
+            Err(StageFault::Deadline(MOVED))
+        } else {
+            Ok(UpdateDeadline::Continue(1))
+        }
+    }
 }
 
 impl Blueprint {
-    /// Starts an instance. It is boxed, because it moves between the pool and calls.
-    pub(super) fn start(&self) -> Result<Box<Instance>, StageFault> {
-        let mut store = Store::new(self.pre.engine(), InstanceState::new(self.limits.memory, self.limits.table));
-        store.limiter(|state| state);
-        self.arm(&mut store, self.limits.output);
-        match self.instantiate(&mut store) {
-            Ok(functions) => {
-                let start = store.data().memory();
-                // An instance with a low memory limit is replaced before it reaches the limit.
-                let room = usize::try_from(self.limits.memory).unwrap_or(usize::MAX).saturating_sub(start);
-                let replace_at = start.saturating_add(MAX_GROWTH.min(room / 2));
-                Ok(Box::new(Instance { tenant: None, store, functions, replace_at }))
-            }
-            Err(error) => Err(match self.fault(&error, store.data(), self.limits.output) {
-                StageFault::Trapped(text) => StageFault::Start(text),
-                fault => fault,
-            }),
-        }
+    pub(super) fn new(name: &str, code: Arc<Code>, pooled: Option<Arc<Code>>, limits: StageLimits, shared: &Arc<Shared>) -> Self {
+        static IDS: AtomicU64 = AtomicU64::new(0);
+        let (id, ticks) = (IDS.fetch_add(1, Relaxed), shared.ticker.ticks(limits.deadline));
+        Self { id, name: name.to_owned(), code, pooled, limits, ticks, shared: Arc::clone(shared), peak: AtomicUsize::default() }
     }
 
-    fn instantiate(&self, store: &mut Store<InstanceState>) -> wasmtime::Result<Functions> {
-        let instance = self.pre.instantiate(&mut *store)?;
-        self.exports.load(store, &instance)
+    /// Starts an instance, in a reserved slot if it can have one. It is boxed, because it moves between the pool and calls.
+    pub(super) fn start(&self, owner: Option<&Arc<Account>>, may_move: bool) -> Result<Box<Instance>, StageFault> {
+        let (mut store, mut started) = self.instantiate(self.pooled.as_ref().unwrap_or(&self.code), owner, may_move);
+        if started.as_ref().is_err_and(wasmtime::Error::is::<PoolConcurrencyLimitError>) {
+            // It may hold some of the tenant's memory.
+            drop(store);
+            (store, started) = self.instantiate(&self.code, owner, may_move);
+        }
+        let functions = started.map_err(|error| match self.fault(&error, store.data_mut(), self.limits.output) {
+            StageFault::Trapped(text) => StageFault::Start(text),
+            fault => fault,
+        })?;
+        let start = store.data().memory();
+        // An instance with a low memory limit is replaced before it reaches the limit.
+        let room = usize::try_from(self.limits.memory).unwrap_or(usize::MAX).saturating_sub(start);
+        let replace_at = start.saturating_add(MAX_GROWTH.min(room / 2));
+        Ok(Box::new(Instance { blueprint: self.id, store, functions, replace_at, ticket: None }))
+    }
+
+    fn instantiate(
+        &self,
+        code: &Code,
+        owner: Option<&Arc<Account>>,
+        may_move: bool,
+    ) -> (Store<InstanceState>, wasmtime::Result<Functions>) {
+        let share = owner.filter(|owner| owner.is_metered()).map(Account::memory_share);
+        let mut store = Store::new(code.pre.engine(), InstanceState::new(self.limits.memory, self.limits.table, share));
+        store.limiter(|state| state);
+        store.set_max_component_handles(MAX_HANDLES);
+        let (shared, owner) = (Arc::clone(&self.shared), owner.cloned());
+        store.epoch_deadline_callback(move |mut store| Ok(store.data_mut().watch.at_epoch(&shared.ticker, owner.as_deref())?));
+        store.data_mut().watch.may_move = may_move;
+        self.arm(&mut store, self.limits.output);
+        let functions = code.pre.instantiate(&mut store).and_then(|instance| code.exports.load(&mut store, &instance));
+        (store, functions)
     }
 
     /// Sets the deadline and the output limit of the next call. The deadline first: see [`EpochTicker::begin`].
-    ///
-    /// [`EpochTicker::begin`]: super::EpochTicker::begin
     fn arm(&self, store: &mut Store<InstanceState>, output: u64) {
         store.set_hostcall_fuel(usize::try_from(output).unwrap_or(usize::MAX).max(MIN_HOSTCALL_BYTES));
-        store.set_epoch_deadline(self.ticks);
+        let watch = &mut store.data_mut().watch;
+        (watch.ends, watch.epochs) = (self.shared.ticker.now() + self.ticks, 0);
+        store.set_epoch_deadline(1);
         self.shared.ticker.begin();
     }
 
@@ -102,6 +158,7 @@ impl Blueprint {
         instance.store.data_mut().begin();
         self.arm(&mut instance.store, output);
         let called = call(&instance.functions, &mut instance.store);
+        instance.store.data_mut().watch.ticking = None;
         let memory = instance.store.data().memory();
         // Reading is cheaper, and the peak seldom changes.
         if memory > self.peak.load(Relaxed) {
@@ -109,33 +166,33 @@ impl Blueprint {
         }
         match called {
             Ok(answer) => {
-                if instance.store.data().has_printed() {
-                    tracing::info!(stage = self.name, "a stage printed: {}", instance.store.data().printed());
-                }
                 let answer = match answer {
                     Ok(value) => within(output, size(&value) as u64).map(|()| value),
                     Err(why) => Err(StageFault::Refused(bounded(why, MAX_ERROR_TEXT))),
                 };
                 (answer, memory <= instance.replace_at)
             }
-            Err(error) => (Err(self.fault(&error, instance.store.data(), output)), false),
+            Err(error) => (Err(self.fault(&error, instance.store.data_mut(), output)), false),
         }
     }
 
-    fn fault(&self, error: &wasmtime::Error, state: &InstanceState, output: u64) -> StageFault {
+    fn fault(&self, error: &wasmtime::Error, state: &mut InstanceState, output: u64) -> StageFault {
+        let printed = state.take_printed().unwrap_or_default();
+        if let Some(fault) = error.downcast_ref::<StageFault>() {
+            return fault.clone();
+        }
         let trap = error.downcast_ref::<Trap>();
         if trap == Some(&Trap::Interrupt) {
             return StageFault::Deadline(self.limits.deadline);
         }
         // A stage that is denied memory can fail in any way. Whatever the error is, this is the cause.
-        if state.denied() {
-            return StageFault::Memory { max: self.limits.memory };
+        if let Some(fault) = state.denied() {
+            return fault;
         }
         if trap.is_none() && out_of_hostcall_fuel(error) {
             return StageFault::Output { size: output.saturating_add(1), max: output };
         }
         let mut text = error.root_cause().to_string();
-        let printed = state.printed();
         if !printed.is_empty() {
             text = format!("{text}; it printed: {printed}");
         }
@@ -146,17 +203,28 @@ impl Blueprint {
     }
 }
 
+impl Drop for Blueprint {
+    fn drop(&mut self) {
+        self.shared.kept.release_all_of(self.id);
+    }
+}
+
 impl Instance {
-    /// Whether it can be called for this tenant, because it knows no data of another.
-    pub(super) fn serves(&self, tenant: &Tenant) -> bool {
-        self.tenant.as_ref().is_none_or(|own| own == tenant)
+    /// Sets whether a long call ends with [`MOVED`].
+    #[inline]
+    pub(super) fn allow_move(&mut self, may_move: bool) {
+        self.store.data_mut().watch.may_move = may_move;
     }
 
-    /// Binds it to the tenant for whom it is called first.
-    pub(super) fn bind(&mut self, tenant: &Tenant) {
-        if self.tenant.is_none() {
-            self.tenant = Some(tenant.clone());
-        }
+    /// What it printed during a call that returned.
+    #[inline]
+    pub(super) fn printed(&mut self) -> Option<String> {
+        self.store.data_mut().take_printed()
+    }
+
+    #[inline]
+    pub(super) fn bytes(&self) -> u64 {
+        self.store.data().bytes()
     }
 }
 
@@ -178,162 +246,13 @@ fn bounded(mut text: String, max: usize) -> String {
     text
 }
 
-/// How much of an instance's output to stdout and stderr is kept, in bytes: enough for a panic message.
-const MAX_PRINTED: usize = 2048;
-
-/// The data of an instance's store: its use of memory, and what it printed.
-#[derive(Debug)]
-pub(super) struct InstanceState {
-    max_memory: usize,
-    max_table: usize,
-    memory: usize,
-    table: usize,
-    /// The last change of `memory`, to undo if the growth fails.
-    growth: usize,
-    denied: bool,
-    printed: Vec<u8>,
-    random: u64,
-}
-
-impl InstanceState {
-    pub(super) fn new(max_memory: u64, max_table: usize) -> Self {
-        Self {
-            max_memory: usize::try_from(max_memory).unwrap_or(usize::MAX),
-            max_table,
-            memory: 0,
-            table: 0,
-            growth: 0,
-            denied: false,
-            printed: Vec::new(),
-            random: 0,
-        }
-    }
-
-    /// Begins a call: discards the state of the previous one.
-    pub(super) fn begin(&mut self) {
-        self.denied = false;
-        self.printed.clear();
-    }
-
-    /// The size of its memories, in bytes.
-    pub(super) fn memory(&self) -> usize {
-        self.memory
-    }
-
-    /// Whether it was denied memory during this call.
-    pub(super) fn denied(&self) -> bool {
-        self.denied
-    }
-
-    /// Keeps the end of its output.
-    pub(super) fn print(&mut self, bytes: &[u8]) {
-        let new = bytes.get(bytes.len().saturating_sub(MAX_PRINTED)..).unwrap_or_default();
-        let excess = (self.printed.len() + new.len()).saturating_sub(MAX_PRINTED);
-        self.printed.drain(..excess.min(self.printed.len()));
-        self.printed.extend_from_slice(new);
-    }
-
-    /// Whether it printed anything during this call.
-    fn has_printed(&self) -> bool {
-        !self.printed.is_empty()
-    }
-
-    /// The end of what it printed during this call.
-    fn printed(&self) -> String {
-        String::from_utf8_lossy(&self.printed).trim().to_owned()
-    }
-
-    /// The next random number. Every instance gets the same sequence (`SplitMix64`, starting at zero).
-    pub(super) fn random(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-}
-
-impl ResourceLimiter for InstanceState {
-    fn memory_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
-        let growth = desired.saturating_sub(current);
-        let allowed = self.memory.checked_add(growth).is_some_and(|total| total <= self.max_memory);
-        if allowed {
-            self.memory += growth;
-            self.growth = growth;
-        } else {
-            self.growth = 0;
-            self.denied = true;
-        }
-        Ok(allowed)
-    }
-
-    fn memory_grow_failed(&mut self, error: wasmtime::Error) -> wasmtime::Result<()> {
-        tracing::debug!("a stage could not get more memory: {error:#}");
-        self.memory = self.memory.saturating_sub(std::mem::take(&mut self.growth));
-        self.denied = true;
-        Ok(())
-    }
-
-    fn table_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
-        let growth = desired.saturating_sub(current);
-        let allowed = self.table.checked_add(growth).is_some_and(|total| total <= self.max_table);
-        if allowed {
-            self.table += growth;
-        }
-        Ok(allowed)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
     use super::*;
 
     #[test]
     fn error_text_is_shortened_between_characters() {
         assert_eq!(bounded("aä".to_owned(), 2), "a …");
         assert_eq!(bounded("aä".to_owned(), 3), "aä");
-    }
-
-    #[test]
-    fn memory_limit_applies_to_all_memories_together() {
-        let mut state = InstanceState::new(100, 10);
-        assert!(state.memory_growing(0, 60, None).unwrap());
-        assert!(state.memory_growing(0, 40, None).unwrap());
-        assert!(!state.denied());
-        assert!(!state.memory_growing(60, 61, None).unwrap());
-        assert!(state.denied());
-        state.begin();
-        assert!(!state.denied());
-        assert_eq!(state.memory(), 100);
-    }
-
-    #[test]
-    fn memory_growth_that_failed_does_not_count() {
-        let mut state = InstanceState::new(100, 10);
-        assert!(state.memory_growing(0, 60, None).unwrap());
-        state.memory_grow_failed(wasmtime::Error::msg("no pages")).unwrap();
-        assert!(state.denied());
-        assert_eq!(state.memory(), 0);
-    }
-
-    #[test]
-    fn table_limit_is_enforced() {
-        let mut state = InstanceState::new(100, 10);
-        assert!(state.table_growing(0, 10, None).unwrap());
-        assert!(!state.table_growing(10, 11, None).unwrap());
-    }
-
-    #[test]
-    fn printed_output_keeps_its_end() {
-        let mut state = InstanceState::new(0, 0);
-        for _ in 0..10 {
-            state.print(&[b'a'; 500]);
-        }
-        state.print(b"end");
-        assert_eq!(state.printed().len(), MAX_PRINTED);
-        assert!(state.printed().ends_with("aend"));
-        state.print(&[b'b'; 3 * MAX_PRINTED]);
-        assert_eq!(state.printed(), "b".repeat(MAX_PRINTED));
     }
 }

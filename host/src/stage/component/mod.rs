@@ -13,7 +13,8 @@
 //! # Where a stage runs
 //! Inputs of up to [`INLINE`] bytes are processed on the caller's thread, because a call takes less time than switching to another thread.
 //! Larger inputs run in tokio's `spawn_blocking`, so that they do not block a worker. So do all calls of a stage that once exceeded its
-//! deadline or is slow repeatedly. Outside a tokio runtime, all calls run on the caller's thread.
+//! deadline or is slow repeatedly, which is judged for each tenant. A tenant's call that holds the caller's thread for some 15 ms is
+//! ended, and repeated there in another instance. Outside a tokio runtime, all calls run on the caller's thread.
 //!
 //! # Example
 //! ```no_run
@@ -28,28 +29,38 @@
 //! # }
 //! ```
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 mod accepted;
 mod builds;
+mod caller;
+mod code;
 mod code_cache;
 mod engine;
 mod epoch_ticker;
 mod exports;
 mod instance;
+mod kept;
 mod pool;
 mod sandbox;
+mod shared_code;
 mod stage_component;
+mod state;
+mod tenant_pools;
+mod threads;
 mod trial;
 
 pub(crate) use accepted::refusal;
 pub(crate) use builds::{in_operation, one_build, use_present_builds};
+pub use caller::INLINE;
 pub use code_cache::CodeCache;
 pub(crate) use engine::compile_only;
 pub use engine::{StageEngine, StageEngineOptions};
 pub(crate) use epoch_ticker::EpochTicker;
 pub(crate) use instance::out_of_hostcall_fuel;
-pub use stage_component::{INLINE, StageComponent};
+pub(crate) use shared_code::SharedCode;
+pub use stage_component::StageComponent;
 pub use trial::CompileLimits;
 pub(crate) use trial::{Order, Target, compile_within, compiler_process, needs_trial};
 
@@ -58,7 +69,7 @@ pub(crate) use trial::{Order, Target, compile_within, compiler_process, needs_tr
 pub struct StageLimits {
     /// The longest time for one call, and for starting an instance. At least 1 ms, and enforced within some 10 ms. 1 s by default.
     pub deadline: Duration,
-    /// How long a call waits while all instances are busy. 1 s by default.
+    /// How long a call waits while all instances of its tenant are busy. 1 s by default.
     pub wait: Duration,
     /// The memory of one instance, in bytes. 64 MiB by default.
     pub memory: u64,
@@ -66,7 +77,7 @@ pub struct StageLimits {
     pub table: usize,
     /// The output of one call, in bytes. 16 MiB by default.
     pub output: u64,
-    /// The largest number of instances at once, at least 1. 8 by default.
+    /// The largest number of instances at once for each tenant, at least 1. 8 by default.
     pub instances: usize,
     /// Whether each call gets a new instance, so that no data can pass from one call to the next. This takes some ten microseconds for each
     /// call. False by default.
@@ -85,4 +96,9 @@ impl Default for StageLimits {
             fresh: false,
         }
     }
+}
+
+/// No code that can panic runs under the locks of this module.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

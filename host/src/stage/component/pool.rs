@@ -1,40 +1,47 @@
-//! The pool of a stage's instances. Their number is limited, they are started on demand, and the last used one is used next.
+//! One tenant's instances of a stage. Their number is limited, they are started on demand, and the last used one is used next.
 //!
-//! A stage is supposed to be pure, but nothing prevents it from keeping what it was called with. So an instance is only called for one
-//! tenant. If another tenant needs its slot, a new instance takes its place, which takes some ten microseconds.
+//! A stage is supposed to be pure, but nothing prevents it from keeping what it was called with. So an instance never leaves its pool.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, Weak};
 
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::engine::ReservedSlots;
-use super::instance::{Blueprint, Instance, Tenant};
+use super::instance::{Blueprint, Instance};
+use super::kept::Ticket;
+use super::threads::{Slowness, Turns};
+use super::{StageLimits, lock};
+use crate::account::{Account, Holding};
 use crate::error::StageFault;
 
-/// The instances of one stage.
+/// It outlasts the builds of its stage, so that a call need not look it up.
 pub(super) struct Pool {
-    pub(super) blueprint: Blueprint,
+    /// The account that pays for the instances, and with which they end.
+    pub(super) owner: Option<Arc<Account>>,
+    pub(super) name: Option<Arc<str>>,
+    pub(super) slowness: Slowness,
+    pub(super) turns: Turns,
     slots: Mutex<Slots>,
-    /// Dropped after the instances that use the reserved slots.
-    _reserved: Option<ReservedSlots>,
+    this: Weak<Self>,
 }
 
+#[derive(Default)]
 struct Slots {
     /// Instances that are not in use, in the order of their last use.
     #[allow(clippy::vec_box, reason = "an instance moves with every call, and moving a pointer is cheaper")]
     idle: Vec<Box<Instance>>,
-    /// The number of slots that are in use or have an idle instance.
-    live: usize,
+    /// The number of slots that are in use.
+    busy: usize,
+    is_closed: bool,
     /// Waiting calls, in the order of their arrival. While there are any, all slots are in use.
     waiting: VecDeque<WaitingCall>,
 }
 
-/// A slot for one instance, and the idle instance in it, if any. It can be another tenant's.
+/// A slot for one instance, and the idle instance in it, if any.
 struct Slot {
     instance: Option<Box<Instance>>,
 }
@@ -44,7 +51,7 @@ struct WaitingCall {
     answer: oneshot::Sender<Lease<Arc<Pool>>>,
 }
 
-/// The use of a slot by one call, until this is dropped, and the idle instance in it, if any. It can be another tenant's.
+/// The use of a slot by one call, until this is dropped, and the idle instance in it, if any.
 pub(super) struct Lease<P: Deref<Target = Pool>> {
     pool: P,
     instance: Option<Box<Instance>>,
@@ -53,19 +60,25 @@ pub(super) struct Lease<P: Deref<Target = Pool>> {
 }
 
 impl Pool {
-    /// Creates a pool with its first instance.
-    pub(super) fn new(blueprint: Blueprint, first: Box<Instance>, reserved: Option<ReservedSlots>) -> Arc<Self> {
-        let mut idle = Vec::new();
-        if !blueprint.limits.fresh {
-            idle.push(first);
+    pub(super) fn new(owner: Option<&Arc<Account>>, name: Option<Arc<str>>) -> Arc<Self> {
+        let (slowness, turns) = (Slowness::default(), Turns::new(owner.and_then(|owner| owner.quotas().cores)));
+        let pool = Arc::new_cyclic(|this| Self {
+            owner: owner.cloned(),
+            name,
+            slowness,
+            turns,
+            slots: Mutex::default(),
+            this: this.clone(),
+        });
+        if let Some(owner) = owner {
+            owner.hold(&pool);
         }
-        let slots = Slots { live: idle.len(), idle, waiting: VecDeque::new() };
-        Arc::new(Self { blueprint, slots: Mutex::new(slots), _reserved: reserved })
+        pool
     }
 
-    /// Takes a slot if one is free, preferably one with an idle instance of this tenant.
-    pub(super) fn try_take(&self, tenant: &Tenant) -> Option<Lease<&Self>> {
-        let Slot { instance } = self.lock().take(self.blueprint.limits.instances, tenant)?;
+    /// Takes a slot if one is free.
+    pub(super) fn try_take(&self, limits: &StageLimits) -> Option<Lease<&Self>> {
+        let Slot { instance } = lock(&self.slots).take(limits.instances)?;
         Some(Lease { pool: self, instance, passed_on: false })
     }
 
@@ -74,11 +87,11 @@ impl Pool {
     ///
     /// # Errors
     /// [`StageFault::Busy`].
-    pub(super) async fn take(self: Arc<Self>, tenant: &Tenant) -> Result<Lease<Arc<Self>>, StageFault> {
-        let max = self.blueprint.limits.instances;
+    pub(super) async fn take(self: Arc<Self>, limits: &StageLimits) -> Result<Lease<Arc<Self>>, StageFault> {
+        let max = limits.instances;
         let receiver = {
-            let mut slots = self.lock();
-            if let Some(Slot { instance }) = slots.take(max, tenant) {
+            let mut slots = lock(&self.slots);
+            if let Some(Slot { instance }) = slots.take(max) {
                 drop(slots);
                 return Ok(Lease { pool: self, instance, passed_on: false });
             }
@@ -87,7 +100,7 @@ impl Pool {
             receiver
         };
         let lease = match Handle::try_current() {
-            Ok(_) => timeout(self.blueprint.limits.wait, receiver).await.ok().and_then(Result::ok),
+            Ok(_) => timeout(limits.wait, receiver).await.ok().and_then(Result::ok),
             Err(_) => receiver.await.ok(),
         };
         lease.ok_or(StageFault::Busy { max })
@@ -97,12 +110,12 @@ impl Pool {
     fn give_back(&self, mut instance: Option<Box<Instance>>) {
         loop {
             let next = {
-                let mut slots = self.lock();
+                let mut slots = lock(&self.slots);
                 let next = slots.waiting.pop_front();
                 if next.is_none() {
-                    match instance.take() {
-                        Some(instance) => slots.idle.push(instance),
-                        None => slots.live -= 1,
+                    slots.busy -= 1;
+                    if let Some(instance) = instance.take_if(|_| !slots.is_closed) {
+                        slots.idle.push(instance);
                     }
                 }
                 next
@@ -116,42 +129,57 @@ impl Pool {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Slots> {
-        // No code that can panic runs under the lock.
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn has_idle(&self) -> bool {
+        !lock(&self.slots).idle.is_empty()
+    }
+
+    /// Ends some of the idle instances.
+    pub(super) fn release(&self, is_chosen: impl Fn(&Instance) -> bool) {
+        let ended: Vec<_> = lock(&self.slots).idle.extract_if(.., |instance| is_chosen(instance)).collect();
+        // Instances can take a while to end, so this is done without the lock.
+        drop(ended);
+    }
+}
+
+impl Holding for Pool {
+    fn close(&self) {
+        lock(&self.slots).is_closed = true;
+        self.release_idle();
+    }
+
+    fn release_idle(&self) {
+        self.release(|_| true);
     }
 }
 
 impl Slots {
-    /// Takes the slot of an idle instance that serves this tenant, or else an empty one, or else that of the instance which has been idle
-    /// longest.
-    fn take(&mut self, max: usize, tenant: &Tenant) -> Option<Slot> {
-        let own = self.idle.iter().rposition(|instance| instance.serves(tenant));
-        if own.is_none() && self.live < max {
-            self.live += 1;
-            return Some(Slot { instance: None });
-        }
-        (!self.idle.is_empty()).then(|| Slot { instance: Some(self.idle.remove(own.unwrap_or(0))) })
+    fn take(&mut self, max: usize) -> Option<Slot> {
+        (self.busy < max).then(|| {
+            self.busy += 1;
+            Slot { instance: self.idle.pop() }
+        })
     }
 }
 
 impl<P: Deref<Target = Pool>> Lease<P> {
-    /// Runs a tenant's call in the slot's instance. If there is none, or another tenant's, a new one is started. The second part of the
+    /// Runs a call in the slot's instance. If there is none, or one of another build, a new one is started. The second part of the
     /// result of `call` says whether the instance can be called again.
     pub(super) fn run<T>(
         mut self,
-        tenant: &Tenant,
-        call: impl FnOnce(&Blueprint, &mut Instance) -> (Result<T, StageFault>, bool),
+        blueprint: &Blueprint,
+        may_move: bool,
+        call: impl FnOnce(&mut Instance) -> (Result<T, StageFault>, bool),
     ) -> Result<T, StageFault> {
-        let blueprint = &self.pool.blueprint;
-        // Another tenant's instance is dropped first, because the new one needs its place.
-        let mut instance = match self.instance.take().filter(|instance| instance.serves(tenant)) {
+        let mut instance = match self.instance.take().filter(|instance| instance.blueprint == blueprint.id) {
             Some(instance) => instance,
-            None => blueprint.start()?,
+            None => blueprint.start(self.pool.owner.as_ref(), may_move)?,
         };
-        instance.bind(tenant);
-        let (answer, again) = call(blueprint, &mut instance);
+        instance.allow_move(may_move);
+        let (answer, again) = call(&mut instance);
         if again && !blueprint.limits.fresh {
+            let bytes = instance.bytes();
+            let ticket = instance.ticket.get_or_insert_with(|| Ticket::new(blueprint, self.pool.this.clone()));
+            ticket.renew(blueprint.shared.ticker.now(), bytes);
             self.instance = Some(instance);
         }
         answer
@@ -173,6 +201,6 @@ impl<P: Deref<Target = Pool>> Drop for Lease<P> {
 
 impl fmt::Debug for Pool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pool").field("limits", &self.blueprint.limits).finish_non_exhaustive()
+        f.debug_struct("Pool").field("name", &self.name).finish_non_exhaustive()
     }
 }

@@ -1,47 +1,45 @@
-//! A component as the stages of a cache, and where its calls run: on the caller's thread, or on one that may block.
+//! A component as the stages of a cache.
 
 use std::fmt;
-use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use tokio::runtime::Handle;
 
 use super::builds::{Build, Builds};
-use super::exports::Exports;
-use super::instance::{Blueprint, Instance, Tenant};
-use super::pool::{Lease, Pool};
+use super::caller::{Call, Caller};
+use super::instance::{Blueprint, Instance};
+use super::tenant_pools::TenantPools;
+use crate::account::Account;
 use crate::envelope::Digest;
 use crate::error::{Error, Invalid, StageFault, StageKind};
-use crate::stage::{Compressor, Identity, MaybeReady, Serializer};
-
-/// The largest input, in bytes, that a stage processes on the caller's thread.
-pub const INLINE: usize = 64 * 1024;
+use crate::stage::{Compressor, Identity, MaybeReady, Serializer, binding};
 
 /// The longest entry name that a component can return, in bytes.
 const MAX_IDENTITY: u64 = 64 * 1024;
 
 /// A component that exports one or more stages.
 ///
-/// Cheap to clone. All clones and stages share one pool of instances, of which each serves one tenant only:
+/// Cheap to clone. All clones and stages share one pool of instances for each tenant:
 /// [`Caches::with_tenant`](crate::cache::Caches::with_tenant).
 #[derive(Debug, Clone)]
 pub struct StageComponent {
     name: Arc<str>,
     /// What the stages that are taken from this value use.
     builds: Arc<Builds>,
+    pools: Arc<TenantPools>,
     shared: bool,
 }
 
 impl StageComponent {
-    pub(super) fn new(stage: Arc<Stage>, wasm: &[u8]) -> Self {
-        let name = stage.pool.blueprint.name.as_str().into();
-        Self { name, builds: Builds::new(Arc::new(Build { stage, format: Digest::of_code(wasm) })), shared: false }
+    pub(super) fn new(stage: Blueprint, wasm: &[u8], owner: Option<&Arc<Account>>) -> Self {
+        let name = stage.name.as_str().into();
+        let build = Arc::new(Build { stage: Arc::new(stage), format: Digest::of_code(wasm) });
+        Self { name, builds: Builds::new(Some(build)), pools: TenantPools::new(owner), shared: false }
     }
 
-    /// Sets whether all tenants use the same instances. False by default. That saves the start of an instance when more tenants take turns
-    /// than there are [instances](super::StageLimits::instances), but a stage can then put one tenant's data into another's entries. So it
+    /// Sets whether all tenants use the same instances. False by default. That saves memory, but tenants then wait for each other's
+    /// [instances](super::StageLimits::instances), and a stage can put one tenant's data into another's entries. So it
     /// is for stages that you trust. It applies to stages that are taken from this value afterwards.
     #[must_use]
     pub fn shared(mut self, shared: bool) -> Self {
@@ -55,8 +53,8 @@ impl StageComponent {
     /// applies to stages that are taken from this value afterwards.
     #[must_use]
     pub fn format(mut self, name: &str) -> Self {
-        let stage = Arc::clone(&self.builds.present().stage);
-        self.builds = Builds::new(Arc::new(Build { stage, format: Digest::of_format(name) }));
+        let named = |build: Arc<Build>| Arc::new(Build { stage: Arc::clone(&build.stage), format: Digest::of_format(name) });
+        self.builds = Builds::new(self.builds.present().map(named));
         self
     }
 
@@ -69,21 +67,13 @@ impl StageComponent {
     /// # Errors
     /// [`Invalid::Component`] if the new build lacks a stage that the old one has. Nothing is replaced then.
     pub fn replace(&self, build: &Self) -> Result<(), Error> {
-        let kinds = |component: &Self| {
-            let present = component.builds.present();
-            let exports = &present.stage.pool.blueprint.exports;
-            [
-                (StageKind::Identity, exports.identity.is_some()),
-                (StageKind::Serializer, exports.serializer.is_some()),
-                (StageKind::Compressor, exports.compressor.is_some()),
-            ]
-        };
-        if let Some(((kind, _), _)) = kinds(self).iter().zip(kinds(build)).find(|((_, old), (_, new))| *old && !new) {
+        if let Some(kind) = self.kinds().find(|kind| !build.has(*kind)) {
             let why =
                 format!("exports no {kind}, which caches may use, so it cannot replace the present build: export it as well");
             return Err(Invalid::Component { name: build.name().to_owned(), why }.into());
         }
         self.builds.replace(build.builds.present());
+        self.pools.forget_slowness();
         Ok(())
     }
 
@@ -96,34 +86,49 @@ impl StageComponent {
     /// The identity, if it exports one.
     #[must_use]
     pub fn identity(&self) -> Option<Arc<dyn Identity>> {
-        self.has(|exports| exports.identity.is_some()).then(|| Arc::new(self.implementation()) as Arc<dyn Identity>)
+        self.has(StageKind::Identity).then(|| Arc::new(self.implementation()) as Arc<dyn Identity>)
     }
 
     /// The serializer, if it exports one.
     #[must_use]
     pub fn serializer(&self) -> Option<Arc<dyn Serializer>> {
-        self.has(|exports| exports.serializer.is_some()).then(|| Arc::new(self.implementation()) as Arc<dyn Serializer>)
+        self.has(StageKind::Serializer).then(|| Arc::new(self.implementation()) as Arc<dyn Serializer>)
     }
 
     /// The compressor, if it exports one.
     #[must_use]
     pub fn compressor(&self) -> Option<Arc<dyn Compressor>> {
-        self.has(|exports| exports.compressor.is_some()).then(|| Arc::new(self.implementation()) as Arc<dyn Compressor>)
+        self.has(StageKind::Compressor).then(|| Arc::new(self.implementation()) as Arc<dyn Compressor>)
     }
 
     /// The most memory that one of its instances has had, in bytes. 0 before the first call.
     #[must_use]
     pub fn memory(&self) -> u64 {
-        self.builds.present().stage.pool.blueprint.peak.load(Relaxed) as u64
+        self.builds.present().map_or(0, |build| build.stage.peak.load(Relaxed) as u64)
+    }
+
+    /// Refuses all later operations. The code and the instances end with the last one that has begun.
+    pub(crate) fn remove(&self) {
+        self.builds.replace(None);
+    }
+
+    /// The kinds of stages that it exports.
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = StageKind> {
+        [StageKind::Identity, StageKind::Serializer, StageKind::Compressor].into_iter().filter(|kind| self.has(*kind))
     }
 
     fn implementation(&self) -> Component {
-        let (name, builds) = (Arc::clone(&self.name), Arc::clone(&self.builds));
-        Component { name, builds, tenant: Tenant::default(), shared: self.shared }
+        let Self { name, builds, pools, shared } = self.clone();
+        let caller = Caller { pool: Arc::clone(&pools.unnamed), account: pools.unnamed.owner.clone() };
+        Component { name, builds, pools, caller, shared }
     }
 
-    fn has(&self, stage: impl FnOnce(&Exports) -> bool) -> bool {
-        stage(&self.builds.present().stage.pool.blueprint.exports)
+    fn has(&self, kind: StageKind) -> bool {
+        self.builds.present().is_some_and(|build| match kind {
+            StageKind::Identity => build.stage.code.exports.identity.is_some(),
+            StageKind::Serializer => build.stage.code.exports.serializer.is_some(),
+            StageKind::Compressor => build.stage.code.exports.compressor.is_some(),
+        })
     }
 }
 
@@ -132,23 +137,43 @@ impl StageComponent {
 struct Component {
     name: Arc<str>,
     builds: Arc<Builds>,
-    tenant: Tenant,
+    pools: Arc<TenantPools>,
+    caller: Caller,
     /// Whether all tenants use the same instances.
     shared: bool,
 }
 
 impl Component {
-    fn call<'a, C: Call + Send + 'static>(&self, call: C) -> MaybeReady<'a, C::Output> {
-        let build = self.builds.of_operation();
-        match build.stage.call_now(&self.tenant, &call) {
-            Some(answer) => MaybeReady::done(answer),
-            None => build.stage.call_later(&self.tenant, call),
+    fn call<C: Call + Send + 'static>(&self, call: C) -> MaybeReady<'_, C::Output> {
+        self.call_borrowed(call, |call| call)
+    }
+
+    /// The arguments are copied by `to_owned` only if the call has to wait.
+    fn call_borrowed<B, C>(&self, call: B, to_owned: impl FnOnce(B) -> C) -> MaybeReady<'_, C::Output>
+    where
+        B: Call<Output = C::Output>,
+        C: Call + Send + 'static,
+    {
+        let Some(build) = self.builds.of_operation() else { return MaybeReady::done(Err(self.caller.removed())) };
+        match self.caller.call_now(&build.stage, &call) {
+            Ok(answer) => MaybeReady::done(answer),
+            Err(why) => self.caller.call_later(Arc::clone(&build.stage), to_owned(call), why),
         }
     }
 
-    /// The same stage in instances that only this tenant uses.
+    /// The same stage on this tenant's account, and unless it is shared, in instances that only this tenant uses.
     fn isolated(&self, tenant: &str) -> Option<Arc<Self>> {
-        (!self.shared).then(|| Arc::new(Self { tenant: Tenant::named(tenant), ..self.clone() }))
+        let mut bound = self.clone();
+        if self.shared {
+            bound.caller.account = Some(binding::account()?);
+        } else {
+            if let Some(account) = binding::account() {
+                bound.pools = self.pools.of_account(&account);
+                bound.caller.account = Some(account);
+            }
+            bound.caller.pool = bound.pools.of_name(tenant);
+        }
+        Some(Arc::new(bound))
     }
 }
 
@@ -164,12 +189,8 @@ impl Identity for Component {
     }
 
     fn generate<'a>(&'a self, cache: &'a str, key: &'a str, content: Option<&'a [u8]>) -> MaybeReady<'a, String> {
-        let content = content.map(Bytes::copy_from_slice);
-        let build = self.builds.of_operation();
-        match build.stage.call_now(&self.tenant, &Generate { cache, key, content: content.clone() }) {
-            Some(answer) => MaybeReady::done(answer),
-            None => build.stage.call_later(&self.tenant, Generate { cache: cache.to_owned(), key: key.to_owned(), content }),
-        }
+        let call = Generate { cache, key, content: content.map(Bytes::copy_from_slice) };
+        self.call_borrowed(call, |call| Generate { cache: cache.to_owned(), key: key.to_owned(), content: call.content })
     }
 
     fn for_tenant(&self, tenant: &str) -> Option<Arc<dyn Identity>> {
@@ -187,7 +208,7 @@ impl Serializer for Component {
     }
 
     fn format(&self) -> Option<Digest> {
-        Some(self.builds.of_operation().format)
+        Some(self.builds.of_operation()?.format)
     }
 
     fn for_tenant(&self, tenant: &str) -> Option<Arc<dyn Serializer>> {
@@ -205,7 +226,7 @@ impl Compressor for Component {
     }
 
     fn format(&self) -> Option<Digest> {
-        Some(self.builds.of_operation().format)
+        Some(self.builds.of_operation()?.format)
     }
 
     fn for_tenant(&self, tenant: &str) -> Option<Arc<dyn Compressor>> {
@@ -307,112 +328,5 @@ impl Call for Decompress {
             let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
             Ok(compressor.decompress.call(store, (self.0.clone(), max))?.0)
         })
-    }
-}
-
-/// A loaded component with its instances.
-#[derive(Debug)]
-pub(super) struct Stage {
-    pool: Arc<Pool>,
-    /// How slow it is. Grows much with each slow call, and shrinks a little with each other one.
-    slowness: AtomicU32,
-}
-
-/// The number of epoch ticks from which a call counts as slow. Three ticks mean that it took at least some 10 ms.
-const SLOW_TICKS: u64 = 3;
-
-/// The number of fast calls that make up for a slow one. Every call is slow while the machine is busy with something else.
-const SLOW_CALL: u32 = 100;
-
-/// The slowness from which a stage no longer runs on the worker threads of tokio. Three slow calls in short succession reach it.
-const TOO_SLOW: u32 = 2 * SLOW_CALL + 1;
-
-/// A call of a stage.
-trait Call {
-    /// Its result.
-    type Output: Send;
-
-    /// The size of its input, in bytes.
-    fn input_size(&self) -> usize;
-
-    /// Makes the call. The second part of the result says whether the instance can be called again.
-    fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Self::Output, StageFault>, bool);
-}
-
-impl Stage {
-    pub(super) fn new(pool: Arc<Pool>) -> Self {
-        Self { pool, slowness: AtomicU32::new(0) }
-    }
-
-    /// Makes the call on this thread, if that is possible without waiting.
-    fn call_now<C: Call>(&self, tenant: &Tenant, call: &C) -> Option<Result<C::Output, StageFault>> {
-        if self.may_block(call.input_size()) && Handle::try_current().is_ok() {
-            return None;
-        }
-        let lease = self.pool.try_take(tenant)?;
-        Some(self.run_here(lease, tenant, call))
-    }
-
-    /// Makes the call as soon as an instance is free.
-    fn call_later<'a, C: Call + Send + 'static>(self: &Arc<Self>, tenant: &Tenant, call: C) -> MaybeReady<'a, C::Output> {
-        let (this, tenant) = (Arc::clone(self), tenant.clone());
-        MaybeReady::later(async move {
-            let lease = Arc::clone(&this.pool).take(&tenant).await?;
-            let may_block = this.may_block(call.input_size());
-            match Handle::try_current() {
-                Ok(handle) if may_block => handle
-                    .spawn_blocking(move || this.run(lease, &tenant, &call))
-                    .await
-                    .unwrap_or_else(|error| Err(StageFault::Start(format!("the thread of the call ended: {error}")))),
-                _ => this.run_here(lease, &tenant, &call),
-            }
-        })
-    }
-
-    /// Makes a call on the caller's thread, and records whether it was slow.
-    fn run_here<C: Call>(
-        &self,
-        lease: Lease<impl Deref<Target = Pool>>,
-        tenant: &Tenant,
-        call: &C,
-    ) -> Result<C::Output, StageFault> {
-        // Reading a clock would take a tenth of the time of a small call.
-        let ticker = &self.pool.blueprint.shared.ticker;
-        let began = ticker.now();
-        let answer = self.run(lease, tenant, call);
-        if ticker.now().wrapping_sub(began) >= SLOW_TICKS {
-            self.add_slowness(SLOW_CALL);
-        } else {
-            let slowness = self.slowness.load(Relaxed);
-            if slowness > 0 && slowness < TOO_SLOW {
-                // If two calls end at the same time, one of them may not count.
-                let _ = self.slowness.compare_exchange(slowness, slowness - 1, Relaxed, Relaxed);
-            }
-        }
-        answer
-    }
-
-    fn run<C: Call>(&self, lease: Lease<impl Deref<Target = Pool>>, tenant: &Tenant, call: &C) -> Result<C::Output, StageFault> {
-        let answer = lease.run(tenant, |blueprint, instance| call.run(blueprint, instance));
-        if matches!(answer, Err(StageFault::Deadline(_))) {
-            self.add_slowness(TOO_SLOW);
-        }
-        answer
-    }
-
-    /// Whether a call might block its thread for longer than is acceptable for a tokio worker.
-    fn may_block(&self, input: usize) -> bool {
-        input > INLINE || self.slowness.load(Relaxed) >= TOO_SLOW
-    }
-
-    fn add_slowness(&self, more: u32) {
-        // A stage that was too slow once counts as such from then on.
-        let add = |slowness: u32| (slowness < TOO_SLOW).then(|| slowness.saturating_add(more));
-        if self.slowness.fetch_update(Relaxed, Relaxed, add).is_ok_and(|before| before.saturating_add(more) >= TOO_SLOW) {
-            tracing::info!(
-                stage = self.pool.blueprint.name,
-                "the stage is slow: from now on it runs on tokio's threads for blocking work"
-            );
-        }
     }
 }

@@ -73,8 +73,10 @@ impl CompileLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
     Guest,
-    /// With the number of reserved slots.
-    Stage(u32),
+    /// Code without copy-on-write images copies its data into each instance.
+    Stage {
+        has_images: bool,
+    },
 }
 
 /// A component to compile in the other process.
@@ -276,14 +278,14 @@ impl Target {
     fn to_text(self) -> String {
         match self {
             Self::Guest => "guest".to_owned(),
-            Self::Stage(reserved) => format!("stage {reserved}"),
+            Self::Stage { has_images } => format!("stage {has_images}"),
         }
     }
 
     fn of_text(text: &str) -> Option<Self> {
         match text.split_once(' ') {
             None if text == "guest" => Some(Self::Guest),
-            Some(("stage", reserved)) => reserved.parse().ok().map(Self::Stage),
+            Some(("stage", images)) => images.parse().ok().map(|has_images| Self::Stage { has_images }),
             _ => None,
         }
     }
@@ -315,7 +317,12 @@ impl KnownComponent {
     fn of(wasm: &[u8], target: Target, code_cache: &CodeCache) -> Option<Self> {
         // Among the code, so that wasmtime removes the oldest marks together with the oldest code.
         let directory = code_cache.open().ok().flatten()?.directory().join("modules").join("bellwether-known");
-        let mut name = if target == Target::Guest { "guest-" } else { "stage-" }.to_owned();
+        let mut name = match target {
+            Target::Guest => "guest-",
+            Target::Stage { has_images: false } => "copying-stage-",
+            Target::Stage { has_images: true } => "stage-",
+        }
+        .to_owned();
         for byte in Sha256::digest(wasm) {
             // Writing to a text cannot fail.
             let _ = write!(name, "{byte:02x}");

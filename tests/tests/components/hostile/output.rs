@@ -5,11 +5,33 @@ use bellwether::{GuestError, GuestLimits, GuestRun};
 use super::child::{self, Stream};
 use super::guests::DEADLINE;
 use super::platform::Platform;
+use crate::tenants::harness::{self, KINDS};
 
 #[test]
 fn guest_whose_output_nobody_reads_ends_at_its_deadline_and_frees_its_lock() {
     child::run("hostile::output::unread_stdout", Some(Stream::Stdout));
     child::run("hostile::output::unread_stderr", Some(Stream::Stderr));
+}
+
+#[test]
+fn any_guest_whose_output_nobody_reads_ends_at_its_deadline() {
+    child::run("hostile::output::unread_of_any_guest", Some(Stream::Stdout));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "child process"]
+async fn unread_of_any_guest() {
+    let runtime = harness::runtime().await;
+    let policy = harness::within(GuestLimits { deadline: Some(DEADLINE), ..GuestLimits::default() });
+    let printing = KINDS.map(async |kind| {
+        let (tenant, guest) = kind.add(&runtime, "shop", policy.clone()).await;
+        let end = guest.call_with("hold job; repeat print", GuestRun::default().inherit_stdio()).await;
+        assert!(matches!(end, Err(GuestError::Deadline { .. })), "{kind:?}: {end:?}");
+        runtime.wait_idle().await;
+        assert!(!harness::is_held(&runtime, &tenant, "job").await, "{kind:?}");
+    });
+    futures_util::future::join_all(printing).await;
+    child::end()
 }
 
 #[tokio::test(flavor = "multi_thread")]

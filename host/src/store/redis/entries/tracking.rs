@@ -16,7 +16,7 @@ use futures_util::future::{select_all, try_join_all};
 use redis::{PushInfo, PushKind, Value};
 use tokio::runtime::{Handle, Id};
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::migrating_task::{self, MigratingTask};
 use crate::store::InvalidationListener;
@@ -181,15 +181,23 @@ impl MigratingTask for TrackingTask {
 /// Tracks while there is something to track.
 async fn keep_tracking(inner: Arc<Inner>) {
     let mut pause = PAUSES.0;
-    while let Some(listeners) = inner.all() {
+    while let Some(mut listeners) = inner.all() {
         let mut changes = inner.topology.changes();
         match start_tracking(&inner, &listeners).await {
-            Ok(session) => {
+            Ok(mut session) => {
                 pause = PAUSES.0;
                 for TrackedEntries { listener, .. } in listeners.values() {
                     listener.trust();
                 }
-                session.until_stale(&inner, &listeners, &mut changes).await;
+                loop {
+                    let next = tokio::select! {
+                        biased;
+                        () = session.until_stale(&inner, &mut changes) => None,
+                        next = session.successor(&inner, &mut listeners) => next,
+                    };
+                    let Some(next) = next else { break };
+                    session = next;
+                }
                 for TrackedEntries { listener, .. } in listeners.values() {
                     listener.doubt();
                 }
@@ -307,13 +315,32 @@ fn outermost<'a>(prefixes: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 }
 
 impl TrackingSession {
-    /// Returns when changes may be missed, or when other entries have to be tracked.
-    async fn until_stale(
-        &self,
-        inner: &Inner,
-        listeners: &HashMap<u64, TrackedEntries>,
-        changes: &mut Option<watch::Receiver<()>>,
-    ) {
+    /// Waits until other entries have to be tracked, and starts a session for them while this one still reports. So a cache that
+    /// comes or goes costs the others no copies. `None` if nothing is left to track, or if changes may have been missed.
+    async fn successor(&self, inner: &Arc<Inner>, listeners: &mut HashMap<u64, TrackedEntries>) -> Option<Self> {
+        // Caches that come in quick succession share one new connection.
+        let earliest = Instant::now() + PAUSES.0;
+        while inner.tracked().is_same(listeners) {
+            inner.changed.notified().await;
+        }
+        sleep_until(earliest).await;
+        let wanted = Some(inner.tracked().listeners.clone()).filter(|wanted| !wanted.is_empty())?;
+        let next = start_tracking(inner, &wanted).await.ok()?;
+        // These replies arrive after the reports of all changes from before the new session.
+        let deadline = Instant::now() + inner.timeout;
+        let are_primaries = try_join_all(self.feeds.iter().map(|feed| is_primary(feed, deadline))).await.ok()?;
+        let same_servers = self.are_same(&next.primaries) && self.run_id == next.run_id && self.owners == next.owners;
+        if !same_servers || are_primaries.contains(&false) {
+            return None;
+        }
+        wanted.iter().filter(|(number, _)| !listeners.contains_key(number)).for_each(|(_, new)| new.listener.trust());
+        listeners.iter().filter(|(number, _)| !wanted.contains_key(number)).for_each(|(_, old)| old.listener.doubt());
+        *listeners = wanted;
+        Some(next)
+    }
+
+    /// Returns when changes may be missed.
+    async fn until_stale(&self, inner: &Inner, changes: &mut Option<watch::Receiver<()>>) {
         let closed = select_all(self.feeds.iter().map(|feed| Box::pin(feed.closed())));
         let (mut closed, mut primary_changed) = (pin!(closed), pin!(self.primary_changed(inner)));
         loop {
@@ -323,11 +350,6 @@ impl TrackingSession {
                 () = &mut primary_changed => return inner.topology.reconnect(),
                 () = Topology::changed(changes) => {
                     if !self.are_same(&inner.topology.known_primaries()) {
-                        return;
-                    }
-                }
-                () = inner.changed.notified() => {
-                    if !inner.tracked().is_same(listeners) {
                         return;
                     }
                 }

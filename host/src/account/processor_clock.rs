@@ -1,0 +1,69 @@
+//! Measures the processor time of a piece of work on this thread.
+//!
+//! The thread's own clock needs a system call, which takes as long as a small call of a stage. So short work is measured by the
+//! wall clock. Only long work can have waited for a processor, and the thread's clock corrects that.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+/// The longest work that the wall clock measures. It is also the most that can be counted too much.
+const SHORT: Duration = Duration::from_micros(100);
+
+thread_local! {
+    /// The last reading of the thread's clock, and when it was taken.
+    static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
+    /// The sum of all measurements on this thread.
+    static MEASURED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Runs `work`, and returns its processor time. Measurements within it are subtracted, so that nothing counts twice.
+pub(super) fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let (began, measured) = (Instant::now(), MEASURED.get());
+    let recent = READING.get().filter(|(at, _)| began.saturating_duration_since(*at) < SHORT);
+    let before = recent.map(|(_, time)| time).or_else(|| read(began));
+    let result = work();
+    let mut time = began.elapsed();
+    if time > SHORT
+        && let Some((before, after)) = before.zip(read(began + time))
+    {
+        time = time.min(after.saturating_sub(before));
+    }
+    let own = time.saturating_sub(MEASURED.get().saturating_sub(measured));
+    MEASURED.set(MEASURED.get() + own);
+    (result, own)
+}
+
+fn read(now: Instant) -> Option<Duration> {
+    thread_time().inspect(|time| READING.set(Some((now, *time))))
+}
+
+/// How long this thread has had a processor. `None` on systems that do not tell.
+#[cfg(all(target_os = "linux", feature = "component"))]
+pub(crate) fn thread_time() -> Option<Duration> {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
+}
+
+#[cfg(not(all(target_os = "linux", feature = "component")))]
+pub(crate) fn thread_time() -> Option<Duration> {
+    None
+}
+
+#[cfg(all(test, target_os = "linux", feature = "component"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn processor_time_leaves_out_waits_and_nested_work() {
+        let long = Duration::from_millis(200);
+        let compute = || {
+            let end = thread_time().map(|now| now + long);
+            while thread_time() < end {}
+        };
+        let (inner, outer) = measure(|| {
+            std::thread::sleep(long);
+            measure(compute).1
+        });
+        assert!(inner > long / 2 && outer < long / 2, "{inner:?}, {outer:?}");
+    }
+}

@@ -1,0 +1,136 @@
+//! What a tenant may use, and what it has used.
+
+use std::time::Duration;
+
+use crate::error::Invalid;
+
+/// What all calls of a tenant may use together: its programs, plugins, HTTP handlers, stages, and native locks and caches.
+///
+/// Quotas count in each process separately, and begin anew with the process. With three processes, a tenant has each quota three
+/// times. By default only [`TenantQuotas::requests_at_once`] is limited.
+#[derive(Debug, Clone, PartialEq)]
+#[must_use = "quotas do nothing until a policy has them"]
+#[non_exhaustive]
+pub struct TenantQuotas {
+    /// The bytes that it may write to caches: keys, and values as they are stored.
+    pub write_bytes: Option<Budget<u64>>,
+    /// Its requests to the store. Releases and the host's renewals are never refused.
+    pub requests: Option<Budget<u64>>,
+    /// How many requests of its caches the store gets at once. Further ones wait, so that they do not fill the connections that
+    /// all tenants share. 64 by default.
+    pub requests_at_once: usize,
+    /// The processor time of its guests and stages. Calls end when it is spent.
+    pub processor_time: Option<Budget<Duration>>,
+    /// How many cores its guests and stages may keep busy, such as 0.5. They are slowed down to that.
+    pub cores: Option<f64>,
+    /// The memory of all its instances of guests and stages together, in bytes.
+    pub memory: Option<u64>,
+    /// How many programs, plugin calls and HTTP requests may run at once.
+    pub calls: Option<usize>,
+    /// How long a further call waits for its turn. 1 s by default.
+    pub wait: Duration,
+}
+
+/// An amount that can be used in each period. A period begins with the first use after the end of the last one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Budget<T> {
+    /// The amount.
+    pub amount: T,
+    /// The length of a period.
+    pub period: Duration,
+}
+
+/// What a tenant has used in this process since it was added.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Usage {
+    /// Runs of programs, starts and calls of plugins, and HTTP requests. Those that were refused do not count.
+    pub calls: u64,
+    /// The processor time of its guests and stages, including what the host computes in the guests' calls.
+    pub processor_time: Duration,
+    /// The memory of its instances now, in bytes.
+    pub memory: u64,
+    /// The highest value of `memory`.
+    pub peak_memory: u64,
+    /// Requests to the store.
+    pub requests: u64,
+    /// Bytes of entries that were read from the store.
+    pub read_bytes: u64,
+    /// Bytes that were written to caches, as [`TenantQuotas::write_bytes`] counts them.
+    pub written_bytes: u64,
+}
+
+impl Default for TenantQuotas {
+    fn default() -> Self {
+        Self {
+            write_bytes: None,
+            requests: None,
+            requests_at_once: 64,
+            processor_time: None,
+            cores: None,
+            memory: None,
+            calls: None,
+            wait: Duration::from_secs(1),
+        }
+    }
+}
+
+impl TenantQuotas {
+    /// Sets how many bytes the tenant may write to caches in each period.
+    pub fn write_bytes(self, amount: u64, period: Duration) -> Self {
+        Self { write_bytes: Some(Budget { amount, period }), ..self }
+    }
+
+    /// Sets how many requests it may send to the store in each period.
+    pub fn requests(self, amount: u64, period: Duration) -> Self {
+        Self { requests: Some(Budget { amount, period }), ..self }
+    }
+
+    /// Sets how many requests of its caches the store gets at once.
+    pub fn requests_at_once(self, requests_at_once: usize) -> Self {
+        Self { requests_at_once, ..self }
+    }
+
+    /// Sets how much processor time it may use in each period.
+    pub fn processor_time(self, amount: Duration, period: Duration) -> Self {
+        Self { processor_time: Some(Budget { amount, period }), ..self }
+    }
+
+    /// Sets how many cores it may keep busy.
+    pub fn cores(self, cores: f64) -> Self {
+        Self { cores: Some(cores), ..self }
+    }
+
+    /// Sets the memory of all its instances together, in bytes.
+    pub fn memory(self, bytes: u64) -> Self {
+        Self { memory: Some(bytes), ..self }
+    }
+
+    /// Sets how many of its calls may run at once.
+    pub fn calls(self, calls: usize) -> Self {
+        Self { calls: Some(calls), ..self }
+    }
+
+    /// Sets how long a further call waits for its turn.
+    pub fn wait(self, wait: Duration) -> Self {
+        Self { wait, ..self }
+    }
+
+    /// Refuses quotas that cannot work.
+    pub(crate) fn check(&self, tenant: &str) -> Result<(), Invalid> {
+        const NO_PERIOD: &str = "has a period of 0: set one such as a second or a day";
+        const NONE: &str = "is 0, so every call would wait in vain: allow at least 1";
+        let faults = [
+            ("write_bytes", self.write_bytes.is_some_and(|budget| budget.period.is_zero()), NO_PERIOD),
+            ("requests", self.requests.is_some_and(|budget| budget.period.is_zero()), NO_PERIOD),
+            ("processor_time", self.processor_time.is_some_and(|budget| budget.period.is_zero()), NO_PERIOD),
+            ("requests_at_once", self.requests_at_once == 0, NONE),
+            ("calls", self.calls == Some(0), NONE),
+            ("cores", self.cores.is_some_and(|cores| cores.is_nan() || cores < 0.001), "has to be a number of at least 0.001"),
+        ];
+        match faults.into_iter().find(|(_, is_wrong, _)| *is_wrong) {
+            Some((setting, _, why)) => Err(Invalid::TenantSetting { tenant: tenant.to_owned(), setting, why: why.to_owned() }),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! The store as the caches of one tenant use it: each request is charged to the tenant's account, and waits for its turn.
+//!
+//! A request is one operation of [`EntryStore`](crate::store::EntryStore), such as a batch or a scan. The request that makes a
+//! claim also pays for its fill.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+
+use crate::account::Account;
+use crate::clock::Millis;
+use crate::envelope::Tag;
+use crate::error::Error;
+use crate::glob::Glob;
+use crate::store::browse::{Browse, ScanCallback};
+use crate::store::{ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store, TagRequest, TagVersion, Ttl};
+
+/// The longest text of a number.
+#[cfg(any(test, feature = "component"))]
+pub(super) const NUMBER: usize = 20;
+
+/// A store, and who pays for its use. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(super) struct MeteredStore {
+    /// For what is never refused or delayed: renewals and releases of claims, and subscriptions.
+    pub(super) free: Arc<dyn Store>,
+    meter: Option<Arc<Meter>>,
+    is_prepaid: bool,
+}
+
+#[derive(Debug)]
+struct Meter {
+    account: Arc<Account>,
+    turns: Semaphore,
+    /// Lets all waiting requests go ahead. In turns, each would wait for the time-outs of all before it.
+    outage: Notify,
+}
+
+/// Operations of the store, with the bytes that they write and read.
+macro_rules! metered {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $reply:ty, $written:expr, $read:expr;)*) => {$(
+        pub(super) fn $name<'a>(&'a self, $($argument: $type),*) -> Reply<'a, $reply> {
+            let Some(meter) = &self.meter else { return self.free.$name($($argument),*) };
+            let written = $written;
+            Box::pin(async move {
+                let _turn = meter.admit(self.is_prepaid, written).await?;
+                let reply = self.free.$name($($argument),*).await;
+                meter.record(&reply, $read);
+                reply
+            })
+        }
+    )*};
+}
+
+impl MeteredStore {
+    pub(super) fn new(store: Arc<dyn Store>, account: Option<&Arc<Account>>) -> Self {
+        let meter = account.filter(|account| account.is_metered()).map(|account| {
+            let turns = Semaphore::new(account.quotas().requests_at_once.min(Semaphore::MAX_PERMITS));
+            Arc::new(Meter { account: Arc::clone(account), turns, outage: Notify::new() })
+        });
+        Self { free: store, meter, is_prepaid: false }
+    }
+
+    /// The same store for requests that an earlier one has paid for. Their bytes still count.
+    pub(super) fn prepaid(&self) -> Self {
+        Self { is_prepaid: true, ..self.clone() }
+    }
+
+    /// The tenant's account, if it is metered.
+    pub(super) fn account(&self) -> Option<&Account> {
+        self.meter.as_ref().map(|meter| &*meter.account)
+    }
+
+    /// Returns when the tenant is closed.
+    pub(super) async fn closed(&self) -> Error {
+        let Some(account) = self.account() else { return pending().await };
+        account.while_open(pending()).await.unwrap_or_else(Error::from)
+    }
+
+    pub(super) fn now(&self) -> u64 {
+        self.free.now()
+    }
+
+    metered! {
+        fn get(key: &'a str) -> Option<Bytes>, 0, |found| size(found);
+        fn get_many(keys: &'a [String]) -> Vec<Option<Bytes>>, 0, |found| size(found.iter().flatten());
+        fn get_within(keys: &'a [String], sizes: &'a [usize]) -> Vec<Result<Option<Bytes>, usize>>,
+            0, |found| size(found.iter().flatten().flatten());
+        fn set(entry: &'a Entry, expire: Option<Millis>) -> (), entry_size(entry), nothing;
+        fn set_many(entries: &'a [Entry], expire: Option<Millis>) -> (), entries.iter().map(entry_size).sum(), nothing;
+        fn replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool, entry_size(entry), nothing;
+        fn claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome, 0, |outcome| unseen_size(outcome, request);
+        fn claim_within(key: &'a str, request: &'a ClaimRequest, max: usize) -> Result<ClaimOutcome, usize>,
+            0, |outcome| outcome.as_ref().map_or(0, |outcome| unseen_size(outcome, request));
+        fn left(key: &'a str) -> (Ttl, Vec<Tag>), 0, nothing;
+        fn ttl(key: &'a str) -> Ttl, 0, nothing;
+        fn discard(key: &'a str, seen: &'a Bytes) -> (), 0, nothing;
+        fn tag(tags: &'a [TagRequest]) -> Vec<TagVersion>, tags.iter().map(|tag| tag.key.len()).sum(), nothing;
+        fn invalidate(tag: &'a str) -> bool, tag.len(), nothing;
+        fn delete(keys: &'a [String]) -> u64, 0, nothing;
+        fn delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64, 0, nothing;
+        fn browse(which: Browse<'a>, report: ScanCallback<'a>) -> (), 0, nothing;
+    }
+
+    #[cfg(any(test, feature = "component"))]
+    metered! {
+        fn increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64, key.len() + NUMBER, nothing;
+    }
+
+    pub(super) fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
+        let Some(meter) = &self.meter else { return self.free.fill(requests) };
+        let is_prepaid = requests.iter().all(|request| request.replaces.claim().is_some());
+        let written = requests.iter().map(|request| entry_size(&request.entry)).sum();
+        Box::pin(async move {
+            let _turn = match meter.admit(is_prepaid, written).await {
+                Ok(turn) => turn,
+                Err(refusal) => return vec![Err(refusal); requests.len()],
+            };
+            let replies = self.free.fill(requests).await;
+            for reply in &replies {
+                meter.record(reply, nothing);
+            }
+            replies
+        })
+    }
+}
+
+impl Meter {
+    /// Waits for a turn, and charges a request that writes this many bytes. One that is given up before costs nothing.
+    async fn admit(&self, is_prepaid: bool, written: usize) -> Result<Option<SemaphorePermit<'_>>, Error> {
+        let turn = async {
+            tokio::select! {
+                biased;
+                turn = self.turns.acquire() => turn.ok(),
+                () = self.outage.notified() => None,
+            }
+        };
+        let turn = self.account.while_open(turn).await?;
+        if is_prepaid {
+            self.account.check_open()?;
+        } else {
+            self.account.charge_requests(1)?;
+        }
+        if written > 0 {
+            self.account.charge_write(written as u64)?;
+        }
+        Ok(turn)
+    }
+
+    fn record<T>(&self, reply: &Result<T, Error>, read: impl FnOnce(&T) -> usize) {
+        match reply.as_ref().map(read) {
+            Ok(bytes) if bytes > 0 => self.account.count_read(bytes as u64),
+            Err(error) if error.is_transient() => self.outage.notify_waiters(),
+            _ => {}
+        }
+    }
+}
+
+fn nothing<T>(_: &T) -> usize {
+    0
+}
+
+fn size<'a>(found: impl IntoIterator<Item = &'a Bytes>) -> usize {
+    found.into_iter().map(Bytes::len).sum()
+}
+
+fn entry_size(entry: &Entry) -> usize {
+    entry.key.len() + entry.bytes.len()
+}
+
+/// The size of the entry in the answer to a claim, unless the caller had it before.
+fn unseen_size(outcome: &ClaimOutcome, request: &ClaimRequest) -> usize {
+    let bytes = match outcome {
+        ClaimOutcome::Hit(bytes) => bytes,
+        ClaimOutcome::Yours { stale: Some(stale) } => &stale.bytes,
+        _ => return 0,
+    };
+    if request.seen.as_ref() == Some(bytes) { 0 } else { bytes.len() }
+}

@@ -1,0 +1,79 @@
+//! The caches of a runtime's tenant.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use super::metered_store::MeteredStore;
+use super::read_memory::ReadMemory;
+use super::{Caches, StageChoice};
+use crate::account::Account;
+use crate::error::{Error, StageKind};
+use crate::glob::Glob;
+use crate::names::{CACHES, is_tag};
+use crate::stage::Stages;
+
+impl Caches {
+    /// The same caches on a tenant's account. `name` is what the `for_tenant` of stages gets.
+    pub(crate) fn with_account(&self, name: &str, account: &Arc<Account>) -> Self {
+        Self {
+            store: MeteredStore::new(Arc::clone(&self.store.free), Some(account)),
+            stages: self.stages.clone().for_account(name, account),
+            tenant: Some(name.into()),
+            account: Some(Arc::clone(account)),
+            tenant_memory: account.quotas().memory.map(ReadMemory::new),
+            warnings: if account.is_metered() { self.warnings.for_tenant() } else { Arc::clone(&self.warnings) },
+            ..self.clone()
+        }
+    }
+
+    /// The same caches with stages that are bound to the account already. `defaults` replace the policy's default stages, except
+    /// those that it pins.
+    pub(crate) fn with_own_stages(&self, stages: Stages, defaults: &[(StageKind, String)]) -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        let mut caches = Self { stages, stage_set: NEXT.fetch_add(1, Relaxed), ..self.clone() };
+        for (kind, name) in defaults {
+            let policy = Arc::make_mut(&mut caches.policy);
+            let (default, is_pinned) = policy.defaults.stage_mut(*kind, policy.pins);
+            if is_pinned {
+                continue;
+            }
+            let former = std::mem::replace(default, StageChoice::Named(name.clone())).named(*kind);
+            // A cache that is pinned to the platform's default keeps it.
+            for own in Arc::make_mut(&mut caches.own_policies).values_mut() {
+                if let (choice @ StageChoice::Default, true) = own.defaults.stage_mut(*kind, own.pins) {
+                    choice.clone_from(&former);
+                }
+            }
+        }
+        caches
+    }
+
+    /// Deletes the entries and tags of all caches and buckets under the prefix, and returns how many entries there were.
+    pub(crate) async fn clear_all(&self) -> Result<u64, Error> {
+        let (prefix, any) = (format!("{}{CACHES}", self.prefix.as_str()), Glob::any());
+        let _invalidation = (self.near.invalidate_under(&prefix), self.in_process.invalidate_all(&prefix));
+        // A store recognises tags only under the prefix of one cache. Here it would count them, so they get a scan of their own.
+        let has_tags = AtomicBool::new(false);
+        let tags = |rest: &str| rest.split_once(':').is_some_and(|(_cache, rest)| is_tag(rest));
+        let entries = |rest: &str| {
+            has_tags.fetch_or(tags(rest), Relaxed);
+            !tags(rest)
+        };
+        let deleted = self.store.delete_matching(&prefix, &any, &entries).await?;
+        if has_tags.load(Relaxed) {
+            self.store.delete_matching(&prefix, &any, &tags).await?;
+        }
+        Ok(deleted)
+    }
+}
+
+impl super::CacheOptions {
+    /// The choice of a stage, and whether it is pinned.
+    fn stage_mut(&mut self, kind: StageKind, pins: super::Pins) -> (&mut StageChoice, bool) {
+        match kind {
+            StageKind::Identity => (&mut self.identity, pins.identity),
+            StageKind::Serializer => (&mut self.serializer, pins.serializer),
+            StageKind::Compressor => (&mut self.compressor, pins.compressor),
+        }
+    }
+}

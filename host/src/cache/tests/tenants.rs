@@ -1,0 +1,188 @@
+//! Caches on a tenant's account.
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::*;
+use crate::account::TenantQuotas;
+use crate::error::TenantClosed;
+use crate::stage::{MaybeReady, Serializer};
+use crate::store::unreliable::{Fault, Op, UnreliableStore};
+
+const SECOND: Duration = Duration::from_secs(1);
+const HOUR: Duration = Duration::from_hours(1);
+
+fn platform() -> (Arc<UnreliableStore>, Caches) {
+    let store = Arc::new(UnreliableStore::default());
+    (store.clone(), Caches::new(store))
+}
+
+fn limited(platform: &Caches, id: &str, quotas: TenantQuotas) -> (Arc<Account>, Caches) {
+    let account = Account::new(id, quotas, true, None);
+    let caches = platform.with_prefix(Prefix::new(&format!("{id}:")).unwrap()).with_account(id, &account);
+    (account, caches)
+}
+
+fn tenant(platform: &Caches, id: &str) -> (Arc<Account>, Caches) {
+    limited(platform, id, TenantQuotas::default())
+}
+
+fn removed() -> TenantClosed {
+    TenantClosed::Removed { tenant: "a".to_owned() }
+}
+
+fn near(caches: &Caches, name: usize) -> Cache {
+    caches.cache(&name.to_string()).near(true).open().unwrap()
+}
+
+/// Asks for places, and returns how many there are.
+fn places(caches: &Caches, wanted: usize) -> usize {
+    (0..wanted).filter(|name| near(caches, *name).near_cache().is_some()).count()
+}
+
+async fn vacancy(cache: &Cache) -> Vacancy {
+    let Found::Vacant(vacancy) = cache.lookup::<u8>("k", Duration::ZERO).await.unwrap() else { panic!("not vacant") };
+    vacancy
+}
+
+/// A serializer that reads every entry as this.
+#[derive(Debug)]
+struct Reads(Result<u8, StageFault>);
+
+impl Serializer for Reads {
+    fn serialize(&self, value: Bytes) -> MaybeReady<'_, Bytes> {
+        MaybeReady::done(Ok(value))
+    }
+
+    fn deserialize(&self, _: Bytes) -> MaybeReady<'_, Bytes> {
+        MaybeReady::done(self.0.clone().map(|value| vec![value].into()))
+    }
+}
+
+fn reading(caches: &Caches, value: Result<u8, StageFault>) -> Cache {
+    let stages = Stages::builtin().with_serializer("own", Arc::new(Reads(value))).unwrap();
+    near(&caches.with_own_stages(stages, &[(StageKind::Serializer, "own".to_owned())]), 0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn tenant_without_requests_fills_its_vacancy_and_fails_no_other_waiter() {
+    let (_, platform) = platform();
+    let (account, caches) = limited(&platform, "a", TenantQuotas::default().requests(6, HOUR));
+    let cache = caches.open("c", None).unwrap().with_tags(["tag"]).unwrap();
+    let neighbour = tenant(&platform, "a").1.open("c", None).unwrap();
+    let vacancy = vacancy(&cache).await;
+    let fill = async {
+        sleep(100 * SECOND).await;
+        vacancy.fill(&1, None).await
+    };
+    let (own, other, filled) =
+        tokio::join!(cache.get_or_insert_with("k", || async { 2 }), neighbour.get_or_insert_with("k", || async { 3 }), fill);
+    assert!(matches!(own, Err(Error::Limit(Limit::Quota(_)))), "{own:?}");
+    assert_eq!((other, filled, account.usage().requests), (Ok(1), Ok(true), 6));
+}
+
+#[tokio::test(start_paused = true)]
+async fn tenant_requests_take_turns_except_in_an_outage() {
+    let (store, platform) = platform();
+    let cache = limited(&platform, "a", TenantQuotas::default().requests_at_once(1)).1.open("c", None).unwrap();
+    let reads = |count| join_all((0..count).map(|_| cache.get_many::<u8, _>(["k"])));
+    store.fail(Op::GetMany, Fault::Late(SECOND), usize::MAX);
+    let began = Instant::now();
+    assert!(reads(10).await.iter().all(Result::is_ok));
+    assert_eq!(began.elapsed().as_secs(), 10);
+    store.fail(Op::Claim, Fault::RequestLost, 1);
+    let request = cache.claim_request(None).unwrap();
+    let (_, failed, _) = tokio::join!(reads(1), cache.inner.store.claim("other", &request), reads(10));
+    assert!(failed.is_err());
+    assert_eq!(began.elapsed().as_secs(), 12);
+}
+
+#[tokio::test]
+async fn tenant_cleanup_awaits_the_release_of_a_vacancy() {
+    let (_, platform) = platform();
+    let (account, caches) = tenant(&platform, "a");
+    let held = vacancy(&near(&caches, 0)).await;
+    account.close(removed());
+    drop(held);
+    assert!(account.cleaned_up().now_or_never().is_none());
+    account.cleaned_up().await;
+    vacancy(&near(&tenant(&platform, "a").1, 0)).await;
+}
+
+#[tokio::test]
+async fn tenant_buckets_count_as_written_and_are_cleared() {
+    let (account, caches) = limited(&platform().1, "a", TenantQuotas::default().write_bytes(100, HOUR));
+    let bucket = caches.bucket("b").unwrap();
+    bucket.increment("n", 1).await.unwrap();
+    assert!(matches!(bucket.replace("k", None, vec![0; 80].into()).await, Err(Error::Limit(Limit::Quota(_)))));
+    assert_eq!((account.usage().written_bytes, caches.clear_all().await), (31, Ok(1)));
+}
+
+#[tokio::test]
+async fn tenant_stage_gets_no_copies_of_its_namesake_and_its_refusals_leave_the_entry() {
+    let (account, caches) = tenant(&platform().1, "a");
+    let first = reading(&caches, Ok(1));
+    first.set("k", &1, None).await.unwrap();
+    assert_eq!(first.get("k").await, Ok(Some(1)));
+    let quota = account.refusal("memory", String::new(), None);
+    let fails = async |fault| reading(&caches, Err(fault)).get_or_insert_with("k", || async { 9 }).await.unwrap_err();
+    assert_eq!(fails(StageFault::Quota(quota.clone())).await, quota.into());
+    assert_eq!(fails(StageFault::Closed(removed())).await, removed().into());
+    assert!(matches!(fails(StageFault::Removed).await, Error::Stage(_)));
+    assert_eq!(reading(&caches, Ok(2)).get("k").await, Ok(Some(2)));
+}
+
+#[test]
+fn tenant_default_stage_does_not_replace_a_pinned_one() {
+    let pins = Pins { serializer: true, ..Pins::default() };
+    let all = caches().with_policy(CachePolicy { pins, ..CachePolicy::default() });
+    for caches in [all, caches().with_policy_of("0", CacheOptions::default(), pins)] {
+        assert_eq!(reading(&caches, Ok(1)).stage(StageKind::Serializer), "cbor");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn near_places_are_capped_and_shared_fairly() {
+    let (_, platform) = platform();
+    let tenants = ["a", "b", "c", "d"].map(|id| tenant(&platform, id).1);
+    assert_eq!(places(&tenants[0], 64), 32);
+    for caches in tenants.iter().cycle().take(40) {
+        sleep(SECOND).await;
+        places(caches, 64);
+    }
+    assert_eq!(tenants.each_ref().map(|caches| places(caches, 64)), [16; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn near_places_of_closed_dropped_and_idle_tenants_give_way() {
+    let (_, platform) = platform();
+    let mut holders: Vec<_> = (0..64).map(|id| tenant(&platform, &id.to_string())).collect();
+    assert!(holders.iter().all(|(_, caches)| places(caches, 1) == 1));
+    let late = ["a", "b", "c"].map(|id| near(&tenant(&platform, id).1, 0));
+    let served = async |after| {
+        sleep(after).await;
+        late.iter().filter(|cache| cache.near_cache().is_some()).count()
+    };
+    assert_eq!(served(SECOND).await, 0);
+    holders[0].0.close(removed());
+    assert_eq!(served(SECOND).await, 1);
+    holders.pop();
+    assert_eq!(served(SECOND).await, 2);
+    assert_eq!(served(58 * SECOND).await, 3);
+}
+
+#[tokio::test]
+async fn near_copies_outlast_a_dropped_tenant_but_not_a_closed_one() {
+    let (_, platform) = platform();
+    near(&tenant(&platform, "a").1, 0).set("k", &1, None).await.unwrap();
+    for (requests, closes) in [(1, false), (0, true), (1, false)] {
+        let (account, caches) = tenant(&platform, "a");
+        let cache = near(&caches, 0);
+        assert_eq!((cache.get("k").await, account.usage().requests), (Ok(Some(1)), requests));
+        if closes {
+            account.close(removed());
+            assert_eq!(cache.get::<u8>("k").await, Err(removed().into()));
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! A tenant's own stages, which are added, replaced and removed while it runs.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::{LoadedStage, StageOptions, position, register};
+use crate::account::{Account, Holding};
+use crate::cache::Caches;
+use crate::error::{Error, Invalid, StageKind};
+use crate::names::check_name;
+use crate::runtime::{Tenant, Wasm};
+
+/// The most stages of its own that a tenant can have.
+const MAX_STAGES: usize = 64;
+
+impl Tenant {
+    /// Registers a component for this tenant only, under this name for each kind of stage that it exports. [`Tenant::caches`] and
+    /// instances of guests that start from now on have it. Equal components are compiled once for all tenants.
+    ///
+    /// # Errors
+    /// [`Invalid::TenantSetting`] if the name is malformed, if the platform or the tenant has a stage with it, or if the tenant has
+    /// 64 stages. [`Invalid::Component`] or [`Invalid::Config`] for a component or limits that cannot be used. [`Error::Limit`] if
+    /// the tenant's quotas have no room to start it, and [`Error::Denied`] after the tenant's removal.
+    pub async fn add_stage(&self, name: &str, wasm: impl Into<Wasm>, options: StageOptions) -> Result<(), Error> {
+        let stages = &self.state.stages;
+        stages.with_own(|own| stages.check_new(own, name))?;
+        let new = self.load_stage(name, wasm.into(), options).await?;
+        stages.with_own(|own| {
+            stages.check_new(own, name)?;
+            *own = stages.own_of(own.stages.iter().cloned().chain([new]).collect())?;
+            Ok(())
+        })
+    }
+
+    /// Replaces one of its own stages by another build, as [`Runtime::replace_stage`](crate::Runtime::replace_stage) does. The
+    /// options replace all former ones, so name the [format](StageOptions::format) again to keep the entries. Caches that are open
+    /// get the new build, limits and format, and keep their choice of stages.
+    ///
+    /// # Errors
+    /// [`Invalid::Component`] if it has no such stage, or the new build lacks a kind of stage that the old one has. Otherwise as
+    /// [`Tenant::add_stage`]. Nothing changes then.
+    pub async fn replace_stage(&self, name: &str, wasm: impl Into<Wasm>, options: StageOptions) -> Result<(), Error> {
+        let stages = &self.state.stages;
+        stages.with_own(|own| position(&own.stages, name, "replaced").map(drop))?;
+        let new = self.load_stage(name, wasm.into(), options).await?;
+        stages.with_own(|own| {
+            let (at, mut all) = (position(&own.stages, name, "replaced")?, own.stages.clone());
+            let mut stage = std::mem::replace(&mut all[at], new.clone());
+            // A further kind of stage can be refused, which has to be known before open caches get the build.
+            register(stages.platform.stages().clone(), &all)?;
+            stage.replace(new)?;
+            all[at] = stage;
+            *own = stages.own_of(all)?;
+            Ok(())
+        })
+    }
+
+    /// Removes one of its own stages, and frees its code and instances once the operations that use it have ended. Caches that were
+    /// opened with it fail with [`StageFault::Removed`](crate::error::StageFault::Removed) from then on.
+    ///
+    /// # Errors
+    /// [`Invalid::Component`] if it has no such stage, and [`Error::Denied`] after the tenant's removal.
+    pub fn remove_stage(&self, name: &str) -> Result<(), Error> {
+        let stages = &self.state.stages;
+        stages.with_own(|own| {
+            let mut rest = own.stages.clone();
+            let removed = rest.remove(position(&own.stages, name, "removed")?);
+            *own = stages.own_of(rest)?;
+            removed.component.remove();
+            Ok(())
+        })
+    }
+
+    async fn load_stage(&self, name: &str, wasm: Wasm, options: StageOptions) -> Result<LoadedStage, Error> {
+        let (stages, account, name) = (self.runtime.stages.clone(), Arc::clone(&self.state.account), name.to_owned());
+        let loaded = self.loading(move || stages.load_one(&name, &wasm, options, Some(&account))).await;
+        loaded.map_err(|error| name_tenant(error, self.id()))
+    }
+}
+
+/// The caches of a tenant, with the stages that it has at the moment.
+pub(in crate::runtime) struct TenantStages {
+    account: Arc<Account>,
+    /// With the platform's stages only.
+    platform: Caches,
+    own: Arc<Mutex<Own>>,
+}
+
+#[derive(Default)]
+struct Own {
+    stages: Vec<LoadedStage>,
+    /// `None` without stages.
+    caches: Option<Caches>,
+}
+
+impl TenantStages {
+    pub(in crate::runtime) fn new(platform: Caches, account: &Arc<Account>) -> Self {
+        let own = Arc::<Mutex<Own>>::default();
+        account.hold(&own);
+        Self { account: Arc::clone(account), platform, own }
+    }
+
+    pub(in crate::runtime) fn caches(&self) -> Caches {
+        lock(&self.own).caches.as_ref().unwrap_or(&self.platform).clone()
+    }
+
+    fn with_own(&self, work: impl FnOnce(&mut Own) -> Result<(), Error>) -> Result<(), Error> {
+        let mut own = lock(&self.own);
+        // Under the lock, so that no stage is added after `close`.
+        self.account.check_open()?;
+        work(&mut own).map_err(|error| name_tenant(error, self.account.id()))
+    }
+
+    fn check_new(&self, own: &Own, name: &str) -> Result<(), Error> {
+        let kinds = [StageKind::Identity, StageKind::Serializer, StageKind::Compressor];
+        let why = if let Err(why) = check_name("stage name", name) {
+            format!("cannot get this name: {why}")
+        } else if kinds.into_iter().any(|kind| self.platform.stages().names(kind).contains(&name)) {
+            format!("cannot get {name:?}, which is a stage of the platform: choose another name")
+        } else if own.stages.iter().any(|stage| stage.component.name() == name) {
+            format!("has {name:?} already: choose another name, or use `replace_stage`")
+        } else if own.stages.len() >= MAX_STAGES {
+            format!("cannot get {name:?}, because {MAX_STAGES} are the most: remove one first")
+        } else {
+            return Ok(());
+        };
+        Err(invalid_stages(self.account.id(), why))
+    }
+
+    fn own_of(&self, stages: Vec<LoadedStage>) -> Result<Own, Error> {
+        let (all, defaults) = register(self.platform.stages().clone(), &stages)?;
+        Ok(Own { caches: (!stages.is_empty()).then(|| self.platform.with_own_stages(all, &defaults)), stages })
+    }
+}
+
+impl Holding for Mutex<Own> {
+    fn close(&self) {
+        // The caches keep the names, so that their errors are about the tenant and not about an unknown stage.
+        let stages = std::mem::take(&mut lock(self).stages);
+        for stage in stages {
+            stage.component.remove();
+        }
+    }
+}
+
+fn name_tenant(mut error: Error, tenant: &str) -> Error {
+    match &mut error {
+        Error::Invalid(Invalid::Component { why, .. }) => *why = format!("of the tenant {tenant:?} {why}"),
+        Error::Invalid(Invalid::Config { what, .. }) => *what = format!("{what} of the tenant {tenant:?}"),
+        Error::Invalid(why @ Invalid::StageName { .. }) => return invalid_stages(tenant, format!("cannot get this name: {why}")),
+        _ => {}
+    }
+    error
+}
+
+fn invalid_stages(tenant: &str, why: String) -> Error {
+    Invalid::TenantSetting { tenant: tenant.to_owned(), setting: "stages", why }.into()
+}
+
+fn lock(own: &Mutex<Own>) -> MutexGuard<'_, Own> {
+    own.lock().unwrap_or_else(PoisonError::into_inner)
+}

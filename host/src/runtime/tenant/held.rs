@@ -1,0 +1,56 @@
+//! Values that end with their tenant, even while the platform still has a handle of them.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::account::{Account, Holding};
+use crate::error::TenantClosed;
+
+/// The place of a tenant's value, such as its code or a started instance.
+pub(in crate::runtime) struct Held<T> {
+    account: Arc<Account>,
+    value: Mutex<Option<T>>,
+}
+
+impl<T: Send + 'static> Held<T> {
+    pub(in crate::runtime) fn new(account: &Arc<Account>, value: T) -> Arc<Self> {
+        let held = Arc::new(Self { account: Arc::clone(account), value: Mutex::new(Some(value)) });
+        account.hold(&held);
+        held
+    }
+
+    /// Replaces the value, unless the tenant is gone.
+    pub(in crate::runtime) fn put(&self, value: T) -> Result<(), TenantClosed> {
+        let mut place = self.lock();
+        self.account.check_open()?;
+        let _former = place.replace(value);
+        // The former value can take a while to end.
+        drop(place);
+        Ok(())
+    }
+
+    /// Takes the value until it is put back.
+    pub(in crate::runtime) fn take(&self) -> Result<T, TenantClosed> {
+        self.lock().take().ok_or_else(|| self.why_empty())
+    }
+
+    pub(in crate::runtime) fn get(&self) -> Result<T, TenantClosed>
+    where
+        T: Clone,
+    {
+        self.lock().clone().ok_or_else(|| self.why_empty())
+    }
+
+    fn why_empty(&self) -> TenantClosed {
+        self.account.check_open().err().unwrap_or_else(|| TenantClosed::Removed { tenant: self.account.id().to_string() })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<T>> {
+        self.value.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<T: Send + 'static> Holding for Held<T> {
+    fn close(&self) {
+        drop(self.take());
+    }
+}

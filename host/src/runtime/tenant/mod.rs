@@ -1,0 +1,289 @@
+//! Tenants: everything that a runtime keeps for one customer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use self::calls::Calls;
+use self::registry::PrefixClaim;
+use super::builder::blocking;
+use super::stages::TenantStages;
+use super::{GuestPolicy, Inner, Runtime};
+use crate::account::{Account, TenantQuotas, Usage};
+use crate::cache::Caches;
+use crate::error::{Error, Invalid, TenantClosed};
+use crate::lock::Locks;
+use crate::names::{COMPANION, Prefix, check_name, escape};
+
+pub(super) mod calls;
+pub(super) mod held;
+mod registry;
+
+pub(super) use registry::Registry;
+
+/// How long a removal or a shutdown waits for the store to confirm releases. They are retried in the background after that.
+const RELEASES: Duration = Duration::from_secs(10);
+
+/// One customer of a platform, with its own prefix, grants, quotas, stages and code. Clones are the same tenant.
+///
+/// It lives until it is [removed](Tenant::remove), even if all handles are dropped.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use bellwether::runtime::{GuestPolicy, Runtime, TenantQuotas};
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), bellwether::Error> {
+/// let runtime = Runtime::builder().build().await?;
+/// let quotas = TenantQuotas::default().cores(0.5).requests(1_000, Duration::from_secs(1));
+/// let tenant = runtime.tenant("shop-7", GuestPolicy::default().tenant_quotas(quotas))?;
+/// tenant.caches().cache("prices").open()?.set("apple", &120, None).await?;
+///
+/// assert_eq!(tenant.remove().await.requests, 1);
+/// assert_eq!(tenant.delete_data().await?, 1);
+/// # Ok(()) }
+/// ```
+#[derive(Clone)]
+pub struct Tenant {
+    pub(super) runtime: Arc<Inner>,
+    pub(super) state: Arc<TenantState>,
+}
+
+/// The runtime lists this part, so it must not keep the runtime alive.
+pub(super) struct TenantState {
+    pub(super) account: Arc<Account>,
+    pub(super) policy: Arc<GuestPolicy>,
+    pub(super) locks: Locks,
+    pub(super) stages: TenantStages,
+    pub(super) calls: Calls,
+    /// Whether [`Runtime::tenant`] made it. Otherwise it has one guest, and lives as long as that.
+    pub(super) is_listed: bool,
+    prefix: Prefix,
+    loading: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// What [`Runtime::shutdown_within`] did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Shutdown {
+    /// How many calls were still running after the grace period.
+    pub ended_calls: usize,
+    /// False if releases were still under way after 10 s. If the process exits then, these locks are free when their leases end.
+    pub is_complete: bool,
+}
+
+impl Runtime {
+    /// Adds a tenant. Without a prefix in its policy, it gets `tenant:ID:`. Sends nothing to the store.
+    ///
+    /// # Errors
+    /// [`Invalid::DuplicateTenant`]; [`Invalid::TenantSetting`] for a quota that cannot work, or a prefix that overlaps another
+    /// tenant's; [`Error::Invalid`] or [`Error::Limit`] for a malformed id; [`Error::Denied`] after a shutdown.
+    pub fn tenant(&self, id: impl AsRef<str>, mut policy: GuestPolicy) -> Result<Tenant, Error> {
+        let id = id.as_ref();
+        check_name("tenant id", id)?;
+        policy.tenant_quotas.check(id)?;
+        if policy.prefix.is_empty() && !policy.shared_prefix {
+            policy.prefix = format!("tenant:{}:", escape(id));
+        }
+        let prefix = whole_prefix(&self.inner, &policy).map_err(|why| invalid_prefix(id, format!("cannot be used: {why}")))?;
+        if !policy.shared_prefix && prefix.as_str().contains(COMPANION) {
+            return Err(invalid_prefix(id, format!("contains {COMPANION:?}, which no lock may have: set another one")));
+        }
+        let registry = &self.inner.tenants;
+        let claim = registry.claim_for_new(id, &policy)?;
+        let account = Account::new(id, policy.tenant_quotas.clone(), true, registry.metrics_of(id));
+        let tenant = Tenant::new(&self.inner, account, id, policy, prefix, true);
+        registry.list(&tenant.state, claim)?;
+        tracing::debug!(tenant = id, "added a tenant");
+        Ok(tenant)
+    }
+
+    /// The tenant with this id.
+    ///
+    /// # Errors
+    /// [`Invalid::UnknownTenant`].
+    pub fn find_tenant(&self, id: &str) -> Result<Tenant, Error> {
+        Ok(Tenant { runtime: Arc::clone(&self.inner), state: self.inner.tenants.find(id)? })
+    }
+
+    /// All tenants, in the order of their ids.
+    #[must_use]
+    pub fn tenants(&self) -> Vec<Tenant> {
+        self.inner.tenants.listed().into_iter().map(|state| Tenant { runtime: Arc::clone(&self.inner), state }).collect()
+    }
+
+    /// Refuses new calls of all guests, lets running ones finish for at most `grace`, and then ends them and all started instances.
+    /// Returns when their locks are released. Await it before the process exits.
+    ///
+    /// The usage of tenants can still be read afterwards. [`Runtime::locks`] and [`Runtime::caches`] keep working, and guards that
+    /// native code holds stay valid.
+    pub async fn shutdown_within(&self, grace: Duration) -> Shutdown {
+        let tenants = self.inner.tenants.shut_down();
+        let calls_ended = || join_all(tenants.iter().map(|tenant| tenant.calls.ended()));
+        let _ = timeout(grace, calls_ended()).await;
+        let ended_calls = tenants.iter().map(|tenant| tenant.calls.running()).sum();
+        for tenant in &tenants {
+            tenant.close_for_shutdown();
+            tokio::task::consume_budget().await;
+        }
+        let released = async {
+            calls_ended().await;
+            self.wait_idle().await;
+        };
+        Shutdown { ended_calls, is_complete: timeout(RELEASES, released).await.is_ok() }
+    }
+}
+
+impl Tenant {
+    /// The tenant of a guest that is loaded without one. Its prefix can overlap any other.
+    pub(super) fn of_one_guest(runtime: &Arc<Inner>, id: &str, guest: &str, policy: GuestPolicy) -> Result<Self, Error> {
+        let quotas = policy.tenant_quotas.clone();
+        quotas.check(id)?;
+        let (is_metered, prefix) = (quotas != TenantQuotas::default(), whole_prefix(runtime, &policy)?);
+        Ok(Self::new(runtime, Account::new(id, quotas, is_metered, None), guest, policy, prefix, false))
+    }
+
+    /// `name` is what the `for_tenant` of stages gets.
+    fn new(
+        runtime: &Arc<Inner>,
+        account: Arc<Account>,
+        name: &str,
+        policy: GuestPolicy,
+        prefix: Prefix,
+        is_listed: bool,
+    ) -> Self {
+        let state = Arc::new(TenantState {
+            locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
+            stages: TenantStages::new(runtime.caches.with_prefix(prefix.clone()).with_account(name, &account), &account),
+            calls: Calls::new(account.quotas()),
+            policy: Arc::new(policy),
+            loading: Arc::default(),
+            is_listed,
+            prefix,
+            account,
+        });
+        runtime.tenants.include(&state);
+        Self { runtime: Arc::clone(runtime), state }
+    }
+
+    /// Its id.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        self.state.account.id()
+    }
+
+    /// Its policy.
+    pub fn policy(&self) -> &GuestPolicy {
+        &self.state.policy
+    }
+
+    /// The start of its keys in the store, including the runtime's prefix.
+    #[must_use]
+    pub fn prefix(&self) -> &Prefix {
+        &self.state.prefix
+    }
+
+    /// Its locks, for the platform's own code. Its quotas apply to them, and its grants do not.
+    #[must_use]
+    pub fn locks(&self) -> Locks {
+        self.state.locks.clone()
+    }
+
+    /// Its caches with the stages that it has now, for the platform's own code. Its quotas apply to them, and its grants do not.
+    #[must_use]
+    pub fn caches(&self) -> Caches {
+        self.state.stages.caches()
+    }
+
+    /// What it has used in this process.
+    #[must_use]
+    pub fn usage(&self) -> Usage {
+        self.state.account.usage()
+    }
+
+    /// Ends its calls and instances, releases their locks, and frees its code and stages. Returns its final usage. Its data stays
+    /// in the store: see [`Tenant::delete_data`].
+    ///
+    /// Later calls through any of its handles fail with [`TenantClosed::Removed`]. Guards that native code holds stay valid, because
+    /// that code may still be working. The id and the prefix are free once this returns. If the store is away, it returns after
+    /// 10 s, and the releases go on in the background.
+    pub async fn remove(&self) -> Usage {
+        let Self { runtime, state } = self.clone();
+        // On a task, so that a caller that goes away leaves no half-removed tenant.
+        let removal = tokio::spawn(async move {
+            let tenant = &**state.account.id();
+            state.account.close(TenantClosed::Removed { tenant: tenant.to_owned() });
+            let released = async {
+                state.calls.ended().await;
+                state.account.cleaned_up().await;
+            };
+            if timeout(RELEASES, released).await.is_err() {
+                tracing::warn!(tenant, "a tenant was removed before all its locks were released");
+            }
+            runtime.tenants.unlist(&state);
+            tracing::debug!(tenant, "removed a tenant");
+        });
+        // The task ends early only together with the tokio runtime.
+        let _ = removal.await;
+        self.usage()
+    }
+
+    /// Deletes the entries and tags of all its caches and buckets from the store, and returns the number of entries. Remove the tenant from
+    /// all processes first, because entries that are written meanwhile may stay.
+    ///
+    /// Locks are not broken. Their keys expire five minutes after their release.
+    ///
+    /// # Errors
+    /// [`Invalid::TenantSetting`] if its prefix is shared, or belongs to another tenant by now. [`Error::Unavailable`], after which
+    /// the call can be repeated.
+    pub async fn delete_data(&self) -> Result<u64, Error> {
+        if self.policy().shared_prefix {
+            let why = "is shared, so the data may belong to others too: clear its caches one by one";
+            return Err(invalid_prefix(self.id(), why.to_owned()));
+        }
+        let _claim: Arc<PrefixClaim> = self.runtime.tenants.claim_of(&self.state)?;
+        self.runtime.caches.with_prefix(self.state.prefix.clone()).clear_all().await
+    }
+
+    /// Reads and compiles on a thread that may block. A tenant has one such thread, so its loads cannot crowd out those of others.
+    pub(super) async fn loading<T: Send + 'static>(
+        &self,
+        load: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let span = tracing::info_span!("load", tenant = self.state.account.label());
+        let loaded = async {
+            let own_turn = Arc::clone(&self.state.loading).lock_owned().await;
+            let turn = Arc::clone(&self.runtime.code.compilers).acquire_owned().await;
+            let work = move || {
+                // The work goes on if the caller leaves, so it keeps the turns.
+                let _turns = (own_turn, turn);
+                span.in_scope(load)
+            };
+            blocking(work).await
+        };
+        self.state.account.while_open(loaded).await?
+    }
+}
+
+impl TenantState {
+    fn close_for_shutdown(&self) {
+        self.account.close(TenantClosed::ShutDown { tenant: self.account.id().to_string() });
+    }
+}
+
+fn whole_prefix(runtime: &Inner, policy: &GuestPolicy) -> Result<Prefix, Error> {
+    Prefix::new(&format!("{}{}", runtime.prefix.as_str(), policy.prefix))
+}
+
+pub(super) fn invalid_prefix(tenant: &str, why: String) -> Error {
+    Invalid::TenantSetting { tenant: tenant.to_owned(), setting: "prefix", why }.into()
+}
+
+impl std::fmt::Debug for Tenant {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Tenant").field("id", &self.id()).field("prefix", &self.prefix().as_str()).finish_non_exhaustive()
+    }
+}

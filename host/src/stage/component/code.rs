@@ -1,0 +1,61 @@
+//! The compiled and linked code of a component, which all stages with equal bytes share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use wasmtime::component::{Component, InstancePre};
+
+use super::accepted;
+use super::exports::Exports;
+use super::sandbox::{self, Unlinked};
+use super::state::{InstanceState, MAX_MEMORIES};
+
+/// The code for one wasmtime engine.
+pub(super) struct Code {
+    pub(super) pre: InstancePre<InstanceState>,
+    pub(super) exports: Exports,
+    /// How many memories an instance counts as.
+    pub(super) memories: usize,
+    /// The engine's count of copy-on-write images, if this code has any.
+    images: Option<Arc<AtomicUsize>>,
+}
+
+impl Code {
+    /// Links a component, and counts its images until it is dropped. An error continues a sentence about the component.
+    pub(super) fn link(component: &Component, images: &Arc<AtomicUsize>) -> Result<Self, String> {
+        let pre = sandbox::link(component.engine(), component).and_then(|linker| Ok(linker.instantiate_pre(component)?));
+        let (pre, exports) = (pre.map_err(explain)?, Exports::of(component)?);
+        let memories = component.resources_required().map_or(MAX_MEMORIES, |needs| needs.num_memories as usize);
+        let memories = memories.clamp(1, MAX_MEMORIES);
+        let images = component.engine().get_memory_init_cow().then(|| {
+            images.fetch_add(memories, Relaxed);
+            Arc::clone(images)
+        });
+        Ok(Self { pre, exports, memories, images })
+    }
+
+    pub(super) fn has_images(&self) -> bool {
+        self.images.is_some()
+    }
+}
+
+impl Drop for Code {
+    fn drop(&mut self) {
+        if let Some(images) = &self.images {
+            images.fetch_sub(self.memories, Relaxed);
+        }
+    }
+}
+
+impl std::fmt::Debug for Code {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Code").finish_non_exhaustive()
+    }
+}
+
+fn explain(error: Unlinked) -> String {
+    match error {
+        Unlinked::Ungranted(imports) => accepted::ungranted_imports(&imports),
+        Unlinked::Mismatch(error) => format!("imports WASI interfaces whose types differ from the published ones: {error:#}"),
+    }
+}

@@ -1,0 +1,71 @@
+//! The commands. A semicolon separates them, and spaces separate their words.
+
+use std::error::Error;
+use std::hint::black_box;
+use std::mem::forget;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use bellwether_guest::blocking::{Cache, CacheOptions, Lock, LockOptions};
+use wasip2::http::outgoing_handler;
+use wasip2::http::types::{ErrorCode, Fields, OutgoingRequest, Scheme};
+
+static COUNT: AtomicU32 = AtomicU32::new(0);
+
+/// Returns the last answer or the first error.
+pub(crate) fn perform(commands: &str) -> String {
+    commands.split(';').try_fold(String::new(), |_, command| perform_one(command)).unwrap_or_else(|why| format!("{why:?}"))
+}
+
+fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
+    let lock = |name| Lock::open(name, LockOptions::default().lease(Duration::from_hours(1)));
+    let through = |serializer: &str| Cache::open_with(serializer, CacheOptions::default().serializer(serializer));
+    match command.split_whitespace().collect::<Vec<_>>()[..] {
+        ["nothing"] => {}
+        ["build"] => return Ok("build 1".to_owned()),
+        ["count"] => return Ok((COUNT.fetch_add(1, Relaxed) + 1).to_string()),
+        ["env"] => return Ok(format!("{:?}", wasip2::cli::environment::get_environment())),
+        ["open", name] => forget(lock(name)?),
+        ["hold", name] => forget(lock(name)?.acquire()?),
+        ["set", cache, key, value] => Cache::open(cache)?.set(key, value)?,
+        ["get", cache, key] => return Ok(Cache::open(cache)?.get(key)?.unwrap_or_else(|| "missing".to_owned())),
+        ["clear", cache] => return Ok(Cache::open(cache)?.clear()?.to_string()),
+        ["fill", bytes] => {
+            let noise = wasip2::random::insecure::get_insecure_random_bytes(bytes.parse()?);
+            Cache::open("pages")?.set_bytes("noise", &noise, None)?;
+        }
+        ["set-through", serializer, ref words @ ..] => through(serializer)?.set_bytes("key", words.join(" ").as_bytes(), None)?,
+        ["get-through", serializer] => drop(through(serializer)?.get_bytes("key")?),
+        ["read", path] => return Ok(std::fs::read_to_string(path)?),
+        ["write", path, text] => std::fs::write(path, text)?,
+        ["connect", address] => drop(std::net::TcpStream::connect(address)?),
+        ["fetch", address] => return Ok(fetch(address)?.to_string()),
+        ["allocate", mib] => forget(black_box(Vec::<u8>::with_capacity(mib.parse::<usize>()? << 20))),
+        ["be-refused", mib] => assert!(black_box(&mut Vec::<u8>::new()).try_reserve(mib.parse::<usize>()? << 20).is_err()),
+        ["keep-fields", count] => {
+            let field = [("large".to_owned(), vec![b'x'; 50_000])];
+            for _ in 0..count.parse::<u32>()? {
+                forget(Fields::from_list(&field)?);
+            }
+        }
+        ["print"] => println!("{}", "x".repeat(1_000)),
+        ["sleep"] => std::thread::sleep(Duration::from_hours(1)),
+        ["repeat", ref words @ ..] => loop {
+            perform_one(&words.join(" "))?;
+        },
+        ["panic", text] => panic!("{text}"),
+        ["exit"] => std::process::exit(1),
+        _ => panic!("there is no command {command:?}"),
+    }
+    Ok("ok".to_owned())
+}
+
+fn fetch(address: &str) -> Result<u16, ErrorCode> {
+    let request = OutgoingRequest::new(Fields::new());
+    request.set_scheme(Some(&Scheme::Http)).unwrap();
+    request.set_authority(Some(address)).unwrap();
+    request.set_path_with_query(Some("/")).unwrap();
+    let response = outgoing_handler::handle(request, None)?;
+    response.subscribe().block();
+    Ok(response.get().unwrap().unwrap()?.status())
+}

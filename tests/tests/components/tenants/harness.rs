@@ -1,0 +1,210 @@
+//! Runs the commands of `tests/guests/any-kind` through a program, a plugin or an HTTP handler.
+
+use std::sync::{LazyLock, Once};
+use std::time::Duration;
+
+use bellwether::guest::Grant;
+use bellwether::lock::LockOptions;
+use bellwether::runtime::{
+    Capture, CodeCache, GuestPolicy, HttpGuest, HttpLimits, Output, Plugin, PluginInstance, ResponseBody, TenantQuotas,
+};
+use bellwether::{Error, Guest, GuestError, GuestLimits, GuestRun, Runtime, RuntimeBuilder, Tenant};
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::BodyExt as _;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+#[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
+mod wit {
+    bellwether::wasmtime::component::bindgen!({ path: "guests/any-kind/wit", exports: { default: async } });
+}
+bellwether::plugin_world!(wit::Script, wit::ScriptPre);
+pub(super) use wit::Script;
+
+pub(super) const DAY: Duration = Duration::from_hours(24);
+
+/// Guests that compute have a low priority, so they can take long on a busy machine.
+pub(super) const PATIENCE: Duration = Duration::from_mins(3);
+
+pub(crate) const KINDS: [Kind; 3] = [Kind::Program, Kind::Plugin, Kind::Http];
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Kind {
+    Program,
+    Plugin,
+    Http,
+}
+
+#[derive(Clone)]
+pub(crate) enum AnyGuest {
+    Program(Guest),
+    Plugin(Box<Plugin<Script>>),
+    Http(Box<HttpGuest>),
+}
+
+pub(crate) type End = Result<String, GuestError>;
+
+impl Kind {
+    /// Adds the tenant `NAME-KIND` with a guest of this kind.
+    pub(crate) async fn add(self, runtime: &Runtime, name: &str, policy: GuestPolicy) -> (Tenant, AnyGuest) {
+        let tenant = runtime.tenant(format!("{name}-{self:?}"), policy).unwrap();
+        let guest = self.load(&tenant).await.unwrap();
+        (tenant, guest)
+    }
+
+    pub(super) async fn load(self, tenant: &Tenant) -> Result<AnyGuest, Error> {
+        Ok(match self {
+            Self::Program => AnyGuest::Program(tenant.load(wasm()).await?),
+            Self::Plugin => AnyGuest::Plugin(Box::new(tenant.load_plugin(wasm()).await?)),
+            Self::Http => AnyGuest::patient(&tenant.load_http(wasm()).await?),
+        })
+    }
+
+    pub(super) fn load_without_tenant(self, runtime: &Runtime) -> AnyGuest {
+        match self {
+            Self::Program => AnyGuest::Program(runtime.load(wasm()).unwrap()),
+            Self::Plugin => AnyGuest::Plugin(Box::new(runtime.load_plugin(wasm()).unwrap())),
+            Self::Http => AnyGuest::patient(&runtime.load_http(wasm()).unwrap()),
+        }
+    }
+}
+
+impl AnyGuest {
+    fn patient(handler: &HttpGuest) -> Self {
+        Self::Http(Box::new(handler.with_limits(HttpLimits::default().response(DAY))))
+    }
+
+    pub(super) fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
+        Ok(match self {
+            Self::Program(program) => Self::Program(program.with_policy(policy)?),
+            Self::Plugin(plugin) => Self::Plugin(Box::new(plugin.with_policy(policy)?)),
+            Self::Http(handler) => Self::Http(Box::new(handler.with_policy(policy)?)),
+        })
+    }
+
+    pub(super) async fn replace(&self, wasm: Bytes) -> Result<(), Error> {
+        match self {
+            Self::Program(program) => program.replace_async(wasm).await,
+            Self::Plugin(plugin) => plugin.replace_async(wasm).await,
+            Self::Http(handler) => handler.replace_async(wasm).await,
+        }
+    }
+
+    /// Asserts that the answer is `expected`.
+    pub(super) async fn answers(&self, commands: &str, expected: &str) {
+        assert_eq!(self.call(commands).await.as_deref(), Ok(expected), "{:?}: {commands}", self.kind());
+    }
+
+    /// Asserts that the guest survives an error whose text has all these parts.
+    pub(super) async fn is_refused(&self, commands: &str, parts: &[&str]) {
+        let end = self.call(commands).await;
+        let has_all = end.as_ref().is_ok_and(|answer| parts.iter().all(|part| answer.contains(part)));
+        assert!(has_all, "{:?}: {commands}: {end:?} lacks one of {parts:?}", self.kind());
+    }
+
+    pub(super) fn spawn(&self, commands: &str) -> JoinHandle<End> {
+        let (guest, commands) = (self.clone(), commands.to_owned());
+        tokio::spawn(async move { guest.call(&commands).await })
+    }
+
+    pub(super) async fn call(&self, commands: &str) -> End {
+        self.call_with(commands, GuestRun::default()).await
+    }
+
+    pub(crate) async fn call_with(&self, commands: &str, run: GuestRun) -> End {
+        let end = timeout(PATIENCE, Box::pin(self.perform(commands, run))).await;
+        end.unwrap_or_else(|_| panic!("{:?}: {commands} does not end", self.kind()))
+    }
+
+    async fn perform(&self, commands: &str, mut run: GuestRun) -> End {
+        match self {
+            Self::Program(program) => {
+                let stdout = Capture::default();
+                if matches!(run.stdout, Output::Null) {
+                    run.stdout = Output::Capture(stdout.clone());
+                }
+                program.run(run.args([commands])).await?;
+                Ok(stdout.text().lines().last().unwrap_or_default().to_owned())
+            }
+            Self::Plugin(plugin) => call_plugin(&plugin.with_settings(run), commands).await,
+            Self::Http(handler) => {
+                let mut response = request(&handler.with_settings(run), commands).await;
+                response.extensions_mut().remove::<GuestError>().map_or(Ok(()), Err)?;
+                assert_eq!(response.status(), 200, "{commands}");
+                Ok(String::from_utf8(response.collect().await.unwrap().to_bytes().into()).unwrap())
+            }
+        }
+    }
+
+    fn kind(&self) -> Kind {
+        match self {
+            Self::Program(_) => Kind::Program,
+            Self::Plugin(_) => Kind::Plugin,
+            Self::Http(_) => Kind::Http,
+        }
+    }
+}
+
+pub(super) async fn call_plugin(plugin: &Plugin<Script>, commands: &str) -> End {
+    let commands = commands.to_owned();
+    plugin.call(move |script, store| Box::pin(async move { script.call_perform(store, &commands).await })).await
+}
+
+pub(super) async fn call_instance(instance: &mut PluginInstance<Script>, commands: &'static str) -> End {
+    instance.call(move |script, store| Box::pin(script.call_perform(store, commands))).await
+}
+
+pub(super) async fn request(handler: &HttpGuest, commands: &str) -> Response<ResponseBody> {
+    handler.handle(Request::get("http://shop.test/").header("commands", commands).body(String::new()).unwrap()).await
+}
+
+pub(super) fn wasm() -> Bytes {
+    static WASM: LazyLock<Bytes> =
+        LazyLock::new(|| std::fs::read(bellwether_tests::component("test-any-kind").unwrap()).unwrap().into());
+    WASM.clone()
+}
+
+pub(crate) async fn runtime() -> Runtime {
+    build(Runtime::builder()).await
+}
+
+pub(super) async fn build(builder: RuntimeBuilder) -> Runtime {
+    // The first test fills the code cache. The others would each compile the guest at the same time.
+    static COMPILED: Once = Once::new();
+    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
+    let runtime = builder.grant(Grant::all()).code_cache(code_cache).build().await.unwrap();
+    COMPILED.call_once(|| drop(runtime.load(wasm())));
+    runtime
+}
+
+/// A policy that grants all locks and caches.
+pub(super) fn granted() -> GuestPolicy {
+    GuestPolicy::default().grant(Grant::all())
+}
+
+pub(crate) fn within(limits: GuestLimits) -> GuestPolicy {
+    granted().limits(limits)
+}
+
+pub(super) fn with_quotas(change: impl FnOnce(TenantQuotas) -> TenantQuotas) -> GuestPolicy {
+    granted().tenant_quotas(change(TenantQuotas::default()))
+}
+
+/// Asks through the runtime, which costs the tenant nothing and also works after its removal.
+pub(crate) async fn is_held(runtime: &Runtime, tenant: &Tenant, name: &str) -> bool {
+    runtime.locks().with_prefix(tenant.prefix().clone()).open(name, LockOptions::default()).unwrap().is_locked().await.unwrap()
+}
+
+pub(super) async fn until_held(runtime: &Runtime, tenant: &Tenant, name: &str) {
+    until(&format!("the lock {name} of {}", tenant.id()), async || is_held(runtime, tenant, name).await).await;
+}
+
+pub(super) async fn until(what: &str, mut answer: impl AsyncFnMut() -> bool) {
+    let asking = async {
+        while !answer().await {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    assert!(timeout(PATIENCE, asking).await.is_ok(), "timed out waiting for {what}");
+}

@@ -1,0 +1,140 @@
+//! What a guest makes the host keep counts against its limit, and against the quota of its tenant.
+
+use std::time::Duration;
+
+use bellwether::guest::{Directory, Grant};
+use bellwether::runtime::{CodeCache, GuestPolicy, Tenant, TenantQuotas, Wasm};
+use bellwether::{Guest, GuestError, GuestLimits, GuestRun, Runtime};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
+
+fn policy() -> GuestPolicy {
+    let limits = GuestLimits { memory: 16 << 20, deadline: Some(Duration::from_mins(2)), ..GuestLimits::default() };
+    GuestPolicy::default().limits(limits)
+}
+
+async fn tenant(policy: GuestPolicy) -> (Runtime, Tenant) {
+    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
+    let runtime = Runtime::builder().code_cache(code_cache).build().await.unwrap();
+    let tenant = runtime.tenant("a", policy).unwrap();
+    (runtime, tenant)
+}
+
+async fn load(policy: GuestPolicy) -> (Runtime, Tenant, Guest) {
+    let (runtime, tenant) = tenant(policy).await;
+    let guest = tenant.load(&bellwether_tests::component("test-resources").unwrap()).await.unwrap();
+    (runtime, tenant, guest)
+}
+
+async fn passes(guest: &Guest, args: &str) {
+    assert!(guest.run(GuestRun::default().args(args.split(' '))).await.expect(args).success(), "{args}");
+}
+
+async fn fails(guest: &Guest, args: &str, words: &str) -> GuestError {
+    let why = guest.run(GuestRun::default().args(args.split(' '))).await.expect_err(args);
+    assert!(why.to_string().contains(words), "{args}: {why}");
+    why
+}
+
+/// A guest can keep a few of these, and create any number, but not keep 200.
+async fn is_limited(guest: &Guest, what: &str) {
+    passes(guest, &format!("keep 30 {what}")).await;
+    passes(guest, &format!("drop 200 {what}")).await;
+    let why = fails(guest, &format!("keep 200 {what}"), "the host kept too much").await;
+    assert!(matches!(why, GuestError::Memory { .. }), "{what}: {why}");
+}
+
+/// The address of a server that never sends a body, and for `/silent` nothing at all.
+async fn stalling_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        while let Ok((mut connection, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let (reader, mut writer) = connection.split();
+                let mut lines = BufReader::new(reader).lines();
+                while let Ok(Some(line)) = lines.next_line().await {
+                    if line.starts_with("GET / ") {
+                        writer.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n").await.unwrap();
+                    }
+                }
+            });
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn host_memory_of_a_guest_without_grants_is_limited() {
+    let (_runtime, _, guest) = load(policy()).await;
+    for what in ["fields-2", "fields-3", "request-2", "body-2"] {
+        is_limited(&guest, what).await;
+    }
+    passes(&guest, "drop 1 texts 300 kept").await;
+    passes(&guest, "drop 1 texts 5000 refused").await;
+    passes(&guest, "drop 15000 stream").await;
+    fails(&guest, "keep 15000 stream", "streams and futures (`memory`)").await;
+}
+
+#[tokio::test]
+async fn host_memory_counts_against_the_tenant() {
+    let (_runtime, tenant, guest) = load(policy().tenant_quotas(TenantQuotas::default().memory(8 << 20))).await;
+    passes(&guest, "keep 48 fields-2").await;
+    assert!(tenant.usage().peak_memory > 4_000_000, "{:?}", tenant.usage());
+    assert!(matches!(fails(&guest, "keep 120 fields-2", "`memory`").await, GuestError::Quota { .. }));
+    assert_eq!(tenant.remove().await.memory, 0);
+}
+
+#[tokio::test]
+async fn host_memory_limits_open_files_and_listings() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in 0..5 {
+        std::fs::write(dir.path().join(name.to_string()), "text").unwrap();
+    }
+    let directories = vec![Directory { host: dir.path().into(), guest: "/data".into(), write: false }];
+    let (_runtime, _, guest) = load(policy().grant(Grant { directories, ..Grant::none() })).await;
+    for what in ["file", "file-stream-2", "file-stream-3", "listing-2"] {
+        is_limited(&guest, what).await;
+    }
+    passes(&guest, "drop 50 names-3").await;
+    fails(&guest, "keep 10 listing-3", "`memory`").await;
+}
+
+#[tokio::test]
+async fn host_memory_limits_sockets_and_unread_replies() {
+    let server = stalling_server().await;
+    let (_runtime, _, guest) = load(policy().allow(server.parse().unwrap())).await;
+    is_limited(&guest, "socket-2").await;
+    is_limited(&guest, "socket-3").await;
+    passes(&guest, &format!("drop 50 reply {server} /")).await;
+    passes(&guest, &format!("keep 32 reply {server} /")).await;
+    fails(&guest, &format!("keep 33 reply {server} /"), "32 open requests").await;
+}
+
+#[tokio::test]
+async fn http_request_ends_at_its_first_byte_and_between_bytes_timeouts() {
+    let server = stalling_server().await;
+    let (_runtime, _, guest) = load(policy().allow(server.parse().unwrap())).await;
+    fails(&guest, &format!("drop 1 impatient {server} /silent"), "ConnectionReadTimeout").await;
+    fails(&guest, &format!("drop 1 impatient {server} /"), "connection read timeout").await;
+}
+
+#[tokio::test]
+async fn memories_of_a_guest_are_counted_even_if_they_are_empty() {
+    let (_runtime, tenant) = tenant(policy()).await;
+    let with_memories = async |count: usize| {
+        let text = format!(
+            r#"(component
+                (core module $m {} (func (export "run") (result i32) i32.const 0))
+                (core instance $i (instantiate $m))
+                (func $run (result (result)) (canon lift (core func $i "run")))
+                (instance $cli (export "run" (func $run)))
+                (export "wasi:cli/run@0.2.0" (instance $cli)))"#,
+            "(memory 0)".repeat(count)
+        );
+        tenant.load(Wasm::named("empty", wat::parse_str(text).unwrap())).await.unwrap()
+    };
+    passes(&with_memories(12).await, "").await;
+    assert_eq!(tenant.usage().peak_memory, 12 << 16);
+    fails(&with_memories(65).await, "", "more than 64 memories").await;
+}

@@ -1,0 +1,13 @@
+//! Tenants, and what holds for programs, plugins and HTTP handlers alike.
+
+mod code;
+pub(crate) mod harness;
+mod host_memory;
+mod life_cycle;
+mod native;
+mod output;
+mod promises;
+mod quotas;
+mod reports;
+mod settings;
+mod stages;
