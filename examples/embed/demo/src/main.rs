@@ -26,7 +26,7 @@ async fn main() -> Result<()> {
     stampede(&guest, &cache).await?;
     turns(&guest, &cache).await?;
     stored_sizes(&runtime).await?;
-    runtime.wait_idle().await;
+    runtime.shutdown_within(Duration::ZERO).await;
     Ok(())
 }
 

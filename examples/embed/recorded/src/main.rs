@@ -18,6 +18,7 @@ mod recorded;
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::bail;
 use bellwether::guest::{Grant, Names};
@@ -52,7 +53,7 @@ async fn run(store: Arc<dyn Store>, guest: &str, args: &[&str]) -> anyhow::Resul
         // Dropping the run ends the guest, which releases its locks and deletes their records.
         _ = tokio::signal::ctrl_c() => Ok(130),
     };
-    runtime.wait_idle().await;
+    runtime.shutdown_within(Duration::ZERO).await;
     std::process::exit(end?.into());
 }
 

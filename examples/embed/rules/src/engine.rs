@@ -1,13 +1,14 @@
-//! Loads rules, and asks all of them about an order.
+//! Adds and removes the authors of rules, and asks all rules about an order.
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::Context as _;
-use bellwether::Runtime;
 use bellwether::guest::Grant;
-use bellwether::runtime::{GuestLimits, GuestPolicy, Host, Plugin};
+use bellwether::runtime::{GuestLimits, GuestPolicy, Host, Plugin, Plugins, StageOptions, TenantQuotas, Usage};
 use bellwether::wasmtime::component::HasSelf;
+use bellwether::{Error, Runtime};
 use futures_util::future::join_all;
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
@@ -33,35 +34,65 @@ impl world::RuleImports for Shop {
     }
 }
 
-/// The rules of all authors.
+/// What an author may use. Limits are for each call, and quotas for all calls together.
+pub(crate) fn policy() -> GuestPolicy {
+    let limits = GuestLimits { memory: 16 << 20, deadline: Some(Duration::from_secs(1)), ..GuestLimits::default() };
+    let quotas = TenantQuotas::default().cores(0.5).memory(64 << 20).calls(8).write_bytes(1 << 20, Duration::from_hours(24));
+    // All locks and caches, but only under the tenant's own prefix.
+    GuestPolicy::default().grant(Grant::all()).limits(limits).tenant_quotas(quotas)
+}
+
+/// The rules of all authors. Each author is a tenant.
 pub(crate) struct Engine {
-    rules: Vec<(String, Plugin<world::Rule>)>,
+    runtime: Runtime,
+    plugins: Plugins,
+    rules: Mutex<BTreeMap<String, Plugin<world::Rule>>>,
 }
 
 impl Engine {
-    /// Loads a rule from each file. The name of the file is that of its author.
-    pub(crate) async fn load(store: &str, files: &[impl AsRef<Path>]) -> anyhow::Result<Self> {
-        let runtime = Runtime::builder().store(store).prefix("example-rules:").build().await?;
+    pub(crate) fn new(runtime: &Runtime) -> Result<Self, Error> {
         let plugins = runtime.plugins(|linker| world::Rule::add_to_linker::<_, HasSelf<Shop>>(linker, Host::own))?;
-        let mut rules = Vec::new();
-        for file in files {
-            let file = file.as_ref();
-            let author = file.file_stem().and_then(|name| name.to_str()).context("a rule needs a file name")?.to_owned();
-            let limits = GuestLimits { memory: 16 << 20, deadline: Some(Duration::from_secs(1)), ..GuestLimits::default() };
-            // All locks and caches, but under the author's own names.
-            let policy = GuestPolicy::default().grant(Grant::all()).prefix(format!("{author}:")).limits(limits);
-            rules.push((author, plugins.load(file)?.with_policy(policy)?));
-        }
-        Ok(Self { rules })
+        Ok(Self { runtime: runtime.clone(), plugins, rules: Mutex::default() })
     }
 
-    /// The discount of each rule, or why it gives none.
-    pub(crate) async fn discounts(&self, order: &Order) -> Vec<(&str, Result<u32, String>)> {
-        let asked = self.rules.iter().map(async |(author, rule)| {
+    /// Adds an author with a rule, and a serializer for the rule's caches. The other rules keep answering while these compile.
+    pub(crate) async fn add(&self, author: &str, policy: GuestPolicy, rule: &Path, serializer: &Path) -> Result<(), Error> {
+        let tenant = self.runtime.tenant(author, policy)?;
+        let load = async {
+            tenant.add_stage("own", serializer, StageOptions::default().by_default(true)).await?;
+            let rule = tenant.load_plugin_with(&self.plugins, rule).await?;
+            self.rules().insert(author.to_owned(), rule);
+            Ok::<_, Error>(())
+        };
+        let loaded = load.await;
+        if loaded.is_err() {
+            // Frees the id for another attempt.
+            tenant.remove().await;
+        }
+        loaded
+    }
+
+    /// Ends an author's calls, and deletes its data. Returns what it has used.
+    pub(crate) async fn remove(&self, author: &str) -> Result<Usage, Error> {
+        let tenant = self.runtime.find_tenant(author)?;
+        self.rules().remove(author);
+        let usage = tenant.remove().await;
+        tenant.delete_data().await?;
+        Ok(usage)
+    }
+
+    /// The discount of each author's rule, or why it gives none.
+    pub(crate) async fn discounts(&self, order: &Order) -> BTreeMap<String, Result<u32, String>> {
+        let rules = self.rules().clone();
+        let asked = rules.into_iter().map(async |(author, rule)| {
             let order = order.clone();
             let answer = rule.call(|rule, store| Box::pin(async move { rule.call_discount(store, &order).await })).await;
-            (author.as_str(), answer.map_err(|why| why.to_string()).flatten())
+            (author, answer.map_err(|why| why.to_string()).flatten())
         });
-        join_all(asked).await
+        join_all(asked).await.into_iter().collect()
+    }
+
+    fn rules(&self) -> MutexGuard<'_, BTreeMap<String, Plugin<world::Rule>>> {
+        self.rules.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,38 +1,80 @@
-//! A rule engine whose rules are plugins by several authors.
+//! A rule engine whose rules are plugins by several authors, who join and leave while it serves orders.
 //!
-//! Each rule looks at an order and gives a discount. The world in `wit/rule.wit` is all that the shop and its authors agree on. Rules use
-//! locks and caches, but each author has a part of the store for itself, little memory and little time. A rule that fails does not harm the
-//! others.
+//! Each rule looks at an order and gives a discount. The world in `wit/rule.wit` is all that the shop and its authors agree on.
+//! Each author is a tenant, with its own rule, serializer, quotas and part of the store. A rule that fails does not harm the others.
 //!
 //! ```text
-//! cargo build --package example-loyalty --package example-clearance --target wasm32-wasip2
-//! cargo run --package example-rules -- target/wasm32-wasip2/debug/example_{loyalty,clearance}.wasm
+//! cargo build --target wasm32-wasip2 --package=example-{loyalty,msgpack,clearance,rmp}
+//! cargo run --package example-rules -- \
+//!     ada target/wasm32-wasip2/debug/example_{loyalty,msgpack}.wasm \
+//!     bob target/wasm32-wasip2/debug/example_{clearance,rmp}.wasm
 //! ```
 
-use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::bail;
+use bellwether::runtime::Usage;
+use bellwether::{Error, Runtime};
+use tokio::time::sleep;
 
-use crate::engine::{Engine, Order};
+use crate::engine::{Engine, Order, policy};
 
 mod engine;
 #[cfg(test)]
 mod tests;
 
+/// The time between two orders.
+const PAUSE: Duration = Duration::from_millis(300);
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let rules: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
-    ensure!(!rules.is_empty(), "name the components of the rules");
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let (authors @ [[first, ..], ..], []) = args.as_chunks::<3>() else {
+        bail!("give three arguments for each author: NAME RULE.wasm SERIALIZER.wasm");
+    };
     let store = std::env::var("BELLWETHER_STORE").unwrap_or_else(|_| "memory:".to_owned());
-    let engine = Engine::load(&store, &rules).await?;
-    for article in ["pears", "figs", "pears"] {
+    let runtime = Runtime::builder().store(store).prefix("example-rules:").build().await?;
+    let engine = Engine::new(&runtime)?;
+    let outcome = tokio::select! {
+        () = serve(&engine) => Ok(()),
+        outcome = join_and_leave(&engine, authors, first) => outcome,
+    };
+    // Also after an error, so that no lock stays until its lease ends.
+    runtime.shutdown_within(Duration::from_secs(1)).await;
+    for tenant in runtime.tenants() {
+        print_usage(tenant.id(), tenant.usage());
+    }
+    Ok(outcome?)
+}
+
+async fn serve(engine: &Engine) {
+    for article in ["pears", "figs"].into_iter().cycle() {
         let order = Order { customer: "ann".to_owned(), article: article.to_owned(), total: 1_000 };
-        for (rule, discount) in engine.discounts(&order).await {
+        for (author, discount) in engine.discounts(&order).await {
             match discount {
-                Ok(cents) => println!("{article}: {rule} gives {cents} cents"),
-                Err(why) => println!("{article}: {rule} failed: {why}"),
+                Ok(cents) => println!("  {article}: {author} gives {cents} cents"),
+                Err(why) => println!("  {article}: {author} failed: {why}"),
             }
         }
+        sleep(PAUSE).await;
     }
+}
+
+async fn join_and_leave(engine: &Engine, joining: &[[String; 3]], leaving: &str) -> Result<(), Error> {
+    for [author, rule, serializer] in joining {
+        engine.add(author, policy(), rule.as_ref(), serializer.as_ref()).await?;
+        println!("{author} joined");
+        sleep(3 * PAUSE).await;
+    }
+    let usage = engine.remove(leaving).await?;
+    println!("{leaving} left");
+    print_usage(leaving, usage);
+    sleep(3 * PAUSE).await;
     Ok(())
+}
+
+fn print_usage(author: &str, usage: Usage) {
+    let Usage { calls, processor_time, peak_memory, requests, read_bytes, written_bytes, .. } = usage;
+    println!("{author} used {processor_time:.1?} of processor time and up to {} KiB in {calls} calls", peak_memory >> 10);
+    println!("{author} read {read_bytes} bytes and wrote {written_bytes} in {requests} requests");
 }

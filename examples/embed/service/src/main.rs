@@ -14,6 +14,8 @@
 //! curl --include http://127.0.0.1:8080/primes/5000000
 //! ```
 
+use std::time::Duration;
+
 use anyhow::Context;
 use bellwether::Runtime;
 use tokio::net::TcpListener;
@@ -47,8 +49,8 @@ async fn main() -> anyhow::Result<()> {
     eprintln!("listening on http://{}", listener.local_addr()?);
     axum::serve(listener, service).with_graceful_shutdown(asked_to_end()).await?;
 
-    // The locks of aborted requests are released in the background. Wait for that before the process ends.
-    runtime.wait_idle().await;
+    // All requests have ended, so no guest needs a grace period. The locks of aborted ones may still have to be released.
+    runtime.shutdown_within(Duration::ZERO).await;
     telemetry.map_or(Ok(()), Telemetry::finish)
 }
 
