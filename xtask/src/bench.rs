@@ -38,6 +38,8 @@ enum What {
     Herd,
     /// What it costs that the caller is a guest.
     Guest,
+    /// What tenants cost the host, and each other.
+    Tenants,
     /// What it costs that a guest answers HTTP requests. The first time this installs `wasmtime`, for comparison.
     Http,
     /// What a lock costs beside a bare SET NX, a hand-over beside a BLPOP, and both beside other libraries.
@@ -127,7 +129,8 @@ impl Options {
             let name = match case.split('-').next().unwrap_or_default().trim_end_matches('*') {
                 "inspect" => "stage",
                 "near" if case == "near-hit-guest" => "guest",
-                "neighbour" | "guests" | "plugin" | "blocking" => "guest",
+                "neighbour" | "guests" => "tenants",
+                "plugin" | "blocking" => "guest",
                 "near" | "entry" => "cache",
                 "herd" if case == "herd-claim" => "cache",
                 name => name,

@@ -12,8 +12,17 @@ use crate::toolchain::{self, WASM};
 pub(crate) const EXAMPLES: [&str; 6] =
     ["example-crowd", "example-licences", "example-backup", "example-msgpack", "example-lz4", "example-tenant"];
 
-/// The packages under `tests/bench/components`, and the guests that the bench shares with the tests.
-pub(crate) const BENCH: [&str; 6] = ["bench-stage", "bench-guest", "bench-blocking", "bench-http", "test-hostile", "test-http"];
+/// The packages under `tests/bench/components`, and those that the bench shares with tests and examples.
+pub(crate) const BENCH: [&str; 8] = [
+    "bench-stage",
+    "bench-guest",
+    "bench-blocking",
+    "bench-http",
+    "test-hostile",
+    "test-http",
+    "example-loyalty",
+    "example-msgpack",
+];
 
 /// How they are built; see the workspace's `Cargo.toml`.
 const PROFILE: &str = "component";

@@ -43,7 +43,7 @@ struct Args {
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     extism: Option<std::path::PathBuf>,
-    /// The component `bench-guest`.
+    /// The component `bench-guest`. For tenants, `example-loyalty` and `example-msgpack` have to be beside it.
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     guest: Option<std::path::PathBuf>,
@@ -84,6 +84,10 @@ enum Part {
     #[cfg(feature = "components")]
     #[command(hide = true)]
     NativeHttp(http::native::Options),
+    /// Measures the memory of tenants or guests.
+    #[cfg(feature = "components")]
+    #[command(hide = true)]
+    Memory(tenants::memory::Options),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -95,9 +99,12 @@ enum What {
     Cache,
     /// How often an expired value is computed when many readers need it, and how long they wait.
     Herd,
-    /// The cost of calls from a guest, and what guests cost each other.
+    /// The cost of calls from a guest.
     #[cfg(feature = "components")]
     Guest,
+    /// What tenants cost the host, and each other.
+    #[cfg(feature = "components")]
+    Tenants,
     /// The cost of HTTP handlers that are guests.
     #[cfg(feature = "components")]
     Http,
@@ -114,6 +121,8 @@ fn main() -> anyhow::Result<()> {
         Some(Part::NativeHttp(options)) => {
             runtime::Builder::new_multi_thread().enable_all().build()?.block_on(http::native::run(options))
         }
+        #[cfg(feature = "components")]
+        Some(Part::Memory(options)) => tenants::memory::run_part(&options),
         None => runtime::Builder::new_multi_thread().enable_all().build()?.block_on(measure(args)),
     }
 }
@@ -142,13 +151,23 @@ async fn measure(args: Args) -> anyhow::Result<()> {
         cache::components::stage(&server.url(), component(args.stage.as_deref())?, rounds, &mut report).await?;
     }
     #[cfg(feature = "components")]
+    let hostile = |guest: &std::path::Path| args.hostile.clone().unwrap_or_else(|| guest.with_file_name("test_hostile.wasm"));
+    #[cfg(feature = "components")]
     if wanted(What::Guest) {
         let guest = component(args.guest.as_deref())?;
         cache::components::guest(&server.url(), guest, rounds, &mut report).await?;
-        let hostile = args.hostile.clone().unwrap_or_else(|| guest.with_file_name("test_hostile.wasm"));
-        tenants::run(&server.url(), &hostile, rounds, &mut report).await?;
-        start::run(&hostile, rounds, &mut report).await?;
+        start::run(&hostile(guest), rounds, &mut report).await?;
         plugins::run(rounds, &mut report).await?;
+    }
+    #[cfg(feature = "components")]
+    if wanted(What::Tenants) {
+        let guest = component(args.guest.as_deref())?;
+        let components = tenants::Components {
+            hostile: hostile(guest),
+            plugin: guest.with_file_name("example_loyalty.wasm"),
+            serializer: guest.with_file_name("example_msgpack.wasm"),
+        };
+        tenants::run(&server.url(), &components, rounds, &mut report).await?;
     }
     #[cfg(feature = "components")]
     if wanted(What::Http) {

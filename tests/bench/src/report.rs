@@ -34,6 +34,17 @@ impl Report {
         Ok(())
     }
 
+    /// Runs a process that prints the figures of a case, if that is selected.
+    #[cfg(feature = "components")]
+    pub(crate) async fn delegate(&mut self, case: &str, command: &mut tokio::process::Command) -> anyhow::Result<()> {
+        if self.wants(case) {
+            self.printed += 1;
+            let status = command.args(self.json.then_some("--json")).kill_on_drop(true).status().await?;
+            anyhow::ensure!(status.success(), "the measurement of {case} ended with {status}");
+        }
+        Ok(())
+    }
+
     /// Prints why a selected case has no figure.
     pub(crate) fn skip(&mut self, case: &str, why: &dyn std::fmt::Display) {
         if self.wants(case) {

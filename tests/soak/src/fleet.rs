@@ -60,7 +60,32 @@ impl<'a> Fleet<'a> {
 
     /// Calls the plugin of a tenant in one of the hosts.
     pub(crate) fn call(&self, place: usize, tenant: usize, operation: &Operation) {
+        if let Some(host) = self.host(place) {
+            self.call_in(&host, tenant, operation);
+        }
+    }
+
+    /// Adds a tenant to a host of this release, makes its calls, and removes it while it holds `lock`. A deployment waits for that.
+    pub(crate) fn add_use_and_remove(&self, place: usize, tenant: usize, operations: &[Operation], lock: &str) {
+        let place = if self.installation.has_other_release() { OTHER_RELEASE + 1 } else { place };
         let Some(host) = self.host(place) else { return };
+        let change = |request: Request| match host.ask(self.new_id(), &request) {
+            Ok(Answer::Done) => Ok(()),
+            other => Err(format!("{request:?} failed in process {}: {other:?}", host.number)),
+        };
+        let removed = change(Request::Add { tenant }).and_then(|()| {
+            for operation in operations {
+                self.call_in(&host, tenant, operation);
+            }
+            change(Request::Remove { tenant, lock: lock.to_owned() })
+        });
+        match removed {
+            Ok(()) => self.history().removed_tenants += 1,
+            Err(why) => self.history().failures.push(why),
+        }
+    }
+
+    fn call_in(&self, host: &HostProcess, tenant: usize, operation: &Operation) {
         let (id, from) = (self.new_id(), now());
         let answer = host.ask(id, &Request::Call { tenant, operation: operation.clone() });
         let span = Span { from, to: now() };

@@ -14,7 +14,7 @@ use crate::settings::{FILES, LARGEST, PAGES, PROFILES, SMALLEST, TAGS};
 type Scenario = fn(&mut Client);
 
 /// The scenarios, each with the mean pause after it in ms. The pauses leave most of a processor to others.
-const SCENARIOS: [(Scenario, u64); 7] = [
+const SCENARIOS: [(Scenario, u64); 8] = [
     (contended_lock, 300),
     (herd, 300),
     (invalidation, 700),
@@ -22,6 +22,7 @@ const SCENARIOS: [(Scenario, u64); 7] = [
     (near_copies, 700),
     (large_value, 1_500),
     (long_work, 1_500),
+    (short_lived_tenant, 400),
 ];
 
 /// Sends requests until `stop` is true.
@@ -109,6 +110,22 @@ fn long_work(client: &mut Client) {
         pause(500);
         client.call(1, &hold(0));
     });
+}
+
+/// A new tenant uses the same names as those before it, and is removed.
+fn short_lived_tenant(client: &mut Client) {
+    // The rule of keys knows a lock from the calls, so the removal uses the same one.
+    const LOCK: &str = "order-0";
+    let entry = |cache: &str| Entry { cache: cache.to_owned(), key: "home".to_owned() };
+    let get = Operation::Get { entry: entry(PROFILES) };
+    let operations = [
+        get.clone(),
+        Operation::Set { entry: entry(PROFILES), size: client.size(6) },
+        client.fetch(entry(PAGES), None),
+        get,
+        Operation::Hold { name: LOCK.to_owned(), quorum: false, work_ms: 0, release: true },
+    ];
+    client.fleet.add_use_and_remove(client.first_place, TENANTS + client.round, &operations, LOCK);
 }
 
 struct Client<'a> {

@@ -57,6 +57,10 @@ fn write_program(steps: &Steps, name: &str, to: &Path) -> Result<()> {
     };
     section(&mut manifest, "dependencies")?.insert("bellwether".into(), library.into());
     section(&mut manifest, "lib")?.insert("name".into(), "bellwether_soak_host".into());
+    // The default feature needs `Runtime::tenant`.
+    if !to.with_file_name("host").join("src/runtime/tenant").exists() {
+        section(&mut manifest, "features")?.remove("default");
+    }
     // Without this section, the program has the name of the package, and does not overwrite the usual one.
     manifest.remove("bin");
     write(&to.join("Cargo.toml"), &toml::to_string(&manifest)?)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// How many tenants a host has.
+/// How many permanent tenants a host has. Those with higher numbers are added and removed.
 pub const TENANTS: usize = 3;
 
 /// The lease of all locks. It outlasts the stalls of a busy machine.
@@ -16,6 +16,10 @@ pub const LEASE_MS: u64 = 6_000;
 pub enum Request {
     /// Calls the plugin of a tenant.
     Call { tenant: usize, operation: Operation },
+    /// Adds a tenant with a plugin and a serializer of its own.
+    Add { tenant: usize },
+    /// Lets a tenant take a lock, removes the tenant during that call, and deletes its data.
+    Remove { tenant: usize, lock: String },
     /// Reports its counters and resources.
     Status,
 }

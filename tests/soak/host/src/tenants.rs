@@ -1,85 +1,99 @@
-//! Calls the plugins of the tenants.
+//! Adds and removes tenants.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
-use bellwether::Runtime;
-use bellwether::guest::Grant;
-use bellwether::runtime::{GuestPolicy, Host, Plugin};
-use bellwether::wasmtime::component::HasSelf;
-use bellwether::wasmtime::{self, Store};
-use bellwether_soak_host::protocol::{Answer, LEASE_MS, Operation, TENANTS};
-use bellwether_soak_host::{now, value};
+use anyhow::{Context, Result, bail, ensure};
+use bellwether::runtime::{Plugins, StageLimits, StageOptions, TenantQuotas, Wasm};
+use bellwether::{GuestError, Runtime};
+use bellwether_soak_host::protocol::{Answer, Operation, TENANTS};
+use tokio::sync::oneshot;
 
-#[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
-mod world {
-    bellwether::wasmtime::component::bindgen!({ path: "wit", wasmtime_crate: bellwether::wasmtime, exports: { default: async } });
+use crate::plugin::{self, Plugin};
+
+/// The time limit for unoptimised code on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The name of a tenant's own serializer.
+const OWN: &str = "own";
+
+pub(crate) struct Tenants {
+    runtime: Runtime,
+    loader: Plugins,
+    plugin: Wasm,
+    /// The same component as the runtime's serializer, so a release without own stages reads the same entries.
+    serializer: Wasm,
+    plugins: Mutex<BTreeMap<usize, Plugin>>,
 }
-bellwether::plugin_world!(world::Tenant, world::TenantPre);
-
-/// A plugin for each tenant, with a prefix of its own.
-pub(crate) struct Tenants(Vec<Plugin<world::Tenant>>);
 
 impl Tenants {
-    pub(crate) fn load(runtime: &Runtime, file: &Path) -> Result<Self> {
-        let plugins = runtime.plugins(|linker| world::Tenant::add_to_linker::<_, HasSelf<Source>>(linker, Host::own))?;
-        let plugin = plugins.load::<world::Tenant>(file)?;
-        let policies = (0..TENANTS).map(|tenant| GuestPolicy::default().grant(Grant::all()).prefix(format!("tenant-{tenant}:")));
-        Ok(Self(policies.map(|policy| plugin.with_policy(policy)).collect::<Result<_, _>>()?))
-    }
-
-    pub(crate) async fn call(&self, id: u64, tenant: usize, operation: Operation) -> Result<Answer> {
-        let plugin = self.0.get(tenant).context("there is no such tenant")?;
-        Ok(plugin.call(move |plugin, store| Box::pin(perform(plugin, store, id, operation))).await?)
-    }
-}
-
-/// Gives an instance its value, and notes when it was asked for.
-#[derive(Default)]
-struct Source {
-    writer: u64,
-    size: usize,
-    asked: Option<u64>,
-}
-
-impl world::TenantImports for Source {
-    fn now(&mut self) -> u64 {
-        now()
-    }
-
-    fn new_value(&mut self) -> String {
-        self.asked = Some(now());
-        value::new(self.writer, self.size)
-    }
-}
-
-async fn perform(plugin: &world::Tenant, store: &mut Store<Host>, id: u64, operation: Operation) -> wasmtime::Result<Answer> {
-    if let Operation::Fetch { size, .. } | Operation::Set { size, .. } = operation {
-        *store.data_mut().own::<Source>() = Source { writer: id, size, asked: None };
-    }
-    let answer = match operation {
-        Operation::Hold { name, quorum, work_ms, release } => {
-            let held = plugin.call_hold(store, &name, quorum, LEASE_MS, work_ms, release).await?;
-            held.map(|world::Held { fence, acquired, checked, kept }| Answer::Held { fence, acquired, checked, kept })
+    /// Adds the permanent tenants.
+    pub(crate) async fn load(runtime: Runtime, plugin: &str, serializer: &str) -> Result<Self> {
+        let loader = plugin::loader(&runtime)?;
+        let tenants = Self { runtime, loader, plugin: plugin.into(), serializer: serializer.into(), plugins: Mutex::default() };
+        for number in 0..TENANTS {
+            tenants.add(number).await?;
         }
-        Operation::Fetch { entry, tag, work_ms, .. } => {
-            let value = plugin.call_fetch(&mut *store, &entry.cache, &entry.key, tag.as_deref(), work_ms).await?;
-            value.map(|value| identify(&value, store.data_mut().own::<Source>().asked))
+        Ok(tenants)
+    }
+
+    pub(crate) fn plugin(&self, number: usize) -> Result<Plugin> {
+        self.plugins().get(&number).cloned().context("there is no such tenant")
+    }
+
+    pub(crate) async fn add(&self, number: usize) -> Result<Answer> {
+        let tenant = self.runtime.tenant(number.to_string(), plugin::policy(number).tenant_quotas(quotas()))?;
+        // The first tenant keeps the runtime's stage under test.
+        if number > 0 {
+            let limits = StageLimits { deadline: PATIENCE, wait: PATIENCE, ..StageLimits::default() };
+            tenant.add_stage(OWN, self.serializer.clone(), StageOptions::default().limits(limits).by_default(true)).await?;
         }
-        Operation::Get { entry } => {
-            let value = plugin.call_get(store, &entry.cache, &entry.key).await?;
-            value.map(|value| value.map_or(Answer::Missing, |value| identify(&value, None)))
+        let plugin = tenant.load_plugin_with(&self.loader, self.plugin.clone()).await?;
+        self.plugins().insert(number, plugin);
+        Ok(Answer::Done)
+    }
+
+    /// Removes a tenant while its plugin holds a lock, and deletes its data.
+    pub(crate) async fn remove(&self, number: usize, lock: &str) -> Result<Answer> {
+        let tenant = self.runtime.find_tenant(&number.to_string())?;
+        let plugin = self.plugins().remove(&number).context("there is no such tenant")?;
+        // Other entries soon expire by themselves. This one breaks the rule of keys unless it is deleted.
+        let cache = tenant.caches().cache("archive").serializer(OWN).open()?;
+        cache.set("number", &number, Some(Duration::from_hours(24))).await?;
+
+        let (acquired, holds) = oneshot::channel();
+        let hold = Operation::Hold { name: lock.to_owned(), quorum: false, work_ms: 3_600_000, release: true };
+        let call = tokio::spawn(plugin::call(plugin, 0, hold, Some(acquired)));
+        if holds.await.is_err() {
+            bail!("its last call got no lock: {:?}", call.await?);
         }
-        Operation::Set { entry, .. } => plugin.call_set(store, &entry.cache, &entry.key).await?.map(|()| Answer::Done),
-        Operation::Delete { entry } => plugin.call_delete(store, &entry.cache, &entry.key).await?.map(|_| Answer::Done),
-        Operation::Invalidate { cache, tag } => plugin.call_invalidate(store, &cache, &tag).await?.map(|_| Answer::Done),
-    };
-    Ok(answer.unwrap_or_else(Answer::Failed))
+        let lock = self.runtime.locks().with_prefix(tenant.prefix().clone()).lock(lock);
+        ensure!(lock.is_locked().await?, "its lock is not under its prefix");
+
+        let usage = tenant.remove().await;
+        ensure!(usage.memory == 0, "it still has memory: {usage:?}");
+        ensure!(!lock.is_locked().await?, "its lock is still held");
+        let end = call.await?.map_err(anyhow::Error::downcast::<GuestError>);
+        ensure!(matches!(end, Err(Ok(GuestError::Closed { .. }))), "its last call ended with {end:?}");
+        tenant.delete_data().await?;
+        Ok(Answer::Done)
+    }
+
+    pub(crate) async fn shut_down(&self) -> Result<()> {
+        let shutdown = self.runtime.shutdown_within(PATIENCE).await;
+        ensure!(shutdown.is_complete && shutdown.ended_calls == 0, "an idle host did not shut down cleanly: {shutdown:?}");
+        Ok(())
+    }
+
+    fn plugins(&self) -> MutexGuard<'_, BTreeMap<usize, Plugin>> {
+        self.plugins.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-fn identify(value: &str, computed: Option<u64>) -> Answer {
-    match value::writer(value) {
-        Some(writer) => Answer::Value { writer, computed },
-        None => Answer::Failed(format!("a value of {} bytes is damaged; it begins with {value:.40}", value.len())),
-    }
+/// The workload stays within these. So a refusal shows a period that did not renew, or a share that was not given back.
+fn quotas() -> TenantQuotas {
+    let period = Duration::from_secs(2);
+    let budgets = TenantQuotas::default().write_bytes(32 << 20, period).requests(2_000, period).processor_time(PATIENCE, period);
+    budgets.cores(1.0).memory(512 << 20).calls(32).wait(PATIENCE)
 }

@@ -217,6 +217,7 @@ fn keys_that_are_left_end_soon() {
 fn work_of_every_kind_is_needed() {
     let idle = History { quorum: true, ..with_host(Host { other_release: true, ..Host::default() }) };
     assert_eq!(check(&idle)["work"].len(), work::count(&idle).len());
+    breaks("work", &idle, "only 0 tenants added, used and removed");
     breaks("work", &idle, "only 0 values from the other release");
 }
 

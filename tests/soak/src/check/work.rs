@@ -51,6 +51,7 @@ pub(crate) fn count(history: &History) -> Vec<Work> {
         often,
     );
     add("samples with connections for near copies", history.store.iter().filter(|usage| usage.tracking > 0).count(), seldom);
+    add("tenants added, used and removed", history.removed_tenants, often);
     // These also show that the hosts' counters arrive, without which no fallback would be seen.
     add("stale values served", counted(history, "outcome=\"stale\""), seldom);
     add("invalidations of tags", counted(history, "bellwether_cache_tag_invalidations_total"), seldom);
