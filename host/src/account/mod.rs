@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, fence};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -45,6 +45,8 @@ pub(crate) struct Account {
     pace: Option<Mutex<Pace>>,
     /// Paused work continues in the order of its arrival. Otherwise a loop could take all the time of the tenant's other calls.
     paused: tokio::sync::Mutex<()>,
+    /// The blocking threads of all its stages, from the first stage on.
+    pub(crate) stage_threads: OnceLock<Arc<Semaphore>>,
     holdings: WeakSet<dyn Holding>,
     closed: OnceLock<TenantClosed>,
     closing: Notify,
@@ -92,6 +94,7 @@ impl Account {
             peak_memory: AtomicU64::new(0),
             pace: quotas.cores.map(|cores| Mutex::new(Pace::new(cores, Instant::now()))),
             paused: tokio::sync::Mutex::default(),
+            stage_threads: OnceLock::new(),
             holdings: WeakSet::default(),
             closed: OnceLock::new(),
             closing: Notify::new(),
@@ -312,21 +315,19 @@ impl MemoryShare {
     /// Adds bytes. If they do not fit, the tenant's idle instances give way first, so the caller must hold no lock of a [`Holding`]
     /// that has any.
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), Box<SpentQuota>> {
-        if let Some(deferred) = &mut self.deferred {
-            *deferred += bytes;
-            return Ok(());
-        }
-        if self.take(bytes) {
-            return Ok(());
-        }
-        self.account.holdings.members().iter().for_each(|holding| holding.release_idle());
-        if self.take(bytes) {
-            return Ok(());
-        }
-        Err(self.account.refusal("memory", format!("{} bytes of memory", self.max()), None))
+        let fits = if let Some(deferred) = self.deferred {
+            let deferred = *self.deferred.insert(deferred.saturating_add(bytes));
+            deferred <= self.max().saturating_sub(self.account.memory.load(Relaxed))
+        } else {
+            self.take(bytes) || {
+                self.account.holdings.members().iter().for_each(|holding| holding.release_idle());
+                self.take(bytes)
+            }
+        };
+        if fits { Ok(()) } else { Err(self.account.refusal("memory", format!("{} bytes of memory", self.max()), None)) }
     }
 
-    /// Counts nothing until [`MemoryShare::settle`]. For a start in advance, which could not give way to a call at once.
+    /// Only checks that bytes would fit, until [`MemoryShare::settle`]. A start in advance could not give way to a call at once.
     pub(crate) fn defer(&mut self) {
         self.deferred = Some(0);
     }

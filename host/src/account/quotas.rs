@@ -16,7 +16,7 @@ pub struct TenantQuotas {
     pub write_bytes: Option<Budget<u64>>,
     /// Its requests to the store. Releases and the host's renewals are never refused.
     pub requests: Option<Budget<u64>>,
-    /// How many requests of its caches the store gets at once. Further ones wait, so that they do not fill the connections that
+    /// How many cache requests of its guests the store gets at once. Further ones wait, so that they do not fill the connections that
     /// all tenants share. 64 by default.
     pub requests_at_once: usize,
     /// The processor time of its guests and stages. Calls end when it is spent.
@@ -86,7 +86,7 @@ impl TenantQuotas {
         Self { requests: Some(Budget { amount, period }), ..self }
     }
 
-    /// Sets how many requests of its caches the store gets at once.
+    /// Sets how many cache requests of its guests the store gets at once.
     pub fn requests_at_once(self, requests_at_once: usize) -> Self {
         Self { requests_at_once, ..self }
     }

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 
+use super::metered_store::MeteredStore;
 use super::metrics::Operation;
 use super::{Cache, Key};
 use crate::error::Error;
@@ -13,11 +14,20 @@ impl Cache {
     /// # Errors
     /// As [`Cache::exists`].
     pub async fn delete(&self, key: impl Into<Key<'_>>) -> Result<bool, Error> {
-        let key = key.into();
+        self.delete_in(&self.inner.store, key.into()).await
+    }
+
+    /// Deletes an entry even if the tenant's requests are spent, for a caller that could not report the refusal.
+    #[cfg(feature = "http-cache")]
+    pub(crate) async fn delete_without_charge(&self, key: Key<'_>) -> Result<bool, Error> {
+        self.delete_in(&self.inner.store.prepaid(), key).await
+    }
+
+    async fn delete_in(&self, store: &MeteredStore, key: Key<'_>) -> Result<bool, Error> {
         let delete = async {
             let key = [self.stored_key(key.parts()).await?];
             let _invalidation = self.invalidate_local(&key);
-            self.inner.store.delete(&key).await
+            store.delete(&key).await
         };
         Ok(self.count_deleted(Operation::Delete, delete).await? > 0)
     }

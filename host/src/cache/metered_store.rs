@@ -1,4 +1,4 @@
-//! The store as the caches of one tenant use it: each request is charged to the tenant's account, and waits for its turn.
+//! The store as the caches of one tenant use it: each request is charged to the tenant's account.
 //!
 //! A request is one operation of [`EntryStore`](crate::store::EntryStore), such as a batch or a scan. The request that makes a
 //! claim also pays for its fill.
@@ -29,6 +29,7 @@ pub(super) struct MeteredStore {
     pub(super) free: Arc<dyn Store>,
     meter: Option<Arc<Meter>>,
     is_prepaid: bool,
+    takes_turns: bool,
 }
 
 #[derive(Debug)]
@@ -46,7 +47,7 @@ macro_rules! metered {
             let Some(meter) = &self.meter else { return self.free.$name($($argument),*) };
             let written = $written;
             Box::pin(async move {
-                let _turn = meter.admit(self.is_prepaid, written).await?;
+                let _turn = meter.admit(self.takes_turns, self.is_prepaid, written).await?;
                 let reply = self.free.$name($($argument),*).await;
                 meter.record(&reply, $read);
                 reply
@@ -61,12 +62,18 @@ impl MeteredStore {
             let turns = Semaphore::new(account.quotas().requests_at_once.min(Semaphore::MAX_PERMITS));
             Arc::new(Meter { account: Arc::clone(account), turns, outage: Notify::new() })
         });
-        Self { free: store, meter, is_prepaid: false }
+        Self { free: store, meter, is_prepaid: false, takes_turns: false }
     }
 
     /// The same store for requests that an earlier one has paid for. Their bytes still count.
     pub(super) fn prepaid(&self) -> Self {
         Self { is_prepaid: true, ..self.clone() }
+    }
+
+    /// The same store for a guest, whose requests wait for their turn. Native code could leave futures that have all turns
+    /// unpolled, and then wait for ever itself. The calls of guests are always polled.
+    pub(super) fn taking_turns(&self) -> Self {
+        Self { takes_turns: true, ..self.clone() }
     }
 
     /// The tenant's account, if it is metered.
@@ -115,7 +122,7 @@ impl MeteredStore {
         let is_prepaid = requests.iter().all(|request| request.replaces.claim().is_some());
         let written = requests.iter().map(|request| entry_size(&request.entry)).sum();
         Box::pin(async move {
-            let _turn = match meter.admit(is_prepaid, written).await {
+            let _turn = match meter.admit(self.takes_turns, is_prepaid, written).await {
                 Ok(turn) => turn,
                 Err(refusal) => return vec![Err(refusal); requests.len()],
             };
@@ -130,7 +137,7 @@ impl MeteredStore {
 
 impl Meter {
     /// Waits for a turn, and charges a request that writes this many bytes. One that is given up before costs nothing.
-    async fn admit(&self, is_prepaid: bool, written: usize) -> Result<Option<SemaphorePermit<'_>>, Error> {
+    async fn admit(&self, takes_turns: bool, is_prepaid: bool, written: usize) -> Result<Option<SemaphorePermit<'_>>, Error> {
         let turn = async {
             tokio::select! {
                 biased;
@@ -138,7 +145,7 @@ impl Meter {
                 () = self.outage.notified() => None,
             }
         };
-        let turn = self.account.while_open(turn).await?;
+        let turn = if takes_turns { self.account.while_open(turn).await? } else { None };
         if is_prepaid {
             self.account.check_open()?;
         } else {

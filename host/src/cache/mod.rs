@@ -292,7 +292,7 @@ impl Caches {
     #[must_use]
     pub fn with_guest_memory(&self, bytes: u64) -> Self {
         let memory = self.tenant_memory.as_ref().map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));
-        Self { read_memory: Some(memory), ..self.clone() }
+        Self { store: self.store.taking_turns(), read_memory: Some(memory), ..self.clone() }
     }
 
     /// The stages to choose from.

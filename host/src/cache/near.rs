@@ -365,6 +365,8 @@ impl NearCache {
         if self.state.ended.swap(false, Ordering::SeqCst) {
             let mut tracking = self.tracking.lock().unwrap_or_else(PoisonError::into_inner);
             if self.has_place() {
+                // The store must not know the listener under two numbers.
+                *tracking = None;
                 *tracking = store.track(key_prefix, self.state.clone());
             }
         }
@@ -377,16 +379,12 @@ impl NearCache {
     fn unused_for(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.opened_at).saturating_sub(Duration::from_secs(self.last_read.load(Ordering::Relaxed)))
     }
-
-    fn give_up_place(&self) {
-        self.has_place.store(false, Ordering::SeqCst);
-        *self.tracking.lock().unwrap_or_else(PoisonError::into_inner) = None;
-    }
 }
 
 impl Holding for NearCache {
     fn close(&self) {
-        self.give_up_place();
+        self.has_place.store(false, Ordering::SeqCst);
+        *self.tracking.lock().unwrap_or_else(PoisonError::into_inner) = None;
         self.state.free_copies();
     }
 }

@@ -171,7 +171,7 @@ impl ResponseStore {
         let places = keys.iter().flat_map(|key| [false, true].map(|authorized| Place::first(key.clone(), authorized)));
         try_join_all(places.map(async |place| {
             let content = place.content.as_deref().map(Content::from_cbor).transpose()?;
-            self.cache.delete(Key::new(place.key, content)).await
+            self.cache.delete_without_charge(Key::new(place.key, content)).await
         }))
         .await?;
         Ok(())

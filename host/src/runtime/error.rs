@@ -72,12 +72,14 @@ pub enum GuestError {
         why: String,
     },
     /// A quota of the guest's tenant refused the call, or ended it.
-    #[error("the guest {guest:?} was stopped: {quota}")]
+    #[error("the guest {guest:?} was stopped: {quota}{}{message}", if message.is_empty() { "" } else { "; then: " })]
     Quota {
         /// The guest's name.
         guest: String,
         /// The quota.
         quota: Box<SpentQuota>,
+        /// What ended a guest that was refused memory. Empty for other quotas.
+        message: String,
     },
     /// The guest's tenant was removed, or the runtime was shut down.
     #[error("the guest {guest:?} was stopped: {why}")]
@@ -109,7 +111,7 @@ impl GuestError {
     }
 
     pub(super) fn quota(guest: &str, quota: Box<SpentQuota>) -> Self {
-        Self::Quota { guest: guest.to_owned(), quota }
+        Self::Quota { guest: guest.to_owned(), quota, message: String::new() }
     }
 
     pub(super) fn closed(guest: &str, why: TenantClosed) -> Self {
@@ -122,7 +124,7 @@ impl GuestError {
         let message = if printed.is_empty() { message(trap) } else { format!("{}; it printed: {printed}", message(trap)) };
         match refusal.filter(|_| !is_unrelated_panic(printed)) {
             Some(MemoryRefusal::Limit(max)) => Self::Memory { guest, max, message, backtrace },
-            Some(MemoryRefusal::Quota(quota)) => Self::Quota { guest, quota },
+            Some(MemoryRefusal::Quota(quota)) => Self::Quota { guest, quota, message },
             None => Self::Trapped { guest, message, backtrace },
         }
     }

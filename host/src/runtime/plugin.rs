@@ -360,16 +360,17 @@ impl<W: PluginWorld> Plugin<W> {
                     share.defer();
                 }
                 let start = plugin.starting_new(Arc::clone(&build), prepared);
+                let unwanted = place.unwanted.clone();
                 let work = async move {
                     let mut place = place;
-                    if let Some(Ok(mut started)) = place.unwanted.run_until_cancelled(start).await
+                    if let Ok(mut started) = start.await
                         && started.0.prepared.memory_share().is_none_or(MemoryShare::settle)
                     {
                         place.fill(build, started);
                     }
                     Ok(())
                 };
-                let _ = plugin.loaded.run_uncounted(turn, plugin.deadline(), Box::pin(work)).await;
+                let _ = unwanted.run_until_cancelled(plugin.loaded.run_uncounted(turn, plugin.deadline(), Box::pin(work))).await;
             });
         }
     }

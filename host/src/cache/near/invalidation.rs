@@ -27,8 +27,6 @@ pub(super) struct CachedCopy {
     value: Bytes,
     expires_at: Instant,
     token: ReadToken,
-    /// The near cache that it belongs to. Another one has other stages, for which this is not a value.
-    owner: u64,
 }
 
 /// Room for copies of this many bytes.
@@ -55,6 +53,8 @@ pub(super) struct InvalidationState {
 /// The state when a read began.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ReadToken {
+    /// The near cache that began the read. Another one has other stages, or has missed changes.
+    owner: u64,
     epoch: u64,
     flushes: u64,
     changes: u64,
@@ -86,16 +86,16 @@ impl InvalidationState {
 
     pub(super) fn get(&self, key: &str, now: Instant) -> Option<Bytes> {
         let epoch = self.tracked_epoch()?;
-        let CachedCopy { value, expires_at, token, owner } = self.copies.get(key)?;
-        (owner == self.number && token.epoch == epoch && now < expires_at).then_some(value)
+        let CachedCopy { value, expires_at, token } = self.copies.get(key)?;
+        (token.owner == self.number && token.epoch == epoch && now < expires_at).then_some(value)
     }
 
     /// A copy to serve while the store is away: read within `max_age`, and not known to have changed. Notifications may have been
     /// missed.
     pub(super) fn get_old(&self, key: &str, now: Instant, max_age: Duration) -> Option<Bytes> {
-        let CachedCopy { value, token, owner, .. } = self.copies.get(key)?;
+        let CachedCopy { value, token, .. } = self.copies.get(key)?;
         let flushed = token.flushes != self.flushes.load(Ordering::SeqCst);
-        (owner == self.number && !flushed && now < after(token.sent_at, max_age)).then_some(value)
+        (token.owner == self.number && !flushed && now < after(token.sent_at, max_age)).then_some(value)
     }
 
     pub(super) fn remove(&self, key: &str) {
@@ -106,7 +106,7 @@ impl InvalidationState {
     pub(super) fn free_copies(&self) {
         let (copies, number) = (self.copies.clone(), self.number);
         let free = move || {
-            copies.iter().filter(|(_, copy)| copy.owner == number).for_each(|(key, _)| copies.invalidate(&*key));
+            copies.iter().filter(|(_, copy)| copy.token.owner == number).for_each(|(key, _)| copies.invalidate(&*key));
             copies.run_pending_tasks();
         };
         match Handle::try_current() {
@@ -125,16 +125,16 @@ impl InvalidationState {
     pub(super) fn begin_read(&self, key: &str, now: Instant) -> Option<ReadToken> {
         let flushes = self.flushes.load(Ordering::SeqCst);
         let epoch = self.tracked_epoch()?;
-        Some(ReadToken { epoch, flushes, changes: self.changes(key).load(Ordering::SeqCst), sent_at: now })
+        Some(ReadToken { owner: self.number, epoch, flushes, changes: self.changes(key).load(Ordering::SeqCst), sent_at: now })
     }
 
     /// Copies a value, unless its entry may have changed since the read began.
     pub(super) fn insert(&self, key: &str, value: &Bytes, token: ReadToken, expires_at: Instant) {
         let unchanged = || self.tracked_epoch() == Some(token.epoch) && self.changes(key).load(Ordering::SeqCst) == token.changes;
-        if !unchanged() {
+        if token.owner != self.number || !unchanged() {
             return;
         }
-        let copy = CachedCopy { value: value.clone(), expires_at, token, owner: self.number };
+        let copy = CachedCopy { value: value.clone(), expires_at, token };
         self.copies.insert(key.to_owned(), copy);
         // A notification between the two checks has found no copy to remove. A later one will.
         if !unchanged() {

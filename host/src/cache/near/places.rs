@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::NearCache;
-use crate::account::{Account, Budget, Spending};
+use crate::account::{Account, Budget, Holding as _, Spending};
 
 const MAX_PLACES: usize = 64;
 const MAX_PER_TENANT: usize = 32;
@@ -89,7 +89,7 @@ impl Places {
         let evicted = unused.max_by_key(|place| place.near.unused_for(now));
         let evicted = evicted.or_else(|| of_larger_tenants.max_by_key(|place| (count(place.party), place.near.unused_for(now))));
         let Some(evicted) = evicted else { return false };
-        evicted.near.give_up_place();
+        evicted.near.close();
         self.evictions.add(1, now);
         true
     }

@@ -185,3 +185,13 @@ fn near_copy_made_during_a_write_is_dropped() {
         near.state.all_changed();
     }
 }
+
+#[test]
+fn read_that_began_in_an_evicted_near_cache_is_not_copied_by_its_successor() {
+    let (shared, now) = (copies(1 << 20), Instant::now());
+    let [evicted, successor] = [0, 1].map(|number| InvalidationState::new(shared.clone(), number));
+    evicted.trust();
+    successor.trust();
+    successor.insert("k", &value(1), evicted.begin_read("k", now).unwrap(), now + Duration::from_secs(1));
+    assert_eq!(successor.get("k", now), None);
+}

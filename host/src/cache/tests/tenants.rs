@@ -85,9 +85,12 @@ async fn tenant_without_requests_fills_its_vacancy_and_fails_no_other_waiter() {
 #[tokio::test(start_paused = true)]
 async fn tenant_requests_take_turns_except_in_an_outage() {
     let (store, platform) = platform();
-    let cache = limited(&platform, "a", TenantQuotas::default().requests_at_once(1)).1.open("c", None).unwrap();
+    let caches = limited(&platform, "a", TenantQuotas::default().requests_at_once(1)).1;
+    let (native, cache) = (caches.open("c", None).unwrap(), caches.with_guest_memory(1 << 30).open("c", None).unwrap());
     let reads = |count| join_all((0..count).map(|_| cache.get_many::<u8, _>(["k"])));
     store.fail(Op::GetMany, Fault::Late(SECOND), usize::MAX);
+    let mut unpolled = Box::pin(native.get_many::<u8, _>(["k"]));
+    assert!((&mut unpolled).now_or_never().is_none(), "native code takes no turn, so this delays nobody");
     let began = Instant::now();
     assert!(reads(10).await.iter().all(Result::is_ok));
     assert_eq!(began.elapsed().as_secs(), 10);

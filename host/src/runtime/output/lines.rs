@@ -80,8 +80,8 @@ impl Lines {
 
 impl Drop for Lines {
     fn drop(&mut self) {
-        // Nobody is left to get an error.
-        let _ = self.finish();
+        // Nobody is left to get an error. A receiver that panics must not interrupt the removal of a tenant.
+        let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| self.finish()));
     }
 }
 

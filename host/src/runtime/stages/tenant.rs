@@ -55,7 +55,7 @@ impl Tenant {
     }
 
     /// Removes one of its own stages, and frees its code and instances once the operations that use it have ended. Caches that were
-    /// opened with it fail with [`StageFault::Removed`](crate::error::StageFault::Removed) from then on.
+    /// opened with it fail with [`StageFault::Removed`](crate::error::StageFault::Removed) when they next need it.
     ///
     /// # Errors
     /// [`Invalid::Component`] if it has no such stage, and [`Error::Denied`] after the tenant's removal.

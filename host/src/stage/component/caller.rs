@@ -123,7 +123,7 @@ impl Caller {
     ) -> Result<Result<C::Output, StageFault>, Deferred> {
         // Reading a clock would take a tenth of the time of a small call.
         let ticker = &stage.shared.ticker;
-        let (began, is_tenant) = (ticker.now(), self.account.is_some() || self.pool.name.is_some());
+        let (began, is_tenant) = (ticker.now(), self.account.as_deref().is_some_and(Account::is_metered));
         let answer = self.run(lease, stage, call, is_tenant);
         if self.pool.slowness.count_call(ticker.now().wrapping_sub(began), is_tenant) {
             self.log_slowness(stage);

@@ -61,7 +61,7 @@ pub(super) struct Lease<P: Deref<Target = Pool>> {
 
 impl Pool {
     pub(super) fn new(owner: Option<&Arc<Account>>, name: Option<Arc<str>>) -> Arc<Self> {
-        let (slowness, turns) = (Slowness::default(), Turns::new(owner.and_then(|owner| owner.quotas().cores)));
+        let (slowness, turns) = (Slowness::default(), Turns::new(owner));
         let pool = Arc::new_cyclic(|this| Self {
             owner: owner.cloned(),
             name,

@@ -53,7 +53,8 @@ mod tests {
         let first = load(b"a", Ok(1));
         assert_eq!((load(b"b", Ok(2)), load(b"a", Ok(3))), (Ok(Arc::new(2)), Ok(Arc::new(1))));
         drop(first);
-        assert_eq!((load(b"a", Ok(4)), load(b"c", Ok(5))), (Ok(Arc::new(4)), Ok(Arc::new(5))));
+        assert_eq!(load(b"a", Ok(4)), Ok(Arc::new(4)));
+        assert_eq!(load(b"c", Ok(5)), Ok(Arc::new(5)));
         assert!(shared.0.lock().is_ok_and(|places| places.len() == 1));
     }
 }

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::account::Account;
+
 /// The number of epoch ticks from which a call counts as slow. Three ticks mean that it took at least some 10 ms.
 pub(super) const SLOW_TICKS: u64 = 3;
 
@@ -63,7 +65,7 @@ pub(super) struct Threads {
     spare: Arc<Semaphore>,
 }
 
-/// The turns of one pool.
+/// The turns of one tenant.
 #[derive(Debug)]
 pub(super) struct Turns {
     own: Arc<Semaphore>,
@@ -73,9 +75,14 @@ pub(super) struct Turns {
 impl Turns {
     /// A call cannot pause once it runs, so a tenant with a quota of cores gets only as many threads.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
-    pub(super) fn new(cores: Option<f64>) -> Self {
+    pub(super) fn new(owner: Option<&Arc<Account>>) -> Self {
+        let cores = owner.and_then(|owner| owner.quotas().cores);
         let own = cores.map_or(1, |cores| cores.ceil() as usize).clamp(1, SPARE_THREADS);
-        Self { own: Arc::new(Semaphore::new(own)), may_borrow: cores.is_none() }
+        let new = || Arc::new(Semaphore::new(own));
+        Self {
+            own: owner.map_or_else(new, |owner| Arc::clone(owner.stage_threads.get_or_init(new))),
+            may_borrow: cores.is_none(),
+        }
     }
 }
 
@@ -103,13 +110,15 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
+    use crate::account::TenantQuotas;
 
     #[test]
     fn threads_are_left_for_a_tenant_that_has_none() {
         let threads = Threads::new();
         let taken = [Some(1.5), None, None].map(|cores| {
-            let turns = Turns::new(cores);
-            std::iter::from_fn(|| threads.turn(&turns).now_or_never()).collect::<Vec<_>>()
+            let account = Account::new("a", TenantQuotas { cores, ..TenantQuotas::default() }, true, None);
+            // Each call is one of another stage.
+            std::iter::from_fn(|| threads.turn(&Turns::new(Some(&account))).now_or_never()).collect::<Vec<_>>()
         });
         assert_eq!(taken.map(|turns| turns.len()), [2, 1 + SPARE_THREADS, 1]);
     }

@@ -36,6 +36,7 @@ pub(super) async fn run(url: &str, component: &Path, rounds: usize, report: &mut
         let runtime = Runtime::builder().store(url).prefix("bench-neighbour:").build().await?;
         let quiet = runtime.tenant("quiet", policy())?.load(component).await?;
         let quotas = cores.map_or_else(TenantQuotas::default, |cores| TenantQuotas::default().cores(cores));
+        let quotas = quotas.requests_at_once(std::env::var("AT").map_or(64, |n| n.parse().unwrap())); // TMP
         let (mut beside, mut alone) = (Beside::default(), Vec::new());
         for _ in 0..rounds {
             alone.extend(hits(&quiet).await?);
@@ -65,7 +66,7 @@ impl Beside {
     async fn add_round(&mut self, quiet: &Guest, noisy: &Tenant, component: &Path, command: &str) -> Result<()> {
         let (guest, stdout) = (noisy.load(component).await?, Capture::default());
         let run = GuestRun::default().args([command]).stdout(Output::Capture(stdout.clone()));
-        let noise = tokio::spawn(async move { guest.run(run).await });
+        let running = tokio::spawn(async move { guest.run(run).await });
         if command == ALL_LIMITS {
             // It has all its memory and handles when it prints.
             printed(&stdout).await?;
@@ -82,7 +83,7 @@ impl Beside {
         self.process_time += monotonic(ClockId::ProcessCPUTime).saturating_sub(process_before);
 
         noisy.remove().await;
-        let end = noise.await?;
+        let end = running.await?;
         ensure!(matches!(end, Err(GuestError::Closed { .. })), "the noisy guest ended before its removal: {end:?}");
         Ok(())
     }

@@ -119,7 +119,8 @@ async fn trap_of_a_plugin_has_only_the_output_of_its_own_call() {
 async fn output_lines_name_the_stream_and_the_tenant_of_a_configured_guest() {
     let ((runtime, _), (run, mut lines)) = (shop(GuestPolicy::default()).await, receiving());
     let file = component("test-hostile").unwrap();
-    let config = Config::parse(&format!("version = 1\n[guests.reports]\ncomponent = '{}'", file.display())).unwrap();
+    let config =
+        Config::parse(&format!("version = 1\n[guests.reports]\nprefix = 'r:'\ncomponent = '{}'", file.display())).unwrap();
     let reports = config.guest("reports").unwrap();
     let of_tenant = reports.tenant(&runtime).unwrap().load(reports.read().unwrap()).await.unwrap();
     for guest in [of_tenant, reports.load(&runtime).unwrap(), reports.load(&runtime).unwrap()] {

@@ -333,8 +333,9 @@ impl TrackingSession {
         if !same_servers || are_primaries.contains(&false) {
             return None;
         }
-        wanted.iter().filter(|(number, _)| !listeners.contains_key(number)).for_each(|(_, new)| new.listener.trust());
+        // In this order, because a listener can return under a new number.
         listeners.iter().filter(|(number, _)| !wanted.contains_key(number)).for_each(|(_, old)| old.listener.doubt());
+        wanted.iter().filter(|(number, _)| !listeners.contains_key(number)).for_each(|(_, new)| new.listener.trust());
         *listeners = wanted;
         Some(next)
     }
