@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Cache, Config, Enabled, Engine, PoolingAllocationConfig};
 
+use super::footprint::Footprint;
 use super::slots::Slots;
 use super::state::Host;
 use super::{accepted, check};
@@ -119,7 +120,7 @@ pub(super) struct Code {
     compile_limits: CompileLimits,
     engine: Engine,
     linker: Arc<Linker<Host>>,
-    shared: SharedCode<Component>,
+    shared: SharedCode<(Component, Footprint)>,
     pub(super) ticker: EpochTicker,
     pub(super) slots: Slots,
     /// The turns of asynchronous loads. Each can take the memory of the compiler's limits.
@@ -130,7 +131,13 @@ pub(super) struct Code {
 pub(super) struct Build<E> {
     pub(super) exports: E,
     /// Later loads of the same bytes find the code for as long as this lives.
-    _code: Arc<Component>,
+    code: Arc<(Component, Footprint)>,
+}
+
+impl<E> Build<E> {
+    pub(super) fn footprint(&self) -> Footprint {
+        self.code.1
+    }
 }
 
 impl Code {
@@ -177,11 +184,11 @@ impl Code {
     ) -> Result<Arc<Build<E>>, Error> {
         let (name, bytes) = (wasm.name(), wasm.read()?);
         let code = self.shared.get_or_compile(&bytes, || self.compile_new(&name, &bytes));
-        let build = code.and_then(|code| Ok(Arc::new(Build { exports: check(&code)?, _code: code })));
+        let build = code.and_then(|code| Ok(Arc::new(Build { exports: check(&code.0)?, code })));
         build.map_err(|why| Invalid::Component { name, why }.into())
     }
 
-    fn compile_new(&self, name: &str, bytes: &[u8]) -> Result<Component, String> {
+    fn compile_new(&self, name: &str, bytes: &[u8]) -> Result<(Component, Footprint), String> {
         ComponentInfo::parse(bytes)?.is_no_component().map_or(Ok(()), Err)?;
         let began = std::time::Instant::now();
         let compiled = compile_within(&self.compile_limits, name, bytes, Target::Guest, &self.cache, {
@@ -190,7 +197,13 @@ impl Code {
         });
         let component = compiled?.map_err(|why| cannot_compile(&why))?;
         tracing::debug!(guest = name, took = ?began.elapsed(), "compiled a guest, or found it in the code cache");
-        Ok(component)
+        let mut footprint = Footprint::read(bytes).map_err(|why| format!("cannot be read: {why}"))?;
+        if let Some(needs) = component.resources_required().filter(|_| self.slots.are_reserved()) {
+            // Each component instance can wait on a stack of its own.
+            let places = footprint.handle_tables.max(needs.num_tables.into()).div_ceil(PER_SLOT.into());
+            footprint.extra_places = places.max(needs.num_memories.into()).saturating_sub(1);
+        }
+        Ok((component, footprint))
     }
 }
 
@@ -215,10 +228,11 @@ fn slots(instances: u32) -> PoolingAllocationConfig {
     let mut slots = PoolingAllocationConfig::new();
     slots
         .total_component_instances(instances)
-        .total_core_instances(instances.saturating_mul(16))
+        // These are only counted, and each guest has its own limit.
+        .total_core_instances(u32::MAX)
         .total_memories(instances.saturating_add(instances / 4))
-        .total_tables(instances.saturating_mul(4))
-        .total_stacks(instances.saturating_mul(4))
+        .total_tables(instances.saturating_mul(PER_SLOT))
+        .total_stacks(instances.saturating_mul(PER_SLOT))
         .table_elements(TABLE)
         // What a small guest has used is cleared, which takes less time than to return it to the system and get it again.
         .linear_memory_keep_resident(KEPT)
@@ -228,6 +242,9 @@ fn slots(instances: u32) -> PoolingAllocationConfig {
         .max_unused_warm_slots(instances);
     slots
 }
+
+/// The tables of a slot, and its stacks.
+const PER_SLOT: u32 = 4;
 
 /// The most elements in a table of a guest with a reserved slot: the default of [`super::GuestLimits::table`].
 const TABLE: usize = 1_000_000;

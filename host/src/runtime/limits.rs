@@ -8,6 +8,7 @@ use wasmtime::component::ResourceTableError;
 use wasmtime::{ResourceLimiter, Store};
 
 use super::error::MemoryRefusal;
+use super::footprint::Footprint;
 use crate::account::{Account, MemoryShare};
 use crate::guest::Quotas;
 
@@ -15,10 +16,25 @@ use crate::guest::Quotas;
 const MEMORIES: u32 = 64;
 
 /// The most core instances of a guest, and the most tables. Each shared library of a component needs a few.
-const INSTANCES: usize = 1_000;
+pub(super) const INSTANCES: usize = 1_000;
 
 /// What an empty memory costs a tenant.
 const PAGE: u64 = 64 << 10;
+
+/// What each reserved place costs a tenant that an instance fills beyond its own.
+const PLACE: u64 = 2 << 20;
+
+/// The bytes of core instances that cost a tenant nothing. Most components have less.
+const FREE_FOOTPRINT: u64 = 256 << 10;
+
+/// The bytes of a place in a table of handles.
+const HANDLE: u64 = 32;
+
+/// A guest of up to this many components has handles for all its `resources` and `calls`, however small its memory is.
+const COMPONENTS: u64 = 16;
+
+/// The least that the host may keep for a guest, in bytes.
+const HOST_MEMORY: u64 = 8 << 20;
 
 /// The limits of one run of a guest.
 ///
@@ -49,12 +65,7 @@ impl Default for GuestLimits {
 impl GuestLimits {
     /// The bytes that the host keeps for WASI resources, and again for outgoing requests. Even a tiny guest may have a few.
     pub(super) fn host_memory(&self) -> u64 {
-        self.memory.max(8 << 20)
-    }
-
-    /// The most entries in wasmtime's table of tasks, streams, futures and waitable sets. One takes less than a KiB.
-    fn tasks(&self) -> u64 {
-        (self.host_memory() >> 10).saturating_add(self.quotas.calls.saturating_mul(2))
+        self.memory.max(HOST_MEMORY)
     }
 }
 
@@ -63,6 +74,8 @@ impl GuestLimits {
 #[derive(Debug)]
 pub struct GuestMeter {
     limits: GuestLimits,
+    /// The bytes for wasmtime's tasks, and again for its handles. They cannot be measured, so their number is limited.
+    unmeasured: u64,
     memory_left: u64,
     table_left: u64,
     memories: u32,
@@ -80,6 +93,7 @@ impl GuestMeter {
     #[must_use]
     pub fn new(limits: GuestLimits) -> Self {
         Self {
+            unmeasured: limits.host_memory(),
             memory_left: limits.memory,
             table_left: limits.table,
             memories: 0,
@@ -93,7 +107,8 @@ impl GuestMeter {
 
     /// The meter of a new instance that also counts against the memory of its tenant.
     pub(super) fn of_tenant(limits: GuestLimits, account: &Arc<Account>) -> Self {
-        Self { share: AssertUnwindSafe(account.is_metered().then(|| account.memory_share())), ..Self::new(limits) }
+        let unmeasured = limits.memory.min(account.quotas().memory.unwrap_or(u64::MAX)).max(HOST_MEMORY);
+        Self { unmeasured, share: AssertUnwindSafe(account.is_metered().then(|| account.memory_share())), ..Self::new(limits) }
     }
 
     /// The limits.
@@ -104,8 +119,10 @@ impl GuestMeter {
 
     /// Applies the limits to the store that has this meter, except for the deadline.
     pub(super) fn attach<T: 'static>(store: &mut Store<T>, meter: fn(&mut T) -> &mut Self) {
-        let limits = &meter(store.data_mut()).limits;
-        let (call_bytes, tasks) = (limits.call_bytes, limits.tasks());
+        let Self { limits, unmeasured, .. } = &*meter(store.data_mut());
+        // A task, a stream, a future or a waitable set takes less than a KiB.
+        let tasks = (*unmeasured >> 10).saturating_add(limits.quotas.calls.saturating_mul(2));
+        let call_bytes = limits.call_bytes;
         if let Some(table) = store.concurrent_resource_table() {
             table.set_max_capacity(usize::try_from(tasks).unwrap_or(usize::MAX));
         }
@@ -114,6 +131,26 @@ impl GuestMeter {
         // At each epoch, a guest that computes yields to other tasks, including the timer of its deadline.
         store.set_epoch_deadline(1);
         store.epoch_deadline_async_yield_and_update(1);
+    }
+
+    /// Counts what wasmtime will allocate for a component without asking, and limits its handles.
+    pub(super) fn admit<T: 'static>(
+        store: &mut Store<T>,
+        meter: fn(&mut T) -> &mut Self,
+        footprint: Footprint,
+    ) -> Result<(), MemoryRefusal> {
+        let meter = meter(store.data_mut());
+        if footprint.bytes > meter.limits.host_memory() {
+            return Err(MemoryRefusal::Limit(meter.limits.memory));
+        }
+        let places = footprint.extra_places.saturating_mul(PLACE);
+        meter.charge(footprint.bytes.saturating_sub(FREE_FOOTPRINT).saturating_add(places))?;
+        // Wasmtime limits the live handles, but each table keeps the places of all that it ever had at once.
+        let promised = meter.limits.quotas.resources.saturating_add(meter.limits.quotas.calls);
+        let handles = (meter.unmeasured / HANDLE).max(promised.saturating_mul(COMPONENTS)) / footprint.handle_tables.max(1);
+        let handles = handles.min(promised.max(store.max_component_handles() as u64));
+        store.set_max_component_handles(usize::try_from(handles).unwrap_or(usize::MAX));
+        Ok(())
     }
 
     /// Why the guest was refused memory during this call, if it was.
@@ -132,6 +169,8 @@ impl GuestMeter {
             "the host kept too much for its HTTP fields, bodies, open files and sockets"
         } else if matches!(trap.downcast_ref(), Some(ResourceTableError::Full)) {
             "it has too many resources (`resources`), or too many tasks, streams and futures (`memory`): drop some, or raise the limit"
+        } else if trap.root_cause().to_string().contains("store handle limit exceeded") {
+            "it has too many handles: drop some, compose it of fewer components, or raise `resources`"
         } else {
             return None;
         };

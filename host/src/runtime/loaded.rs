@@ -11,6 +11,8 @@ use wasmtime_wasi::I32Exit;
 use super::code::{Code, Wasm};
 use super::compute_threads::{RecentMoves, Run};
 use super::error::GuestError;
+use super::footprint::Footprint;
+use super::limits::GuestMeter;
 use super::policy::GuestPolicy;
 use super::run::GuestRun;
 use super::slots::Slot;
@@ -101,20 +103,24 @@ impl Loaded {
 
     /// Makes a store with the policy's limits, in which one instance can be started. Call it on the caller's tokio runtime: the
     /// guest's locks and caches work there, even if the guest moves to other threads.
-    pub(super) async fn prepare(&self, run: GuestRun) -> Result<Prepared, GuestError> {
+    pub(super) async fn prepare(&self, run: GuestRun, footprint: Footprint) -> Result<Prepared, GuestError> {
         let slot = self.code().slots.take().await.ok_or_else(|| GuestError::Start {
             guest: self.name.to_string(),
             why: "all reserved instances are in use: raise `reserve_instances`, or limit the `calls` and `memory` of tenants"
                 .to_owned(),
         })?;
-        self.prepare_in(slot, run)
+        self.prepare_in(slot, run, footprint)
     }
 
-    pub(super) fn prepare_in(&self, slot: Slot, mut run: GuestRun) -> Result<Prepared, GuestError> {
+    pub(super) fn prepare_in(&self, slot: Slot, mut run: GuestRun, footprint: Footprint) -> Result<Prepared, GuestError> {
         let policy = self.policy.of_run(&mut run);
         let (tenant, guest) = (self.account().id(), &self.name);
         let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
-        let store = GuestState::new_store(&self.tenant, guest, run, &outputs, policy)?;
+        let mut store = GuestState::new_store(&self.tenant, guest, run, &outputs, policy)?;
+        GuestMeter::admit(&mut store, GuestState::meter, footprint).map_err(|refusal| {
+            let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
+            GuestError::of_trap(guest, &why, Some(refusal), "")
+        })?;
         Ok(Prepared { store, outputs, _slot: slot })
     }
 

@@ -39,6 +39,7 @@ mod code;
 mod compile;
 mod compute_threads;
 mod error;
+mod footprint;
 mod guest;
 #[cfg(feature = "http")]
 mod http;

@@ -9,15 +9,18 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use tokio::sync::Semaphore;
+use futures_util::FutureExt as _;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinHandle;
 use wasmtime::component::{Accessor, HasData, Linker, Resource};
 use wasmtime_wasi::WasiCtxBuilder;
-use wasmtime_wasi::p2::SocketError;
+use wasmtime_wasi::p2::bindings::sockets::instance_network::Host as _;
 use wasmtime_wasi::p2::bindings::sockets::ip_name_lookup::{self as p2, IpAddress, Network, Pollable, ResolveAddressStream};
 use wasmtime_wasi::p2::bindings::sockets::network::{self, ErrorCode};
+use wasmtime_wasi::p2::{Pollable as _, SocketError};
 use wasmtime_wasi::p3::bindings::sockets::ip_name_lookup as p3;
 use wasmtime_wasi::p3::bindings::sockets::types;
-use wasmtime_wasi::sockets::{SocketAddrUse, WasiSockets, WasiSocketsCtxView, WasiSocketsView as _};
+use wasmtime_wasi::sockets::{SocketAddrUse, WasiSocketsCtxView};
 
 use super::policy::GuestPolicy;
 use super::state;
@@ -132,6 +135,9 @@ impl AllowedHost {
 /// The most lookups that one guest can have under way. Each of them occupies a thread.
 const LOOKUPS: usize = 8;
 
+/// The same for a guest that may look up any name.
+const LOOKUPS_OF_ANY_NAME: usize = 32;
+
 /// The most bytes of a name, which its lookup keeps. DNS allows 253 characters.
 const NAME_BYTES: usize = 1_024;
 
@@ -190,17 +196,20 @@ impl Allowed {
 /// What a run may look up.
 #[derive(Debug, Default)]
 pub(super) struct NetworkAccess {
+    /// Whether it has the grant `network`.
+    pub(super) is_whole: bool,
     /// `None` if the WASI context decides: it allows all names or none.
     allowed: Option<Arc<Allowed>>,
-    /// The names of the lookups whose addresses a guest of WASI 0.2 can read, by the number of their stream.
-    streams: HashMap<u32, String>,
+    /// The names and turns of the lookups whose addresses a guest of WASI 0.2 can read, by the number of their stream.
+    streams: HashMap<u32, (String, OwnedSemaphorePermit)>,
     turns: Option<Arc<Semaphore>>,
 }
 
 impl NetworkAccess {
-    /// The turns of the lookups of WASI 0.3.
+    /// The turns of its lookups.
     fn turns(&mut self) -> Arc<Semaphore> {
-        Arc::clone(self.turns.get_or_insert_with(|| Arc::new(Semaphore::new(LOOKUPS))))
+        let most = if self.is_whole { LOOKUPS_OF_ANY_NAME } else { LOOKUPS };
+        Arc::clone(self.turns.get_or_insert_with(|| Arc::new(Semaphore::new(most))))
     }
 
     /// Gives a guest the network of its policy.
@@ -208,7 +217,7 @@ impl NetworkAccess {
         if policy.grant.network {
             // `inherit_network` alone allows all addresses, but neither protocol.
             wasi.inherit_network().allow_tcp(true).allow_udp(true).allow_ip_name_lookup(true);
-            return Self::default();
+            return Self { is_whole: true, ..Self::default() };
         }
         if policy.hosts.is_empty() {
             return Self::default();
@@ -245,6 +254,43 @@ pub(super) struct Lookups<'a> {
     pub(super) access: &'a mut NetworkAccess,
 }
 
+/// Keeps the turn until the lookup ends. Its thread goes on even if the guest stops waiting.
+fn finish(mut lookup: ResolveAddressStream, turn: OwnedSemaphorePermit) -> JoinHandle<ResolveAddressStream> {
+    wasmtime_wasi::runtime::with_ambient_tokio_runtime(|| {
+        tokio::spawn(async move {
+            lookup.ready().await;
+            drop(turn);
+            lookup
+        })
+    })
+}
+
+/// Looks a name up for WASI 0.3. It uses a lookup of WASI 0.2, because only that can outlive a cancelled call.
+async fn look_up(store: &Accessor<state::Host, HasLookups>, name: String) -> Result<Vec<types::IpAddress>, SocketError> {
+    let turn = store.with(|mut access| access.get().access.turns()).acquire_owned().await.map_err(SocketError::trap)?;
+    let lookup = store.with(|mut access| {
+        let mut sockets = access.get().sockets;
+        let network = sockets.instance_network().map_err(SocketError::trap)?;
+        let stream = p2::Host::resolve_addresses(&mut sockets, Resource::new_borrow(network.rep()), name);
+        sockets.table.delete(network)?;
+        Ok::<_, SocketError>(sockets.table.delete(stream?)?)
+    })?;
+    let lookup = finish(lookup, turn).await.map_err(SocketError::trap)?;
+    store.with(|mut access| {
+        let mut sockets = access.get().sockets;
+        let stream = sockets.table.push(lookup)?;
+        let next =
+            || p2::HostResolveAddressStream::resolve_next_address(&mut sockets, Resource::new_borrow(stream.rep())).transpose();
+        let found: Result<Vec<_>, SocketError> = std::iter::from_fn(next).collect();
+        sockets.table.delete(stream)?;
+        let convert = |address| match address {
+            IpAddress::Ipv4(bytes) => types::IpAddress::Ipv4(bytes),
+            IpAddress::Ipv6(parts) => types::IpAddress::Ipv6(parts),
+        };
+        Ok(found?.into_iter().map(convert).collect())
+    })
+}
+
 // The errors of lookups need this interface. Guests get wasmtime's own.
 impl network::Host for Lookups<'_> {
     fn convert_error_code(&mut self, error: SocketError) -> wasmtime::Result<ErrorCode> {
@@ -271,15 +317,12 @@ impl p2::Host for Lookups<'_> {
         if name.len() > NAME_BYTES {
             return Err(ErrorCode::InvalidArgument.into());
         }
-        let Some(allowed) = &self.access.allowed else { return self.sockets.resolve_addresses(network, name) };
-        if !allowed.has_name(&name) {
+        if self.access.allowed.as_ref().is_some_and(|allowed| !allowed.has_name(&name)) {
             return Err(ErrorCode::AccessDenied.into());
         }
-        if self.access.streams.len() >= LOOKUPS {
-            return Err(ErrorCode::TemporaryResolverFailure.into());
-        }
+        let turn = self.access.turns().try_acquire_owned().map_err(|_| ErrorCode::TemporaryResolverFailure)?;
         let stream = self.sockets.resolve_addresses(network, name.clone())?;
-        self.access.streams.insert(stream.rep(), name);
+        self.access.streams.insert(stream.rep(), (name, turn));
         Ok(stream)
     }
 }
@@ -288,7 +331,7 @@ impl p2::HostResolveAddressStream for Lookups<'_> {
     fn resolve_next_address(&mut self, stream: Resource<ResolveAddressStream>) -> Result<Option<IpAddress>, SocketError> {
         let name = self.access.streams.get(&stream.rep());
         let address = self.sockets.resolve_next_address(stream)?;
-        if let (Some(allowed), Some(name), Some(address)) = (&self.access.allowed, name, &address) {
+        if let (Some(allowed), Some((name, _)), Some(address)) = (&self.access.allowed, name, &address) {
             allowed.add(
                 name,
                 match *address {
@@ -305,8 +348,13 @@ impl p2::HostResolveAddressStream for Lookups<'_> {
     }
 
     fn drop(&mut self, stream: Resource<ResolveAddressStream>) -> wasmtime::Result<()> {
-        self.access.streams.remove(&stream.rep());
-        p2::HostResolveAddressStream::drop(&mut self.sockets, stream)
+        let known = self.access.streams.remove(&stream.rep());
+        let mut lookup = self.sockets.table.delete(stream)?;
+        let has_ended = lookup.ready().now_or_never().is_some();
+        if let (false, Some((_, turn))) = (has_ended, known) {
+            finish(lookup, turn);
+        }
+        Ok(())
     }
 }
 
@@ -320,15 +368,19 @@ impl p3::HostWithStore<state::Host> for HasLookups {
         if name.len() > NAME_BYTES {
             return Ok(Err(p3::ErrorCode::InvalidArgument));
         }
-        let _turn = store.with(|mut access| access.get().access.turns()).acquire_owned().await;
-        let sockets = store.with_getter::<WasiSockets>(state::Host::sockets);
-        let Some(allowed) = store.with(|mut access| access.get().access.allowed.clone()) else {
-            return WasiSockets::resolve_addresses(&sockets, name).await;
-        };
-        if !allowed.has_name(&name) {
+        let allowed = store.with(|mut access| access.get().access.allowed.clone());
+        if allowed.as_ref().is_some_and(|allowed| !allowed.has_name(&name)) {
             return Ok(Err(p3::ErrorCode::AccessDenied));
         }
-        let found = WasiSockets::resolve_addresses(&sockets, name.clone()).await?;
+        let found = match look_up(store, name.clone()).await {
+            Ok(found) => Ok(found),
+            Err(why) => Err(match why.downcast()? {
+                ErrorCode::InvalidArgument => p3::ErrorCode::InvalidArgument,
+                ErrorCode::PermanentResolverFailure => p3::ErrorCode::PermanentResolverFailure,
+                _ => p3::ErrorCode::NameUnresolvable,
+            }),
+        };
+        let Some(allowed) = allowed else { return Ok(found) };
         for address in found.iter().flatten() {
             allowed.add(
                 &name,
@@ -347,6 +399,29 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use super::*;
+
+    #[test]
+    fn lookup_keeps_its_turn_until_its_thread_is_free() {
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+        let _entered = runtime.enter();
+        // No lookup can end while this has the only thread.
+        let (release, wait) = std::sync::mpsc::channel::<()>();
+        runtime.spawn_blocking(move || wait.recv());
+        let mut wasi = WasiCtxBuilder::new().allow_ip_name_lookup(true).build();
+        let mut table = wasmtime::component::ResourceTable::new();
+        let mut access = NetworkAccess { is_whole: true, ..NetworkAccess::default() };
+        let turns = access.turns();
+        let mut lookups = Lookups { sockets: WasiSocketsCtxView { ctx: wasi.sockets(), table: &mut table }, access: &mut access };
+        let mut starts = || {
+            let network = lookups.sockets.instance_network().unwrap();
+            let stream = p2::Host::resolve_addresses(&mut lookups, network, "localhost".to_owned());
+            stream.is_ok_and(|stream| p2::HostResolveAddressStream::drop(&mut lookups, stream).is_ok())
+        };
+        assert_eq!((0..100).filter(|_| starts()).count(), LOOKUPS_OF_ANY_NAME);
+        drop(release);
+        drop(runtime.block_on(turns.acquire()));
+        assert!(starts());
+    }
 
     #[test]
     fn allowed_host_is_a_name_or_an_address_with_a_port() {

@@ -33,6 +33,10 @@ impl Slots {
         Self { free: (reserved > 0).then(|| Arc::new(Semaphore::new(reserved as usize))), spare: WeakSet::default() }
     }
 
+    pub(super) fn are_reserved(&self) -> bool {
+        self.free.is_some()
+    }
+
     pub(super) fn add_spare<S: SpareInstances + 'static>(&self, spare: &Arc<S>) {
         self.spare.insert(Arc::downgrade(spare) as Weak<dyn SpareInstances>);
     }

@@ -111,6 +111,10 @@ impl bellwether_wasi::RuntimeState for GuestState {
         self.meter.allow_resources(bytes)
     }
 
+    fn has_whole_network(&self) -> bool {
+        self.network.is_whole
+    }
+
     #[cfg(feature = "http")]
     fn http_hooks(&mut self) -> &mut dyn wasmtime_wasi_http::WasiHttpHooks {
         &mut self.outgoing

@@ -2,17 +2,14 @@
 
 use std::any::Any;
 use std::io::Write as _;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 
-use tokio::sync::oneshot;
-use wasmtime::StoreContextMut;
-use wasmtime::component::{Access, FutureConsumer, FutureReader, Linker, Source};
+use wasmtime::component::{Access, Linker};
 use wasmtime_wasi_http::p2::bindings::http::types as p2;
 use wasmtime_wasi_http::p3::bindings::http::types as p3;
 use wasmtime_wasi_http::{FieldMap, WasiHttp, WasiHttpView as _};
 
 use crate::Host;
+use crate::outcome::relay;
 
 /// The most bytes that a guest can write to a body at once.
 pub const BODY_CHUNK: usize = 64 << 10;
@@ -78,47 +75,20 @@ pub(crate) fn replace_in(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     let mut types = linker.instance("wasi:http/types@0.3.0")?;
     limit_setters!(types, "request", p3::HostRequest);
     types.func_wrap("[static]request.consume-body", |mut store, (this, outcome)| {
-        let outcome = shortened(&mut store, outcome)?;
+        let outcome = relay(&mut store, outcome, shortened)?;
         Ok((p3::HostRequestWithStore::consume_body(Access::<_, WasiHttp>::new(store, Host::http), this, outcome)?,))
     })?;
     types.func_wrap("[static]response.consume-body", |mut store, (this, outcome)| {
-        let outcome = shortened(&mut store, outcome)?;
+        let outcome = relay(&mut store, outcome, shortened)?;
         Ok((p3::HostResponseWithStore::consume_body(Access::<_, WasiHttp>::new(store, Host::http), this, outcome)?,))
     })
 }
 
-/// What the reader of a body tells its writer. The host keeps it until the writer asks.
-type Outcome = Result<(), p3::ErrorCode>;
-
-/// The same future, with a short error in the place of a long one.
-fn shortened(store: &mut StoreContextMut<'_, Host>, outcome: FutureReader<Outcome>) -> wasmtime::Result<FutureReader<Outcome>> {
-    let (sender, receiver) = oneshot::channel();
-    outcome.pipe(&mut *store, Shortener(Some(sender)))?;
-    FutureReader::new(store, async { wasmtime::error::Ok(receiver.await.unwrap_or(Ok(()))) })
-}
-
-struct Shortener(Option<oneshot::Sender<Outcome>>);
-
-impl FutureConsumer<Host> for Shortener {
-    type Item = Outcome;
-
-    fn poll_consume(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-        store: StoreContextMut<'_, Host>,
-        mut source: Source<'_, Outcome>,
-        _: bool,
-    ) -> Poll<wasmtime::Result<()>> {
-        let mut outcome = None;
-        source.read(store, &mut outcome)?;
-        if let (Some(outcome), Some(sender)) = (outcome, self.0.take()) {
-            // Many variants have a text. Printing finds them all.
-            let shorten = |why| match write!([0; TEXT].as_mut_slice(), "{why:?}") {
-                Ok(()) => why,
-                Err(_) => p3::ErrorCode::InternalError(Some(format!("an error of more than {TEXT} bytes"))),
-            };
-            let _ = sender.send(outcome.map_err(shorten));
-        }
-        Poll::Ready(Ok(()))
+/// The host keeps the error of a body's reader until its writer asks.
+fn shortened(why: p3::ErrorCode) -> p3::ErrorCode {
+    // Many variants have a text. Printing finds them all.
+    match write!([0; TEXT].as_mut_slice(), "{why:?}") {
+        Ok(()) => why,
+        Err(_) => p3::ErrorCode::InternalError(Some(format!("an error of more than {TEXT} bytes"))),
     }
 }

@@ -18,6 +18,8 @@ use self::usage::Usage;
 mod files;
 #[cfg(feature = "http")]
 mod http;
+mod outcome;
+mod sockets;
 mod usage;
 
 /// The data of a guest's store: its locks, caches and limits, and what belongs to the platform.
@@ -43,6 +45,9 @@ pub trait RuntimeState: Any + Send {
     /// Takes note of the bytes that the guest's WASI resources use now, and returns whether they may. If not, the guest traps when it next
     /// uses or creates any resource.
     fn allow_resources(&mut self, bytes: u64) -> bool;
+
+    /// Whether the guest may use every address for every purpose. No other guest may listen.
+    fn has_whole_network(&self) -> bool;
 
     /// Sends the guest's HTTP requests.
     #[cfg(feature = "http")]
@@ -123,6 +128,7 @@ pub fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     }
     linker.allow_shadowing(true);
     files::replace_in(linker)?;
+    sockets::replace_in(linker)?;
     #[cfg(feature = "http")]
     http::replace_in(linker)?;
     linker.allow_shadowing(false);

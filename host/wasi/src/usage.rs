@@ -31,6 +31,10 @@ pub(crate) struct Usage {
     calls: u32,
     /// Open files and what they count for, by address. A stream can keep one open that has left the table.
     files: HashMap<usize, (Weak<File>, usize)>,
+    /// The tokens of the TCP sockets of WASI 0.3, by their number in the table.
+    sockets: HashMap<u32, Arc<()>>,
+    /// The tokens of those that have left the table.
+    dropped_sockets: Vec<Weak<()>>,
 }
 
 impl Usage {
@@ -51,6 +55,8 @@ impl Usage {
             }
         }
         self.files.retain(|_, (file, _)| file.strong_count() > 0);
+        self.dropped_sockets.retain(|token| token.strong_count() > 0);
+        bytes += self.dropped_sockets.len() as u64 * DESCRIPTOR as u64;
         bytes + self.files.values().map(|(_, size)| *size as u64).sum::<u64>()
     }
 
@@ -65,6 +71,16 @@ impl Usage {
     /// Counts the thread that lists a directory, until it closes the directory.
     pub(crate) fn watch_listing(&mut self, dir: &Arc<File>) {
         self.watch(dir, THREAD);
+    }
+
+    /// What each stream of a socket has to keep a clone of.
+    pub(crate) fn socket_token(&mut self, rep: u32) -> &mut Arc<()> {
+        self.sockets.entry(rep).or_default()
+    }
+
+    /// Counts a socket that has left the table until its streams have ended.
+    pub(crate) fn watch_socket(&mut self, rep: u32) {
+        self.dropped_sockets.extend(self.sockets.remove(&rep).as_ref().map(Arc::downgrade));
     }
 
     fn watch(&mut self, file: &Arc<File>, size: usize) {

@@ -289,7 +289,7 @@ impl HttpGuest {
     async fn spawn(&self, request: Request<WasiBody>, head: Head, turn: OwnedSemaphorePermit) -> Result<Handler, GuestError> {
         let (tenant_turn, deadline) = (self.loaded.admit().await?, self.loaded.deadline(&self.settings));
         let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
-        let prepared = self.loaded.prepare(self.settings.clone()).await?;
+        let prepared = self.loaded.prepare(self.settings.clone(), build.footprint()).await?;
         let loaded = self.loaded.clone();
         let broken = Arc::<AtomicBool>::default();
         let breaks = Arc::clone(&broken);

@@ -66,6 +66,11 @@ async fn create(what: &[&str]) -> Box<dyn Any> {
             Box::new(wasip2::sockets::tcp_create_socket::create_tcp_socket(family).unwrap())
         }
         ["socket-3"] => Box::new(sockets3::TcpSocket::create(sockets3::IpAddressFamily::Ipv4).unwrap()),
+        ["tcp-3", action, port] => tcp_stream(action, port.parse().unwrap()).await,
+        ["lookup-3"] => {
+            assert!(!wasip3::sockets::ip_name_lookup::resolve_addresses("localhost".to_owned()).await.unwrap().is_empty());
+            Box::new(())
+        }
         ["stream"] => Box::new(wit_stream::new::<u8>()),
         ["texts", length, kept] => {
             assert_eq!(are_kept("a".repeat(length.parse().unwrap())).await, [kept == "kept"; 5]);
@@ -86,6 +91,23 @@ async fn create(what: &[&str]) -> Box<dyn Any> {
         }
         _ => panic!("unknown resource"),
     }
+}
+
+/// A stream without its socket, and without the future of its outcome.
+async fn tcp_stream(action: &str, port: u16) -> Box<dyn Any> {
+    let socket = sockets3::TcpSocket::create(sockets3::IpAddressFamily::Ipv4).unwrap();
+    let address = sockets3::IpSocketAddress::Ipv4(sockets3::Ipv4SocketAddress { address: (127, 0, 0, 1), port });
+    if action == "listen" {
+        socket.bind(address).unwrap();
+        return Box::new(socket.listen().unwrap());
+    }
+    socket.connect(address).await.unwrap();
+    if action == "receive" {
+        return Box::new(socket.receive().0);
+    }
+    let (writer, reader) = wit_stream::new::<u8>();
+    drop(socket.send(reader));
+    Box::new(writer)
 }
 
 /// Whether the host keeps a text as a method, as an authority, and as an error.

@@ -44,6 +44,25 @@ async fn is_limited(guest: &Guest, what: &str) {
     assert!(matches!(why, GuestError::Memory { .. }), "{what}: {why}");
 }
 
+/// A program that instantiates a component with this text `count` times.
+async fn composed(tenant: &Tenant, count: usize, part: &str) -> Guest {
+    let text = format!(
+        r#"(component
+            (component $part {part}) {}
+            (core module $m (func (export "run") (result i32) i32.const 0))
+            (core instance $i (instantiate $m))
+            (func $run (result (result)) (canon lift (core func $i "run")))
+            (instance $cli (export "run" (func $run)))
+            (export "wasi:cli/run@0.2.0" (instance $cli)))"#,
+        "(instance (instantiate $part))".repeat(count)
+    );
+    tenant.load(Wasm::named("composed", wat::parse_str(text).unwrap())).await.unwrap()
+}
+
+fn module(text: &str) -> String {
+    format!("(core module $m {text}) (core instance (instantiate $m))")
+}
+
 /// The address of a server that never sends a body, and for `/silent` nothing at all.
 async fn stalling_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -122,19 +141,66 @@ async fn http_request_ends_at_its_first_byte_and_between_bytes_timeouts() {
 #[tokio::test]
 async fn memories_of_a_guest_are_counted_even_if_they_are_empty() {
     let (_runtime, tenant) = tenant(policy()).await;
-    let with_memories = async |count: usize| {
-        let text = format!(
-            r#"(component
-                (core module $m {} (func (export "run") (result i32) i32.const 0))
-                (core instance $i (instantiate $m))
-                (func $run (result (result)) (canon lift (core func $i "run")))
-                (instance $cli (export "run" (func $run)))
-                (export "wasi:cli/run@0.2.0" (instance $cli)))"#,
-            "(memory 0)".repeat(count)
-        );
-        tenant.load(Wasm::named("empty", wat::parse_str(text).unwrap())).await.unwrap()
-    };
+    let with_memories = async |count: usize| composed(&tenant, 1, &module(&"(memory 0)".repeat(count))).await;
     passes(&with_memories(12).await, "").await;
     assert_eq!(tenant.usage().peak_memory, 12 << 16);
     fails(&with_memories(65).await, "", "more than 64 memories").await;
+}
+
+#[tokio::test]
+async fn reserved_places_beyond_the_first_count_against_the_tenant() {
+    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
+    let runtime = Runtime::builder().code_cache(code_cache).reserve_instances(16).build().await.unwrap();
+    let tenant = runtime.tenant("a", policy().tenant_quotas(TenantQuotas::default().memory(24 << 20))).unwrap();
+    passes(&composed(&tenant, 300, &module("")).await, "").await;
+    for part in [module("(memory 0)"), module("(table 0 funcref)") + &"(core instance (instantiate $m))".repeat(3)] {
+        passes(&composed(&tenant, 12, &part).await, "").await;
+        assert!(matches!(fails(&composed(&tenant, 16, &part).await, "", "`memory`").await, GuestError::Quota { .. }));
+    }
+}
+
+#[tokio::test]
+async fn globals_count_once_for_each_instance() {
+    let (_runtime, tenant) = tenant(policy()).await;
+    let part = module(&"(global (mut i32) (i32.const 0))".repeat(2_000));
+    passes(&composed(&tenant, 50, &part).await, "").await;
+    assert!(tenant.usage().peak_memory > 50 * 2_000 * 16, "{:?}", tenant.usage());
+    assert!(matches!(fails(&composed(&tenant, 500, &part).await, "", "`memory`").await, GuestError::Memory { .. }));
+}
+
+#[tokio::test]
+async fn handles_that_were_dropped_count_once_for_each_component() {
+    let (_runtime, tenant) = tenant(policy()).await;
+    let part = r#"
+        (type $r (resource (rep i32)))
+        (core func $new (canon resource.new $r))
+        (core func $drop (canon resource.drop $r))
+        (core module $m
+            (import "" "new" (func $new (param i32) (result i32)))
+            (import "" "drop" (func $drop (param i32)))
+            (func $fill (local $n i32)
+                (loop (br_if 0 (i32.lt_u (local.tee $n (call $new (i32.const 0))) (i32.const 20000))))
+                (loop
+                    (call $drop (local.get $n))
+                    (br_if 0 (i32.gt_u (local.tee $n (i32.sub (local.get $n) (i32.const 1))) (i32.const 10)))))
+            (start $fill))
+        (core instance (instantiate $m (with "" (instance (export "new" (func $new)) (export "drop" (func $drop))))))"#;
+    passes(&composed(&tenant, 12, part).await, "").await;
+    fails(&composed(&tenant, 40, part).await, "", "too many handles").await;
+}
+
+#[tokio::test]
+async fn host_memory_counts_a_socket_until_its_streams_end() {
+    let server = stalling_server().await;
+    let port = server.rsplit(':').next().unwrap();
+    let (_runtime, _, guest) = load(policy().grant(Grant { network: true, ..Grant::none() })).await;
+    for (action, port) in [("receive", port), ("send", port), ("listen", "0")] {
+        is_limited(&guest, &format!("tcp-3 {action} {port}")).await;
+    }
+}
+
+#[tokio::test]
+async fn lookups_that_have_ended_count_for_nothing() {
+    let (_runtime, _, guest) = load(policy().allow("localhost:*".parse().unwrap())).await;
+    passes(&guest, "drop 100 lookup-3").await;
 }

@@ -1,0 +1,142 @@
+//! Estimates what wasmtime allocates for an instance without asking its limiter. A small file can instantiate its parts many times.
+
+use wasmparser::{
+    ComponentAlias, ComponentExternalKind as Kind, ComponentInstance, ComponentOuterAliasKind, ComponentTypeRef, Encoding,
+    Instance, Parser, Payload, WasmFeatures,
+};
+
+use super::limits::INSTANCES;
+
+/// The bytes of an empty core instance.
+const INSTANCE: u64 = 512;
+
+/// The most bytes for each of its functions, globals and the like.
+const ITEM: u64 = 32;
+
+/// What one instance of a component needs, with all that it instantiates.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Footprint {
+    /// The bytes of its core instances.
+    pub(super) bytes: u64,
+    /// Its component instances that can have handles.
+    pub(super) handle_tables: u64,
+    /// How many reserved places it fills beyond its own.
+    pub(super) extra_places: u64,
+    /// Instances of modules that were passed around. Each counts as the largest one.
+    unknown: u64,
+}
+
+/// A module or a component that is being read.
+#[derive(Default)]
+struct Scope {
+    is_module: bool,
+    has_handles: bool,
+    sum: Footprint,
+    modules: Vec<Footprint>,
+    components: Vec<Footprint>,
+}
+
+impl Footprint {
+    /// Reads a component that the compiler has accepted.
+    pub(super) fn read(bytes: &[u8]) -> wasmparser::Result<Self> {
+        let mut parser = Parser::new(0);
+        parser.set_features(WasmFeatures::all());
+        let (mut scope, mut outer, mut largest) = (Scope::default(), Vec::new(), 0_u64);
+        for payload in parser.parse_all(bytes) {
+            match payload? {
+                Payload::Version { encoding, .. } => {
+                    let inner = Scope { is_module: encoding == Encoding::Module, ..Scope::default() };
+                    outer.push(std::mem::replace(&mut scope, inner));
+                }
+                Payload::End(_) => {
+                    let Scope { is_module, mut sum, .. } = std::mem::replace(&mut scope, outer.pop().unwrap_or_default());
+                    if is_module {
+                        sum.bytes += INSTANCE;
+                        largest = largest.max(sum.bytes);
+                        scope.modules.push(sum);
+                    } else {
+                        scope.components.push(sum);
+                    }
+                }
+                payload => scope.add_section(payload)?,
+            }
+        }
+        let all = scope.components.pop().unwrap_or_default();
+        Ok(Self { bytes: all.bytes.saturating_add(all.unknown.saturating_mul(largest)), ..all })
+    }
+
+    fn add(&mut self, part: Option<&Self>) {
+        let Some(part) = part else { return };
+        self.bytes = self.bytes.saturating_add(part.bytes);
+        self.handle_tables = self.handle_tables.saturating_add(part.handle_tables);
+        self.unknown = self.unknown.saturating_add(part.unknown);
+    }
+}
+
+impl Scope {
+    fn add_section(&mut self, payload: Payload<'_>) -> wasmparser::Result<()> {
+        match payload {
+            Payload::ImportSection(items) => self.sum.bytes += ITEM * u64::from(items.count()),
+            Payload::FunctionSection(items) => self.sum.bytes += ITEM * u64::from(items.count()),
+            Payload::GlobalSection(items) => self.sum.bytes += ITEM * u64::from(items.count()),
+            Payload::TagSection(items) => self.sum.bytes += ITEM * u64::from(items.count()),
+            Payload::DataCountSection { count, .. } => self.sum.bytes += ITEM * u64::from(count),
+            // An element can be one byte in the file.
+            Payload::ElementSection(items) => self.sum.bytes += ITEM / 2 * items.range().len() as u64,
+            Payload::ComponentCanonicalSection(_) if !self.has_handles => {
+                self.has_handles = true;
+                self.sum.handle_tables = self.sum.handle_tables.saturating_add(1);
+            }
+            Payload::InstanceSection(instances) => {
+                for instance in instances {
+                    if let Instance::Instantiate { module_index, .. } = instance? {
+                        self.sum.add(self.modules.get(module_index as usize));
+                    }
+                }
+            }
+            Payload::ComponentInstanceSection(instances) => {
+                for instance in instances {
+                    if let ComponentInstance::Instantiate { component_index, .. } = instance? {
+                        self.sum.add(self.components.get(component_index as usize));
+                    }
+                }
+            }
+            Payload::ComponentImportSection(imports) => {
+                for import in imports {
+                    match import?.ty {
+                        ComponentTypeRef::Module(_) => self.add_unknown(Kind::Module),
+                        ComponentTypeRef::Component(_) => self.add_unknown(Kind::Component),
+                        _ => {}
+                    }
+                }
+            }
+            Payload::ComponentExportSection(exports) => {
+                for export in exports {
+                    self.add_unknown(export?.kind);
+                }
+            }
+            Payload::ComponentAliasSection(aliases) => {
+                for alias in aliases {
+                    self.add_unknown(match alias? {
+                        ComponentAlias::InstanceExport { kind, .. } => kind,
+                        ComponentAlias::Outer { kind: ComponentOuterAliasKind::CoreModule, .. } => Kind::Module,
+                        ComponentAlias::Outer { kind: ComponentOuterAliasKind::Component, .. } => Kind::Component,
+                        _ => continue,
+                    });
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Gives the next index to something that is defined elsewhere. The usual tools instantiate parts where they define them.
+    fn add_unknown(&mut self, kind: Kind) {
+        let most = INSTANCES as u64;
+        match kind {
+            Kind::Module => self.modules.push(Footprint { unknown: 1, ..Footprint::default() }),
+            Kind::Component => self.components.push(Footprint { unknown: most, handle_tables: most, ..Footprint::default() }),
+            _ => {}
+        }
+    }
+}
