@@ -12,6 +12,7 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use self::metrics::TenantMetrics;
+use self::processor_clock::Stopwatch;
 use self::rates::Pace;
 use crate::error::{Error, SpentQuota, TenantClosed};
 use crate::recorders::Metric;
@@ -171,15 +172,10 @@ impl Account {
         Ok(())
     }
 
-    /// Runs `work`, and charges its processor time. Calls can be nested.
+    /// Charges the processor time of this thread until the result is dropped. Measurements can be nested.
     #[inline]
-    pub(crate) fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
-        if !self.is_metered {
-            return work();
-        }
-        let (result, time) = processor_clock::measure(work);
-        self.count_processor_time(time);
-        result
+    pub(crate) fn measure(&self) -> Option<Measurement<'_>> {
+        self.is_metered.then(|| Measurement { account: self, stopwatch: Stopwatch::start() })
     }
 
     fn count_processor_time(&self, time: Duration) {
@@ -299,6 +295,18 @@ impl Account {
 impl fmt::Debug for Account {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Account").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+/// See [`Account::measure`]. Never keep it across an await.
+pub(crate) struct Measurement<'a> {
+    account: &'a Account,
+    stopwatch: Stopwatch,
+}
+
+impl Drop for Measurement<'_> {
+    fn drop(&mut self) {
+        self.account.count_processor_time(self.stopwatch.stop());
     }
 }
 

@@ -16,21 +16,32 @@ thread_local! {
     static MEASURED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Runs `work`, and returns its processor time. Measurements within it are subtracted, so that nothing counts twice.
-pub(super) fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
-    let (began, measured) = (Instant::now(), MEASURED.get());
-    let recent = READING.get().filter(|(at, _)| began.saturating_duration_since(*at) < SHORT);
-    let before = recent.map(|(_, time)| time).or_else(|| read(began));
-    let result = work();
-    let mut time = began.elapsed();
-    if time > SHORT
-        && let Some((before, after)) = before.zip(read(began + time))
-    {
-        time = time.min(after.saturating_sub(before));
+/// A measurement that has begun. It has to end on the same thread.
+pub(super) struct Stopwatch {
+    began: Instant,
+    thread_before: Option<Duration>,
+    measured_before: Duration,
+}
+
+impl Stopwatch {
+    pub(super) fn start() -> Self {
+        let began = Instant::now();
+        let recent = READING.get().filter(|(at, _)| began.saturating_duration_since(*at) < SHORT);
+        Self { began, thread_before: recent.map(|(_, time)| time).or_else(|| read(began)), measured_before: MEASURED.get() }
     }
-    let own = time.saturating_sub(MEASURED.get().saturating_sub(measured));
-    MEASURED.set(MEASURED.get() + own);
-    (result, own)
+
+    /// The processor time since the start. Measurements within it are subtracted, so that nothing counts twice.
+    pub(super) fn stop(&self) -> Duration {
+        let mut time = self.began.elapsed();
+        if time > SHORT
+            && let Some((before, after)) = self.thread_before.zip(read(self.began + time))
+        {
+            time = time.min(after.saturating_sub(before));
+        }
+        let own = time.saturating_sub(MEASURED.get().saturating_sub(self.measured_before));
+        MEASURED.set(MEASURED.get() + own);
+        own
+    }
 }
 
 fn read(now: Instant) -> Option<Duration> {
@@ -56,14 +67,11 @@ mod tests {
     #[test]
     fn processor_time_leaves_out_waits_and_nested_work() {
         let long = Duration::from_millis(200);
-        let compute = || {
-            let end = thread_time().map(|now| now + long);
-            while thread_time() < end {}
-        };
-        let (inner, outer) = measure(|| {
-            std::thread::sleep(long);
-            measure(compute).1
-        });
+        let outer = Stopwatch::start();
+        std::thread::sleep(long);
+        let (inner, end) = (Stopwatch::start(), thread_time().map(|now| now + long));
+        while thread_time() < end {}
+        let (inner, outer) = (inner.stop(), outer.stop());
         assert!(inner > long / 2 && outer < long / 2, "{inner:?}, {outer:?}");
     }
 }

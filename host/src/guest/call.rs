@@ -340,9 +340,9 @@ struct InboxReceiver(Arc<Mutex<Inbox>>);
 impl InboxReceiver {
     async fn run(self, account: Option<Arc<Account>>) {
         let mut running = FuturesUnordered::new();
-        std::future::poll_fn(|cx| match &account {
-            Some(account) => account.measure(|| self.poll(&mut running, cx)),
-            None => self.poll(&mut running, cx),
+        std::future::poll_fn(|cx| {
+            let _measured = account.as_deref().and_then(Account::measure);
+            self.poll(&mut running, cx)
         })
         .await;
     }

@@ -122,7 +122,8 @@ impl<R> Work<R> {
             self.pause = None;
         }
         account.check_processor_time().map_err(|quota| GuestError::quota(guest, quota))?;
-        account.measure(|| self.future.as_mut().poll(cx))
+        let _measured = account.measure();
+        self.future.as_mut().poll(cx)
     }
 }
 

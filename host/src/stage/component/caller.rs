@@ -141,19 +141,14 @@ impl Caller {
     ) -> Result<C::Output, StageFault> {
         self.check()?;
         let _span = tracing::debug_span!("stage", stage = stage.name, tenant = self.label()).entered();
-        let work = || {
-            lease.run(stage, may_move, |instance| {
-                let called = call.run(stage, instance);
-                if let Some(printed) = instance.printed() {
-                    tracing::info!(stage = stage.name, tenant = self.label(), "a stage printed: {printed}");
-                }
-                called
-            })
-        };
-        let answer = match &self.account {
-            Some(account) => account.measure(work),
-            None => work(),
-        };
+        let _measured = self.account.as_deref().and_then(Account::measure);
+        let answer = lease.run(stage, may_move, |instance| {
+            let called = call.run(stage, instance);
+            if let Some(printed) = instance.printed() {
+                tracing::info!(stage = stage.name, tenant = self.label(), "a stage printed: {printed}");
+            }
+            called
+        });
         if matches!(answer, Err(StageFault::Deadline(time)) if time != MOVED) && self.pool.slowness.count_deadline() {
             self.log_slowness(stage);
         }

@@ -118,8 +118,8 @@ impl StageEngine {
         let code = shared.code.get_or_compile(wasm, || self.compile(engine, name, wasm)).map_err(unusable)?;
         let pooled = (limits.fresh && code.has_images()).then(|| self.pooled_code(name, wasm)).flatten();
         let blueprint = Blueprint::new(name, code, pooled, limits, shared);
-        let start = || blueprint.start(owner, false).map(drop);
-        owner.map_or_else(start, |owner| owner.measure(start)).map_err(|fault| match fault {
+        let _measured = owner.and_then(|owner| owner.measure());
+        blueprint.start(owner, false).map(drop).map_err(|fault| match fault {
             StageFault::Quota(quota) => quota.into(),
             StageFault::Closed(why) => why.into(),
             StageFault::Start(why) => unusable(format!("does not start: {why}")),

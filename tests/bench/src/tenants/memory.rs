@@ -41,8 +41,9 @@ pub(super) async fn run(components: &Components, report: &mut Report) -> Result<
     let Components { hostile, plugin, serializer } = components;
     for case in Case::value_variants().iter().filter_map(Case::to_possible_value) {
         let mut command = this_program(&["memory", case.get_name()])?;
-        // Otherwise the allocator keeps what the compiler has freed, which hides growth too.
-        command.env("MIMALLOC_PURGE_DELAY", "0").args([hostile, plugin, serializer]);
+        // Otherwise the allocator keeps what the compiler has freed, which hides growth too. Huge pages would show megabytes
+        // that nothing uses.
+        command.env("MIMALLOC_PURGE_DELAY", "0").env("MIMALLOC_ALLOW_THP", "0").args([hostile, plugin, serializer]);
         report.delegate(case.get_name(), &mut command).await?;
     }
     Ok(())
