@@ -23,6 +23,7 @@ pub(crate) mod metrics;
 pub(crate) mod processor_clock;
 mod quotas;
 mod rates;
+pub(crate) mod short_pauses;
 
 pub use quotas::{Budget, TenantQuotas, Usage};
 pub(crate) use rates::Spending;

@@ -7,7 +7,7 @@ use crate::error::Invalid;
 /// What all calls of a tenant may use together: its programs, plugins, HTTP handlers, stages, and native locks and caches.
 ///
 /// Quotas count in each process separately, and begin anew with the process. With three processes, a tenant has each quota three
-/// times. By default only [`TenantQuotas::requests_at_once`] is limited.
+/// times. By default nothing is limited.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use = "quotas do nothing until a policy has them"]
 #[non_exhaustive]
@@ -17,8 +17,8 @@ pub struct TenantQuotas {
     /// Its requests to the store. Releases and the host's renewals are never refused.
     pub requests: Option<Budget<u64>>,
     /// How many cache requests of its guests the store gets at once. Further ones wait, so that they do not fill the connections that
-    /// all tenants share. 64 by default.
-    pub requests_at_once: usize,
+    /// all tenants share. By default 32 for each of its `cores`, and at least 8; without `cores` there is no limit.
+    pub requests_at_once: Option<usize>,
     /// The processor time of its guests and stages. Calls end when it is spent.
     pub processor_time: Option<Budget<Duration>>,
     /// How many cores its guests and stages may keep busy, such as 0.5. They are slowed down to that.
@@ -65,7 +65,7 @@ impl Default for TenantQuotas {
         Self {
             write_bytes: None,
             requests: None,
-            requests_at_once: 64,
+            requests_at_once: None,
             processor_time: None,
             cores: None,
             memory: None,
@@ -87,8 +87,8 @@ impl TenantQuotas {
     }
 
     /// Sets how many cache requests of its guests the store gets at once.
-    pub fn requests_at_once(self, requests_at_once: usize) -> Self {
-        Self { requests_at_once, ..self }
+    pub fn requests_at_once(self, requests: usize) -> Self {
+        Self { requests_at_once: Some(requests), ..self }
     }
 
     /// Sets how much processor time it may use in each period.
@@ -116,6 +116,12 @@ impl TenantQuotas {
         Self { wait, ..self }
     }
 
+    /// [`TenantQuotas::requests_at_once`] or its default.
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+    pub(crate) fn request_turns(&self) -> usize {
+        self.requests_at_once.or(self.cores.map(|cores| ((32.0 * cores) as usize).max(8))).unwrap_or(usize::MAX)
+    }
+
     /// Refuses quotas that cannot work.
     pub(crate) fn check(&self, tenant: &str) -> Result<(), Invalid> {
         const NO_PERIOD: &str = "has a period of 0: set one such as a second or a day";
@@ -124,7 +130,7 @@ impl TenantQuotas {
             ("write_bytes", self.write_bytes.is_some_and(|budget| budget.period.is_zero()), NO_PERIOD),
             ("requests", self.requests.is_some_and(|budget| budget.period.is_zero()), NO_PERIOD),
             ("processor_time", self.processor_time.is_some_and(|budget| budget.period.is_zero()), NO_PERIOD),
-            ("requests_at_once", self.requests_at_once == 0, NONE),
+            ("requests_at_once", self.requests_at_once == Some(0), NONE),
             ("calls", self.calls == Some(0), NONE),
             ("cores", self.cores.is_some_and(|cores| cores.is_nan() || cores < 0.001), "has to be a number of at least 0.001"),
         ];

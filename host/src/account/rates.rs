@@ -66,6 +66,11 @@ impl Pace {
         self.done_at = after(self.done_at.max(now), time.div_f64(self.cores));
     }
 
+    /// Whether the tenant has used more than its cores for longer than a few epochs.
+    pub(super) fn is_behind(&self, now: Instant) -> bool {
+        self.done_at.saturating_duration_since(now) > SAVED / 8
+    }
+
     /// How long the tenant has to pause, if at all.
     pub(super) fn pause(&self, now: Instant) -> Option<Duration> {
         self.done_at.saturating_duration_since(now).checked_sub(SAVED).filter(|pause| !pause.is_zero())
@@ -85,6 +90,16 @@ mod tests {
         assert_eq!(spending.check(5, now + SECOND), Err(2 * SECOND));
         assert_eq!(spending.check(4, now + SECOND), Ok(()));
         assert_eq!(spending.check(10, now + 3 * SECOND), Ok(()));
+    }
+
+    #[test]
+    fn pace_is_behind_only_beyond_its_cores() {
+        let (began, slice) = (Instant::now(), Duration::from_millis(5));
+        for (cores, is_behind) in [(1.0, false), (0.9, true)] {
+            let mut pace = Pace::new(cores, began);
+            (1..=100).for_each(|turn| pace.add(slice, began + turn * slice));
+            assert_eq!(pace.is_behind(began + 100 * slice), is_behind);
+        }
     }
 
     #[test]

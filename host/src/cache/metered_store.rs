@@ -59,7 +59,7 @@ macro_rules! metered {
 impl MeteredStore {
     pub(super) fn new(store: Arc<dyn Store>, account: Option<&Arc<Account>>) -> Self {
         let meter = account.filter(|account| account.is_metered()).map(|account| {
-            let turns = Semaphore::new(account.quotas().requests_at_once.min(Semaphore::MAX_PERMITS));
+            let turns = Semaphore::new(account.quotas().request_turns().min(Semaphore::MAX_PERMITS));
             Arc::new(Meter { account: Arc::clone(account), turns, outage: Notify::new() })
         });
         Self { free: store, meter, is_prepaid: false, takes_turns: false }

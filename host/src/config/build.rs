@@ -261,7 +261,7 @@ fn tenant_quotas(given: &file::Quotas) -> Result<TenantQuotas, Error> {
     let quotas = TenantQuotas {
         write_bytes: given.write_bytes.map(|budget| budget.0),
         requests: given.requests.map(|budget| budget.0),
-        requests_at_once: given.requests_at_once.unwrap_or(default.requests_at_once),
+        requests_at_once: given.requests_at_once,
         processor_time: given.processor_time.map(|budget| budget.0),
         cores: given.cores,
         memory: given.memory.map(|size| size.0),

@@ -88,10 +88,13 @@ async fn perform_boxed<A: Send + 'static>(
     share: CallShare,
     work: BoxFuture<'static, Result<A, Error>>,
 ) -> Result<A, Failure> {
+    let pause = || executor.account.iter().for_each(|account| account.pause_shortly());
+    pause();
     // The share is returned together with the answer, because the answer uses memory of the host until the guest takes it.
     let work = work.map(|answer| (answer, share));
     let aborted = |why| Failure::Trap(wasmtime::Error::new(why).context("the host aborted a call"));
     let (answer, _share) = run_detached(&executor, work).await.map_err(aborted)?;
+    pause();
     Ok(answer?)
 }
 

@@ -17,6 +17,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument as _;
 
 use crate::account::processor_clock::thread_time;
+use crate::account::short_pauses;
 
 /// How long a guest can compute on its caller's thread at a stretch. Somewhat less than an epoch, after which it yields.
 const BURST: Duration = Duration::from_millis(4);
@@ -37,7 +38,10 @@ const NICENESS: i32 = 10;
 static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     let mut threads = Builder::new_multi_thread();
     // Guests that compute yield only at their epochs. By default, timers and sockets would wait for 61 of them.
-    threads.thread_name("bellwether-guest").enable_all().event_interval(2).on_thread_start(lower_priority);
+    threads.thread_name("bellwether-guest").enable_all().event_interval(2).on_thread_start(|| {
+        lower_priority();
+        short_pauses::allow_on_this_thread();
+    });
     threads.build().inspect_err(|why| tracing::warn!("no threads for guests that compute: {why}")).ok()
 });
 
@@ -46,7 +50,32 @@ fn lower_priority() {
     #[cfg(target_os = "linux")]
     if let Err(why) = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS) {
         tracing::debug!("guests that compute have the same priority as everything else: {why}");
+    } else if let Err(why) = lengthen_time_slice() {
+        tracing::debug!("other threads cannot interrupt guests that compute at once: {why}");
     }
+}
+
+/// Whatever its priority, a thread may finish its time slice, unless one with a shorter slice wakes. Linux before 6.12 ignores this.
+#[cfg(target_os = "linux")]
+fn lengthen_time_slice() -> std::io::Result<()> {
+    const KEEP_POLICY: u64 = 0x08;
+    const SLICE_NANOS: u64 = 20_000_000;
+    let attributes = libc::sched_attr {
+        // 0 stands for the first version of this struct.
+        size: 0,
+        sched_policy: 0,
+        sched_flags: KEEP_POLICY,
+        sched_nice: NICENESS,
+        sched_priority: 0,
+        sched_runtime: SLICE_NANOS,
+        sched_deadline: 0,
+        sched_period: 0,
+    };
+    let (this_thread, no_flags): (libc::c_long, libc::c_long) = (0, 0);
+    // SAFETY: the kernel reads the 48 bytes of the first version, which `attributes` has, and keeps no pointer. It writes to the
+    // struct only if it does not accept the size, and it accepts 0.
+    let result = unsafe { libc::syscall(libc::SYS_sched_setattr, this_thread, &raw const attributes, no_flags) };
+    if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
 /// How many of a guest's runs have moved to the threads lately. If many have, the next ones begin there.

@@ -36,7 +36,6 @@ pub(super) async fn run(url: &str, component: &Path, rounds: usize, report: &mut
         let runtime = Runtime::builder().store(url).prefix("bench-neighbour:").build().await?;
         let quiet = runtime.tenant("quiet", policy())?.load(component).await?;
         let quotas = cores.map_or_else(TenantQuotas::default, |cores| TenantQuotas::default().cores(cores));
-        let quotas = quotas.requests_at_once(std::env::var("AT").map_or(64, |n| n.parse().unwrap())); // TMP
         let (mut beside, mut alone) = (Beside::default(), Vec::new());
         for _ in 0..rounds {
             alone.extend(hits(&quiet).await?);
