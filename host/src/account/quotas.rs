@@ -7,7 +7,7 @@ use crate::error::Invalid;
 /// What all calls of a tenant may use together: its programs, plugins, HTTP handlers, stages, and native locks and caches.
 ///
 /// Quotas count in each process separately, and begin anew with the process. With three processes, a tenant has each quota three
-/// times. By default nothing is limited.
+/// times. By default only [`TenantQuotas::requests_at_once`] is limited.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use = "quotas do nothing until a policy has them"]
 #[non_exhaustive]
@@ -17,7 +17,7 @@ pub struct TenantQuotas {
     /// Its requests to the store. Releases and the host's renewals are never refused.
     pub requests: Option<Budget<u64>>,
     /// How many cache requests of its guests the store gets at once. Further ones wait, so that they do not fill the connections that
-    /// all tenants share. By default 32 for each of its `cores`, and at least 8; without `cores` there is no limit.
+    /// all tenants share. By default 32 for each of its `cores`, and at least 8; without `cores`, 64.
     pub requests_at_once: Option<usize>,
     /// The processor time of its guests and stages. Calls end when it is spent.
     pub processor_time: Option<Budget<Duration>>,
@@ -119,7 +119,7 @@ impl TenantQuotas {
     /// [`TenantQuotas::requests_at_once`] or its default.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
     pub(crate) fn request_turns(&self) -> usize {
-        self.requests_at_once.or(self.cores.map(|cores| ((32.0 * cores) as usize).max(8))).unwrap_or(usize::MAX)
+        self.requests_at_once.or(self.cores.map(|cores| ((32.0 * cores) as usize).max(8))).unwrap_or(64)
     }
 
     /// Refuses quotas that cannot work.

@@ -332,7 +332,7 @@ pub(super) struct Quotas {
     pub(super) write_bytes: Option<PerPeriod<Size>>,
     /// Its requests to the store in each period. By default there is no limit.
     pub(super) requests: Option<PerPeriod<u64>>,
-    /// Its cache requests at once. Further ones wait. By default 32 for each of its `cores`, or no limit.
+    /// Its cache requests at once. Further ones wait. By default 32 for each of its `cores`, or else 64.
     pub(super) requests_at_once: Option<usize>,
     /// Its processor time in each period. Calls end when it is spent. By default there is no limit.
     pub(super) processor_time: Option<PerPeriod<Time>>,

@@ -34,7 +34,7 @@ fn config_sample_shows_the_defaults() {
     remove(&mut trimmed, "cache", &cache);
     remove(&mut trimmed, "guest", &["locks", "lock_classes", "caches", "deadline", "write_bytes", "directory"]);
     let guest = trimmed.get_mut("guest").unwrap().as_table_mut().unwrap();
-    remove(guest, "quotas", &["write_bytes", "requests", "processor_time", "cores", "memory", "calls"]);
+    remove(guest, "quotas", &["write_bytes", "requests", "requests_at_once", "processor_time", "cores", "memory", "calls"]);
     remove(&mut trimmed, "code", &["directory"]);
     let written = Config::parse(&trimmed.to_string()).unwrap();
     let default = Config::parse("version = 1").unwrap();

@@ -125,25 +125,25 @@ impl Loaded {
     }
 
     /// Runs guest code until it returns, or until its deadline. While it computes, it is kept away from the threads that serve everybody.
-    pub(super) async fn run<R: Send + 'static>(
+    pub(super) fn run<R: Send + 'static>(
         &self,
         turn: Turn,
         deadline: Option<Duration>,
         work: BoxFuture<'static, Result<R, GuestError>>,
-    ) -> Result<R, GuestError> {
-        metrics::counted(self.run_uncounted(turn, deadline, work)).await
+    ) -> impl Future<Output = Result<R, GuestError>> {
+        metrics::counted(self.run_uncounted(turn, deadline, work))
     }
 
     /// The same for what metrics do not count as a run, such as a start in advance.
-    pub(super) async fn run_uncounted<R: Send + 'static>(
+    pub(super) fn run_uncounted<R: Send + 'static>(
         &self,
         turn: Turn,
         deadline: Option<Duration>,
         work: BoxFuture<'static, Result<R, GuestError>>,
-    ) -> Result<R, GuestError> {
+    ) -> impl Future<Output = Result<R, GuestError>> {
         let work = Box::pin(Charged::new(&self.tenant, &self.name, turn, work).instrument(self.span()));
         let running = Run::new(work, Arc::clone(&self.moves), self.tenant.runtime.ending_guests.clone());
-        until(&self.name, deadline, running).await
+        until(&self.name, deadline, running)
     }
 
     fn span(&self) -> Span {

@@ -3,15 +3,19 @@
 //! They count and time runs of programs, calls of plugins, and HTTP requests that guests handle. `docs/operating.md` lists their
 //! names and labels.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Instant;
 
+use futures_util::FutureExt as _;
+
 use super::error::GuestError;
-use crate::recorders::to_recorders;
+use crate::recorders::{Metric, to_recorders};
 
 const RUNNING: &str = "bellwether_guests_running";
 const RUNS: &str = "bellwether_guest_runs_total";
 const SECONDS: &str = "bellwether_guest_run_seconds";
+
+const RETURNED: &str = "returned";
 
 /// Describes the metrics to the recorder. [`super::RuntimeBuilder::build`] does that; call it again if the recorder is installed later.
 pub fn describe() {
@@ -34,11 +38,9 @@ fn change_running(by: i32) {
 }
 
 /// Counts a run.
-pub(super) async fn counted<R>(run: impl Future<Output = Result<R, GuestError>>) -> Result<R, GuestError> {
+pub(super) fn counted<R>(run: impl Future<Output = Result<R, GuestError>>) -> impl Future<Output = Result<R, GuestError>> {
     let counted = Running::begin();
-    let end = run.await;
-    counted.end(end.as_ref().err());
-    end
+    run.inspect(move |end| counted.end(end.as_ref().err()))
 }
 
 /// A run that is counted. One that is dropped was cancelled.
@@ -55,7 +57,7 @@ impl Running {
 
     fn end(mut self, why: Option<&GuestError>) {
         self.end = match why {
-            None => "returned",
+            None => RETURNED,
             Some(GuestError::Trapped { .. }) => "trapped",
             Some(GuestError::Memory { .. }) => "memory",
             Some(GuestError::Deadline { .. }) => "deadline",
@@ -69,8 +71,15 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
+        // Most runs return, and putting labels together would take a tenth of the time of a short call.
+        static OF_RETURNED: LazyLock<[Metric; 2]> = LazyLock::new(|| of_end(RETURNED));
         change_running(-1);
-        to_recorders!(counter!(RUNS, "end" => self.end).increment(1));
-        to_recorders!(histogram!(SECONDS, "end" => self.end).record(self.began.elapsed()));
+        let [runs, seconds] = if self.end == RETURNED { &*OF_RETURNED } else { &of_end(self.end) };
+        runs.count(1);
+        seconds.record(self.began.elapsed());
     }
+}
+
+fn of_end(end: &str) -> [Metric; 2] {
+    [RUNS, SECONDS].map(|name| Metric::new(name, &[("end", end)]))
 }

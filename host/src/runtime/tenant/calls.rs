@@ -31,7 +31,6 @@ pub(in crate::runtime) struct Turn {
 impl Calls {
     pub(super) fn new(quotas: &TenantQuotas) -> Self {
         let running = TaskTracker::new();
-        running.close();
         Self { turns: quotas.calls.map(|calls| Arc::new(Semaphore::new(calls.min(Semaphore::MAX_PERMITS)))), running }
     }
 
@@ -40,6 +39,8 @@ impl Calls {
     }
 
     pub(super) async fn ended(&self) {
+        // Not sooner: a closed tracker notifies after each call.
+        self.running.close();
         self.running.wait().await;
     }
 }

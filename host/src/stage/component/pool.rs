@@ -77,6 +77,7 @@ impl Pool {
     }
 
     /// Takes a slot if one is free.
+    #[inline]
     pub(super) fn try_take(&self, limits: &StageLimits) -> Option<Lease<&Self>> {
         let Slot { instance } = lock(&self.slots).take(limits.instances)?;
         Some(Lease { pool: self, instance, passed_on: false })
@@ -164,6 +165,7 @@ impl Slots {
 impl<P: Deref<Target = Pool>> Lease<P> {
     /// Runs a call in the slot's instance. If there is none, or one of another build, a new one is started. The second part of the
     /// result of `call` says whether the instance can be called again.
+    #[inline]
     pub(super) fn run<T>(
         mut self,
         blueprint: &Blueprint,
