@@ -31,6 +31,10 @@ pub struct StageComponent {
     shared: bool,
 }
 
+// A panic ends the instance of its call, and leaves the pools intact. The compiler cannot see that through tokio's types.
+impl std::panic::UnwindSafe for StageComponent {}
+impl std::panic::RefUnwindSafe for StageComponent {}
+
 impl StageComponent {
     pub(super) fn new(stage: Blueprint, wasm: &[u8], owner: Option<&Arc<Account>>) -> Self {
         let name = stage.name.as_str().into();
