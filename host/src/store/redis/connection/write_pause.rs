@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Connection;
 use super::request_error::RequestError;
@@ -59,7 +59,18 @@ impl Connection {
             && let Ok(live) = separate.connect(Instant::now() + separate.timeout).await
         {
             let deadline = Instant::now() + live.overdue_after + live.timeout;
-            let mut reply = pin!(live.send(&write, deadline));
+            // A connection that the network has dropped is silent too. So a reply on a second one also ends the probe.
+            let second_reply = async {
+                sleep(live.overdue_after / 2).await;
+                let second = Self::new(separate.connector.clone(), separate.timeout, None);
+                second.connect(deadline).await?.send(&write, deadline).await
+            };
+            let mut reply = pin!(async {
+                tokio::select! {
+                    reply = live.send(&write, deadline) => reply,
+                    Ok(reply) = second_reply => Ok(reply),
+                }
+            });
             if timeout(live.overdue_after, reply.as_mut()).await.is_ok() {
                 return;
             }
