@@ -12,6 +12,8 @@ const SHORT: Duration = Duration::from_micros(100);
 thread_local! {
     /// The last reading of the thread's clock, and when it was taken.
     static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
+    /// The sum of all calls of [`sleep`] on this thread.
+    static SLEPT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     /// The sum of all measurements on this thread.
     static MEASURED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
@@ -21,20 +23,27 @@ pub(super) struct Stopwatch {
     began: Instant,
     thread_before: Option<Duration>,
     measured_before: Duration,
+    slept_before: Duration,
 }
 
 impl Stopwatch {
     pub(super) fn start() -> Self {
         let began = Instant::now();
         let recent = READING.get().filter(|(at, _)| began.saturating_duration_since(*at) < SHORT);
-        Self { began, thread_before: recent.map(|(_, time)| time).or_else(|| read(began)), measured_before: MEASURED.get() }
+        Self {
+            began,
+            thread_before: recent.map(|(_, time)| time).or_else(|| read(began)),
+            measured_before: MEASURED.get(),
+            slept_before: SLEPT.get(),
+        }
     }
 
     /// The processor time since the start. Measurements within it are subtracted, so that nothing counts twice.
     pub(super) fn stop(&self) -> Duration {
-        let mut time = self.began.elapsed();
+        let now = Instant::now();
+        let mut time = (now - self.began).saturating_sub(SLEPT.get().saturating_sub(self.slept_before));
         if time > SHORT
-            && let Some((before, after)) = self.thread_before.zip(read(self.began + time))
+            && let Some((before, after)) = self.thread_before.zip(read(now))
         {
             time = time.min(after.saturating_sub(before));
         }
@@ -42,6 +51,13 @@ impl Stopwatch {
         MEASURED.set(MEASURED.get() + own);
         own
     }
+}
+
+/// Sleeps in a way that the wall clock does not take for short work.
+pub(super) fn sleep(time: Duration) {
+    let began = Instant::now();
+    std::thread::sleep(time);
+    SLEPT.set(SLEPT.get() + began.elapsed());
 }
 
 fn read(now: Instant) -> Option<Duration> {

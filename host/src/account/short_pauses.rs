@@ -7,7 +7,7 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use super::{Account, lock};
+use super::{Account, lock, processor_clock};
 
 /// How long a guest computes between two pauses. That is about one round trip to a store nearby.
 const STRETCH: Duration = Duration::from_micros(80);
@@ -32,7 +32,7 @@ impl Account {
             && RESUMED.get().is_some_and(|resumed| resumed.elapsed() > STRETCH)
             && lock(pace).is_behind(tokio::time::Instant::now())
         {
-            std::thread::sleep(PAUSE);
+            processor_clock::sleep(PAUSE);
             RESUMED.set(Some(Instant::now()));
         }
     }

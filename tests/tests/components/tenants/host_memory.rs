@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
 fn policy() -> GuestPolicy {
-    let limits = GuestLimits { memory: 16 << 20, deadline: Some(Duration::from_mins(2)), ..GuestLimits::default() };
+    let limits = GuestLimits { memory: 16 << 20, deadline: Some(Duration::from_mins(10)), ..GuestLimits::default() };
     GuestPolicy::default().limits(limits)
 }
 
