@@ -6,7 +6,7 @@ use crate::error::Invalid;
 
 /// What all calls of a tenant may use together: its programs, plugins, HTTP handlers, stages, and native locks and caches.
 ///
-/// Quotas count in each process separately, and begin anew with the process. With three processes, a tenant has each quota three
+/// Quotas count in each process separately, and a restart resets them. With three processes, a tenant has each quota three
 /// times. By default only [`TenantQuotas::requests_at_once`] is limited.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use = "quotas do nothing until a policy has them"]
