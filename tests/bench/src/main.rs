@@ -10,6 +10,7 @@ mod herd;
 mod http;
 mod lock;
 mod measure;
+mod pinned;
 #[cfg(feature = "components")]
 mod plugins;
 mod processes;
