@@ -20,7 +20,7 @@ pub(crate) struct Stages {
     #[arg(long, value_name = "FILE", help_heading = "Stages")]
     serializer: Option<String>,
 
-    /// Compresses values with this component; FILE as for --serializer.
+    /// Compresses values with this component; FILE as for --serializer. `zlib` and `lz4` are built in.
     #[arg(long, value_name = "FILE", help_heading = "Stages")]
     compressor: Option<String>,
 

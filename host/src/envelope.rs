@@ -111,6 +111,8 @@ impl StageId {
     pub const POSTCARD: Self = Self(3);
     /// The built-in compressor `zlib`.
     pub const ZLIB: Self = Self(1);
+    /// The built-in compressor `lz4`. A stage that is registered under that name has another id.
+    pub const LZ4: Self = Self(2);
 
     /// The id of a registered stage: the highest bit, and 31 bits of the SHA-256 of its name.
     #[must_use]

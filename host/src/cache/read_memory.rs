@@ -21,6 +21,7 @@ use super::read::UndeliveredRead;
 use super::{CHUNK_ENTRIES, Cache};
 use crate::envelope::{EntryOrigin, StageId};
 use crate::error::{Error, Limit};
+use crate::stage::builtin::Lz4Stage;
 use crate::store::{ClaimOutcome, ClaimRequest, Reply, StaleValue};
 
 /// The memory that all reads of one guest, or of one tenant, can use together.
@@ -294,6 +295,7 @@ impl Cache {
             (StageId::CBOR, StageId::NONE) => 0,
             (_, StageId::NONE) => stored.len(),
             (_, StageId::ZLIB) => stored.len().saturating_mul(ZLIB_EXPANSION).min(max),
+            (_, StageId::LZ4) => Lz4Stage::largest_output(stored.len()).min(max),
             _ => max,
         }
     }

@@ -31,6 +31,15 @@ impl Caches {
     pub(crate) fn with_own_stages(&self, stages: Stages, defaults: &[(StageKind, String)]) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let mut caches = Self { stages, stage_set: NEXT.fetch_add(1, Relaxed), ..self.clone() };
+        // A tenant's stage can have the name of a built-in one, but must not take its place where that is pinned.
+        let policy = Arc::make_mut(&mut caches.policy);
+        let own = Arc::make_mut(&mut caches.own_policies).values_mut().map(|own| (&mut own.defaults, own.pins));
+        for (defaults, pins) in own.chain([(&mut policy.defaults, policy.pins)]) {
+            let reads = defaults.reads_compressors.iter_mut().flatten().filter(|_| pins.reads_compressors);
+            for choice in reads.chain(pins.compressor.then_some(&mut defaults.compressor)) {
+                self.stages.keep_compressor(choice, &caches.stages);
+            }
+        }
         for (kind, name) in defaults {
             let policy = Arc::make_mut(&mut caches.policy);
             let (default, is_pinned) = policy.defaults.stage_mut(*kind, policy.pins);

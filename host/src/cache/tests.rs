@@ -69,7 +69,7 @@ fn page(n: u64) -> Page {
 #[tokio::test]
 async fn values_survive_every_combination_of_stages() {
     for serializer in ["default", "cbor", "json", "postcard"] {
-        for compressor in ["default", "none", "zlib"] {
+        for compressor in ["default", "none", "zlib", "lz4"] {
             for identity in ["default", "none"] {
                 let cache = caches().open("pages", options(identity, serializer, compressor)).unwrap();
                 assert_eq!(cache.get::<Page>("a").await.unwrap(), None);

@@ -135,7 +135,7 @@ pub(super) struct Cache {
     pub(super) identity: Option<String>,
     /// The serializer of caches that do not name one: "cbor", "json", "postcard", the name of a `[[stage]]`, or "none".
     pub(super) serializer: Option<String>,
-    /// The compressor of caches that do not name one: "zlib", the name of a `[[stage]]`, or "none".
+    /// The compressor of caches that do not name one: "zlib", "lz4", the name of a `[[stage]]`, or "none".
     pub(super) compressor: Option<String>,
     /// Whether this process keeps local copies of the entries that it reads. The store reports changes, so a copy can be out of
     /// date for a moment after another process has written; see `bellwether::cache::NearLimits`.

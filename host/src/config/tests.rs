@@ -130,7 +130,7 @@ fn config_of_one_cache_is_refused_if_it_cannot_be_used() {
         ("", &*format!("envelope = \"none\"\n{herd}"), "line 6: `caches.pages.herd` needs the envelope"),
         ("envelope = \"none\"", herd, "line 5: `caches.pages.herd` needs the envelope around entries, and `cache.envelope`"),
         ("", "serializer = \"yaml\"", "the cache \"pages\" cannot be used: no serializer is registered as \"yaml\""),
-        ("", "reads_compressors = [\"gzip\"]", "no compressor is registered as \"gzip\": choose one of `zlib`"),
+        ("", "reads_compressors = [\"gzip\"]", "no compressor is registered as \"gzip\": choose one of `lz4`, `zlib`"),
         ("", "jitter = 100", "the cache \"pages\" cannot be used: a jitter of 100 %"),
     ] {
         let refused = opened(all, pages, "others").unwrap_err().to_string();

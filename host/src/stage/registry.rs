@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::builtin::{CborStage, DefaultIdentity, JsonStage, PostcardStage, ZlibStage};
+use super::builtin::{CborStage, DefaultIdentity, JsonStage, Lz4Stage, PostcardStage, ZlibStage};
 use super::{Compressor, Identity, Serializer, binding};
 use crate::account::Account;
 use crate::envelope::StageId;
@@ -18,7 +18,9 @@ use crate::names::check_name;
 pub struct Stages(Arc<StageTables>);
 
 impl Stages {
-    /// The built-in stages: identity `default`; serializers `cbor`, `json` and `postcard`; compressor `zlib`.
+    /// The built-in stages: identity `default`; serializers `cbor`, `json` and `postcard`; compressors `zlib` and `lz4`.
+    ///
+    /// The name `lz4` can also be registered, and then means the registered stage. `builtin:lz4` always means the built-in one.
     #[must_use]
     pub fn builtin() -> Self {
         let mut tables = StageTables::default();
@@ -27,6 +29,7 @@ impl Stages {
         tables.serializers.insert("json", StageId::JSON, Arc::new(JsonStage));
         tables.serializers.insert("postcard", StageId::POSTCARD, Arc::new(PostcardStage));
         tables.compressors.insert(DEFAULT_COMPRESSOR, StageId::ZLIB, Arc::new(ZlibStage));
+        tables.compressors.insert(LZ4, StageId::LZ4, Arc::new(Lz4Stage));
         Self(Arc::new(tables))
     }
 
@@ -35,7 +38,7 @@ impl Stages {
     /// # Errors
     /// [`crate::error::Invalid::StageName`] if the name is built in or taken, and the errors for malformed names.
     pub fn with_identity(mut self, name: &str, stage: Arc<dyn Identity>) -> Result<Self, Error> {
-        Arc::make_mut(&mut self.0).identities.register(StageKind::Identity, name, stage)?;
+        self.tables_for(name).identities.register(StageKind::Identity, name, stage)?;
         Ok(self)
     }
 
@@ -44,7 +47,7 @@ impl Stages {
     /// # Errors
     /// As for [`Stages::with_identity`].
     pub fn with_serializer(mut self, name: &str, stage: Arc<dyn Serializer>) -> Result<Self, Error> {
-        Arc::make_mut(&mut self.0).serializers.register(StageKind::Serializer, name, stage)?;
+        self.tables_for(name).serializers.register(StageKind::Serializer, name, stage)?;
         Ok(self)
     }
 
@@ -53,8 +56,38 @@ impl Stages {
     /// # Errors
     /// As for [`Stages::with_identity`].
     pub fn with_compressor(mut self, name: &str, stage: Arc<dyn Compressor>) -> Result<Self, Error> {
-        Arc::make_mut(&mut self.0).compressors.register(StageKind::Compressor, name, stage)?;
+        self.tables_for(name).compressors.register(StageKind::Compressor, name, stage)?;
         Ok(self)
+    }
+
+    /// The tables in which a stage is about to be registered. The built-in `lz4` leaves its short name to a stage of any kind, so
+    /// that a component which lacks a compressor is not taken for one.
+    fn tables_for(&mut self, name: &str) -> &mut StageTables {
+        let takes_short_name = name == LZ4 && self.has_short_lz4();
+        let tables = Arc::make_mut(&mut self.0);
+        if takes_short_name && let Some(built_in) = tables.compressors.0.remove(LZ4) {
+            tables.compressors.insert(BUILT_IN_LZ4, built_in.id, built_in.stage);
+        }
+        tables
+    }
+
+    /// Whether `lz4` means the built-in compressor.
+    fn has_short_lz4(&self) -> bool {
+        self.0.compressors.name_of(StageId::LZ4) == Some(LZ4)
+    }
+
+    /// Changes the choice of a compressor among these stages, so that it means the same one among `more`, which were added to them.
+    pub(crate) fn keep_compressor(&self, choice: &mut StageChoice, more: &Self) {
+        if matches!(choice, StageChoice::Named(name) if name == LZ4) && self.has_short_lz4() && !more.has_short_lz4() {
+            *choice = BUILT_IN_LZ4.into();
+        }
+    }
+
+    /// Whether a stage of any kind has this name, and keeps it.
+    #[cfg(feature = "component")]
+    pub(crate) fn is_taken(&self, name: &str) -> bool {
+        let kinds = [StageKind::Identity, StageKind::Serializer, StageKind::Compressor];
+        !(name == LZ4 && self.has_short_lz4()) && kinds.into_iter().any(|kind| self.names(kind).contains(&name))
     }
 
     /// The chosen identity; `None` for none.
@@ -78,7 +111,10 @@ impl Stages {
     /// # Errors
     /// [`crate::error::Invalid::UnknownStage`].
     pub fn compressor(&self, choice: &StageChoice) -> Result<Option<Registered<dyn Compressor>>, Error> {
-        self.0.compressors.choose(StageKind::Compressor, choice)
+        match choice {
+            StageChoice::Named(name) if name == BUILT_IN_LZ4 && self.has_short_lz4() => self.compressor(&LZ4.into()),
+            choice => self.0.compressors.choose(StageKind::Compressor, choice),
+        }
     }
 
     /// The names of all stages of a kind, sorted.
@@ -123,6 +159,7 @@ impl Stages {
     pub(crate) fn describe(&self, kind: StageKind, id: StageId) -> String {
         match self.name_of(kind, id) {
             Some(name) => format!("`{name}`"),
+            None if id == StageId::named(LZ4) => format!("one that was registered as `{LZ4}` and is not the built-in one"),
             None => format!("one that is not registered here (id {:#010x})", id.0),
         }
     }
@@ -192,6 +229,12 @@ const DEFAULT_IDENTITY: &str = "default";
 const DEFAULT_SERIALIZER: &str = "cbor";
 const DEFAULT_COMPRESSOR: &str = "zlib";
 
+/// Programs register stages under this name, and their entries have the id of that name. So it cannot be reserved.
+const LZ4: &str = "lz4";
+
+/// The name of the built-in `lz4` that no registered stage can have.
+const BUILT_IN_LZ4: &str = "builtin:lz4";
+
 /// The name of the default stage, unless the platform is configured differently.
 fn default_of(kind: StageKind) -> &'static str {
     match kind {
@@ -249,7 +292,7 @@ struct StageTables {
 }
 
 /// Names that cannot be registered for any kind, so that each of them means the same stage everywhere.
-const RESERVED: [&str; 6] = ["default", "none", "cbor", "json", "postcard", "zlib"];
+const RESERVED: [&str; 7] = ["default", "none", "cbor", "json", "postcard", "zlib", BUILT_IN_LZ4];
 
 /// The stages of one kind, by name.
 struct StageTable<T: ?Sized>(BTreeMap<Arc<str>, Registered<T>>);

@@ -6,7 +6,7 @@ use bellwether::cbor;
 use bellwether::envelope::{EntryOrigin, Envelope, digests, is_tagged, tags};
 use bellwether::error::CborFault;
 use bellwether::names::{self, Prefix, entry_prefix, escape_last, hash_tag, unescape};
-use bellwether::stage::builtin::{JsonStage, PostcardStage, ZlibStage};
+use bellwether::stage::builtin::{JsonStage, Lz4Stage, PostcardStage, ZlibStage};
 use bellwether::stage::{Compressor, MaybeReady, Serializer};
 use bytes::Bytes;
 
@@ -97,14 +97,16 @@ pub fn escape(bytes: &[u8]) {
 pub fn stages(bytes: &[u8]) {
     const MOST: u64 = 4096;
     let stored = Bytes::copy_from_slice(bytes);
-    if let Ok(payload) = now(ZlibStage.decompress(stored.clone(), MOST)) {
-        assert!(payload.len() as u64 <= MOST);
-    }
-    let compressed = now(ZlibStage.compress_always(stored.clone())).expect("anything can be compressed");
-    assert_eq!(now(ZlibStage.decompress(compressed, bytes.len() as u64)).as_ref(), Ok(&stored));
-    if let Ok(Some(compressed)) = now(ZlibStage.compress(stored.clone())) {
-        assert!(compressed.len() < bytes.len());
-        assert_eq!(now(ZlibStage.decompress(compressed, bytes.len() as u64)).as_ref(), Ok(&stored));
+    for compressor in [&ZlibStage as &dyn Compressor, &Lz4Stage] {
+        if let Ok(payload) = now(compressor.decompress(stored.clone(), MOST)) {
+            assert!(payload.len() as u64 <= MOST);
+        }
+        let compressed = now(compressor.compress_always(stored.clone())).expect("anything can be compressed");
+        assert_eq!(now(compressor.decompress(compressed, bytes.len() as u64)).as_ref(), Ok(&stored));
+        if let Ok(Some(compressed)) = now(compressor.compress(stored.clone())) {
+            assert!(compressed.len() < bytes.len());
+            assert_eq!(now(compressor.decompress(compressed, bytes.len() as u64)).as_ref(), Ok(&stored));
+        }
     }
     // What becomes of it is checked by who called, as of any stage that is not trusted.
     let _ = now(PostcardStage.deserialize(stored.clone()));

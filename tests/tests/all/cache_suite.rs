@@ -90,7 +90,7 @@ fn with(serializer: &str, compressor: &str) -> CacheOptions {
 
 async fn values_pass_through_every_stage(caches: &Caches) -> Result<()> {
     for serializer in ["cbor", "json", "postcard"] {
-        for compressor in ["zlib", "none"] {
+        for compressor in ["zlib", "lz4", "none"] {
             let cache = caches.open(&format!("{serializer} {compressor}"), Some(with(serializer, compressor)))?;
             assert_eq!(cache.get::<Package>("a").await?, None);
             cache.set("a", &package(1), None).await?;

@@ -41,6 +41,24 @@ async fn former_stages_are_read_while_the_present_ones_write() {
     assert_eq!((wrote.as_str(), reads.as_str()), ("`cbor`", "`postcard`, `json`, `none`"));
 }
 
+#[tokio::test]
+async fn lz4_and_a_stage_of_that_name_read_only_their_own_entries() {
+    let built_in = caches();
+    let own = Stages::builtin().with_compressor("lz4", Arc::new(crate::stage::builtin::ZlibStage)).unwrap();
+    let own = built_in.clone().with_stages(own);
+    let moving = CacheOptions { reads_compressors: choices(&["lz4"]), ..with("cbor", "builtin:lz4") };
+    let moving = own.open("pages", Some(moving)).unwrap();
+    let [built_in, own] = [built_in, own].map(|caches| caches.open("pages", Some(with("cbor", "lz4"))).unwrap());
+    let text = "bellwether ".repeat(100);
+    for (writer, other) in [(&built_in, &own), (&own, &built_in)] {
+        writer.set("a", &text, None).await.unwrap();
+        assert!(matches!(other.get::<String>("a").await, Err(Error::Corrupt(Corrupt::OtherStage { .. }))));
+        assert_eq!(moving.get("a").await.unwrap(), Some(text.clone()));
+    }
+    moving.set("a", &text, None).await.unwrap();
+    assert_eq!(built_in.get("a").await.unwrap(), Some(text));
+}
+
 #[test]
 fn platform_decides_which_former_stages_are_read() {
     let defaults = CacheOptions { reads_serializers: choices(&["default", "json"]), ..with("postcard", "none") };
@@ -66,7 +84,8 @@ fn platform_decides_which_former_stages_are_read() {
 async fn entry_without_an_envelope_is_the_bare_payload() {
     let store = Arc::new(MemoryStore::new());
     let caches = Caches::new(store.clone());
-    for (serializer, compressor) in [("json", "none"), ("cbor", "zlib"), ("json", "zlib"), ("postcard", "none")] {
+    for (serializer, compressor) in [("json", "none"), ("cbor", "zlib"), ("json", "zlib"), ("json", "lz4"), ("postcard", "none")]
+    {
         let cache = caches.open("pages", Some(plain(serializer, compressor))).unwrap();
         for value in [page(1), Page { links: vec![], ..page(2) }] {
             cache.set("a", &value, None).await.unwrap();

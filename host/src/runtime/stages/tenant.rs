@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::{LoadedStage, StageOptions, position, register};
 use crate::account::{Account, Holding};
 use crate::cache::Caches;
-use crate::error::{Error, Invalid, StageKind};
+use crate::error::{Error, Invalid};
 use crate::names::check_name;
 use crate::runtime::{Tenant, Wasm};
 
@@ -15,6 +15,8 @@ const MAX_STAGES: usize = 64;
 impl Tenant {
     /// Registers a component for this tenant only, under this name for each kind of stage that it exports. [`Tenant::caches`] and
     /// instances of guests that start from now on have it. Equal components are compiled once for all tenants.
+    ///
+    /// A stage can have the name of the built-in `lz4`. It then takes its place for this tenant, except where that is pinned.
     ///
     /// # Errors
     /// [`Invalid::TenantSetting`] if the name is malformed, if the platform or the tenant has a stage with it, or if the tenant has
@@ -111,10 +113,9 @@ impl TenantStages {
     }
 
     fn check_new(&self, own: &Own, name: &str) -> Result<(), Error> {
-        let kinds = [StageKind::Identity, StageKind::Serializer, StageKind::Compressor];
         let why = if let Err(why) = check_name("stage name", name) {
             format!("cannot get this name: {why}")
-        } else if kinds.into_iter().any(|kind| self.platform.stages().names(kind).contains(&name)) {
+        } else if self.platform.stages().is_taken(name) {
             format!("cannot get {name:?}, which is a stage of the platform: choose another name")
         } else if own.stages.iter().any(|stage| stage.component.name() == name) {
             format!("has {name:?} already: choose another name, or use `replace_stage`")

@@ -3,12 +3,14 @@
 mod cbor;
 mod identity;
 mod json;
+mod lz4;
 mod postcard;
 mod zlib;
 
 pub use cbor::CborStage;
 pub use identity::DefaultIdentity;
 pub use json::JsonStage;
+pub use lz4::Lz4Stage;
 pub use postcard::PostcardStage;
 pub use zlib::ZlibStage;
 

@@ -155,6 +155,58 @@ fn zlib_refuses_damaged_bytes() {
     assert_eq!(now(ZlibStage.decompress(whole, 1 << 20)).unwrap(), b"bellwether ".repeat(20));
 }
 
+#[test]
+fn lz4_declines_what_would_not_become_smaller() {
+    let compress = |bytes: Vec<u8>| now(Lz4Stage.compress(bytes.into())).unwrap();
+    assert_eq!(compress(vec![0; 63]), None);
+    assert!(compress(vec![0; 64]).is_some());
+    assert_eq!(compress((0..=255).collect()), None);
+}
+
+#[test]
+fn lz4_reads_the_blocks_of_other_programs() {
+    // The size, one literal and a match of 58 bytes at distance 1, and the five literals with which a block ends.
+    let block = Bytes::from_static(b"\x40\0\0\0\x1fa\x01\0\x27\x50aaaaa");
+    assert_eq!(now(Lz4Stage.decompress(block, 64)).unwrap(), vec![b'a'; 64]);
+}
+
+#[test]
+fn lz4_stays_within_its_limit() {
+    let bomb = now(Lz4Stage.compress(vec![0; 5_000_000].into())).unwrap().unwrap();
+    for max in [0, 1, 4_999_999] {
+        assert_eq!(now(Lz4Stage.decompress(bomb.clone(), max)), Err(StageFault::Output { size: 5_000_000, max }));
+    }
+    for max in [5_000_000, u64::MAX] {
+        assert_eq!(now(Lz4Stage.decompress(bomb.clone(), max)).unwrap(), vec![0; 5_000_000]);
+    }
+    let impossible = [&u32::MAX.to_le_bytes()[..], &[0; 10]].concat();
+    assert!(refused(now(Lz4Stage.decompress(impossible.into(), u64::MAX))).contains("too short"));
+}
+
+#[test]
+fn lz4_refuses_damaged_bytes() {
+    let whole = now(Lz4Stage.compress(b"bellwether ".repeat(20).into())).unwrap().unwrap();
+    let refuse = |bytes: Vec<u8>| refused(now(Lz4Stage.decompress(bytes.into(), 1 << 20)));
+    for size in 0..whole.len() {
+        refuse(whole[..size].to_vec());
+    }
+    refuse([&whole[..], b"\0"].concat());
+    for size in [219_u32, 221] {
+        refuse([&size.to_le_bytes()[..], &whole[4..]].concat());
+    }
+    refuse(b"not LZ4 at all".to_vec());
+}
+
+#[tokio::test]
+async fn lz4_processes_large_values_on_another_thread() {
+    let large = Bytes::from(b"0123456789abcdef".repeat(100_000));
+    let work = Lz4Stage.compress(large.clone());
+    assert!(matches!(work, MaybeReady::Later(_)));
+    let work = Lz4Stage.decompress(work.await.unwrap().unwrap(), 1 << 24);
+    assert!(matches!(work, MaybeReady::Later(_)));
+    assert_eq!(work.await.unwrap(), large);
+}
+
 #[tokio::test]
 async fn large_values_are_processed_on_another_thread() {
     let large = Bytes::from(b"0123456789abcdef".repeat(100_000));
@@ -226,6 +278,22 @@ proptest! {
         } else {
             prop_assert!(bytes.len() < 64);
         }
+    }
+
+    #[test]
+    fn lz4_keeps_all_bytes(bytes in proptest::collection::vec(0..4_u8, 0..3000)) {
+        let bytes = Bytes::from(bytes);
+        let smaller = now(Lz4Stage.compress(bytes.clone())).unwrap();
+        prop_assert!(smaller.as_ref().is_none_or(|smaller| smaller.len() < bytes.len()));
+        for compressed in smaller.into_iter().chain([now(Lz4Stage.compress_always(bytes.clone())).unwrap()]) {
+            prop_assert_eq!(now(Lz4Stage.decompress(compressed, bytes.len() as u64)).unwrap(), &bytes);
+        }
+    }
+
+    #[test]
+    fn lz4_handles_any_block(size in 0..2000_u32, block in proptest::collection::vec(any::<u8>(), 0..200)) {
+        let value = now(Lz4Stage.decompress([&size.to_le_bytes()[..], &block].concat().into(), 1000));
+        prop_assert!(value.map_or(true, |value| value.len() == size as usize && size <= 1000));
     }
 
     #[test]

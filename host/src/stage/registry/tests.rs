@@ -40,7 +40,7 @@ fn registered_stage_is_found_only_in_its_registry() {
         };
         let Err(Error::Invalid(Invalid::UnknownStage { known, name, .. })) = found else { panic!("{found:?}") };
         assert_eq!(name, "msgpack");
-        assert_eq!(known, if kind == StageKind::Serializer { "`cbor`, `json`, `postcard`" } else { "`zlib`" });
+        assert_eq!(known, if kind == StageKind::Serializer { "`cbor`, `json`, `postcard`" } else { "`lz4`, `zlib`" });
     }
     assert!(before.describe(StageKind::Serializer, StageId::named("msgpack")).contains("not registered"));
     assert_eq!(before.describe(StageKind::Serializer, StageId::NONE), "`none`");
@@ -50,7 +50,7 @@ fn registered_stage_is_found_only_in_its_registry() {
 fn stage_names_that_are_taken_are_refused() {
     let stages = with(Stages::builtin(), "msgpack").unwrap();
     assert_eq!(why(with(stages.clone(), "msgpack")), "is registered already");
-    for name in ["default", "none", "cbor", "json", "postcard", "zlib"] {
+    for name in ["default", "none", "cbor", "json", "postcard", "zlib", "builtin:lz4"] {
         assert_eq!(why(with(stages.clone(), name)), "is built in");
         assert_eq!(why(stages.clone().with_compressor(name, Arc::new(ZlibStage))), "is built in");
         assert_eq!(why(stages.clone().with_identity(name, Arc::new(DefaultIdentity))), "is built in");
@@ -73,4 +73,21 @@ fn stage_names_with_the_same_id_are_refused() {
         .unwrap();
     let stages = with(Stages::builtin(), &one).unwrap();
     assert_eq!(why(with(stages, &other)), format!("has the same id in stored entries as {one:?}"));
+}
+
+#[test]
+fn lz4_leaves_its_short_name_to_a_registered_stage() {
+    let id = |stages: &Stages, name: &str| stages.compressor(&name.into()).map(|stage| stage.unwrap().id()).ok();
+    let built_in = Stages::builtin();
+    assert_eq!([id(&built_in, "lz4"), id(&built_in, "builtin:lz4")], [Some(StageId::LZ4); 2]);
+    assert!(built_in.describe(StageKind::Compressor, StageId::named("lz4")).contains("is not the built-in one"));
+
+    let own = built_in.clone().with_compressor("lz4", Arc::new(ZlibStage)).unwrap();
+    assert_eq!([id(&own, "lz4"), id(&own, "builtin:lz4")], [Some(StageId::named("lz4")), Some(StageId::LZ4)]);
+    assert_eq!(own.describe(StageKind::Compressor, StageId::LZ4), "`builtin:lz4`");
+    assert_eq!(why(own.with_compressor("lz4", Arc::new(ZlibStage))), "is registered already");
+
+    let serializer = with(built_in, "lz4").unwrap();
+    assert_eq!([id(&serializer, "lz4"), id(&serializer, "builtin:lz4")], [None, Some(StageId::LZ4)]);
+    assert_eq!(id(&serializer.with_compressor("lz4", Arc::new(ZlibStage)).unwrap(), "lz4"), Some(StageId::named("lz4")));
 }

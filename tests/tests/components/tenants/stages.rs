@@ -246,6 +246,34 @@ async fn own_stage_is_added_replaced_and_removed() {
 }
 
 #[tokio::test]
+async fn own_stage_named_lz4_replaces_the_built_in_one_unless_that_is_pinned() {
+    use bellwether::cache::{CacheOptions, CachePolicy, Pins};
+    use bellwether::envelope::StageId;
+
+    let lz4 = || CacheOptions { compressor: "lz4".into(), ..CacheOptions::default() };
+    for is_pinned in [false, true] {
+        let policy =
+            CachePolicy { defaults: lz4(), pins: Pins { compressor: is_pinned, ..Pins::default() }, ..CachePolicy::default() };
+        let runtime = builder().cache_policy(policy).build().await.unwrap();
+        let (a, b) = (tenant(&runtime, "a"), tenant(&runtime, "b"));
+        let text = "bellwether ".repeat(100);
+        a.caches().open("pages", None).unwrap().set("before", &text, None).await.unwrap();
+        a.add_stage("lz4", bellwether_tests::component("example-lz4").unwrap(), options()).await.unwrap();
+        let id = |tenant: &Tenant| tenant.caches().stages().compressor(&"lz4".into()).unwrap().unwrap().id();
+        assert_eq!([id(&a), id(&b)], [StageId::named("lz4"), StageId::LZ4]);
+        let read = a.caches().open("pages", None).unwrap().get::<String>("before").await;
+        if is_pinned {
+            assert_eq!(read, Ok(Some(text)));
+            assert!(matches!(a.caches().open("pages", Some(lz4())), Err(Error::Denied(_))));
+        } else {
+            assert!(matches!(read, Err(Error::Corrupt(_))), "{read:?}");
+        }
+        a.remove_stage("lz4").unwrap();
+        assert_eq!(id(&a), StageId::LZ4);
+    }
+}
+
+#[tokio::test]
 async fn own_stage_errors_name_the_tenant() {
     let runtime = platform(options()).await;
     let a = tenant(&runtime, "shop");
