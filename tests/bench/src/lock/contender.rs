@@ -14,6 +14,8 @@ pub(crate) enum Contender {
     Bellwether,
     /// Our fair lock.
     Fair,
+    /// Our lock without the promise of a full lease, which never waits for the confirmation of a grant.
+    Unconfirmed,
     /// A token in a Redis list, as the raw reference.
     Blpop,
     /// The lock of redis-py, which polls every 100 ms by default. Its workers run in Python.
@@ -28,6 +30,7 @@ impl Contender {
         match self {
             Self::Bellwether => "bellwether",
             Self::Fair => "fair",
+            Self::Unconfirmed => "unconfirmed",
             Self::Blpop => "blpop",
             Self::RedisPy => "redis-py",
             Self::Rslock => "rslock",
@@ -47,9 +50,10 @@ impl LockClient {
     pub(super) async fn open(contender: Contender, url: &str, name: &str) -> anyhow::Result<Self> {
         let name = name.to_owned();
         Ok(match contender {
-            Contender::Bellwether | Contender::Fair => {
+            Contender::Bellwether | Contender::Fair | Contender::Unconfirmed => {
                 let options = LockOptions { fair: contender == Contender::Fair, ..super::options() };
-                Self::Ours { lock: super::locks(url).await?.open(&name, options)?, guard: None }
+                let locks = super::locks(url).await?.with_full_lease(contender != Contender::Unconfirmed);
+                Self::Ours { lock: locks.open(&name, options)?, guard: None }
             }
             Contender::Blpop => {
                 // The wait for a token has no limit.

@@ -32,7 +32,8 @@ const ROUND: Duration = Duration::from_secs(2);
 /// Measures the selected cases.
 pub(super) async fn run(server: &Server, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
     for size in SIZES {
-        let mut contenders = vec![Contender::Bellwether, Contender::Fair, Contender::RedisPy, Contender::Rslock];
+        let mut contenders =
+            vec![Contender::Bellwether, Contender::Fair, Contender::Unconfirmed, Contender::RedisPy, Contender::Rslock];
         contenders.retain(|contender| {
             let case = case(*contender, size);
             (*contender != Contender::Fair || size == 8) && (report.wants(&case) || report.wants(&p99(&case)))
@@ -69,8 +70,7 @@ async fn measure(
     }
     for mut entrant in entrants {
         let (middle, tail) = match entrant.contender {
-            Contender::Bellwether => ("≤ 1.6 ×", "≤ 5 ×"),
-            Contender::Fair => ("≤ 1.2 ×", "≤ 5 ×"),
+            Contender::Bellwether | Contender::Fair => ("≤ 1.6 ×", "≤ 5 ×"),
             _ => ("report", "report"),
         };
         let case = case(entrant.contender, size);

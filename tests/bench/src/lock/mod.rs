@@ -1,15 +1,17 @@
 //! `lock-*`: the cost of locks, compared with raw commands that have no fences, notifications or cleanup after errors, and with
 //! other libraries.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bellwether::lock::{LockOptions, Locks};
+use bellwether::lock::{LockHandle, LockOptions, Locks};
 use bellwether::store::{self, StoreOptions};
 use bellwether_tests::Server;
 
 use crate::report::Report;
 
 mod commands;
+mod concurrent;
 mod contender;
 mod handoff;
 mod local;
@@ -41,10 +43,11 @@ const LEASE: Duration = Duration::from_secs(30);
 /// compared locks.
 const TURN: usize = 10;
 
-/// Measures the selected `lock-*` cases in which one task acquires and releases a lock. Call it on a single-threaded runtime,
+/// Measures the selected `lock-*` cases without competition for a lock. Call it on a single-threaded runtime,
 /// like those of the processes in hand-off cases. Otherwise, most of the measured time is that of threads waking each other.
 pub(crate) async fn run_alone(server: &Server, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
-    uncontended::run(server, rounds, report).await?;
+    uncontended::run(server, rounds, report)?;
+    concurrent::run(server, rounds, report).await?;
     quorum::run(report).await
 }
 
@@ -72,4 +75,15 @@ async fn locks(url: &str) -> anyhow::Result<Locks> {
 /// The options of measured locks, which are the defaults.
 fn options() -> LockOptions {
     LockOptions { lease: Some(LEASE), ..LockOptions::default() }
+}
+
+/// Acquires and releases a lock.
+async fn cycle(lock: &LockHandle) -> anyhow::Result<()> {
+    Ok(lock.acquire().await?.release().await?)
+}
+
+/// A name that was never locked, as that of an order.
+fn new_name(hash_tag: &str) -> String {
+    static NEXT: AtomicU64 = AtomicU64::new(1_000_000);
+    format!("{hash_tag}order-{}", NEXT.fetch_add(1, Ordering::Relaxed))
 }

@@ -1,6 +1,6 @@
-//! `lock-quorum`: a lock that a majority of replicas has confirmed. `lock-quorum-raw`: raw commands that also ask the replicas,
-//! which is the minimum for such a lock. Both are compared with raw commands to the primary alone. Each is measured on an idle
-//! cluster, and on one with writers that load all primaries.
+//! `lock-quorum`: a lock that a majority of replicas has confirmed, compared with raw commands that also ask the replicas.
+//! `lock-quorum-raw`: those, compared with raw commands to the primary alone. Each is measured on an idle cluster, and on one with
+//! writers that load all primaries.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
 
 use super::TURN;
-use super::raw::{self, RawLock};
+use super::raw::{self, RawLocks};
 use crate::measure::{Figure, each, median, micros};
 use crate::processes::this_program;
 use crate::report::Report;
@@ -39,7 +39,7 @@ pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
     let lock = super::locks(&cluster.url()).await?.open("bench-quorum", options)?;
     // The key is in the slot of the lock, so both have the same primary.
     let key = "{bench-quorum}raw";
-    let mut raw = RawLock::connect(&cluster.primary_of(key)?.url(), key).await?;
+    let mut raw = RawLocks::connect(&cluster.primary_of(key)?.url()).await?;
     let replicas = raw::readonly(cluster.replicas_of(key)?.into_iter().map(Server::url)).await?;
     for (case, wanted, bare, loaded) in cases {
         let wants_bare = report.wants(bare);
@@ -53,15 +53,15 @@ pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
             if wanted {
                 tried.attempt(&lock).await?;
             }
+            confirmed.extend(each(TURN, async || raw.confirmed_cycle(key, &replicas).await).await?);
             if wants_bare {
-                confirmed.extend(each(TURN, async || raw.confirmed_cycle(&replicas).await).await?);
+                theirs.extend(each(TURN, async || raw.cycle(key).await).await?);
             }
-            theirs.extend(each(TURN, async || raw.cycle().await).await?);
         }
         drop(writers);
-        let reference = micros(median(&mut theirs));
+        let reference = micros(median(&mut confirmed));
         if wants_bare {
-            let figure = Figure::new(bare, "µs", (micros(median(&mut confirmed)), reference), confirmed.len());
+            let figure = Figure::new(bare, "µs", (reference, micros(median(&mut theirs))), confirmed.len());
             report.print(&figure.against(raw::NAME).goal("report"))?;
         }
         if wanted {
@@ -100,7 +100,7 @@ impl Tried {
     fn print(mut self, case: &str, reference: f64, report: &mut Report) -> anyhow::Result<()> {
         let attempts = self.times.len() + self.failed;
         let figure = Figure::new(case, "µs", (micros(median(&mut self.times)), reference), self.times.len());
-        report.print(&figure.against(raw::NAME).goal("≤ 1.8 ×"))?;
+        report.print(&figure.against("raw commands that ask the replicas, p50").goal("≤ 1.2 ×"))?;
         #[allow(clippy::cast_precision_loss, reason = "a count of attempts")]
         let counts = (self.failed as f64, attempts as f64);
         report.print(&Figure::new(failed(case), "attempts", counts, attempts).against("all attempts").goal("0"))

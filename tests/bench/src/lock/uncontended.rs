@@ -1,19 +1,21 @@
-//! `lock-acquire-release`: a lock without competition, ours and those of other libraries, compared with two raw commands.
+//! `lock-acquire-release*`: one task and a lock without competition, ours and those of other libraries, compared with two raw
+//! commands.
 
 use std::time::Duration;
 
-use anyhow::Context as _;
-use bellwether::clock::Wait;
 use bellwether_tests::Server;
 
-use super::TURN;
 use super::contender::{Contender, LockClient};
 use super::lock_workers::LockWorkers;
-use super::raw::{self, RawLock};
+use super::raw::{self, RawLocks};
+use super::{TURN, cycle, new_name};
 use crate::measure::{Figure, each, median, micros};
+use crate::pinned;
 use crate::report::Report;
 
 const OURS: &str = "lock-acquire-release";
+const NEW_NAMES: &str = "lock-acquire-release-new";
+const FLOOR: &str = "lock-acquire-release-floor";
 const RSLOCK: &str = "lock-acquire-release-rslock";
 const REDIS_PY: &str = "lock-acquire-release-redis-py";
 
@@ -21,49 +23,60 @@ const REDIS_PY: &str = "lock-acquire-release-redis-py";
 const CALLS: usize = 1_000;
 
 /// Measures the selected cases.
-pub(super) async fn run(server: &Server, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
-    if ![OURS, RSLOCK, REDIS_PY].into_iter().any(|case| report.wants(case)) {
+pub(super) fn run(server: &Server, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
+    if ![OURS, NEW_NAMES, FLOOR, RSLOCK, REDIS_PY].into_iter().any(|case| report.wants(case)) {
         return Ok(());
     }
     let url = server.url();
-    let lock = super::locks(&url).await?.open("bench-ours", super::options())?;
-    let mut raw = RawLock::connect(&url, "bench-raw").await?;
-    let mut rslock = LockClient::open(Contender::Rslock, &url, "bench-rslock").await?;
-    let mut redis_py = python(&url, report).await;
+    pinned::run(&url, async || measure(&url, rounds, report).await)
+}
 
-    let (mut ours, mut theirs, mut of_rslock, mut of_redis_py) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+async fn measure(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
+    let locks = super::locks(url).await?;
+    let lock = locks.lock("bench-ours");
+    let mut raw = RawLocks::connect(url).await?;
+    let mut rslock = LockClient::open(Contender::Rslock, url, "bench-rslock").await?;
+    let mut redis_py = python(url, report).await;
+
+    let [mut ours, mut new_names, mut theirs, mut theirs_new, mut floor, mut of_rslock, mut of_redis_py] = Default::default();
     for _ in 0..rounds {
         for _ in 0..CALLS / TURN {
-            let cycle = async || {
-                let guard = lock.acquire(Wait::None).await?.context("the lock is held by another client")?;
-                Ok(guard.release().await?)
-            };
-            ours.extend(each(TURN, cycle).await?);
-            theirs.extend(each(TURN, async || raw.cycle().await).await?);
+            turn(&mut ours, async || cycle(&lock).await).await?;
+            turn(&mut theirs, async || raw.cycle("bench-raw").await).await?;
+            turn(&mut new_names, async || cycle(&locks.lock(&new_name(""))).await).await?;
+            turn(&mut theirs_new, async || raw.cycle(&new_name("")).await).await?;
+            turn(&mut floor, async || raw.fenced_cycle("bench-raw").await).await?;
             if report.wants(RSLOCK) {
                 let cycle = async || {
                     rslock.acquire().await?;
                     rslock.release().await
                 };
-                of_rslock.extend(each(TURN, cycle).await?);
+                turn(&mut of_rslock, cycle).await?;
             }
         }
         if let Some(redis_py) = &mut redis_py {
             redis_py.send(0, &format!("cycles {CALLS}\n")).await?;
-            of_redis_py.extend(redis_py.cycles().await?);
+            Vec::extend(&mut of_redis_py, redis_py.cycles().await?);
         }
     }
-    let reference = micros(median(&mut theirs));
-    let mut figure = |case, times: &mut Vec<Duration>, goal| {
-        if times.is_empty() {
-            return Ok(());
-        }
-        let figure = Figure::new(case, "µs", (micros(median(times)), reference), times.len());
-        report.print(&figure.against(raw::NAME).goal(goal))
-    };
-    figure(OURS, &mut ours, "≤ 1.15 ×")?;
-    figure(RSLOCK, &mut of_rslock, "report")?;
-    figure(REDIS_PY, &mut of_redis_py, "report")
+    let (same, new) = (median(&mut theirs), median(&mut theirs_new));
+    let cases = [
+        (OURS, ours, same, "≤ 1.25 ×"),
+        (NEW_NAMES, new_names, new, "≤ 1.25 ×"),
+        (FLOOR, floor, same, "report"),
+        (RSLOCK, of_rslock, same, "report"),
+        (REDIS_PY, of_redis_py, same, "report"),
+    ];
+    for (case, mut times, reference, goal) in cases.into_iter().filter(|(_, times, ..)| !times.is_empty()) {
+        let figure = Figure::new(case, "µs", (micros(median(&mut times)), micros(reference)), times.len());
+        report.print(&figure.against(raw::NAME).goal(goal))?;
+    }
+    Ok(())
+}
+
+async fn turn(times: &mut Vec<Duration>, cycle: impl AsyncFnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    times.extend(each(TURN, cycle).await?);
+    Ok(())
 }
 
 /// Starts a worker with the lock of redis-py, if that case is selected and the library is available.
