@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use foldhash::HashSet;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -37,7 +38,7 @@ pub enum ComputeError<E> {
 }
 
 /// How often a caller whose computation cannot fail asks for its turn, when other callers fail.
-const INFALLIBLE_LOOKUPS: u32 = 3;
+pub(super) const INFALLIBLE_LOOKUPS: u32 = 3;
 
 impl Cache {
     /// Returns the value of an entry. If there is none, one caller among all processes computes it, and the others wait until it
@@ -149,11 +150,16 @@ impl Cache {
             };
             vacancy.compute(vacancy.computation(), || compute().map(|value| Ok::<_, Infallible>((value, None)))).await
         };
-        value.await.map_err(|error| match error {
+        value.await.map_err(|error| self.without_computation(error))
+    }
+
+    /// The error for a caller whose computation cannot fail.
+    pub(super) fn without_computation(&self, error: ComputeError<Infallible>) -> Error {
+        match error {
             ComputeError::Cache(error) => error,
             ComputeError::Compute(never) => match never {},
             ComputeError::Failed(why) => self.no_value(why),
-        })
+        }
     }
 
     /// [`Cache::get_or_try_insert_with`] without waiting for a refresh. The caller that refreshes the entry gets the stale value
@@ -268,7 +274,7 @@ impl Vacancy {
         // The panic goes on below, so nobody sees what it has left behind.
         let (value, expire) = match AssertUnwindSafe(computation.scope(compute)).catch_unwind().await {
             Ok(Ok((value, expire))) => (value, expire.into()),
-            Ok(Err(error)) => return self.value_despite(error).await,
+            Ok(Err(error)) => return self.value_despite(&error.to_string()).await.ok_or(ComputeError::Compute(error)),
             Err(panic) => {
                 self.fail_waiters("it panicked").await;
                 resume_unwind(panic)
@@ -282,17 +288,16 @@ impl Vacancy {
         Ok(value)
     }
 
-    /// The value to return in place of a computation's error, or else that error.
-    async fn value_despite<T: DeserializeOwned, E: Display>(&self, error: E) -> Result<T, ComputeError<E>> {
+    /// The value to return in place of a computation's error, if there is one.
+    pub(super) async fn value_despite<T: DeserializeOwned>(&self, error: &str) -> Option<T> {
         let cache = &self.cache;
-        let value = self.computation_failed_cbor(&error.to_string()).await;
+        let value = self.computation_failed_cbor(error).await;
         let value = value.and_then(|value| value.map(|value| cache.value_from_cbor(&value)).transpose());
-        let value = value.unwrap_or_else(|why| {
+        value.unwrap_or_else(|why| {
             let (tenant, cache) = (cache.tenant(), cache.name());
             tracing::warn!(tenant, cache, error = %why, "a failed computation is not recorded, or the stale value not read");
             None
-        });
-        value.ok_or(ComputeError::Compute(error))
+        })
     }
 
     /// The stale value, if it can still be served.
@@ -317,8 +322,8 @@ impl Vacancy {
     }
 
     fn computation_within(&self, outer: Option<Computation>) -> Computation {
-        let (store, key) = (store_id(&self.cache.inner.store), self.permit.key().to_owned());
-        Computation(Arc::new(ComputedEntry { store, key, outer }))
+        let (store, keys) = (store_id(&self.cache.inner.store), ComputedKeys::One(self.permit.shared_key()));
+        Computation(Arc::new(ComputedEntries { store, keys, outer }))
     }
 }
 
@@ -327,15 +332,21 @@ tokio::task_local! {
     static COMPUTATION: Computation;
 }
 
-/// An entry that is being computed, and the computations around it.
+/// The entries that are being computed, and the computations around that.
 #[derive(Debug, Clone)]
-struct Computation(Arc<ComputedEntry>);
+pub(super) struct Computation(Arc<ComputedEntries>);
 
 #[derive(Debug)]
-struct ComputedEntry {
+enum ComputedKeys {
+    One(Arc<str>),
+    Many(HashSet<Arc<str>>),
+}
+
+#[derive(Debug)]
+struct ComputedEntries {
     /// Entries of two stores can have the same key.
     store: usize,
-    key: String,
+    keys: ComputedKeys,
     outer: Option<Computation>,
 }
 
@@ -345,14 +356,28 @@ fn store_id(store: &MeteredStore) -> usize {
 }
 
 impl Computation {
+    /// The computation of these entries of a cache by the current task.
+    pub(super) fn of_all(cache: &Cache, vacancies: &[Vacancy]) -> Self {
+        let keys = ComputedKeys::Many(vacancies.iter().map(|vacancy| vacancy.permit.shared_key()).collect());
+        Self(Arc::new(ComputedEntries {
+            store: store_id(&cache.inner.store),
+            keys,
+            outer: COMPUTATION.try_with(Clone::clone).ok(),
+        }))
+    }
+
     /// Runs the computation, so that lookups within it can detect recursion.
-    async fn scope<F: Future>(self, compute: impl FnOnce() -> F) -> F::Output {
+    pub(super) async fn scope<F: Future>(self, compute: impl FnOnce() -> F) -> F::Output {
         // `compute` is called inside the scope, as it can do work before its first await.
         COMPUTATION.scope(self, async { compute().await }).await
     }
 
     fn includes(&self, store: usize, key: &str) -> bool {
         std::iter::successors(Some(self), |computation| computation.0.outer.as_ref())
-            .any(|computation| computation.0.store == store && computation.0.key == key)
+            .filter(|computation| computation.0.store == store)
+            .any(|computation| match &computation.0.keys {
+                ComputedKeys::One(computed) => **computed == *key,
+                ComputedKeys::Many(computed) => computed.contains(key),
+            })
     }
 }

@@ -4,17 +4,18 @@
 //! finds is for all; if it gets the claim, the next one takes over the polling. So does the next one if the poller gives up, and,
 //! after a few seconds, if the poller is not polled by its runtime any longer. No caller depends on another one.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
+use super::delayed_tasks::DelayedTasks;
 use super::fallbacks::count_poll;
 use super::in_process::ComputeOutcome;
 use super::metered_store::MeteredStore;
@@ -38,9 +39,12 @@ pub(super) struct Flights {
 /// Flights by the store's keys, each with the number of its waiters.
 type OpenFlights = HashMap<String, (Arc<Flight>, usize)>;
 
-/// Tasks that release claims.
+/// Tasks that renew and release claims.
 #[derive(Debug, Clone)]
-pub(super) struct Background(TaskTracker);
+pub(super) struct Background {
+    pub(super) renewals: DelayedTasks,
+    releases: TaskTracker,
+}
 
 /// The callers that wait for one entry.
 #[derive(Debug, Default)]
@@ -66,6 +70,12 @@ struct FlightWaiter<'a> {
     flights: &'a Flights,
     key: &'a str,
     flight: Arc<Flight>,
+}
+
+/// A caller that waits for an entry without polling the store.
+pub(super) struct FlightListener<'a> {
+    shared: watch::Receiver<Option<ComputeOutcome>>,
+    _waiter: FlightWaiter<'a>,
 }
 
 /// The result of a claim, or of waiting for a value.
@@ -177,6 +187,39 @@ impl Flights {
         })
     }
 
+    /// Claims entries that were just found missing, with one request. `None` for one that another caller has claimed or set since.
+    pub(super) async fn claim_missing(
+        &self,
+        store: &MeteredStore,
+        keys: &[&str],
+        request: &ClaimRequest,
+    ) -> Result<Vec<Result<Option<ClaimLease>, Error>>, Error> {
+        // They release the claims if this future is dropped before the replies arrive.
+        let releases = keys.iter().map(|key| ReleaseOnDrop::new(store, &self.background, key, request));
+        let releases = releases.collect::<Result<Vec<_>, Error>>()?;
+        let outcomes = store.claim_missing(keys, request, Some(0)).await;
+        let lease = |(mut release, outcome): (ReleaseOnDrop, Result<_, Error>)| match outcome {
+            Ok(Ok(ClaimOutcome::Yours { stale: None })) => Ok(Some(release.into_lease(None))),
+            // The value was set and has become stale since the read. The caller reads it again, with its tags.
+            Ok(Ok(ClaimOutcome::Yours { stale: Some(stale) })) => {
+                release.set_stale(&stale);
+                Ok(None)
+            }
+            Err(error) if error.may_have_happened() => Err(error),
+            unclaimed => {
+                release.disarm();
+                unclaimed.map(|_| None)
+            }
+        };
+        Ok(releases.into_iter().zip(outcomes).map(lease).collect())
+    }
+
+    /// Joins the waiters of an entry, only to get what a computation in this process shares with them.
+    pub(super) fn listen<'a>(&'a self, key: &'a str) -> FlightListener<'a> {
+        let waiter = self.join(key);
+        FlightListener { shared: waiter.flight.shared.subscribe(), _waiter: waiter }
+    }
+
     /// Waits until the entry has a value, or can be claimed, or until the deadline. If the store cannot be reached, a caller that
     /// `retries` goes on until the deadline; any other gets the first error, even if another caller's poll caused it.
     pub(super) async fn wait(
@@ -239,7 +282,7 @@ impl Flights {
 
     /// Waits until all claims in the background are released.
     pub(super) async fn wait_idle(&self) {
-        self.background.0.wait().await;
+        self.background.releases.wait().await;
     }
 
     pub(super) fn background(&self) -> &Background {
@@ -275,6 +318,14 @@ impl CacheStore<'_> {
 
     async fn is_invalidated(&self, stored: &[u8]) -> Result<bool, Error> {
         any_invalidated(self.store, self.key_prefix, &tags(stored)).await
+    }
+}
+
+impl FlightListener<'_> {
+    /// What was shared since this caller joined.
+    pub(super) fn shared(self) -> Option<ComputeOutcome> {
+        let shared = self.shared.borrow();
+        shared.clone().filter(|_| shared.has_changed())
     }
 }
 
@@ -392,14 +443,14 @@ impl Default for Background {
         let tasks = TaskTracker::new();
         // A closed tracker accepts new tasks. It only means that `wait` returns when there are none.
         tasks.close();
-        Self(tasks)
+        Self { renewals: DelayedTasks::default(), releases: tasks }
     }
 }
 
 impl Background {
     /// Runs a task that outlives its caller.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
-        self.0.spawn_on(task, runtime);
+        self.releases.spawn_on(task, runtime);
     }
 }
 

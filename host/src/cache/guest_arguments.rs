@@ -6,7 +6,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use foldhash::HashSet;
 
+#[cfg(any(test, feature = "component"))]
+use super::read::UndeliveredRead;
 use super::read_memory::Reservation;
 use super::{Cache, CacheOptions, Caches, Found};
 use crate::error::{Corrupt, Error};
@@ -58,6 +61,44 @@ impl Cache {
             _ => Ok(value),
         };
         self.with_tags(tags)?.lookup_content(key, content, wait, reserved, read).await
+    }
+
+    /// [`Cache::lookup_many_cbor`] with tags, and with the CRC-32 of each value that the guest cannot decode.
+    #[doc(hidden)]
+    pub async fn lookup_many_for_guest(
+        &self,
+        keys: &[String],
+        content: Option<&[u8]>,
+        wait: Duration,
+        tags: &[String],
+        unreadable: &[u32],
+    ) -> Result<Vec<Found<Bytes>>, Error> {
+        self.with_tags(tags)?.lookup_many_content(keys, content, wait, &mut Reservation::default(), rejecting(unreadable)).await
+    }
+
+    /// The same within the memory of the guest.
+    #[cfg(any(test, feature = "component"))]
+    #[cfg_attr(not(test), allow(dead_code, reason = "the binding follows"))]
+    pub(crate) async fn lookup_many_undelivered(
+        &self,
+        keys: &[String],
+        content: Option<&[u8]>,
+        wait: Duration,
+        tags: &[String],
+        unreadable: &[u32],
+    ) -> Result<UndeliveredRead<Vec<Found<Bytes>>>, Error> {
+        let mut reserved = self.reservation();
+        let found = self.with_tags(tags)?.lookup_many_content(keys, content, wait, &mut reserved, rejecting(unreadable)).await?;
+        Ok(UndeliveredRead::new(found, self, Vec::new(), reserved))
+    }
+}
+
+/// Reads the value of a key as it is, unless it has one of these checksums.
+fn rejecting(checksums: &[u32]) -> impl Fn(&str, Bytes) -> Result<Bytes, Error> + use<> {
+    let checksums: HashSet<u32> = checksums.iter().copied().collect();
+    move |key, value| {
+        let is_rejected = !checksums.is_empty() && checksums.contains(&crc32fast::hash(&value));
+        if is_rejected { Err(Corrupt::OtherType { key: key.to_owned() }.into()) } else { Ok(value) }
     }
 }
 

@@ -4,11 +4,11 @@
 //! itself: of the callers that want an entry, one computes its value, and the others wait for it. Computations that began with a
 //! claim in the store are registered too, because the store may go away before they end.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use tokio::sync::watch;
 
 use crate::store::{Entry, FillRequest};
@@ -19,7 +19,7 @@ pub(super) struct InProcess(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    computations: Mutex<HashMap<String, OutcomeReceiver>>,
+    computations: Mutex<HashMap<Arc<str>, OutcomeReceiver>>,
     /// The number of computations, to skip the lock if there are none.
     count: AtomicUsize,
 }
@@ -37,11 +37,15 @@ pub(super) enum ComputeOutcome {
 
 type OutcomeReceiver = watch::Receiver<Option<ComputeOutcome>>;
 
+/// The computation of another caller in this process.
+#[derive(Debug)]
+pub(super) struct RunningComputation(OutcomeReceiver);
+
 /// The exclusive right to compute an entry in this process. Dropping it passes the right to the next waiter.
 #[derive(Debug)]
 pub(super) struct ComputePermit {
     in_process: InProcess,
-    key: String,
+    key: Arc<str>,
     outcome: watch::Sender<Option<ComputeOutcome>>,
     /// Whether the holder has waited for another computation, which ended without a value.
     pub(super) is_retry: bool,
@@ -85,36 +89,40 @@ impl Keyed for FillRequest {
 
 impl InProcess {
     /// Registers the computation of an entry that this process has claimed in the store.
-    pub(super) fn begin(&self, key: &str) -> ComputePermit {
+    pub(super) fn begin(&self, key: Arc<str>) -> ComputePermit {
         self.insert(&mut self.lock(), key)
     }
 
     /// A right for which nobody waits, and that waits for nobody.
     pub(super) fn unshared(&self, key: &str) -> ComputePermit {
-        ComputePermit { in_process: self.clone(), key: key.to_owned(), outcome: watch::Sender::new(None), is_retry: false }
+        ComputePermit { in_process: self.clone(), key: key.into(), outcome: watch::Sender::new(None), is_retry: false }
     }
 
     /// Returns the right to compute an entry, or the result of the caller that has it.
     pub(super) async fn join(&self, key: &str) -> Result<ComputePermit, ComputeOutcome> {
         let mut is_retry = false;
         loop {
-            let mut outcome = {
-                let mut computations = self.lock();
-                let Some(outcome) = computations.get(key) else {
-                    let mut permit = self.insert(&mut computations, key);
-                    permit.is_retry = is_retry;
-                    return Ok(permit);
-                };
-                outcome.clone()
-            };
-            // An error means that the permit was dropped: this caller may be the next to get it.
-            if let Ok(outcome) = outcome.wait_for(Option::is_some).await
-                && let Some(outcome) = outcome.clone()
-            {
-                return Err(outcome);
+            match self.try_join(key, is_retry) {
+                Ok(permit) => return Ok(permit),
+                Err(mut running) => {
+                    if let Some(outcome) = running.outcome().await {
+                        return Err(outcome);
+                    }
+                }
             }
             is_retry = true;
         }
+    }
+
+    /// Returns the right to compute an entry, or the computation of the caller that has it. See [`ComputePermit::is_retry`].
+    pub(super) fn try_join(&self, key: &str, is_retry: bool) -> Result<ComputePermit, RunningComputation> {
+        let mut computations = self.lock();
+        if let Some(outcome) = computations.get(key) {
+            return Err(RunningComputation(outcome.clone()));
+        }
+        let mut permit = self.insert(&mut computations, key.into());
+        permit.is_retry = is_retry;
+        Ok(permit)
     }
 
     /// Invalidates the computations of entries that are about to be written, and those that begin before the returned guard is
@@ -132,19 +140,26 @@ impl InProcess {
         self.0.count.load(Ordering::Acquire) == 0
     }
 
-    fn insert(&self, computations: &mut HashMap<String, OutcomeReceiver>, key: &str) -> ComputePermit {
+    fn insert(&self, computations: &mut HashMap<Arc<str>, OutcomeReceiver>, key: Arc<str>) -> ComputePermit {
         let (outcome, receiver) = watch::channel(None);
-        computations.insert(key.to_owned(), receiver);
+        computations.insert(Arc::clone(&key), receiver);
         self.update_count(computations);
-        ComputePermit { in_process: self.clone(), key: key.to_owned(), outcome, is_retry: false }
+        ComputePermit { in_process: self.clone(), key, outcome, is_retry: false }
     }
 
-    fn update_count(&self, computations: &HashMap<String, OutcomeReceiver>) {
+    fn update_count(&self, computations: &HashMap<Arc<str>, OutcomeReceiver>) {
         self.0.count.store(computations.len(), Ordering::Release);
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, OutcomeReceiver>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, OutcomeReceiver>> {
         self.0.computations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RunningComputation {
+    /// Waits for the result; `None` if the caller has given up, so that another one can compute the value.
+    pub(super) async fn outcome(&mut self) -> Option<ComputeOutcome> {
+        self.0.wait_for(Option::is_some).await.ok()?.clone()
     }
 }
 
@@ -160,12 +175,20 @@ impl ComputePermit {
         &self.key
     }
 
+    pub(super) fn shared_key(&self) -> Arc<str> {
+        Arc::clone(&self.key)
+    }
+
     /// Whether callers wait for the result: the map has one receiver, and each of them another.
     pub(super) fn has_waiters(&self) -> bool {
         self.outcome.receiver_count() > 1
     }
 
     fn unregister(&self) {
+        // The map has a receiver for as long as the computation is in it.
+        if self.outcome.is_closed() {
+            return;
+        }
         let mut computations = self.in_process.lock();
         // After an invalidation, the key may belong to another computation.
         if computations.get(&self.key).is_some_and(|receiver| receiver.same_channel(&self.outcome.subscribe())) {

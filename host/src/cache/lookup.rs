@@ -46,7 +46,7 @@ pub(super) struct Lookup<'a> {
     /// The caller's key, for errors.
     pub(super) name: &'a str,
     pub(super) wait: Duration,
-    deadline: Instant,
+    pub(super) deadline: Instant,
 }
 
 /// A value that the caller has yet to read as its type.
@@ -189,7 +189,7 @@ impl Cache {
     }
 
     /// Looks an entry up in the store, and replaces it if it cannot be read. Does without the store if neither is possible.
-    async fn lookup_readable<T>(
+    pub(super) async fn lookup_readable<T>(
         &self,
         lookup: Lookup<'_>,
         reserved: &mut Reservation,
@@ -388,7 +388,7 @@ impl Cache {
         Ok(outcome)
     }
 
-    fn cache_store(&self, reserved: &Reservation) -> CacheStore<'_> {
+    pub(super) fn cache_store(&self, reserved: &Reservation) -> CacheStore<'_> {
         // Callers in Rust have no limit, even with the caches of a guest.
         let memory = self.inner.read_memory.as_ref().filter(|_| reserved.is_limited());
         let (store, key_prefix) = (&self.inner.store, &self.inner.pipeline.key_prefix);

@@ -117,6 +117,26 @@ impl MeteredStore {
         fn increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64, key.len() + NUMBER, nothing;
     }
 
+    pub(super) fn claim_missing<'a>(
+        &'a self,
+        keys: &'a [&'a str],
+        request: &'a ClaimRequest,
+        max: Option<usize>,
+    ) -> BoxFuture<'a, Vec<Result<Result<ClaimOutcome, usize>, Error>>> {
+        let Some(meter) = &self.meter else { return self.free.claim_missing(keys, request, max) };
+        Box::pin(async move {
+            let _turn = match meter.admit(self.takes_turns, self.is_prepaid, 0).await {
+                Ok(turn) => turn,
+                Err(refusal) => return vec![Err(refusal); keys.len()],
+            };
+            let replies = self.free.claim_missing(keys, request, max).await;
+            for reply in &replies {
+                meter.record(reply, |outcome| outcome.as_ref().map_or(0, |outcome| unseen_size(outcome, request)));
+            }
+            replies
+        })
+    }
+
     pub(super) fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
         let Some(meter) = &self.meter else { return self.free.fill(requests) };
         let is_prepaid = requests.iter().all(|request| request.replaces.claim().is_some());

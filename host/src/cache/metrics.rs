@@ -88,10 +88,12 @@ pub(super) enum Operation {
     Lookup,
     Fill,
     InvalidateTag,
+    LookupMany,
+    FillMany,
 }
 
 /// In the order of [`Operation`].
-const OPERATIONS: [&str; 13] = [
+const OPERATIONS: [&str; 15] = [
     "get",
     "get_many",
     "set",
@@ -105,6 +107,8 @@ const OPERATIONS: [&str; 13] = [
     "lookup",
     "fill",
     "invalidate_tag",
+    "lookup_many",
+    "fill_many",
 ];
 
 impl Operation {

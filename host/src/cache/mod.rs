@@ -25,6 +25,7 @@
 //! | to | use |
 //! | --- | --- |
 //! | compute a missing value once | [`Cache::get_or_try_insert_with`], [`Cache::get_or_insert_with`], [`Cache::lookup`] |
+//! | compute many missing values in one batch | [`Cache::get_or_try_insert_many_with`], [`Cache::lookup_many`] |
 //! | give each value an expiry of its own | [`Cache::get_or_try_insert_with_expiry`], [`Cache::set`] |
 //! | serve a stale value during a refresh | [`CacheBuilder::herd`], [`Cache::get_or_refresh_with`] |
 //! | cache failures, refresh early, spread expiries | [`Tuning`] |
@@ -74,6 +75,8 @@ mod bucket;
 mod builder;
 mod claims;
 mod compute;
+mod compute_many;
+mod delayed_tasks;
 mod delete;
 mod failure_notice;
 mod fallbacks;
@@ -85,6 +88,7 @@ mod in_process;
 mod inspect;
 mod key;
 mod lookup;
+mod lookup_many;
 mod memory_pool;
 mod metered_store;
 pub mod metrics;

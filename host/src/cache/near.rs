@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::try_join;
+use futures_util::future::{join_all, try_join};
 use tokio::time::Instant;
 
 use super::fallbacks::RateLimit;
@@ -244,24 +244,52 @@ impl Cache {
         key: &str,
         reserved: &mut Reservation,
     ) -> Result<(Option<Bytes>, Option<CopyLifetime>), Error> {
-        let Some(token) = near.state.begin_read(key, Instant::now()) else {
-            near.restart_tracking(&self.inner.pipeline.key_prefix, &*self.inner.store.free);
-            return Ok((self.fetch(key, reserved).await?, None));
-        };
+        let Some(token) = self.begin_copy(near, key) else { return Ok((self.fetch(key, reserved).await?, None)) };
         // Both are one round trip.
         let prepaid = self.inner.store.prepaid();
         let (stored, ttl) = try_join(self.fetch(key, reserved), prepaid.ttl(key)).await?;
-        let early = |took| self.inner.expiry.rules.early(took, random());
-        let fresh = stored.as_deref().and_then(|stored| fresh_for(stored, self.inner.store.now(), early));
+        let lifetime = stored.as_deref().and_then(|stored| self.copyable_for(stored));
+        Ok((stored, lifetime.and_then(|fresh| CopyLifetime::new(token, fresh, ttl))))
+    }
+
+    /// Notes that these entries are about to be read for copies.
+    pub(super) fn begin_copies(&self, keys: &[String]) -> PendingCopies {
+        PendingCopies(
+            self.near_cache().map(|near| keys.iter().map(|key| self.begin_copy(&near, key)).collect()).unwrap_or_default(),
+        )
+    }
+
+    /// For how long the values that were read can be copied. Empty for a cache without copies.
+    pub(super) async fn copy_lifetimes(
+        &self,
+        keys: &[String],
+        PendingCopies(tokens): PendingCopies,
+        found: &[Result<Option<Bytes>, Error>],
+    ) -> Vec<Option<CopyLifetime>> {
+        let (prepaid, mut lifetimes) = (&self.inner.store.prepaid(), Vec::new());
+        for ((key, token), found) in keys.iter().zip(tokens).zip(found) {
+            let fresh = found.as_ref().ok().and_then(|stored| self.copyable_for(stored.as_deref()?));
+            lifetimes.push(async move { CopyLifetime::new(token?, fresh?, prepaid.ttl(key).await.ok()?) });
+        }
+        join_all(lifetimes).await
+    }
+
+    /// `None` if changes of the entry may be missed.
+    fn begin_copy(&self, near: &NearCache, key: &str) -> Option<ReadToken> {
+        let token = near.state.begin_read(key, Instant::now());
+        if token.is_none() {
+            near.restart_tracking(&self.inner.pipeline.key_prefix, &*self.inner.store.free);
+        }
+        token
+    }
+
+    /// For how long a copy of this entry would be fresh; `None`: it is not copied.
+    fn copyable_for(&self, stored: &[u8]) -> Option<Duration> {
         // Invalidating a tag sends no notification of the entry's key.
-        let tagged = stored.as_deref().is_some_and(is_tagged);
-        let lasts = match ttl {
-            _ if tagged => None,
-            Ttl::Absent => None,
-            Ttl::Persistent => fresh,
-            Ttl::Remaining(left) => fresh.map(|fresh| fresh.min(left)),
-        };
-        Ok((stored, lasts.map(|lasts| CopyLifetime { token, lasts })))
+        if is_tagged(stored) {
+            return None;
+        }
+        fresh_for(stored, self.inner.store.now(), |took| self.inner.expiry.rules.early(took, random()))
     }
 
     /// Invalidates what this process has of entries that are about to be written, and again when the returned guards are dropped:
@@ -299,6 +327,19 @@ impl Cache {
 pub(super) struct CopyLifetime {
     token: ReadToken,
     lasts: Duration,
+}
+
+/// The reads of a batch that have begun, in the order of its keys.
+pub(super) struct PendingCopies(Vec<Option<ReadToken>>);
+
+impl CopyLifetime {
+    fn new(token: ReadToken, fresh: Duration, ttl: Ttl) -> Option<Self> {
+        match ttl {
+            Ttl::Absent => None,
+            Ttl::Persistent => Some(Self { token, lasts: fresh }),
+            Ttl::Remaining(left) => Some(Self { token, lasts: fresh.min(left) }),
+        }
+    }
 }
 
 /// Invalidates copies when a write begins, and again when this is dropped, after the write. The first has readers in this process

@@ -177,7 +177,7 @@ impl Cache {
     }
 
     /// Returns the error, unless the caller needs a value in any case and may compute it.
-    fn allow_without_store(&self, wait: Duration, error: Error) -> Result<(), Error> {
+    pub(super) fn allow_without_store(&self, wait: Duration, error: Error) -> Result<(), Error> {
         if !is_endless(wait) || !self.inner.resilience.computes {
             return Err(error);
         }

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::Cache;
+use super::delayed_tasks::DelayedTask;
 use super::metered_store::MeteredStore;
 use super::metrics::Operation;
 use crate::clock::Millis;
@@ -33,6 +33,14 @@ pub(super) struct TagPreconditions {
     pub(super) began: Option<Instant>,
     /// The tags that were known when the computation began, with their generations.
     pub(super) known: Vec<Tag>,
+}
+
+/// The tags of a handle as they were when computations began.
+#[derive(Clone, Default)]
+pub(super) struct HeldTags {
+    pub(super) known: Vec<Tag>,
+    /// The store keeps their generations until the last computation has dropped this.
+    pub(super) renewal: Option<Arc<DelayedTask>>,
 }
 
 /// The state of the tags with which values are to be set, read in one request. A later invalidation is found by the reader of the
@@ -163,7 +171,15 @@ impl Cache {
 
     /// Reads the present generations of these tags, each once.
     pub(super) async fn tag_states<'t>(&self, tags: impl IntoIterator<Item = &'t Tag>) -> Result<TagStates<'t>, Error> {
-        tag_states(&self.inner.store, &self.inner.pipeline.key_prefix, tags).await
+        self.tag_states_at(&self.inner.store, tags).await
+    }
+
+    pub(super) async fn tag_states_at<'t>(
+        &self,
+        store: &MeteredStore,
+        tags: impl IntoIterator<Item = &'t Tag>,
+    ) -> Result<TagStates<'t>, Error> {
+        tag_states(store, &self.inner.pipeline.key_prefix, tags).await
     }
 
     /// Reads the state of these tags, for values that are kept for this long. A tag without a generation gets one.
@@ -171,7 +187,12 @@ impl Cache {
         self.tag_snapshot_at(&self.inner.store, names, kept).await
     }
 
-    async fn tag_snapshot_at(&self, store: &MeteredStore, names: &[String], kept: Option<Millis>) -> Result<TagSnapshot, Error> {
+    pub(super) async fn tag_snapshot_at(
+        &self,
+        store: &MeteredStore,
+        names: &[String],
+        kept: Option<Millis>,
+    ) -> Result<TagSnapshot, Error> {
         let versions = if names.is_empty() {
             Vec::new()
         } else {
@@ -192,22 +213,32 @@ impl Cache {
         Ok(names.iter().map(|name| TagRequest { key: tag_key(key_prefix, name), fresh, kept }).collect())
     }
 
-    /// Has the store keep the generations of this handle's tags during a computation, until the result is dropped.
-    pub(super) fn renew_tags(&self) -> Option<AbortOnDropHandle<()>> {
+    /// Reads the generations of this handle's tags for computations that are about to begin.
+    pub(super) async fn hold_tags(&self) -> Result<HeldTags, Error> {
+        if self.tags.is_empty() {
+            return Ok(HeldTags::default());
+        }
+        // It is not known yet how long the values will be kept.
+        let known = self.tag_snapshot(&self.tags, Some(TAG_LEASE)).await?.tags.to_vec();
+        Ok(HeldTags { known, renewal: self.renew_tags().map(Arc::new) })
+    }
+
+    /// Has the store keep the generations of this handle's tags, until the result is dropped.
+    fn renew_tags(&self) -> Option<DelayedTask> {
         let first = tag_key(&self.inner.pipeline.key_prefix, self.tags.first()?);
         let runtime = self.inner.store.free.renewal_runtime(&Handle::try_current().ok()?);
-        let cache = self.clone();
-        Some(AbortOnDropHandle::new(runtime.spawn(async move {
+        let (cache, pause) = (self.clone(), TAG_LEASE.duration() / 3);
+        Some(self.inner.flights.background().renewals.spawn(pause, &runtime, async move {
             loop {
-                sleep(TAG_LEASE.duration() / 3).await;
                 let store = &*cache.inner.store.free;
                 let store = store.renewal_store(&first, TAG_LEASE.duration() / 5).await.unwrap_or(store);
                 let renewal = async { store.tag(&cache.tag_requests(&cache.tags, Some(TAG_LEASE))?).await };
                 if let Err(error) = renewal.await {
                     tracing::debug!(cache = cache.name(), %error, "the tags of a computation could not be renewed: trying again");
                 }
+                sleep(pause).await;
             }
-        })))
+        }))
     }
 
     /// The present generations of these tags, for a value that is kept for this long; `None` if a tag was invalidated since the
@@ -219,6 +250,9 @@ impl Cache {
         kept: Option<Millis>,
         preconditions: &TagPreconditions,
     ) -> Result<Option<Arc<[Tag]>>, Error> {
+        if names.is_empty() && preconditions.known.is_empty() {
+            return Ok(Some(Arc::default()));
+        }
         let others: Vec<_> = preconditions.tags_except(names).cloned().collect();
         let invalidated = any_invalidated(store, &self.inner.pipeline.key_prefix, &others);
         let (snapshot, invalidated) = try_join(self.tag_snapshot_at(store, names, kept), invalidated).await?;

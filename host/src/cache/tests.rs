@@ -14,6 +14,7 @@ use crate::error::{Corrupt, Denied, Invalid, Limit, StageFault, StageKind};
 use crate::store::memory::MemoryStore;
 use crate::store::{Entry, EntryStore};
 
+mod batch;
 mod builder;
 mod compute;
 mod custom_stages;

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::task::AbortOnDropHandle;
 
+use super::Cache;
+use super::delayed_tasks::DelayedTask;
 use super::failure_notice::{NOTICE_TIME, notice};
 use super::flights::Background;
 use super::freshness::EntryLifetime;
@@ -22,16 +22,17 @@ use super::metered_store::MeteredStore;
 use super::metrics::Operation;
 use super::outage::is_outage;
 use super::pipeline::check_cbor;
-use super::tags::{TAG_LEASE, TagPreconditions};
+use super::tags::{HeldTags, TAG_LEASE, TagPreconditions};
 use super::write::WritePlan;
-use super::{Cache, Inner};
 use crate::account::Account;
 use crate::backoff::{back_off, random};
 use crate::clock::{Millis, after, millis};
-use crate::envelope::{Claim, Envelope, PayloadKind, has_no_value, tags};
+use crate::envelope::{Claim, Envelope, PayloadKind, Tag, has_no_value, tags};
 use crate::error::{Error, Invalid};
 use crate::names::check_tags;
 use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, StaleValue, Store, WriteCondition};
+
+mod fill_many;
 
 /// The duty to compute one entry, which one caller among all processes has at a time. It lasts until it is filled, failed or
 /// dropped; after a drop, another caller is asked to compute the value. If its process dies, that happens when the claim's lease
@@ -46,16 +47,17 @@ pub struct Vacancy {
     /// The claim in the store; `None` if the store was away.
     lease: Option<Box<ClaimLease>>,
     preconditions: Box<TagPreconditions>,
-    _tag_renewal: Option<AbortOnDropHandle<()>>,
+    _tag_renewal: Option<Arc<DelayedTask>>,
     /// The exclusive right to compute the value in this process.
     pub(super) permit: ComputePermit,
 }
 
 /// A claim that is renewed until this is dropped, and released then.
 pub(super) struct ClaimLease {
+    /// First, so that it ends before the release.
+    renewal: DelayedTask,
     release: ReleaseOnDrop,
     stale: Option<StaleValue>,
-    renewal: AbortHandle,
     is_prepaid: AtomicBool,
 }
 
@@ -64,7 +66,7 @@ pub(super) struct ReleaseOnDrop {
     store: MeteredStore,
     background: Background,
     runtime: Handle,
-    key: String,
+    key: Arc<str>,
     claim: Claim,
     lease: Millis,
     /// When the claim was requested.
@@ -84,13 +86,17 @@ const MAX_ERROR_TEXT: usize = 1024;
 
 impl Vacancy {
     pub(super) async fn new(cache: Cache, lease: ClaimLease) -> Result<Self, Error> {
-        // The tags are read before anything is computed. It is not known yet how long the value will be kept.
-        let mut known = cache.tag_snapshot(&cache.tags, Some(TAG_LEASE)).await?.tags.to_vec();
+        let held = cache.hold_tags().await?;
+        Ok(Self::with_held_tags(cache, Box::new(lease), held))
+    }
+
+    /// A vacancy whose tags were read after the claim was made.
+    pub(super) fn with_held_tags(cache: Cache, lease: Box<ClaimLease>, HeldTags { mut known, renewal }: HeldTags) -> Self {
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
         let preconditions = Box::new(TagPreconditions { began: Some(Instant::now()), known });
-        let permit = cache.inner.in_process.begin(&lease.release.key);
-        Ok(Self { _tag_renewal: cache.renew_tags(), cache, lease: Some(Box::new(lease)), preconditions, permit })
+        let permit = cache.inner.in_process.begin(Arc::clone(&lease.release.key));
+        Self { _tag_renewal: renewal, cache, lease: Some(lease), preconditions, permit }
     }
 
     /// A vacancy that the store does not know about, because it is away.
@@ -180,9 +186,7 @@ impl Vacancy {
             self.share_value(&value).await?;
             return Ok(false);
         };
-        if self.permit.has_waiters() {
-            self.share_value(&value).await?;
-        }
+        self.share_with_waiters(&value).await?;
         match self.fill_claimed(lease, value.clone(), lifetime, tags).await {
             Err(error) => Err(self.not_stored(value, tags, error).await),
             filled => filled,
@@ -225,6 +229,10 @@ impl Vacancy {
             && self.cache.inner.store.free.prolong(renewal).await?)
     }
 
+    async fn share_with_waiters(&self, value: &Bytes) -> Result<(), Error> {
+        if self.permit.has_waiters() { self.share_value(value).await } else { Ok(()) }
+    }
+
     /// Gives the value to the callers in this process that wait for it while the store is away.
     async fn share_value(&self, value: &Bytes) -> Result<(), Error> {
         // The value can come from a guest, and is passed on to other callers.
@@ -244,26 +252,51 @@ impl Vacancy {
         // The claim has paid for one attempt, so that a computed value is not lost to the quota of requests.
         let payer = if lease.is_prepaid.swap(false, Ordering::Relaxed) { release.store.prepaid() } else { release.store.clone() };
         let Some(tags) = self.cache.tags_if_unchanged(&payer, tags, lifetime.kept, &self.preconditions).await? else {
-            // The next caller computes the value from the present data.
-            self.cache.inner.store.free.abandon(release.request(None)).await?;
-            self.cache.inner.metrics.filled(false);
-            lease.set_answered();
-            return Ok(false);
+            return self.discard_value(lease).await;
         };
-        let plan = WritePlan { condition: WriteCondition::Claimed(release.claim), took: release.took(), tags };
-        let request = self.cache.encode(release.key.clone(), value, lifetime, plan).await?;
-        self.cache.count_entries(std::iter::once(&request.entry))?;
-        let _invalidation = self.cache.invalidate_local(std::slice::from_ref(&release.key));
-        let bytes = request.entry.bytes.len();
-        let Inner { store, metrics, .. } = &*self.cache.inner;
-        let fill = async { store.fill(&[request]).await.pop().unwrap_or(Ok(false)) };
+        let request = [self.fill_request(lease, value, lifetime, tags).await?];
+        let _invalidation = self.cache.invalidate_local(&request);
+        let fill = async { self.cache.inner.store.fill(&request).await.pop().unwrap_or(Ok(false)) };
         let filled = self.cache.timed(Operation::Fill, fill).await?;
-        metrics.filled(filled);
-        if filled {
+        self.filled(lease, filled, request[0].entry.bytes.len());
+        Ok(filled)
+    }
+
+    /// The request that stores the value with these tags.
+    async fn fill_request(
+        &self,
+        lease: &ClaimLease,
+        value: Bytes,
+        lifetime: EntryLifetime,
+        tags: Arc<[Tag]>,
+    ) -> Result<FillRequest, Error> {
+        let release = &lease.release;
+        let plan = WritePlan { condition: WriteCondition::Claimed(release.claim), took: release.took(), tags };
+        let request = self.cache.encode(String::from(&*release.key), value, lifetime, plan).await?;
+        self.cache.count_entries(std::iter::once(&request.entry))?;
+        Ok(request)
+    }
+
+    /// Records the store's answer to the fill with an entry of this size.
+    fn filled(&self, lease: &ClaimLease, is_stored: bool, bytes: usize) {
+        let metrics = &self.cache.inner.metrics;
+        metrics.filled(is_stored);
+        if is_stored {
             metrics.written(1, bytes);
         }
         lease.set_answered();
-        Ok(filled)
+    }
+
+    /// Releases the claim, because a tag was invalidated. The next caller computes the value from the present data.
+    async fn discard_value(&self, lease: &ClaimLease) -> Result<bool, Error> {
+        self.cache.inner.store.free.abandon(lease.release.request(None)).await?;
+        self.filled(lease, false, 0);
+        Ok(false)
+    }
+
+    /// The tags that were known when the computation began, other than these.
+    fn other_tags<'a>(&'a self, names: &'a [String]) -> impl Iterator<Item = &'a Tag> {
+        self.preconditions.tags_except(names)
     }
 
     /// Reports that the computation failed, and lets [`Tuning`](super::Tuning) decide what follows, as
@@ -388,7 +421,7 @@ impl Vacancy {
     }
 
     async fn store_failure(&self, lease: &ClaimLease, envelope: Envelope, why: &str, kept: Millis) -> Result<bool, Error> {
-        let entry = Entry { key: lease.release.key.clone(), bytes: envelope.seal(truncate(why).as_bytes())? };
+        let entry = Entry { key: String::from(&*lease.release.key), bytes: envelope.seal(truncate(why).as_bytes())? };
         self.cache.count_entries(std::iter::once(&entry))?;
         let request = FillRequest { entry, replaces: WriteCondition::Claimed(lease.release.claim), due: None, kept: Some(kept) };
         self.cache.inner.store.fill(&[request]).await.pop().unwrap_or(Ok(false))
@@ -406,7 +439,7 @@ impl Vacancy {
         let Some(ClaimLease { release, stale, .. }) = self.lease.as_deref() else { return Ok(None) };
         let Some(stale) = stale.as_ref().filter(|_| release.serves_stale()) else { return Ok(None) };
         let invalidated = self.cache.is_invalidated(&stale.bytes).await?;
-        Ok((!invalidated).then_some((release.key.as_str(), &stale.bytes)))
+        Ok((!invalidated).then_some((&*release.key, &stale.bytes)))
     }
 }
 
@@ -434,10 +467,8 @@ impl Vacancy {
         if release.stale_until.is_some_and(|until| until <= end) {
             return;
         }
-        renewal.abort();
         release.stale_until = Some(end);
-        let renew = renew(Arc::clone(&release.store.free), release.key.clone(), release.claim, release.lease, Some(end));
-        *renewal = release.store.free.renewal_runtime(&release.runtime).spawn(renew).abort_handle();
+        *renewal = release.renewal();
     }
 
     /// [`Vacancy::fill_tagged_cbor`] with a value that is due after one time and kept for another, whatever the cache's options
@@ -461,7 +492,7 @@ impl ClaimLease {
     }
 
     fn set_answered(&self) {
-        self.renewal.abort();
+        self.renewal.cancel();
         self.release.answered.store(true, Ordering::Release);
     }
 }
@@ -474,7 +505,7 @@ impl ReleaseOnDrop {
             store: store.clone(),
             background: background.clone(),
             runtime,
-            key: key.to_owned(),
+            key: key.into(),
             claim: request.claim,
             lease: request.lease,
             requested_at: Instant::now(),
@@ -499,9 +530,14 @@ impl ReleaseOnDrop {
     /// Starts to renew the claim, which was made.
     pub(super) fn into_lease(mut self, stale: Option<StaleValue>) -> ClaimLease {
         self.in_flight = false;
-        let renewal = renew(Arc::clone(&self.store.free), self.key.clone(), self.claim, self.lease, self.stale_until);
-        let renewal = self.store.free.renewal_runtime(&self.runtime).spawn(renewal).abort_handle();
-        ClaimLease { release: self, stale, renewal, is_prepaid: AtomicBool::new(true) }
+        ClaimLease { renewal: self.renewal(), release: self, stale, is_prepaid: AtomicBool::new(true) }
+    }
+
+    /// Renews the claim from a third of its lease on, or from the end of the stale value.
+    fn renewal(&self) -> DelayedTask {
+        let delay = time_left(self.stale_until).unwrap_or(Duration::MAX).min(self.lease.duration() / 3);
+        let renewal = renew(Arc::clone(&self.store.free), Arc::clone(&self.key), self.claim, self.lease, self.stale_until);
+        self.background.renewals.spawn(delay, &self.store.free.renewal_runtime(&self.runtime), renewal)
     }
 
     /// The request that releases the claim.
@@ -519,18 +555,12 @@ impl ReleaseOnDrop {
     }
 }
 
-impl Drop for ClaimLease {
-    fn drop(&mut self) {
-        self.renewal.abort();
-    }
-}
-
 impl Drop for ReleaseOnDrop {
     fn drop(&mut self) {
         if *self.answered.get_mut() {
             return;
         }
-        let (store, key, claim) = (Arc::clone(&self.store.free), std::mem::take(&mut self.key), self.claim);
+        let (store, key, claim) = (Arc::clone(&self.store.free), Arc::clone(&self.key), self.claim);
         let deadline = after(Instant::now(), self.lease.duration());
         let (in_flight, stale_until) = (self.in_flight, self.stale_until);
         let cleanup = self.store.account().map(Account::cleanup_token);
@@ -547,17 +577,13 @@ impl Drop for ReleaseOnDrop {
     }
 }
 
-/// Renews a claim for as long as the entry has it. When the stale value ends, a placeholder takes its place.
-async fn renew(store: Arc<dyn Store>, key: String, claim: Claim, lease: Millis, stale_until: Option<Instant>) {
-    let mut failures = 0;
-    let over = stale_until.is_some_and(|end| end <= Instant::now());
-    let mut due = after(Instant::now(), if over { Duration::ZERO } else { lease.duration() / 3 });
+/// Renews a claim now, and for as long as the entry has it. When the stale value ends, a placeholder takes its place.
+async fn renew(store: Arc<dyn Store>, key: Arc<str>, claim: Claim, lease: Millis, stale_until: Option<Instant>) {
+    let (key, mut failures) = (&*key, 0);
     loop {
-        let stale_end = stale_until.filter(|end| *end > Instant::now());
-        sleep_until(stale_end.map_or(due, |end| end.min(due))).await;
         let serves = stale_until.is_none_or(|end| end > Instant::now());
-        let path = store.renewal_store(&key, lease.duration() / 5).await.unwrap_or(&*store);
-        let pause = match path.prolong(ClaimRenewal { key: &key, claim, lease, serves }).await {
+        let path = store.renewal_store(key, lease.duration() / 5).await.unwrap_or(&*store);
+        let pause = match path.prolong(ClaimRenewal { key, claim, lease, serves }).await {
             Ok(true) => {
                 failures = 0;
                 lease.duration() / 3
@@ -572,7 +598,9 @@ async fn renew(store: Arc<dyn Store>, key: String, claim: Claim, lease: Millis, 
                 back_off(failures, random()).min(lease.duration() / 3)
             }
         };
-        due = after(Instant::now(), pause);
+        // A stale value that ended during the request is replaced at once.
+        let stale_left = time_left(stale_until).filter(|_| serves);
+        sleep(stale_left.map_or(pause, |left| left.min(pause))).await;
     }
 }
 

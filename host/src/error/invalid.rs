@@ -112,6 +112,14 @@ pub enum Invalid {
         /// The entry's key.
         key: String,
     },
+    /// The computation of a batch returned too many or too few values.
+    #[error("the computation got {keys} keys and returned {values} values: return one value for each key, in their order")]
+    ValueCount {
+        /// How many keys it got.
+        keys: usize,
+        /// How many values it returned.
+        values: usize,
+    },
     /// A semaphore without permits.
     #[error("a semaphore with 0 permits can never be acquired: give at least 1")]
     NoPermits,

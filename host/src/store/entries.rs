@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 
 use super::browse::{Browse, ScanCallback};
 use super::{InvalidationListener, Reply, Tracking, Watch};
@@ -58,6 +58,24 @@ pub trait EntryStore: Send + Sync {
                 outcome => Ok(outcome),
             })
         })
+    }
+
+    /// Claims entries that the caller has just found missing, independently of each other. The answers are those of
+    /// [`EntryStore::claim`], or with a `size` those of [`EntryStore::claim_within`]. A store can be faster because it expects no
+    /// entries: one round trip per node, and another one only for those that exist by now. No key may occur twice.
+    ///
+    /// The default claims each entry by itself.
+    fn claim_missing<'a>(
+        &'a self,
+        keys: &'a [&'a str],
+        request: &'a ClaimRequest,
+        size: Option<usize>,
+    ) -> BoxFuture<'a, Vec<Result<Result<ClaimOutcome, usize>, Error>>> {
+        let claim = move |key: &&'a str| match size {
+            Some(size) => self.claim_within(key, request, size),
+            None => self.claim(key, request).map(|outcome| outcome.map(Ok)).boxed(),
+        };
+        join_all(keys.iter().map(claim).collect::<Vec<_>>()).boxed()
     }
 
     /// Stores values, independently of each other, in one round trip per node, and notifies clients that wait for them. False for a value

@@ -102,6 +102,36 @@ impl EntryStore for RedisStore {
         .boxed()
     }
 
+    fn claim_missing<'a>(
+        &'a self,
+        keys: &'a [&'a str],
+        request: &'a ClaimRequest,
+        size: Option<usize>,
+    ) -> BoxFuture<'a, Vec<Result<Result<ClaimOutcome, usize>, Error>>> {
+        async move {
+            let placeholder = entry_script::placeholder(request.cold.then_some(request.claim));
+            let placed = if request.cold {
+                self.executor.call_all(keys.iter().map(|key| Request::SetNew(key, &placeholder, request.lease))).await
+            } else {
+                vec![Ok(Value::Nil); keys.len()]
+            };
+            // The script tells what is there. That can be this very placeholder, if the first reply was lost.
+            let taken = keys.iter().zip(&placed).filter(|(_, placed)| matches!(placed, Ok(Value::Nil)));
+            let scripts: Vec<_> = taken.map(|(key, _)| Request::Entry(EntryScript::Claim(key, request, size))).collect();
+            let mut replies = self.executor.call_all(scripts.into_iter()).await.into_iter();
+            let outcomes = keys.iter().zip(placed).map(|(key, placed)| {
+                let outcome = placed.and_then(|placed| match placed {
+                    Value::Okay => Ok(Ok(ClaimOutcome::Yours { stale: None })),
+                    Value::Nil => entry_script::claim_outcome(replies.next().unwrap_or(Ok(Value::Nil))?, request),
+                    other => Err(unexpected_reply("OK or nil", &other)),
+                });
+                outcome.map_err(|fault| self.error(fault, key))
+            });
+            outcomes.collect()
+        }
+        .boxed()
+    }
+
     fn fill<'a>(&'a self, fills: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
         async move {
             let publish = self.waiter().publish;

@@ -85,7 +85,7 @@ impl<'a> EntryScript<'a> {
         match self {
             Self::Claim(_, ClaimRequest { claim, lease, cold, early, seen }, size) => {
                 command.arg(&claim.to_bytes()).arg(lease.millis());
-                placeholder(&mut command, cold.then_some(*claim));
+                command.arg(&placeholder(cold.then_some(*claim))[..]);
                 let identity = seen.as_ref().and_then(|seen| EntryHeader::identity(seen));
                 command.arg(*early).arg(identity.as_ref().map_or(&[][..], |identity| &identity[..]));
                 match size {
@@ -102,7 +102,7 @@ impl<'a> EntryScript<'a> {
             }
             Self::Renew(ClaimRenewal { claim, lease, serves, .. }) => {
                 command.arg(&claim.to_bytes()).arg(lease.millis());
-                placeholder(&mut command, (!serves).then_some(claim));
+                command.arg(&placeholder((!serves).then_some(claim))[..]);
             }
             Self::Abandon(ClaimRelease { claim, rest, left, .. }, publish) => {
                 command.arg(&claim.to_bytes()).arg(rest.map_or(0, Millis::millis)).arg(publish);
@@ -142,10 +142,10 @@ impl<'a> EntryScript<'a> {
     }
 }
 
-fn placeholder(command: &mut Cmd, claim: Option<Claim>) {
+/// The placeholder with this claim; no bytes without one.
+pub(crate) fn placeholder(claim: Option<Claim>) -> Bytes {
     // An empty payload is never too large.
-    let placeholder = claim.and_then(|claim| Envelope::vacant(claim).seal(&[]).ok()).unwrap_or_default();
-    command.arg(&placeholder[..]);
+    claim.and_then(|claim| Envelope::vacant(claim).seal(&[]).ok()).unwrap_or_default()
 }
 
 /// Parses the reply of `entry_claim.lua`: what came of the claim, or the size of an entry that was too large to be sent.

@@ -27,6 +27,8 @@ pub(crate) enum Request<'a> {
     Length(&'a str),
     /// Sets a key, with an optional time to live.
     Set(&'a Entry, Option<Millis>),
+    /// Sets a key that does not exist, for this long. A repetition after a lost reply finds that it exists.
+    SetNew(&'a str, &'a Bytes, Millis),
     /// Whether a key exists.
     Exists(&'a str),
     /// Runs a script on an entry.
@@ -103,7 +105,12 @@ impl<'a> Request<'a> {
     /// The key that selects the server in a cluster.
     pub(crate) fn key(&self) -> &'a str {
         match self {
-            Self::Get(key) | Self::Head(key) | Self::Start(key, _) | Self::Length(key) | Self::Exists(key) => key,
+            Self::Get(key)
+            | Self::Head(key)
+            | Self::Start(key, _)
+            | Self::Length(key)
+            | Self::SetNew(key, ..)
+            | Self::Exists(key) => key,
             Self::Entry(script) => script.key(),
             Self::Set(entry, _) => &entry.key,
             Self::Run(_, lock, ..) | Self::Count(lock) | Self::Inspect(lock) | Self::Break(lock, ..) => lock.key(),
@@ -158,7 +165,7 @@ impl<'a> Request<'a> {
     /// a claim, because a caller relies on them already.
     pub(crate) fn is_refusable(&self) -> bool {
         match self {
-            Self::Get(_) | Self::Head(_) | Self::Start(..) | Self::Length(_) | Self::Set(..) => true,
+            Self::Get(_) | Self::Head(_) | Self::Start(..) | Self::Length(_) | Self::Set(..) | Self::SetNew(..) => true,
             Self::Entry(EntryScript::Fill(fill, _)) => fill.replaces.claim().is_none(),
             Self::Entry(script) => !matches!(script, EntryScript::Renew(_) | EntryScript::Abandon(..)),
             _ => false,
@@ -175,9 +182,14 @@ impl<'a> Request<'a> {
             Self::Break(lock, ..) => Some(LockScript::Break.script(lock)),
             Self::FindWrongType(_) => Some(&super::FIND_WRONG_TYPE),
             Self::Entry(script) => Some(script.script()),
-            Self::Get(_) | Self::Head(_) | Self::Start(..) | Self::Length(_) | Self::Set(..) | Self::Exists(_) | Self::Probe => {
-                None
-            }
+            Self::Get(_)
+            | Self::Head(_)
+            | Self::Start(..)
+            | Self::Length(_)
+            | Self::Set(..)
+            | Self::SetNew(..)
+            | Self::Exists(_)
+            | Self::Probe => None,
         }
     }
 
@@ -191,6 +203,11 @@ impl<'a> Request<'a> {
             Self::Exists(key) => simple("EXISTS", key),
             Self::Entry(script) => script.command(),
             Self::Set(entry, expire) => set(&entry.key, &entry.bytes, expire.map(Millis::millis)),
+            Self::SetNew(key, bytes, expire) => {
+                let mut command = set(key, bytes, Some(expire.millis()));
+                command.arg("NX");
+                command
+            }
             Self::Probe => set(PROBE, &Bytes::new(), Some(1)),
             Self::Run(script, lock, token, argument) => run(script, lock, token, *argument),
             Self::AcquireAll { locks, token, lease, fair } => {
@@ -235,7 +252,7 @@ fn start(key: &str, size: usize) -> Cmd {
 }
 
 fn set(key: &str, bytes: &Bytes, millis: Option<u64>) -> Cmd {
-    let mut command = Cmd::with_capacity(5, key.len() + bytes.len() + 32);
+    let mut command = Cmd::with_capacity(6, key.len() + bytes.len() + 32);
     command.arg("SET").arg(key).arg(&bytes[..]);
     if let Some(millis) = millis {
         command.arg("PX").arg(millis);
