@@ -14,7 +14,7 @@ use super::document_value;
 use crate::measure::{Figure, in_turn_async};
 use crate::report::Report;
 
-const KEYS: usize = 1_000;
+pub(super) const KEYS: usize = 1_000;
 
 /// Measures the selected cases on one server and on a cluster with three primaries.
 pub(super) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
@@ -68,10 +68,14 @@ async fn measure(
 }
 
 /// Connections to the servers, each with the keys of that server.
-struct Raw(Vec<(MultiplexedConnection, Vec<String>)>);
+pub(super) struct Raw(Vec<(MultiplexedConnection, Vec<String>)>);
 
 impl Raw {
-    async fn connect(cache: &Cache, keys: &[String], server: impl Fn(&str) -> anyhow::Result<String>) -> anyhow::Result<Self> {
+    pub(super) async fn connect(
+        cache: &Cache,
+        keys: &[String],
+        server: impl Fn(&str) -> anyhow::Result<String>,
+    ) -> anyhow::Result<Self> {
         let mut servers = BTreeMap::<String, Vec<String>>::new();
         for key in keys {
             let stored = cache.entry_key(key.as_str()).await?;
@@ -94,6 +98,39 @@ impl Raw {
             Ok(())
         });
         try_join_all(gets).await.map(drop)
+    }
+
+    /// Finds all entries missing, and then sets them.
+    pub(super) async fn fill_missing(&self, text: &str) -> anyhow::Result<()> {
+        let gets = self.0.iter().map(async |(connection, keys)| {
+            let mut pipeline = redis::pipe();
+            for key in keys {
+                pipeline.get(key);
+            }
+            let values: Vec<Option<String>> = pipeline.query_async(&mut connection.clone()).await?;
+            ensure!(values.iter().all(Option::is_none), "an entry exists");
+            Ok(())
+        });
+        try_join_all(gets).await?;
+        let sets = self.0.iter().map(async |(connection, keys)| {
+            let mut pipeline = redis::pipe();
+            for key in keys {
+                pipeline.set(key, text.to_owned()).ignore();
+            }
+            anyhow::Ok(pipeline.exec_async(&mut connection.clone()).await?)
+        });
+        try_join_all(sets).await.map(drop)
+    }
+
+    pub(super) async fn delete(&self) -> anyhow::Result<()> {
+        for (connection, keys) in &self.0 {
+            let mut pipeline = redis::pipe();
+            for key in keys {
+                pipeline.del(key).ignore();
+            }
+            pipeline.exec_async(&mut connection.clone()).await?;
+        }
+        Ok(())
     }
 
     async fn set(&self, value: &Bytes) -> anyhow::Result<()> {

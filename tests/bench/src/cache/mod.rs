@@ -19,6 +19,8 @@ use crate::report::Report;
 
 #[cfg(feature = "components")]
 pub(crate) mod components;
+mod compute;
+mod compute_many;
 mod entry;
 mod many;
 mod near;
@@ -35,6 +37,8 @@ const CALLS: usize = 500;
 /// Measures the selected cases that need no component.
 pub(crate) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
     hits(url, rounds, report).await?;
+    compute::run(url, rounds, report)?;
+    compute_many::run(url, rounds, report).await?;
     many::run(url, rounds, report).await?;
     near::run(url, rounds, report).await?;
     entry::overhead(url, report).await?;

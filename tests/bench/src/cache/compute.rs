@@ -1,0 +1,146 @@
+//! `cache-compute-*`: `get_or_insert_with` on a text of 1.1 kB, compared with a raw GET, or with a raw GET and SET. The server and
+//! the client have a core each.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use bellwether::cache::{Cache, Caches, StageChoice};
+use bellwether::store::{self, StoreOptions};
+use redis::AsyncCommands as _;
+use redis::aio::MultiplexedConnection;
+
+use super::TASKS;
+use crate::document::document;
+use crate::measure::{Figure, in_turn_async, median, micros};
+use crate::pinned;
+use crate::report::Report;
+
+/// The number of calls in a round of one task, and of each of many tasks.
+const CALLS: (usize, usize) = (1_000, 100);
+
+/// What is measured.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Call {
+    Hit,
+    Miss,
+}
+
+struct Case {
+    name: &'static str,
+    call: Call,
+    tasks: usize,
+    /// `None`: the default.
+    compressor: Option<&'static str>,
+    goal: &'static str,
+}
+
+const CASES: [Case; 7] = [
+    Case { name: "cache-compute-hit", call: Call::Hit, tasks: 1, compressor: None, goal: "≤ 1.25 ×" },
+    Case { name: "cache-compute-hit-64", call: Call::Hit, tasks: TASKS, compressor: None, goal: "≤ 3 ×" },
+    Case { name: "cache-compute-hit-64-lz4", call: Call::Hit, tasks: TASKS, compressor: Some("lz4"), goal: "≤ 1.5 ×" },
+    Case { name: "cache-compute-hit-64-none", call: Call::Hit, tasks: TASKS, compressor: Some("none"), goal: "report" },
+    Case { name: "cache-compute-miss", call: Call::Miss, tasks: 1, compressor: None, goal: "≤ 2 ×" },
+    Case { name: "cache-compute-miss-64", call: Call::Miss, tasks: TASKS, compressor: None, goal: "≤ 3.5 ×" },
+    Case { name: "cache-compute-miss-64-none", call: Call::Miss, tasks: TASKS, compressor: Some("none"), goal: "report" },
+];
+
+/// Measures the selected cases.
+pub(super) fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
+    for case in &CASES {
+        if report.wants(case.name) {
+            report.print(&pinned::run(url, async || measure(url, case, rounds).await)?)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the text of 1.1 kB.
+pub(super) fn text() -> anyhow::Result<String> {
+    Ok(String::from_utf8(document(1_200))?)
+}
+
+/// Describes how much of the store an entry with this text takes.
+pub(super) async fn stored_bytes(raw: &mut MultiplexedConnection, key: &str, text: &str) -> anyhow::Result<String> {
+    let stored: usize = raw.strlen(key).await?;
+    Ok(format!("{stored} bytes stored for {}", text.len()))
+}
+
+async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure> {
+    let compressor = case.compressor.map_or(StageChoice::Default, StageChoice::from);
+    let cache = Caches::new(store::open(url, &StoreOptions::default()).await?).cache(case.name).compressor(compressor).open()?;
+    let mut raw = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
+    let text = text()?;
+    cache.set("hit", &text, None).await?;
+    let stored = stored_bytes(&mut raw, &cache.entry_key("hit").await?, &text).await?;
+    // Keys of the same length, which `clear` deletes too.
+    let raw_prefix = cache.entry_key("raw").await?;
+    let _: () = raw.set(&raw_prefix, &text).await?;
+    let sides = Arc::new(Sides { call: case.call, cache, raw, raw_prefix, text, misses: AtomicU64::new(0) });
+    let figure = if case.tasks == 1 {
+        let times = in_turn_async(rounds, CALLS.0, async || sides.ours().await, async || sides.raw().await).await?;
+        Figure::of_times(case.name, times, rounds * CALLS.0)
+    } else {
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        for _ in 0..3 * rounds {
+            let (one, other) = (sides.clone(), sides.clone());
+            ours.push(pinned::by_tasks(case.tasks, CALLS.1, move |_, _| one.clone().ours_shared()).await?);
+            theirs.push(pinned::by_tasks(case.tasks, CALLS.1, move |_, _| other.clone().raw_shared()).await?);
+        }
+        let calls = u32::try_from(case.tasks * CALLS.1)?;
+        let each = |times: &mut Vec<Duration>| micros(median(times)) / f64::from(calls);
+        Figure::new(case.name, "µs", (each(&mut ours), each(&mut theirs)), 3 * rounds * case.tasks * CALLS.1)
+    };
+    if case.call == Call::Miss {
+        let last = sides.cache.get::<String>("0").await?;
+        ensure!(last.is_some(), "a computed value was not stored");
+    }
+    sides.cache.clear().await?;
+    let against = if case.call == Call::Hit { "raw GET of the text, p50" } else { "raw GET and SET of the text, p50" };
+    Ok(figure.of(stored).against(against).goal(case.goal))
+}
+
+/// The subject and the reference of a case.
+struct Sides {
+    call: Call,
+    cache: Cache,
+    raw: MultiplexedConnection,
+    raw_prefix: String,
+    text: String,
+    misses: AtomicU64,
+}
+
+impl Sides {
+    async fn ours(&self) -> anyhow::Result<()> {
+        let compute = || async { self.text.clone() };
+        let value = match self.call {
+            Call::Hit => self.cache.get_or_insert_with("hit", compute).await?,
+            Call::Miss => self.cache.get_or_insert_with(self.new_number().to_string(), compute).await?,
+        };
+        ensure!(value.len() == self.text.len(), "the value has changed");
+        Ok(())
+    }
+
+    async fn raw(&self) -> anyhow::Result<()> {
+        let mut raw = self.raw.clone();
+        if self.call == Call::Hit {
+            return raw.get::<_, Option<String>>(&self.raw_prefix).await?.context("the entry is missing").map(drop);
+        }
+        let key = format!("{}{}", self.raw_prefix, self.new_number());
+        ensure!(raw.get::<_, Option<String>>(&key).await?.is_none(), "the entry exists");
+        Ok(raw.set(&key, self.text.clone()).await?)
+    }
+
+    async fn ours_shared(self: Arc<Self>) -> anyhow::Result<()> {
+        self.ours().await
+    }
+
+    async fn raw_shared(self: Arc<Self>) -> anyhow::Result<()> {
+        self.raw().await
+    }
+
+    fn new_number(&self) -> u64 {
+        self.misses.fetch_add(1, Ordering::Relaxed)
+    }
+}
