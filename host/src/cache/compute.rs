@@ -115,7 +115,8 @@ impl Cache {
             Ok(value) => Ok(value),
             Err(vacancy) => {
                 let computation = vacancy.computation();
-                vacancy.compute(computation, compute).await
+                // Boxed here and below, so that hits do not reserve room for this future.
+                Box::pin(vacancy.compute(computation, compute)).await
             }
         }
     }
@@ -148,7 +149,7 @@ impl Cache {
                     Err(error) => return Err(error),
                 }
             };
-            vacancy.compute(vacancy.computation(), || compute().map(|value| Ok::<_, Infallible>((value, None)))).await
+            Box::pin(vacancy.compute(vacancy.computation(), || compute().map(|value| Ok::<_, Infallible>((value, None))))).await
         };
         value.await.map_err(|error| self.without_computation(error))
     }

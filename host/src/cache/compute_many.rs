@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
+use bytes::Bytes;
 use foldhash::{HashMap, HashMapExt as _};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -12,8 +13,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::compute::{Computation, INFALLIBLE_LOOKUPS};
+use super::ordered_futures::OrderedFutures;
 use super::read_memory::Reservation;
-use super::{Cache, ComputeError, Found, Key, Vacancy};
+use super::{CHUNK_CLAIMS, Cache, ComputeError, Found, Key, Vacancy};
 use crate::error::{Error, Invalid};
 
 impl Cache {
@@ -102,7 +104,7 @@ impl Cache {
         }
         while !open.is_empty() {
             let asked = open.iter().map(|(_, key, _)| key.parts()).collect();
-            let read = |_: &str, value: bytes::Bytes| self.value_from_cbor(&value);
+            let read = |_: &str, value: Bytes| self.value_from_cbor(&value);
             let found = self.lookup_keys(asked, Duration::MAX, &mut Reservation::default(), read).await?;
             let (mut missing, mut vacancies, mut places, mut failure) = (Vec::new(), Vec::new(), Vec::new(), None);
             for ((given, key, place), found) in std::mem::take(&mut open).into_iter().zip(found) {
@@ -169,17 +171,27 @@ impl Cache {
                 resume_unwind(panic)
             }
         };
-        let (format, mut fills) = (self.inner.pipeline.value_format(), Vec::with_capacity(values.len()));
-        for (vacancy, value) in vacancies.iter().zip(&values) {
-            match format.write_readable(value) {
-                Ok(bytes) => fills.push((vacancy, bytes.into())),
-                Err(why) => vacancy.not_shared(&why.into()),
+        let (format, mut vacancies) = (self.inner.pipeline.value_format(), vacancies.into_iter());
+        let mut requests = OrderedFutures::default();
+        for values in values.chunks(CHUNK_CLAIMS) {
+            let mut encoded = Vec::with_capacity(values.len());
+            for (value, vacancy) in values.iter().zip(vacancies.by_ref()) {
+                match format.write_readable(value) {
+                    Ok(bytes) => encoded.push((vacancy, Bytes::from(bytes))),
+                    Err(why) => vacancy.not_shared(&why.into()),
+                }
             }
+            requests.send(fill(encoded)).await;
         }
-        // The fills count and log their own errors.
-        drop(Vacancy::fill_many_cbor(fills, None, &[]).await);
+        while requests.next().await.is_some() {}
         Ok(values)
     }
+}
+
+async fn fill(encoded: Vec<(Vacancy, Bytes)>) {
+    let fills = encoded.iter().map(|(vacancy, value)| (vacancy, value.clone())).collect();
+    // The fills count and log their own errors.
+    drop(Vacancy::fill_many_cbor(fills, None, &[]).await);
 }
 
 async fn fail_waiters(vacancies: &[Vacancy], why: &str) {

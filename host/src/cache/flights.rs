@@ -53,6 +53,8 @@ struct Flight {
     poller: tokio::sync::Mutex<Option<Watch>>,
     /// The same for a substitute, while the poller does nothing.
     substitute: tokio::sync::Mutex<Option<Watch>>,
+    /// What the first poll will probably find.
+    expected: Expected,
     /// How often the store was polled.
     polls: AtomicU64,
     /// How many polls found or made a claim.
@@ -84,15 +86,27 @@ pub(super) enum FlightOutcome {
     /// The entry has a value.
     Hit(Bytes),
     /// This caller is to compute the value.
-    Claimed(ClaimLease),
+    Claimed(Box<ClaimLease>),
     /// The same, after it has waited for a computation that ended without a value.
-    Retry(ClaimLease),
+    Retry(Box<ClaimLease>),
     /// A computation in this process has a result that the store does not keep.
     Shared(ComputeOutcome),
     /// Another caller is still computing it.
     Busy,
+    /// The store has nothing under the key, and this caller has not claimed it yet.
+    Missing,
     /// The entry has a value for which this caller has no memory now.
     TooLarge,
+}
+
+/// What a claim will probably find under its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Expected {
+    /// Nothing, as a moment ago. Such a claim is cheaper.
+    Nothing,
+    /// A value, a placeholder, or whatever else.
+    #[default]
+    Anything,
 }
 
 /// The longest pause between two polls, in case no notification comes: a plain set sends none.
@@ -123,6 +137,7 @@ impl Flights {
         cache: &CacheStore<'_>,
         key: &str,
         request: &ClaimRequest,
+        expected: Expected,
         reserved: &mut Reservation,
     ) -> Result<(FlightOutcome, Option<Duration>), Error> {
         let store = cache.store;
@@ -130,15 +145,19 @@ impl Flights {
         let mut release = ReleaseOnDrop::new(store, &self.background, key, request)?;
         let outcome = loop {
             let outcome = match reserved.reserve_for_claim(request, cache.largest_entry) {
-                None => store.claim(key, request).await,
-                Some(size) => match store.claim_within(key, request, size).await {
-                    Ok(Err(_)) => {
-                        release.disarm();
-                        return Ok((FlightOutcome::TooLarge, None));
-                    }
-                    Ok(Ok(outcome)) => Ok(outcome),
-                    Err(error) => Err(error),
-                },
+                size if expected == Expected::Nothing => {
+                    store.claim_missing(&[key], request, size).await.pop().unwrap_or(Ok(Ok(ClaimOutcome::Absent)))
+                }
+                Some(size) => store.claim_within(key, request, size).await,
+                None => store.claim(key, request).await.map(Ok),
+            };
+            let outcome = match outcome {
+                Ok(Ok(outcome)) => Ok(outcome),
+                Ok(Err(_)) => {
+                    release.disarm();
+                    return Ok((FlightOutcome::TooLarge, None));
+                }
+                Err(error) => Err(error),
             };
             if let Ok(ClaimOutcome::Yours { stale: Some(stale) }) = &outcome {
                 release.set_stale(stale);
@@ -193,7 +212,7 @@ impl Flights {
         store: &MeteredStore,
         keys: &[&str],
         request: &ClaimRequest,
-    ) -> Result<Vec<Result<Option<ClaimLease>, Error>>, Error> {
+    ) -> Result<Vec<Result<Option<Box<ClaimLease>>, Error>>, Error> {
         // They release the claims if this future is dropped before the replies arrive.
         let releases = keys.iter().map(|key| ReleaseOnDrop::new(store, &self.background, key, request));
         let releases = releases.collect::<Result<Vec<_>, Error>>()?;
@@ -216,7 +235,7 @@ impl Flights {
 
     /// Joins the waiters of an entry, only to get what a computation in this process shares with them.
     pub(super) fn listen<'a>(&'a self, key: &'a str) -> FlightListener<'a> {
-        let waiter = self.join(key);
+        let waiter = self.join(key, Expected::Anything);
         FlightListener { shared: waiter.flight.shared.subscribe(), _waiter: waiter }
     }
 
@@ -229,8 +248,9 @@ impl Flights {
         request: ClaimRequest,
         deadline: Instant,
         retries: bool,
+        expected: Expected,
     ) -> Result<FlightOutcome, Error> {
-        let waiter = self.join(key);
+        let waiter = self.join(key, expected);
         let flight = &*waiter.flight;
         let (mut found, last_error) = (flight.found.subscribe(), flight.last_error.subscribe());
         // The reply to an earlier poll may be older than what this caller has read.
@@ -255,7 +275,8 @@ impl Flights {
                 flight.poller_stalled().await;
                 // A claim of its own: one of the two polls can be given up while the other succeeds.
                 let request = ClaimRequest { claim: Claim::random()?, ..spare_request };
-                flight.poll_store(self, cache, key, request, retry_until, &mut *flight.substitute.lock().await).await
+                // Boxed, because few waits need it.
+                Box::pin(flight.poll_store(self, cache, key, request, retry_until, &mut *flight.substitute.lock().await)).await
             } => outcome,
             () = sleep_until(deadline) => flight.last_error.borrow().clone().map_or(Ok(FlightOutcome::Busy), Err),
         };
@@ -289,9 +310,10 @@ impl Flights {
         &self.background
     }
 
-    fn join<'a>(&'a self, key: &'a str) -> FlightWaiter<'a> {
+    fn join<'a>(&'a self, key: &'a str, expected: Expected) -> FlightWaiter<'a> {
         let mut open = self.lock();
-        let (flight, waiters) = open.entry(key.to_owned()).or_default();
+        let (flight, waiters) =
+            open.entry(key.to_owned()).or_insert_with(|| (Arc::new(Flight { expected, ..Flight::default() }), 0));
         *waiters += 1;
         FlightWaiter { flights: self, key, flight: flight.clone() }
     }
@@ -369,8 +391,9 @@ impl Flight {
         loop {
             let unprompted = std::mem::take(&mut pause_ended);
             let poll = self.polls.fetch_add(1, Ordering::AcqRel) + 1;
+            let expected = if poll == 1 { self.expected } else { Expected::Anything };
             // Dropped before the pause: only an entry that arrives needs memory.
-            let claimed = flights.claim(cache, key, &request, &mut Reservation::of(cache.memory)).await;
+            let claimed = flights.claim(cache, key, &request, expected, &mut Reservation::of(cache.memory)).await;
             let next_poll = match claimed {
                 Ok((FlightOutcome::Busy, lease_left)) => {
                     failures = 0;
@@ -486,7 +509,7 @@ mod tests {
                     for _ in 0..ROUNDS {
                         // Waits until the round before was checked.
                         begin.wait();
-                        let waiter = flights.join("a");
+                        let waiter = flights.join("a", Expected::Anything);
                         together.wait();
                         drop(waiter);
                         end.wait();

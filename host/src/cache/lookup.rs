@@ -9,8 +9,8 @@ use tokio::time::Instant;
 #[cfg(doc)]
 use super::Resilience;
 use super::failure_notice::is_notice;
-use super::flights::{CacheStore, FlightOutcome};
-use super::freshness::Freshness;
+use super::flights::{CacheStore, Expected, FlightOutcome};
+use super::freshness::{Freshness, freshness_at};
 use super::in_process::ComputeOutcome;
 use super::metrics::{Operation, WaitOutcome};
 use super::near::CopyLifetime;
@@ -103,7 +103,7 @@ impl Cache {
         let key = self.stored_key(key.parts()).await?;
         let request = ClaimRequest { early: u64::MAX, ..self.claim_request(None)? };
         let mut reserved = Reservation::default();
-        match self.inner.flights.claim(&self.cache_store(&reserved), &key, &request, &mut reserved).await?.0 {
+        match self.inner.flights.claim(&self.cache_store(&reserved), &key, &request, Expected::Anything, &mut reserved).await?.0 {
             FlightOutcome::Claimed(lease) => Ok(Some(Vacancy::new(self.clone(), lease).await?.begun_at(began))),
             _ => Ok(None),
         }
@@ -243,22 +243,26 @@ impl Cache {
             Err(error) => (Err(error), None),
         };
         let outcome = match outcome {
-            Ok(FlightOutcome::Busy) if !wait.is_zero() => {
+            Ok(found @ (FlightOutcome::Busy | FlightOutcome::Missing)) if !wait.is_zero() => {
+                let expected = if matches!(found, FlightOutcome::Missing) { Expected::Nothing } else { Expected::Anything };
                 self.refuse_recursion(key, name)?;
                 reserved.shrink(0);
-                self.wait_for_value(key, deadline, !endless, reserved).await
+                // Boxed here and below, so that hits do not reserve room for these futures.
+                Box::pin(self.wait_for_value(key, deadline, !endless, expected, reserved)).await
             }
             Err(error) if error.is_transient() && !wait.is_zero() && !endless => {
                 if let Some(value) = self.outage_copy(key, &error) {
                     return Ok(Found::Hit(Candidate { value: Ok(value), stored: None }));
                 }
                 reserved.shrink(0);
-                self.wait_for_value(key, deadline, true, reserved).await
+                Box::pin(self.wait_for_value(key, deadline, true, Expected::Anything, reserved)).await
             }
             outcome => outcome,
         };
         let outcome = match outcome {
-            Err(Error::Limit(full @ Limit::StoreFull { .. })) => self.read_from_full_store(key, reserved).await?.ok_or(full)?,
+            Err(Error::Limit(full @ Limit::StoreFull { .. })) => {
+                Box::pin(self.read_from_full_store(key, reserved)).await?.ok_or(full)?
+            }
             outcome => outcome?,
         };
         // The read of the entry waits until there is memory for it.
@@ -276,7 +280,7 @@ impl Cache {
         }
         let is_retry = matches!(outcome, FlightOutcome::Retry(_));
         let found = match outcome {
-            FlightOutcome::Hit(bytes) if self.freshness(Some(&bytes)) == Freshness::Failed => {
+            FlightOutcome::Hit(bytes) if freshness_at(Some(&bytes), 0, |_| 0) == Freshness::Failed => {
                 match Envelope::open(key, bytes.clone()) {
                     Ok((_, text)) => {
                         self.count_read(None);
@@ -309,7 +313,7 @@ impl Cache {
             }
             FlightOutcome::Shared(ComputeOutcome::Unshareable) if endless => self.unclaimed(self.inner.in_process.unshared(key)),
             FlightOutcome::Shared(ComputeOutcome::Unshareable) => return Box::pin(self.lookup_in_store(lookup, reserved)).await,
-            FlightOutcome::Busy | FlightOutcome::TooLarge => {
+            FlightOutcome::Busy | FlightOutcome::Missing | FlightOutcome::TooLarge => {
                 self.count_read(None);
                 Found::Busy
             }
@@ -346,15 +350,16 @@ impl Cache {
                 return Ok((stored.map_or(FlightOutcome::Busy, FlightOutcome::Hit), copy_lifetime));
             }
             // Of the callers in this process that wait, one at a time claims.
-            Freshness::Absent if waits => return Ok((FlightOutcome::Busy, None)),
+            Freshness::Absent if waits => return Ok((stored.map_or(FlightOutcome::Missing, |_| FlightOutcome::Busy), None)),
             Freshness::Absent => (0, None),
             Freshness::Due { early } => {
                 stored = stored.map(|stored| reserved.keep_stale(stored)).transpose()?;
                 (early, stored.clone())
             }
         };
+        let expected = if stored.is_none() { Expected::Nothing } else { Expected::Anything };
         let request = ClaimRequest { early, ..self.claim_request(stored)? };
-        match (self.inner.flights.claim(&self.cache_store(reserved), key, &request, reserved).await, stale) {
+        match (Box::pin(self.inner.flights.claim(&self.cache_store(reserved), key, &request, expected, reserved)).await, stale) {
             // A store that is full or read-only cannot record a claim, but it did return the entry.
             (Err(error), Some(stale)) if is_outage(&error) => Ok((FlightOutcome::Hit(stale), None)),
             (outcome, _) => Ok((outcome?.0, None)),
@@ -375,14 +380,15 @@ impl Cache {
         key: &str,
         deadline: Instant,
         retries: bool,
+        expected: Expected,
         reserved: &Reservation,
     ) -> Result<FlightOutcome, Error> {
         let (began, store) = (Instant::now(), self.cache_store(reserved));
-        let outcome = self.inner.flights.wait(&store, key, self.claim_request(None)?, deadline, retries).await?;
+        let outcome = self.inner.flights.wait(&store, key, self.claim_request(None)?, deadline, retries, expected).await?;
         let how = match &outcome {
             FlightOutcome::Hit(_) | FlightOutcome::Shared(_) | FlightOutcome::TooLarge => WaitOutcome::Filled,
             FlightOutcome::Claimed(_) | FlightOutcome::Retry(_) => WaitOutcome::Vacant,
-            FlightOutcome::Busy => WaitOutcome::Busy,
+            FlightOutcome::Busy | FlightOutcome::Missing => WaitOutcome::Busy,
         };
         self.inner.metrics.waited(began.elapsed(), how);
         Ok(outcome)

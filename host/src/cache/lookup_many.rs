@@ -7,22 +7,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashSet;
-use futures_util::future::{join, join_all, try_join_all};
+use futures_util::future::{join, join_all};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::failure_notice::is_notice;
-use super::flights::FlightOutcome;
+use super::flights::{Expected, FlightOutcome};
 use super::freshness::Freshness;
 use super::in_process::{ComputeOutcome, RunningComputation};
 use super::key::KeyParts;
 use super::lookup::{Lookup, is_endless};
 use super::metrics::Operation;
 use super::near::CopyLifetime;
+use super::ordered_futures::OrderedFutures;
 use super::outage::{is_mistake, is_outage, is_refusal};
 use super::read_memory::Reservation;
 use super::vacancy::ClaimLease;
-use super::{CHUNK_ENTRIES, Cache, Found, Key, Vacancy};
+use super::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Found, Key, Vacancy};
 use crate::backoff::random;
 use crate::clock::after;
 use crate::envelope::{EntryHeader, Envelope, is_tagged};
@@ -179,8 +180,11 @@ impl Cache {
         let stored = if reserved.is_limited() {
             Box::pin(self.fetch_many_reserved(keys, reserved)).await?
         } else {
-            let requests: Vec<_> = keys.chunks(CHUNK_ENTRIES).map(|keys| self.inner.store.get_many(keys)).collect();
-            try_join_all(requests).await?.into_iter().flatten().collect()
+            let mut requests = OrderedFutures::default();
+            for keys in keys.chunks(CHUNK_ENTRIES) {
+                requests.send(self.inner.store.get_many(keys)).await;
+            }
+            requests.try_collect().await?.into_iter().flatten().collect()
         };
         let has_tags = |stored: &Option<Bytes>| stored.as_deref().is_some_and(is_tagged);
         if !stored.iter().any(has_tags) {
@@ -198,8 +202,8 @@ impl Cache {
     async fn claim_due<T>(&self, key: &str, stored: Bytes, early: u64, reserved: &Reservation) -> Result<State<T>, Error> {
         let request = ClaimRequest { early, ..self.claim_request(Some(reserved.keep_stale(stored.clone())?))? };
         let store = self.cache_store(reserved);
-        Ok(match self.inner.flights.claim(&store, key, &request, &mut Reservation::of(store.memory)).await {
-            Ok((FlightOutcome::Claimed(lease), _)) => State::Claimed(Box::new(lease)),
+        Ok(match self.inner.flights.claim(&store, key, &request, Expected::Anything, &mut Reservation::of(store.memory)).await {
+            Ok((FlightOutcome::Claimed(lease), _)) => State::Claimed(lease),
             Ok((FlightOutcome::Hit(now), _)) if EntryHeader::identity(&now) == EntryHeader::identity(&stored) => {
                 State::Stored(stored, None)
             }
@@ -283,22 +287,23 @@ impl<T, R: Fn(&str, Bytes) -> Result<T, Error>> Batch<'_, T, R> {
             }
         }
         let request = &cache.claim_request(None)?;
-        let mut chunks = Vec::new();
-        for chunk in missing.chunks_mut(CHUNK_ENTRIES) {
-            chunks.push(async move {
+        let mut chunks = OrderedFutures::default();
+        for chunk in missing.chunks_mut(CHUNK_CLAIMS) {
+            let claims = async move {
                 let keys: Vec<_> = chunk.iter().map(|(key, _)| *key).collect();
                 let leases = cache.inner.flights.claim_missing(&cache.inner.store, &keys, request).await?;
                 for ((_, state), lease) in chunk.iter_mut().zip(leases) {
                     **state = match lease {
-                        Ok(Some(lease)) => State::Claimed(Box::new(lease)),
+                        Ok(Some(lease)) => State::Claimed(lease),
                         Ok(None) => State::Pending,
                         Err(error) => State::Unusable(error),
                     };
                 }
                 Ok::<_, Error>(())
-            });
+            };
+            chunks.send(claims).await;
         }
-        join(try_join_all(chunks), join_all(due)).await.0.map(drop)
+        join(chunks.try_collect(), join_all(due)).await.0.map(drop)
     }
 
     /// Reads the values of the stored entries, as far as one call may have them.

@@ -189,6 +189,9 @@ struct Inner {
 /// each; smaller requests would become many short ones.
 const CHUNK_ENTRIES: usize = 384;
 
+/// The same for claims and fills, which cost both sides several times as much.
+const CHUNK_CLAIMS: usize = 128;
+
 impl Caches {
     /// Caches in this store, without a prefix, with the built-in stages and the default policy.
     #[must_use]

@@ -21,12 +21,29 @@ impl<F: Future> OrderedFutures<F> {
         }
     }
 
+    /// Adds a request, and lets the task of its connection send it. The server then works on it while the next is prepared.
+    pub(super) async fn send(&mut self, request: F) {
+        self.push(request);
+        tokio::task::yield_now().await;
+    }
+
     /// The next result; `None` after the last one.
     pub(super) async fn next(&mut self) -> Option<F::Output> {
         match self.done.pop_front() {
             Some(done) => Some(done),
             None => self.running.next().await,
         }
+    }
+}
+
+impl<T, E, F: Future<Output = Result<T, E>>> OrderedFutures<F> {
+    /// All results, or the first error.
+    pub(super) async fn try_collect(mut self) -> Result<Vec<T>, E> {
+        let mut results = Vec::new();
+        while let Some(result) = self.next().await {
+            results.push(result?);
+        }
+        Ok(results)
     }
 }
 

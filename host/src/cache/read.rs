@@ -288,7 +288,11 @@ impl Cache {
 
     /// Whether what was read can be served, or is due to be computed again.
     pub(super) fn freshness(&self, stored: Option<&[u8]>) -> Freshness {
-        freshness_at(stored, self.inner.store.now(), |took| self.inner.expiry.rules.early(took, random()))
+        // The clock is not free, and only values with an expiry in their envelope need it.
+        let has_expiry = stored.and_then(EntryHeader::read).is_some_and(|header| header.expires.is_some());
+        freshness_at(stored, if has_expiry { self.inner.store.now() } else { 0 }, |took| {
+            self.inner.expiry.rules.early(took, random())
+        })
     }
 
     /// [`Cache::freshness`] for a plain read, for which nothing is ever due without herd protection.

@@ -219,7 +219,7 @@ impl Cache {
             return Ok(HeldTags::default());
         }
         // It is not known yet how long the values will be kept.
-        let known = self.tag_snapshot(&self.tags, Some(TAG_LEASE)).await?.tags.to_vec();
+        let known = Box::pin(self.tag_snapshot(&self.tags, Some(TAG_LEASE))).await?.tags.to_vec();
         Ok(HeldTags { known, renewal: self.renew_tags().map(Arc::new) })
     }
 

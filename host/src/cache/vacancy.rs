@@ -85,9 +85,9 @@ const IN_FLIGHT_TIME: Duration = Duration::from_millis(100);
 const MAX_ERROR_TEXT: usize = 1024;
 
 impl Vacancy {
-    pub(super) async fn new(cache: Cache, lease: ClaimLease) -> Result<Self, Error> {
+    pub(super) async fn new(cache: Cache, lease: Box<ClaimLease>) -> Result<Self, Error> {
         let held = cache.hold_tags().await?;
-        Ok(Self::with_held_tags(cache, Box::new(lease), held))
+        Ok(Self::with_held_tags(cache, lease, held))
     }
 
     /// A vacancy whose tags were read after the claim was made.
@@ -528,9 +528,9 @@ impl ReleaseOnDrop {
     }
 
     /// Starts to renew the claim, which was made.
-    pub(super) fn into_lease(mut self, stale: Option<StaleValue>) -> ClaimLease {
+    pub(super) fn into_lease(mut self, stale: Option<StaleValue>) -> Box<ClaimLease> {
         self.in_flight = false;
-        ClaimLease { renewal: self.renewal(), release: self, stale, is_prepaid: AtomicBool::new(true) }
+        Box::new(ClaimLease { renewal: self.renewal(), release: self, stale, is_prepaid: AtomicBool::new(true) })
     }
 
     /// Renews the claim from a third of its lease on, or from the end of the stale value.

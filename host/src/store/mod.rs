@@ -7,6 +7,7 @@
 //! All operations promise:
 //! - They end within the store's time-outs, with [`Error::Unavailable`] if the store did not answer. The request may or may not have been
 //!   carried out then. Operations that are safe to repeat are first repeated once over a new connection.
+//!   An operation on entries that waits behind others of this process, while the store answers those, has its time afterwards.
 //! - They can be dropped at any await. The request may or may not be carried out then.
 //! - Times to live run on the store's clock.
 

@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod attempts;
+mod cache_backlog;
+mod cache_batches;
 mod cache_format;
 mod cache_model;
 mod cache_near;

@@ -169,7 +169,8 @@ async fn batch_serves_stale_values_while_another_refreshes_them_or_fails() {
     let source = Source::default();
     cache.set_many([("a", "x"), ("b", "y")], Some(SECOND)).await.unwrap();
     sleep(2 * SECOND).await;
-    assert_eq!(tokio::join!(source.get(&cache, "ab"), source.get(&cache, "ba")), (Ok("AB".into()), Ok("yx".into())));
+    let meanwhile = sleep(SECOND / 2).then(|()| source.get(&cache, "ba"));
+    assert_eq!(tokio::join!(source.get(&cache, "ab"), meanwhile), (Ok("AB".into()), Ok("yx".into())));
     assert_eq!(source.batches(), ["ab"]);
     sleep(11 * SECOND).await;
     assert_eq!(Source::down().get(&cache, "ab").await.unwrap(), "AB");

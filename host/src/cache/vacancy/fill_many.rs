@@ -12,7 +12,7 @@ use super::{ClaimLease, Vacancy};
 use crate::cache::metrics::Operation;
 use crate::cache::ordered_futures::OrderedFutures;
 use crate::cache::tags::{TagSnapshot, TagStates};
-use crate::cache::{CHUNK_ENTRIES, Cache};
+use crate::cache::{CHUNK_CLAIMS, Cache};
 use crate::error::Error;
 use crate::names::check_tags;
 use crate::store::FillRequest;
@@ -111,10 +111,9 @@ impl Cache {
         let snapshot = self.tag_snapshot_at(&payer, tags, self.inner.expiry.longest(expire)?);
         let (snapshot, states) = try_join(snapshot, self.tag_states_at(&payer, other_tags)).await?;
         let (mut requests, mut releases) = (OrderedFutures::default(), Vec::new());
-        for chunk in fills.chunks_mut(CHUNK_ENTRIES) {
+        for chunk in fills.chunks_mut(CHUNK_CLAIMS) {
             let (mut sent, mut entries) = (Vec::with_capacity(chunk.len()), Vec::with_capacity(chunk.len()));
             for fill in chunk {
-                tokio::task::consume_budget().await;
                 if !fill.has_current_tags(tags, &snapshot, &states) {
                     releases.push(async move { *fill.result = fill.vacancy.discard_value(fill.lease).await });
                     continue;
@@ -134,7 +133,7 @@ impl Cache {
                     Err(error) => *fill.result = Err(error),
                 }
             }
-            requests.push(self.send_fills(sent, entries));
+            requests.send(self.send_fills(sent, entries)).await;
         }
         while requests.next().await.is_some() {}
         join_all(releases).await;

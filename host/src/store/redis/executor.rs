@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::breaker::Breaker;
 use super::connection::request_error::RequestError;
-use super::connection::{Connection, Effect, OpenConnection, overdue_after};
+use super::connection::{Connection, Effect, OpenConnection, overdue_after, own_delay};
 use super::metrics;
 use super::scripts::request::Request;
 use super::topology::{RetryAction, Topology};
@@ -111,9 +111,21 @@ impl Executor {
 
     /// Executes one request. Nearly always this is one exchange with one server.
     pub(super) async fn call(&self, request: &Request<'_>) -> Result<Value, RequestError> {
-        let begun = Instant::now();
         let owner = self.topology.owner(request.key());
-        if let Some(fault) = write_refusal(&owner, request, begun) {
+        let turn = match request.lane() {
+            Some(lane) => Some(owner.backlog(lane).turn(1, self.timeout).await?),
+            None => None,
+        };
+        let reply = self.call_owner(request, &owner, turn.as_ref().map_or_else(Instant::now, |turn| turn.begun)).await;
+        if let Some(turn) = turn {
+            turn.end(reply.is_err(), self.timeout);
+        }
+        reply
+    }
+
+    /// Executes one request whose time began at `begun`.
+    async fn call_owner(&self, request: &Request<'_>, owner: &Arc<Connection>, begun: Instant) -> Result<Value, RequestError> {
+        if let Some(fault) = write_refusal(owner, request, begun) {
             return Err(fault);
         }
         if !request.repeatable() {
@@ -122,12 +134,12 @@ impl Executor {
         let effect = if request.reads() { Effect::Reads } else { Effect::Writes };
         let mut pending = match owner.open().filter(|live| !live.is_idle(begun)) {
             None => [Pending::new(*request)],
-            Some(live) => match live.ask(&owner, &request.command(), begun, effect).await {
+            Some(live) => match live.ask(owner, &request.command(), begun, effect).await {
                 Ok(reply) if !matches!(reply, Value::ServerError(_)) => return Ok(reply),
                 reply => {
-                    self.note_timeout(&reply, &owner, begun);
+                    self.note_timeout(&reply, owner, begun);
                     let mut pending = Pending::new(*request);
-                    self.settle(&mut pending, reply, &owner, Some(&live));
+                    self.settle(&mut pending, reply, owner, Some(&live));
                     [pending]
                 }
             },
@@ -141,8 +153,25 @@ impl Executor {
     /// Executes many requests, each with its own result: one round trip for each server, all servers in parallel.
     pub(super) async fn call_all<'a>(&self, requests: impl Iterator<Item = Request<'a>>) -> Vec<Result<Value, RequestError>> {
         let mut pending: Vec<_> = requests.map(Pending::new).collect();
-        self.run(&mut pending, Instant::now()).await;
-        pending.into_iter().map(|pending| self.answer(pending)).collect()
+        let Some(first) = pending.first().map(|first| first.request) else { return Vec::new() };
+        if pending.len() == 1 {
+            return vec![self.call(&first).await];
+        }
+        // The first server stands for all: calls with many keys are spread evenly over the nodes of a cluster.
+        let owner = self.topology.owner(first.key());
+        let turn = match first.lane() {
+            Some(lane) => match owner.backlog(lane).turn(pending.len(), self.timeout).await {
+                Ok(turn) => Some(turn),
+                Err(fault) => return vec![Err(fault); pending.len()],
+            },
+            None => None,
+        };
+        self.run(&mut pending, turn.as_ref().map_or_else(Instant::now, |turn| turn.begun)).await;
+        let replies: Vec<_> = pending.into_iter().map(|pending| self.answer(pending)).collect();
+        if let Some(turn) = turn {
+            turn.end(replies.first().is_some_and(Result::is_err), self.timeout);
+        }
+        replies
     }
 
     fn answer(&self, pending: Pending<'_>) -> Result<Value, RequestError> {
@@ -190,6 +219,7 @@ impl Executor {
             connection.close_if_ended();
         }
         let refusable = group.iter().all(|pending| pending.request.is_refusable());
+        let begun = self.renewed(begun);
         let live = match self.reach(&connection, begun, refusable.then_some(group.len())).await {
             Ok(live) => live,
             Err(Unsent::Refused(fault)) => {
@@ -206,7 +236,8 @@ impl Executor {
             false => Effect::Writes,
         };
         let sent = Instant::now();
-        let replies = live.ask_all(&connection, &pipeline(&group, &loads), (sent, begun + self.timeout), effect).await;
+        let replies =
+            live.ask_all(&connection, &pipeline(&group, &loads), (sent, self.renewed(begun) + self.timeout), effect).await;
         self.note_timeout(&replies, &connection, sent);
         match replies {
             Ok(mut replies) => {
@@ -231,6 +262,12 @@ impl Executor {
                 }
             }
         }
+    }
+
+    /// When the time of a request begins that is about to be sent. An earlier step of it can only have succeeded after the deadline
+    /// because this process was late itself. The server then gets its time anew.
+    fn renewed(&self, begun: Instant) -> Instant {
+        if own_delay(begun + self.timeout).is_zero() { begun } else { Instant::now() }
     }
 
     /// A connection that still works. `refusable` is the number of requests if they may fail at once.

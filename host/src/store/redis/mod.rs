@@ -55,6 +55,8 @@ pub struct RedisStore {
     replicas: RedisReplicas,
     /// Whether the store has checked, or is about to, if its servers may delete locks.
     eviction_checked: Arc<AtomicBool>,
+    /// Whether a server has refused a script with keys of several slots, although the address is not that of a cluster.
+    has_shards: AtomicBool,
     /// The same servers over separate connections, which are opened when the first renewal is due.
     renewals: Option<Box<RedisStore>>,
 }
@@ -105,8 +107,19 @@ impl RedisStore {
         let tracker = Tracker::new(topology.clone(), options.response_timeout);
         let clock = ServerClock::new(topology.clone(), options.response_timeout);
         let executor = Executor::new(topology, options.response_timeout, options.connect_timeout);
-        let eviction_checked = Arc::default();
-        Ok(Self { address: shown, executor, subscriptions, tracker, clock, client, replicas, eviction_checked, renewals: None })
+        let (eviction_checked, has_shards) = (Arc::default(), AtomicBool::new(false));
+        Ok(Self {
+            address: shown,
+            executor,
+            subscriptions,
+            tracker,
+            clock,
+            client,
+            replicas,
+            eviction_checked,
+            has_shards,
+            renewals: None,
+        })
     }
 
     /// This process as a waiter.

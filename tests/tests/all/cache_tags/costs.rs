@@ -97,8 +97,8 @@ const RECOMPUTED: usize = 50;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_after_a_computation_reads_each_tag_once() {
     let server = Server::start().unwrap();
-    // One script for each value, and one for each tag, which reads the tag.
-    let values = RECOMPUTED as u64;
+    // One script for every 32 values, and one for each tag, which reads the tag.
+    let values = RECOMPUTED.div_ceil(32) as u64;
     assert_eq!(cost_of_recomputed_values(&server, &[], &[]).await, (values, 0));
     assert_eq!(cost_of_recomputed_values(&server, &["x", "y"], &[]).await, (values + 2, 2));
     assert_eq!(cost_of_recomputed_values(&server, &["x", "y"], &["x", "y"]).await, (values + 2, 2));

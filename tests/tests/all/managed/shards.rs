@@ -28,6 +28,16 @@ async fn multi_lock_over_several_shards_is_rejected_with_a_remedy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_over_several_shards_is_stored() {
+    let server = node(ServerOptions::default());
+    let cache = bellwether::Caches::new(open(&server.url()).await).open("pages", None).unwrap();
+    for keys in [["a", "b", "c"], ["d", "e", "f"]] {
+        cache.get_or_insert_many_with(keys, |_| async { vec![1, 2, 3] }).await.unwrap();
+        assert_eq!(cache.get_many::<u8, _>(keys).await.unwrap(), [Some(1), Some(2), Some(3)]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_that_announces_unreachable_addresses_is_explained() {
     // One port refuses connections, as behind a NAT without a forwarding rule. The other accepts them and never replies.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -34,6 +34,13 @@ pub(super) type OnPush = Arc<dyn Fn(PushInfo) + Send + Sync>;
 /// How long a login waits for the source of credentials before it tries the last ones.
 const SLOW_CREDENTIALS: Duration = Duration::from_millis(200);
 
+/// How many bytes of requests the driver collects for one system call, if it has that many.
+const WRITE_BUFFER: usize = 64 * 1024;
+
+/// How many requests can wait for the driver: more than have a turn. Further ones would be handed over a few at a time, whenever
+/// their callers run, and use up their time before the server has seen them.
+const QUEUED_REQUESTS: usize = 4096;
+
 /// A connection that has logged in.
 pub(super) struct Dialed {
     pub(super) connection: MultiplexedConnection,
@@ -253,7 +260,11 @@ impl Access {
         on_push: Option<OnPush>,
     ) -> Result<Dialed, RequestError> {
         // Callers enforce the time limits: one timer for an operation, not one for each of its steps.
-        let mut config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+        let mut config = AsyncConnectionConfig::new()
+            .set_connection_timeout(None)
+            .set_response_timeout(None)
+            .set_write_backpressure_boundary(WRITE_BUFFER)
+            .set_pipeline_buffer_size(QUEUED_REQUESTS);
         if let Some(on_push) = on_push {
             config = config.set_push_sender(move |push| {
                 on_push(push);
@@ -283,7 +294,7 @@ impl Access {
                     // server that hangs never arrive.
                     tokio::select! {
                         biased;
-                        () = driver => {}
+                        () = watched.drive(driver) => {}
                         () = watched.ended(stall_timeout) => {}
                     }
                 });

@@ -12,13 +12,14 @@ use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Pipeline, PushInfo, PushKind, Value};
 use tokio::sync::Notify;
 use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::metrics;
 use crate::clock::millis;
 use crate::fallback::Fallback;
 use crate::store::address::Endpoint;
 
+pub(super) mod backlog;
 pub(super) mod connector;
 mod credentials;
 pub(super) mod health;
@@ -29,6 +30,7 @@ mod stream;
 mod tls;
 mod write_pause;
 
+use backlog::{Backlog, Lane};
 use connector::{Connector, Dialed};
 use health::ServerHealth;
 use request_error::RequestError;
@@ -42,6 +44,9 @@ const IDLE: u64 = 30_000;
 /// The precision of the time of the last request, in ms. Recording it each time would be slow where all threads use the same
 /// connection.
 const GRAIN: u64 = 1_000;
+
+/// How long after its time a timer can fire without a sign that this process is short of processor time.
+const LATE: Duration = Duration::from_millis(10);
 
 /// A connection to one server that is opened when it is needed. At most one is open or being opened at a time.
 pub(super) struct Connection {
@@ -57,6 +62,8 @@ pub(super) struct Connection {
     /// Whether there ever was a connection.
     reached: AtomicBool,
     write_pause: Arc<WritePause>,
+    calls: Backlog,
+    claims: Backlog,
 }
 
 /// How many of them were made. Each numbers its attempts in a range of its own.
@@ -121,7 +128,8 @@ impl Connection {
     pub(super) fn new(connector: Connector, timeout: Duration, on_push: Option<PushHandler>) -> Self {
         let number = AtomicU64::new(CONNECTIONS.fetch_add(1, Ordering::Relaxed) << 32);
         let (state, health, reached) = (RwLock::new(State::Idle), Mutex::default(), AtomicBool::new(false));
-        Self { connector, on_push, monitor: None, timeout, state, number, health, reached, write_pause: Arc::default() }
+        let (write_pause, calls, claims) = (Arc::default(), Backlog::default(), Backlog::default());
+        Self { connector, on_push, monitor: None, timeout, state, number, health, reached, write_pause, calls, claims }
     }
 
     /// The same, with a monitor that decides when an open connection has to be replaced.
@@ -138,6 +146,14 @@ impl Connection {
     /// The health of the server.
     pub(super) fn health(&self) -> MutexGuard<'_, ServerHealth> {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The requests for entries that wait for their turn.
+    pub(super) fn backlog(&self, lane: Lane) -> &Backlog {
+        match lane {
+            Lane::Calls => &self.calls,
+            Lane::Claims => &self.claims,
+        }
     }
 
     /// Whether there ever was a connection.
@@ -339,10 +355,11 @@ impl OpenConnection {
         let mut connection = self.connection.clone();
         let request = self.begin(owner, effect);
         let mut reply = pin!(connection.send_packed_command(command));
-        if let Ok(reply) = timeout_at(begun + self.overdue_after, reply.as_mut()).await {
+        let overdue = Instant::now().max(begun + self.overdue_after);
+        if let Ok(reply) = timeout_at(overdue, reply.as_mut()).await {
             return self.settle(Ok(reply)).inspect(|_| request.answered());
         }
-        let deadline = begun + self.timeout;
+        let deadline = begun + self.timeout + own_delay(overdue);
         let again = async |live: Arc<Self>| live.send(command, deadline).await;
         // Boxed, because nearly all replies come much earlier.
         Box::pin(self.late(owner, request, reply, deadline, (effect == Effect::Reads).then_some(again))).await
@@ -359,9 +376,11 @@ impl OpenConnection {
         let mut connection = self.connection.clone();
         let request = self.begin(owner, effect);
         let mut replies = pin!(connection.send_packed_commands(commands, 0, commands.len()));
-        if let Ok(replies) = timeout_at(deadline.min(sent + self.overdue_after), replies.as_mut()).await {
+        let overdue = deadline.min(sent + self.overdue_after).max(sent);
+        if let Ok(replies) = timeout_at(overdue, replies.as_mut()).await {
             return self.settle(Ok(replies)).inspect(|_| request.answered());
         }
+        let deadline = deadline + own_delay(overdue);
         let again = async |live: Arc<Self>| live.send_all(commands, deadline).await;
         Box::pin(self.late(owner, request, replies, deadline, (effect == Effect::Reads).then_some(again))).await
     }
@@ -526,14 +545,27 @@ fn is_under_way(attempt: &Attempt) -> bool {
     !attempt.peek().is_some_and(|done| done.as_ref().map_or(true, |live| live.closed.is()))
 }
 
-/// Waits until the deadline, and a moment longer if this process was late itself. After it was stopped or starved of CPU time,
+/// How long this process has kept a timer waiting that was due. It may not even have sent the request meanwhile, so that time is
+/// not the server's.
+pub(super) fn own_delay(due: Instant) -> Duration {
+    Some(due.elapsed()).filter(|delay| *delay > LATE).unwrap_or_default()
+}
+
+/// Waits until the deadline, and longer by as much as this process was late itself. After it was stopped or starved of CPU time,
 /// timers and replies are due at the same moment, and the task that reads the reply may not have run yet.
-async fn in_time<F: Future>(deadline: Instant, mut work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
-    const LATE: Duration = Duration::from_millis(10);
+async fn in_time<F: Future>(mut deadline: Instant, mut work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
+    const STEP: Duration = Duration::from_millis(250);
     const TURN: Duration = Duration::from_millis(100);
-    match timeout_at(deadline, work.as_mut()).await {
-        Err(_) if deadline.elapsed() > LATE => timeout(TURN, work).await,
-        done => done,
+    // Sending a request, reading its reply and waking its caller each wait behind all other tasks of a busy runtime.
+    const MAX_TURNS: u32 = 4;
+    let mut turns = 0;
+    loop {
+        let step = deadline.min(Instant::now() + STEP);
+        match timeout_at(step, work.as_mut()).await {
+            Err(_) if step < deadline => deadline += own_delay(step),
+            Err(_) if turns < MAX_TURNS && deadline.elapsed() > LATE => (deadline, turns) = (Instant::now() + TURN, turns + 1),
+            done => return done,
+        }
     }
 }
 

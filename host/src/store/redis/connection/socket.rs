@@ -4,8 +4,8 @@
 //! requests take another connection. Then the socket is reset, which also discards what the system has not sent yet.
 
 use std::io;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -14,6 +14,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
 use super::stream::{Stream, Transport};
+
+/// How many bytes the driver reads before their callers run, and it sends their next requests. If it read all replies first, the
+/// server would be idle while the callers work, and they while it does.
+const READ_SHARE: usize = 16 * 1024;
 
 /// A socket and its state.
 #[derive(Default)]
@@ -29,6 +33,8 @@ pub(super) struct Socket {
     passed: AtomicU64,
     /// Whether new requests take another connection.
     retired: AtomicBool,
+    /// How many more bytes the driver reads before other tasks run.
+    readable: AtomicUsize,
     was_reset: Notify,
     tls: OnceLock<rustls::Error>,
 }
@@ -38,6 +44,8 @@ pub(super) struct DriverStream {
     socket: Arc<Socket>,
     /// Whether the last write found the system's buffer full.
     was_full: bool,
+    /// For reads that have to be shorter than the buffer of the driver.
+    short_read: Vec<u8>,
 }
 
 /// A request without a reply. Dropping it abandons the request.
@@ -49,8 +57,23 @@ pub(super) struct InFlight<'a> {
 
 impl Socket {
     pub(super) fn new(stream: Stream) -> (Arc<Self>, DriverStream) {
-        let socket = Arc::new(Self { stream: Mutex::new(Some(stream)), ..Self::default() });
-        (socket.clone(), DriverStream { socket, was_full: false })
+        let socket =
+            Arc::new(Self { stream: Mutex::new(Some(stream)), readable: AtomicUsize::new(usize::MAX), ..Self::default() });
+        (socket.clone(), DriverStream { socket, was_full: false, short_read: Vec::new() })
+    }
+
+    /// Runs the driver of this socket, which reads a share of the replies at a time.
+    pub(super) async fn drive(&self, driver: impl Future<Output = ()>) {
+        // Without the budget of the task, so that it sends all requests that wait, however seldom a busy runtime polls it.
+        let (mut driver, mut share) = (pin!(tokio::task::unconstrained(driver)), READ_SHARE);
+        let turn = |context: &mut Context<'_>| {
+            self.readable.store(share, Ordering::Relaxed);
+            let polled = driver.as_mut().poll(context);
+            // A large value must not wait for all other tasks once for each share.
+            share = if self.readable.load(Ordering::Relaxed) == 0 { share.saturating_mul(2) } else { READ_SHARE };
+            polled
+        };
+        std::future::poll_fn(turn).await;
     }
 
     /// Records a request that is about to be sent.
@@ -149,8 +172,20 @@ impl Drop for DriverStream {
 
 impl AsyncRead for DriverStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let socket = &self.socket;
-        let read = ready!(socket.poll(|stream| stream.poll_read(context, buffer)));
+        let Self { socket, short_read, .. } = self.get_mut();
+        let (readable, room) = (socket.readable.load(Ordering::Relaxed), buffer.remaining());
+        if readable == 0 {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let read = if readable < room && readable <= READ_SHARE {
+            short_read.resize(READ_SHARE, 0);
+            let mut part = ReadBuf::new(short_read.get_mut(..readable).unwrap_or_default());
+            ready!(socket.poll(|stream| stream.poll_read(context, &mut part))).map(|()| buffer.put_slice(part.filled()))
+        } else {
+            ready!(socket.poll(|stream| stream.poll_read(context, buffer)))
+        };
+        socket.readable.store(readable.saturating_sub(room - buffer.remaining()), Ordering::Relaxed);
         match &read {
             Ok(()) => {
                 socket.waits.store(false, Ordering::Relaxed);

@@ -23,6 +23,7 @@ use crate::store::{
 
 mod browse;
 mod delete_matching;
+mod fill;
 pub(super) mod tracking;
 
 impl EntryStore for RedisStore {
@@ -133,17 +134,7 @@ impl EntryStore for RedisStore {
     }
 
     fn fill<'a>(&'a self, fills: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
-        async move {
-            let publish = self.waiter().publish;
-            let requests = fills.iter().map(|fill| Request::Entry(EntryScript::Fill(fill, publish)));
-            let replies = self.executor.call_all(requests).await;
-            let filled = |(fill, reply): (&FillRequest, Result<Value, RequestError>)| {
-                let filled = reply.and_then(|reply| integer(&reply));
-                filled.map(|filled| filled != 0).map_err(|fault| self.error(fault, &fill.entry.key))
-            };
-            fills.iter().zip(replies).map(filled).collect()
-        }
-        .boxed()
+        self.fill_all(fills).boxed()
     }
 
     fn prolong<'a>(&'a self, renewal: ClaimRenewal<'a>) -> Reply<'a, bool> {

@@ -2,10 +2,11 @@
 -- server's clock or 0, 30 claim or zeros, 42 length and checksum of the payload. Expiry and claim are changed in place; the time to
 -- live stays. From version 3 on, tags follow, and their total size comes before them. In version 4 it can be 0.
 
-local NOBODY = string.rep('\0', 8)
+local NOBODY = '\0\0\0\0\0\0\0\0'
 
+-- The offsets are text, because the server formats a number anew in each call.
 local function header(key)
-  return redis.call('GETRANGE', key, 0, 49)
+  return redis.call('GETRANGE', key, '0', '49')
 end
 
 local function is_claimable(head)
@@ -43,7 +44,7 @@ local function identity(head)
 end
 
 local function set_expiry_and_claim(key, expires, claim)
-  redis.call('SETRANGE', key, 22, struct.pack('<I8', expires) .. claim)
+  redis.call('SETRANGE', key, '22', struct.pack('<I8', expires) .. claim)
 end
 
 -- Makes the key last for at least this many ms, unless it has no expiry.

@@ -21,6 +21,8 @@ pub(crate) enum EntryScript<'a> {
     Claim(&'a str, &'a ClaimRequest, Option<usize>),
     /// See `entry_fill.lua`.
     Fill(&'a FillRequest, &'static str),
+    /// See `entry_fill_many.lua`. Each value has a claim.
+    FillMany(&'a [FillRequest], &'static str),
     /// See `entry_renew.lua`.
     Renew(ClaimRenewal<'a>),
     /// See `entry_abandon.lua`.
@@ -53,6 +55,7 @@ impl<'a> EntryScript<'a> {
             Self::Replace(entry, ..) => &entry.key,
             Self::Tag(tag) => &tag.key,
             Self::Fill(fill, _) => &fill.entry.key,
+            Self::FillMany(fills, _) => fills.first().map_or("", |fill| &fill.entry.key),
             Self::Renew(renewal) => renewal.key,
             Self::Abandon(release, _) => release.key,
         }
@@ -62,6 +65,7 @@ impl<'a> EntryScript<'a> {
         match self {
             Self::Claim(..) => &super::ENTRY_CLAIM,
             Self::Fill(..) => &super::ENTRY_FILL,
+            Self::FillMany(..) => &super::ENTRY_FILL_MANY,
             Self::Renew(_) => &super::ENTRY_RENEW,
             Self::Abandon(..) => &super::ENTRY_ABANDON,
             Self::Delete(..) => &super::ENTRY_DELETE,
@@ -77,6 +81,7 @@ impl<'a> EntryScript<'a> {
     pub(crate) fn command(self) -> Cmd {
         let payload = match self {
             Self::Fill(fill, _) => fill.entry.bytes.len(),
+            Self::FillMany(fills, publish) => return fill_many(fills, publish),
             Self::Replace(entry, seen, _) => entry.bytes.len() + seen.map_or(0, Bytes::len),
             _ => 0,
         };
@@ -96,9 +101,17 @@ impl<'a> EntryScript<'a> {
             Self::Fill(FillRequest { entry, replaces, due, kept }, publish) => {
                 let claim = replaces.claim().map(Claim::to_bytes);
                 command.arg(claim.as_ref().map_or(&[][..], |claim| &claim[..])).arg(&entry.bytes[..]);
-                time_or_none(&mut command, *due);
-                time_or_none(&mut command, *kept);
-                command.arg(publish).arg(if matches!(replaces, WriteCondition::ClaimedOrNothing(_)) { "late" } else { "" });
+                command.arg(publish);
+                let is_late = matches!(replaces, WriteCondition::ClaimedOrNothing(_));
+                if kept.is_some() || due.is_some() || is_late {
+                    time_or_none(&mut command, *kept);
+                }
+                if due.is_some() || is_late {
+                    time_or_none(&mut command, *due);
+                }
+                if is_late {
+                    command.arg("late");
+                }
             }
             Self::Renew(ClaimRenewal { claim, lease, serves, .. }) => {
                 command.arg(&claim.to_bytes()).arg(lease.millis());
@@ -118,7 +131,7 @@ impl<'a> EntryScript<'a> {
                 let identity = EntryHeader::identity(seen);
                 command.arg(identity.as_ref().map_or(&[][..], |identity| &identity[..])).arg(publish);
             }
-            Self::Ttl(_) => {}
+            Self::Ttl(_) | Self::FillMany(..) => {}
             Self::Increment(_, by, expire) => {
                 command.arg(by);
                 time_or_none(&mut command, expire);
@@ -140,6 +153,28 @@ impl<'a> EntryScript<'a> {
         }
         command
     }
+}
+
+fn fill_many(fills: &[FillRequest], publish: &str) -> Cmd {
+    let bytes: usize = fills.iter().map(|fill| fill.entry.key.len() + fill.entry.bytes.len() + 32).sum();
+    let mut command = Cmd::with_capacity(4 + 5 * fills.len(), 64 + bytes);
+    command.arg("EVALSHA").arg(super::ENTRY_FILL_MANY.digest()).arg(fills.len());
+    for fill in fills {
+        command.arg(&fill.entry.key);
+    }
+    for fill in fills {
+        command.arg(&fill.entry.bytes[..]);
+    }
+    command.arg(publish);
+    let terms = fills.iter().map(|fill| (fill.replaces.claim(), fill.kept, fill.due));
+    let are_alike = terms.clone().zip(terms.clone().skip(1)).all(|(one, next)| one == next);
+    for (claim, kept, due) in terms.take(if are_alike { 1 } else { fills.len() }) {
+        // No entry has a claim of this length.
+        command.arg(claim.map(Claim::to_bytes).as_ref().map_or(&b"no claim at all"[..], |claim| &claim[..]));
+        time_or_none(&mut command, kept);
+        time_or_none(&mut command, due);
+    }
+    command
 }
 
 /// The placeholder with this claim; no bytes without one.

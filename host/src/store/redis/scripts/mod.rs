@@ -66,7 +66,8 @@ script!(SHARED_BREAK, "shared_break.lua" after "clock.lua" "fence.lua" "queue.lu
 script!(FIND_WRONG_TYPE, "find_wrong_type.lua", 6, true);
 
 script!(ENTRY_CLAIM, "entry_claim.lua" after "clock.lua" "entry.lua", 1, true);
-script!(ENTRY_FILL, "entry_fill.lua" after "clock.lua" "entry.lua", 1, true);
+script!(ENTRY_FILL, "entry_fill.lua" after "entry_fill_fast.lua" "clock.lua" "entry.lua", 1, true);
+script!(ENTRY_FILL_MANY, "entry_fill_many.lua" after "clock.lua" "entry.lua", 1, true);
 script!(ENTRY_RENEW, "entry_renew.lua" after "clock.lua" "entry.lua", 1, true);
 script!(ENTRY_ABANDON, "entry_abandon.lua" after "clock.lua" "entry.lua", 1, true);
 script!(ENTRY_DELETE, "entry_delete.lua" after "entry.lua", 1, false);

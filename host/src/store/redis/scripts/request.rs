@@ -11,6 +11,7 @@ use crate::clock::Millis;
 use crate::names::{LockKeys, LockMode};
 use crate::store::browse::HEAD;
 use crate::store::locks::FENCE_RETENTION;
+use crate::store::redis::connection::backlog::Lane;
 use crate::store::redis::connection::request_error::BAD_FENCE;
 use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, Release, Token, WriteCondition};
 
@@ -167,8 +168,21 @@ impl<'a> Request<'a> {
         match self {
             Self::Get(_) | Self::Head(_) | Self::Start(..) | Self::Length(_) | Self::Set(..) | Self::SetNew(..) => true,
             Self::Entry(EntryScript::Fill(fill, _)) => fill.replaces.claim().is_none(),
-            Self::Entry(script) => !matches!(script, EntryScript::Renew(_) | EntryScript::Abandon(..)),
+            Self::Entry(script) => {
+                !matches!(script, EntryScript::FillMany(..) | EntryScript::Renew(_) | EntryScript::Abandon(..))
+            }
             _ => false,
+        }
+    }
+
+    /// Where it waits while many others are on their way. Requests for locks do not.
+    pub(crate) fn lane(&self) -> Option<Lane> {
+        match self {
+            // Each computation with tags reads them twice while it has its claim.
+            Self::Entry(EntryScript::Tag(_)) => Some(Lane::Claims),
+            _ if self.is_refusable() => Some(Lane::Calls),
+            Self::Entry(_) => Some(Lane::Claims),
+            _ => None,
         }
     }
 

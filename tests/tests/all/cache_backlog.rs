@@ -1,0 +1,60 @@
+//! The backlog of a process is no outage of its store.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use bellwether::store::{self, StoreOptions};
+use bellwether::{Cache, Caches};
+use bellwether_tests::{Cluster, Server};
+use futures_util::future::try_join_all;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
+
+const MISSES: usize = 20_000;
+
+/// Ends a test that hangs.
+const LIMIT: Duration = Duration::from_mins(3);
+
+async fn open(url: &str) -> Result<Cache> {
+    Ok(Caches::new(store::open(url, &StoreOptions::default()).await?).open("pages", None)?)
+}
+
+async fn miss(cache: Cache, number: usize) -> Result<String, bellwether::Error> {
+    cache.get_or_insert_with(number.to_string(), || async { format!("page {number} ").repeat(100) }).await
+}
+
+async fn stored(cache: &Cache) -> Result<usize> {
+    let (keys, mut stored): (Vec<_>, _) = ((0..MISSES).map(|number| number.to_string()).collect(), 0);
+    for keys in keys.chunks(1_000) {
+        stored += cache.get_many::<String, _>(keys).await?.iter().flatten().count();
+    }
+    Ok(stored)
+}
+
+async fn miss_in_tasks(cache: &Cache) -> Result<()> {
+    let tasks: JoinSet<_> = (0..MISSES).map(|number| miss(cache.clone(), number)).collect();
+    timeout(LIMIT, tasks.join_all()).await?.into_iter().try_for_each(|value| value.map(drop))?;
+    assert_eq!(stored(cache).await?, MISSES);
+    Ok(())
+}
+
+#[tokio::test]
+async fn backlog_of_tasks_on_one_thread_is_stored() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    miss_in_tasks(&open(&server.url()).await?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backlog_with_tags_is_stored_on_a_cluster() -> Result<()> {
+    let cluster = spawn_blocking(Cluster::start).await??;
+    miss_in_tasks(&open(&cluster.url()).await?.with_tags(["all"])?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backlog_of_one_task_is_stored() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let cache = open(&server.url()).await?;
+    timeout(LIMIT, try_join_all((0..MISSES).map(|number| miss(cache.clone(), number)))).await??;
+    assert_eq!(stored(&cache).await?, MISSES);
+    Ok(())
+}

@@ -1,0 +1,167 @@
+//! Many missing entries are computed in one batch, each once among all processes.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Result;
+use bellwether::cache::{Found, Herd, Ttl, Vacancy};
+use bellwether::names::Prefix;
+use bellwether::store::{self, StoreOptions};
+use bellwether::{Cache, Caches};
+use bellwether_tests::commands::Counting;
+use bellwether_tests::{Cluster, Server};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
+
+const TENANTS: [&str; 2] = ["one:", "other:"];
+const KEYS: usize = 60;
+
+/// Ends a test that hangs.
+const LIMIT: Duration = Duration::from_mins(1);
+
+/// Caches with connections of their own, like those of another process.
+async fn process(url: &str) -> Result<Caches> {
+    Ok(Caches::new(store::open(url, &StoreOptions::default()).await?))
+}
+
+/// Counts how often each value is computed.
+#[derive(Clone, Default)]
+struct Source(Arc<Mutex<BTreeMap<String, u32>>>);
+
+impl Source {
+    async fn load(&self, tenant: &str, keys: Vec<String>) -> Vec<String> {
+        let values: Vec<_> = keys.iter().map(|key| format!("{tenant}{key}")).collect();
+        for value in &values {
+            *self.0.lock().unwrap().entry(value.clone()).or_default() += 1;
+        }
+        sleep(Duration::from_millis(2)).await;
+        values
+    }
+
+    /// Gets the entries in one batch, or every fourth caller one by one.
+    async fn get(self, cache: Cache, tenant: &str, caller: usize, keys: Vec<String>) -> Result<()> {
+        let mut values = Vec::new();
+        if caller % 4 == 3 {
+            for key in &keys {
+                values
+                    .push(cache.get_or_insert_with(key, || async { self.load(tenant, vec![key.clone()]).await.concat() }).await?);
+            }
+        } else {
+            values = cache.get_or_insert_many_with(keys.clone(), |missing| self.load(tenant, missing)).await?;
+        }
+        assert_eq!(values, keys.iter().map(|key| format!("{tenant}{key}")).collect::<Vec<_>>());
+        Ok(())
+    }
+}
+
+async fn overlap(url: &str) -> Result<()> {
+    let processes = [process(url).await?, process(url).await?, process(url).await?];
+    for round in 0..30 {
+        let (source, mut callers) = (Source::default(), JoinSet::new());
+        for (caller, caches) in processes.iter().cycle().take(12).enumerate() {
+            // Each caller has another order, and some have keys twice.
+            let keys: Vec<_> = (0..40).map(|n| format!("{round}-{}", (caller * 17 + n * (caller + round + 1)) % KEYS)).collect();
+            for tenant in TENANTS {
+                let cache = caches.with_prefix(Prefix::new(tenant)?).open("pages", None)?;
+                callers.spawn(source.clone().get(cache, tenant, caller, keys.clone()));
+            }
+        }
+        timeout(LIMIT, callers.join_all()).await?.into_iter().collect::<Result<()>>()?;
+        let computed = source.0.lock().unwrap();
+        assert!(computed.values().all(|times| *times == 1), "{computed:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_that_overlap_compute_each_entry_once_on_a_server() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    overlap(&server.url()).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_that_overlap_compute_each_entry_once_on_a_cluster() -> Result<()> {
+    let cluster = spawn_blocking(Cluster::start).await??;
+    overlap(&cluster.url()).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_stores_the_other_entries_beside_a_key_of_another_program() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let (cache, source) = (process(&server.url()).await?.open("pages", None)?, Source::default());
+    server.command::<u32>(&["RPUSH", &cache.entry_key("b").await?, "item"])?;
+    for _ in 0..2 {
+        source.clone().get(cache.clone(), "", 0, ["a", "b", "c"].map(String::from).into()).await?;
+    }
+    assert_eq!(source.0.lock().unwrap().values().copied().collect::<Vec<_>>(), [1, 2, 1]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_keeps_its_claims_beyond_their_lease_and_respects_a_delete() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let herd = Herd { herd_timeout: LIMIT, extend_timeout: Duration::from_secs(2) };
+    let cache = process(&server.url()).await?.cache("pages").herd(herd).open()?;
+    let found = cache.lookup_many::<u8, _>(["a", "b", "c"], LIMIT).await?;
+    sleep(herd.extend_timeout * 3 / 2).await;
+    server.command::<u32>(&["DEL", &cache.entry_key("b").await?])?;
+    let fills = found.into_iter().filter_map(|found| if let Found::Vacant(vacancy) = found { Some((vacancy, 1)) } else { None });
+    assert_eq!(Vacancy::fill_many(fills, None).await, [Ok(true), Ok(false), Ok(true)]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn missing_entry_costs_one_script_alone_and_shares_one_in_a_batch() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let cache = process(&server.url()).await?.open("pages", None)?;
+    cache.get_or_insert_with("loads the script", || async { 1 }).await?;
+    cache.get_or_insert_many_with(["loads", "the other"], |_| async { vec![1, 2] }).await?;
+    let mut counting = Counting::on(&server)?;
+    cache.get_or_insert_with("alone", || async { 1 }).await?;
+    cache.get_or_insert_many_with((0..640).map(|n| n.to_string()), |missing| async move { vec![1; missing.len()] }).await?;
+    let commands = counting.so_far()?;
+    assert_eq!((commands.of("get"), commands.of("evalsha")), (1 + 640, 1 + 640 / 32), "{commands}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_gives_each_entry_its_own_expiry() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let (caches, hour) = (process(&server.url()).await?, Duration::from_hours(1));
+    let (herd, keys) = (Herd { herd_timeout: hour, extend_timeout: hour }, (0..100).map(|n| n.to_string()).collect::<Vec<_>>());
+    let brief = caches.cache("pages").herd(herd).expire(Duration::from_millis(1)).open()?;
+    brief.get_or_insert_many_with(&keys, |missing| async move { vec![1; missing.len()] }).await?;
+    sleep(Duration::from_millis(20)).await;
+    let spread = caches.cache("pages").herd(herd).expire(hour).expiry_jitter(50).open()?;
+    for value in [2, 3] {
+        assert_eq!(spread.get_or_insert_many_with(&keys, |stale| async move { vec![value; stale.len()] }).await?, [2; 100]);
+    }
+    let mut times = Vec::new();
+    for key in &keys {
+        let Ttl::Remaining(left) = spread.ttl(key).await? else { anyhow::bail!("{key} has no expiry") };
+        times.push(left);
+    }
+    times.sort();
+    assert!(times[0] > hour * 14 / 10 && times[99] <= 2 * hour && times[99] > times[0] + hour / 4, "{times:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_fill_concerns_each_entry_alone_and_wakes_its_waiters() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let cache = process(&server.url()).await?.open("pages", None)?;
+    let found = cache.lookup_many::<u8, _>(["a", "b", "c"], LIMIT).await?;
+    let store = store::open(&server.url(), &StoreOptions::default()).await?;
+    let (last, foreign) = (cache.entry_key("c").await?, cache.entry_key("b").await?);
+    let first = cache.entry_key("a").await?;
+    let mut watches = [store.watch_entry(&first).await?, store.watch_entry(&last).await?];
+    server.command::<u32>(&["DEL", &foreign])?;
+    server.command::<u32>(&["RPUSH", &foreign, "item"])?;
+    let fills = found.into_iter().filter_map(|found| if let Found::Vacant(vacancy) = found { Some((vacancy, 1)) } else { None });
+    assert!(matches!(Vacancy::fill_many(fills, None).await[..], [Ok(true), Err(_), Ok(true)]));
+    for watch in &mut watches {
+        timeout(LIMIT, watch.next()).await?;
+    }
+    Ok(())
+}
