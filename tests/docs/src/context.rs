@@ -23,6 +23,10 @@ pub(crate) async fn fetch_price(_article: &str) -> io::Result<Price> {
     Ok(120)
 }
 
+pub(crate) async fn fetch_prices(articles: Vec<&str>) -> io::Result<Vec<Price>> {
+    Ok(vec![120; articles.len()])
+}
+
 pub(crate) async fn fetch_token() -> Result<String, CloudError> {
     Ok(String::new())
 }

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bellwether::cache::{Cache, Caches, StageChoice};
+use bellwether::stage::Compressor as _;
+use bellwether::stage::builtin::ZlibStage;
 use bellwether::store::{self, StoreOptions};
+use bytes::Bytes;
 use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 
@@ -17,14 +20,21 @@ use crate::measure::{Figure, in_turn_async, median, micros};
 use crate::pinned;
 use crate::report::Report;
 
-/// The number of calls in a round of one task, and of each of many tasks.
-const CALLS: (usize, usize) = (1_000, 100);
+/// How often the two sides take turns in a round. Short turns give both the same conditions on a machine whose speed varies.
+const TURNS: usize = 10;
+
+/// The number of calls in a turn of one task, and of each of many tasks.
+const CALLS: (usize, usize) = (100, 40);
 
 /// What is measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Call {
     Hit,
     Miss,
+    /// The raw commands of a miss with zlib between them, and maybe a third one that claims the entry.
+    MissFloor {
+        claims: bool,
+    },
 }
 
 struct Case {
@@ -36,13 +46,21 @@ struct Case {
     goal: &'static str,
 }
 
-const CASES: [Case; 7] = [
+const CASES: [Case; 9] = [
     Case { name: "cache-compute-hit", call: Call::Hit, tasks: 1, compressor: None, goal: "≤ 1.25 ×" },
     Case { name: "cache-compute-hit-64", call: Call::Hit, tasks: TASKS, compressor: None, goal: "≤ 3 ×" },
     Case { name: "cache-compute-hit-64-lz4", call: Call::Hit, tasks: TASKS, compressor: Some("lz4"), goal: "≤ 1.5 ×" },
     Case { name: "cache-compute-hit-64-none", call: Call::Hit, tasks: TASKS, compressor: Some("none"), goal: "report" },
     Case { name: "cache-compute-miss", call: Call::Miss, tasks: 1, compressor: None, goal: "≤ 2 ×" },
+    Case { name: "cache-compute-miss-floor", call: Call::MissFloor { claims: true }, tasks: 1, compressor: None, goal: "report" },
     Case { name: "cache-compute-miss-64", call: Call::Miss, tasks: TASKS, compressor: None, goal: "≤ 3.5 ×" },
+    Case {
+        name: "cache-compute-miss-64-floor",
+        call: Call::MissFloor { claims: false },
+        tasks: TASKS,
+        compressor: None,
+        goal: "report",
+    },
     Case { name: "cache-compute-miss-64-none", call: Call::Miss, tasks: TASKS, compressor: Some("none"), goal: "report" },
 ];
 
@@ -79,22 +97,21 @@ async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure
     let _: () = raw.set(&raw_prefix, &text).await?;
     let sides = Arc::new(Sides { call: case.call, cache, raw, raw_prefix, text, misses: AtomicU64::new(0) });
     let figure = if case.tasks == 1 {
-        let times = in_turn_async(rounds, CALLS.0, async || sides.ours().await, async || sides.raw().await).await?;
-        Figure::of_times(case.name, times, rounds * CALLS.0)
+        let times = in_turn_async(TURNS * rounds, CALLS.0, async || sides.ours().await, async || sides.raw().await).await?;
+        Figure::of_times(case.name, times, TURNS * rounds * CALLS.0)
     } else {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        for _ in 0..3 * rounds {
+        for _ in 0..TURNS * rounds {
             let (one, other) = (sides.clone(), sides.clone());
             ours.push(pinned::by_tasks(case.tasks, CALLS.1, move |_, _| one.clone().ours_shared()).await?);
             theirs.push(pinned::by_tasks(case.tasks, CALLS.1, move |_, _| other.clone().raw_shared()).await?);
         }
         let calls = u32::try_from(case.tasks * CALLS.1)?;
         let each = |times: &mut Vec<Duration>| micros(median(times)) / f64::from(calls);
-        Figure::new(case.name, "µs", (each(&mut ours), each(&mut theirs)), 3 * rounds * case.tasks * CALLS.1)
+        Figure::new(case.name, "µs", (each(&mut ours), each(&mut theirs)), TURNS * rounds * case.tasks * CALLS.1)
     };
     if case.call == Call::Miss {
-        let last = sides.cache.get::<String>("0").await?;
-        ensure!(last.is_some(), "a computed value was not stored");
+        ensure!(sides.cache.exists("0").await?, "a computed value was not stored");
     }
     sides.cache.clear().await?;
     let against = if case.call == Call::Hit { "raw GET of the text, p50" } else { "raw GET and SET of the text, p50" };
@@ -117,19 +134,28 @@ impl Sides {
         let value = match self.call {
             Call::Hit => self.cache.get_or_insert_with("hit", compute).await?,
             Call::Miss => self.cache.get_or_insert_with(self.new_number().to_string(), compute).await?,
+            Call::MissFloor { .. } => return self.raw_miss(self.call).await,
         };
         ensure!(value.len() == self.text.len(), "the value has changed");
         Ok(())
     }
 
     async fn raw(&self) -> anyhow::Result<()> {
-        let mut raw = self.raw.clone();
-        if self.call == Call::Hit {
-            return raw.get::<_, Option<String>>(&self.raw_prefix).await?.context("the entry is missing").map(drop);
+        if self.call != Call::Hit {
+            return self.raw_miss(Call::Miss).await;
         }
-        let key = format!("{}{}", self.raw_prefix, self.new_number());
+        self.raw.clone().get::<_, Option<String>>(&self.raw_prefix).await?.context("the entry is missing").map(drop)
+    }
+
+    async fn raw_miss(&self, call: Call) -> anyhow::Result<()> {
+        let (mut raw, key) = (self.raw.clone(), format!("{}{}", self.raw_prefix, self.new_number()));
         ensure!(raw.get::<_, Option<String>>(&key).await?.is_none(), "the entry exists");
-        Ok(raw.set(&key, self.text.clone()).await?)
+        if call == (Call::MissFloor { claims: true }) {
+            redis::cmd("SET").arg(&key).arg("claim").arg("PX").arg(10_000).arg("NX").exec_async(&mut raw).await?;
+        }
+        let text = Bytes::from(self.text.clone());
+        let stored = if call == Call::Miss { text } else { ZlibStage.compress_always(text).await? };
+        Ok(raw.set(&key, &stored[..]).await?)
     }
 
     async fn ours_shared(self: Arc<Self>) -> anyhow::Result<()> {
