@@ -1,6 +1,6 @@
 //! `lock-quorum`: a lock that a majority of replicas has confirmed, compared with raw commands that also ask the replicas.
 //! `lock-quorum-raw`: those, compared with raw commands to the primary alone. Each is measured on an idle cluster, and on one with
-//! writers that load all primaries.
+//! writers that load all primaries. `lock-quorum-commands`: a raw client with the commands that our promises need.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -24,13 +24,17 @@ const ATTEMPTS: usize = 10_000;
 /// The number of concurrent writers on the loaded cluster.
 const WRITERS: &str = "50";
 
+const ASKING: &str = "raw commands that ask the replicas, p50";
+
 /// A case, the same case with raw commands, and whether writers load the cluster.
 const CASES: [(&str, &str, bool); 2] =
     [("lock-quorum", "lock-quorum-raw", false), ("lock-quorum-loaded", "lock-quorum-raw-loaded", true)];
 
 /// Measures the selected cases.
 pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
-    let cases = CASES.map(|(case, bare, loaded)| (case, report.wants(case) || report.wants(&failed(case)), bare, loaded));
+    let cases = CASES.map(|(case, bare, loaded)| {
+        (case, ["", "-failed", "-commands"].iter().any(|end| report.wants(&format!("{case}{end}"))), bare, loaded)
+    });
     if cases.iter().all(|(_, wanted, bare, _)| !wanted && !report.wants(bare)) {
         return Ok(());
     }
@@ -48,10 +52,12 @@ pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
         }
         let writers = if loaded { Some(writers(&cluster).await?) } else { None };
         let mut tried = Tried::default();
-        let (mut confirmed, mut theirs) = (Vec::new(), Vec::new());
+        let (mut confirmed, mut theirs, mut commands) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..ATTEMPTS / TURN {
             if wanted {
                 tried.attempt(&lock).await?;
+                let keys = [key, "{bench-quorum}fence", "{bench-quorum}queue"];
+                commands.extend(each(TURN, async || raw.unchecked_cycle(keys, &replicas).await).await?);
             }
             confirmed.extend(each(TURN, async || raw.confirmed_cycle(key, &replicas).await).await?);
             if wants_bare {
@@ -66,13 +72,12 @@ pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
         }
         if wanted {
             tried.print(case, reference, report)?;
+            let figure =
+                Figure::new(format!("{case}-commands"), "µs", (micros(median(&mut commands)), reference), commands.len());
+            report.print(&figure.against(ASKING).goal("report"))?;
         }
     }
     Ok(())
-}
-
-fn failed(case: &str) -> String {
-    format!("{case}-failed")
 }
 
 /// Attempts to acquire a lock without competition.
@@ -100,10 +105,10 @@ impl Tried {
     fn print(mut self, case: &str, reference: f64, report: &mut Report) -> anyhow::Result<()> {
         let attempts = self.times.len() + self.failed;
         let figure = Figure::new(case, "µs", (micros(median(&mut self.times)), reference), self.times.len());
-        report.print(&figure.against("raw commands that ask the replicas, p50").goal("≤ 1.2 ×"))?;
+        report.print(&figure.against(ASKING).goal("≤ 1.2 ×"))?;
         #[allow(clippy::cast_precision_loss, reason = "a count of attempts")]
         let counts = (self.failed as f64, attempts as f64);
-        report.print(&Figure::new(failed(case), "attempts", counts, attempts).against("all attempts").goal("0"))
+        report.print(&Figure::new(format!("{case}-failed"), "attempts", counts, attempts).against("all attempts").goal("0"))
     }
 }
 

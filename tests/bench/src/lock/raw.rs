@@ -13,6 +13,14 @@ const COMPARE_AND_DELETE: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then 
 /// The least that a lock with fences can do: it needs the server's clock, in the same step.
 const SET_AND_TIME: &str = "return redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) and redis.call('TIME')";
 
+/// The commands of our scripts without their checks: a lock, a fence that outlives it, a look at the queue, a note of the release.
+const COMMANDS_OF_OURS: [&str; 2] = [
+    "redis.call('GET', KEYS[2]) redis.call('TIME') redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) \
+     redis.call('SET', KEYS[2], ARGV[1], 'PX', ARGV[2]) return 1",
+    "redis.call('MGET', KEYS[1], KEYS[2]) redis.call('EXISTS', KEYS[3]) redis.call('DEL', KEYS[1]) \
+     redis.call('SET', KEYS[2], ARGV[1], 'PX', '300000') return 1",
+];
+
 /// The name of the reference in figures.
 pub(super) const NAME: &str = "SET NX PX + compare-and-delete, p50";
 
@@ -24,6 +32,7 @@ pub(super) struct RawLocks {
 
 static DELETE: LazyLock<Script> = LazyLock::new(|| Script::new(COMPARE_AND_DELETE));
 static FENCED: LazyLock<Script> = LazyLock::new(|| Script::new(SET_AND_TIME));
+static UNCHECKED: LazyLock<[Script; 2]> = LazyLock::new(|| COMMANDS_OF_OURS.map(Script::new));
 
 impl RawLocks {
     /// Opens a connection to the server that owns the keys.
@@ -55,6 +64,21 @@ impl RawLocks {
         });
         try_join_all(asked).await?;
         self.release(key, token).await
+    }
+
+    /// Like [`Self::confirmed_cycle`], with the commands that our promises need on the primary and on the replicas. The keys are
+    /// those of the lock, its fence and its queue.
+    pub(super) async fn unchecked_cycle(&mut self, keys: [&str; 3], replicas: &[MultiplexedConnection]) -> anyhow::Result<()> {
+        let (token, [acquire, release]) = (new_token(), &*UNCHECKED);
+        acquire.key(&keys[..2]).arg(token).arg(lease()?).invoke_async::<()>(&mut self.connection).await?;
+        let asked = replicas.iter().map(async |replica| {
+            let (mut replica, mut question) = (replica.clone(), redis::pipe());
+            question.get(keys[0]).pttl(keys[0]);
+            while question.query_async::<(Option<u64>, i64)>(&mut replica).await?.0 != Some(token) {}
+            anyhow::Ok(())
+        });
+        try_join_all(asked).await?;
+        Ok(release.key(&keys[..]).arg(token).invoke_async(&mut self.connection).await?)
     }
 
     async fn take(&mut self, key: &str) -> anyhow::Result<u64> {
