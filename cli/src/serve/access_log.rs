@@ -1,5 +1,6 @@
 //! A line for each request, and the trace by which its log entries can be found.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -8,24 +9,22 @@ use std::task::{Context, Poll, ready};
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
-use http::{HeaderValue, Request};
+use http::{HeaderName, HeaderValue, Request};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 
 /// The request's `traceparent`. If it has none, it gets one, by which its log entries and those of further services can be found.
-pub(super) fn trace<B>(request: &mut Request<B>) -> String {
-    const NAME: &str = "traceparent";
-    if let Some(given) = request.headers().get(NAME).and_then(|given| given.to_str().ok()) {
-        return given.to_owned();
+pub(super) fn trace<B>(request: &mut Request<B>) -> HeaderValue {
+    const NAME: HeaderName = HeaderName::from_static("traceparent");
+    if let Some(given) = request.headers().get(NAME).filter(|given| given.to_str().is_ok()) {
+        return given.clone();
     }
-    let (Ok(high), Ok(low), Ok(parent)) = (getrandom::u64(), getrandom::u64(), getrandom::u64()) else { return "-".to_owned() };
-    // Only zero is not allowed.
-    let trace = format!("00-{high:016x}{:016x}-{:016x}-00", low | 1, parent | 1);
-    if let Ok(value) = HeaderValue::from_str(&trace) {
-        request.headers_mut().insert(NAME, value);
-    }
-    trace
+    // Each state has other keys, which come from the system once for each thread. Only zero is not allowed.
+    let random = RandomState::new();
+    let [high, low, parent] = [0, 1, 2].map(|part| random.hash_one(part) | 1);
+    let trace = HeaderValue::try_from(format!("00-{high:016x}{low:016x}-{parent:016x}-00"));
+    trace.inspect(|trace| drop(request.headers_mut().insert(NAME, trace.clone()))).unwrap_or(HeaderValue::from_static("-"))
 }
 
 /// The access log. A thread of its own writes it, and leaves lines out if nobody reads them: requests are answered all the same.
@@ -43,7 +42,7 @@ impl AccessLog {
     }
 
     /// The line of a request, which is printed when the response has ended.
-    pub(super) fn entry<B>(&self, client: SocketAddr, request: &Request<B>, trace: String) -> Entry {
+    pub(super) fn entry<B>(&self, client: SocketAddr, request: &Request<B>, trace: HeaderValue) -> Entry {
         let (method, uri, version) = (request.method(), request.uri(), request.version());
         let request = format!("\"{method} {uri} {version:?}\"");
         Entry { log: self.clone(), client, request, trace, status: 0, bytes: 0, began: Instant::now() }
@@ -55,7 +54,7 @@ pub(super) struct Entry {
     log: AccessLog,
     client: SocketAddr,
     request: String,
-    trace: String,
+    trace: HeaderValue,
     pub(super) status: u16,
     bytes: u64,
     began: Instant,
@@ -65,6 +64,7 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let Self { log, client, request, trace, status, bytes, began } = self;
         let (now, took) = (httpdate::fmt_http_date(SystemTime::now()), began.elapsed().as_secs_f64());
+        let trace = trace.to_str().unwrap_or_default();
         let line = format!("{client} [{now}] {request} {status} {bytes} {took:.6} {trace}\n");
         // Only a thread that has ended refuses lines.
         let _ = log.lines.write_all(line.as_bytes());

@@ -72,7 +72,8 @@ impl Server {
         let response = match self.apps.find(&request) {
             None => no_route(),
             Some(app) => match &app.cached {
-                None => app.guest.handle(request).await.map(|body| body.map_err(Into::into).boxed_unsync()),
+                // Boxed, because it is large, and each hit of a cache would copy it too.
+                None => Box::pin(app.guest.handle(request)).await.map(|body| body.map_err(Into::into).boxed_unsync()),
                 Some(cached) => match cached.clone().call(request).await {
                     Ok(response) => response.map(http_body_util::BodyExt::boxed_unsync),
                     Err(never) => match never {},

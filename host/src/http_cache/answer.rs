@@ -13,7 +13,7 @@ pub(super) fn answer(method: &Method, request: &HeaderMap, stored: StoredRespons
     let StoredResponse { head, mut body } = stored;
     let age = head.age(now) / 1000;
     let (mut status, mut headers) = (head.status, head.headers);
-    set(&mut headers, AGE, &age.to_string());
+    set(&mut headers, AGE, age);
     if status == StatusCode::OK && is_unmodified(request, &headers) {
         without_body(&mut headers);
         return response(StatusCode::NOT_MODIFIED, headers, Bytes::new());
@@ -24,19 +24,19 @@ pub(super) fn answer(method: &Method, request: &HeaderMap, stored: StoredRespons
             Part::Whole => {}
             Part::Bytes(begin, end) => {
                 status = StatusCode::PARTIAL_CONTENT;
-                set(&mut headers, CONTENT_RANGE, &format!("bytes {begin}-{}/{size}", end.saturating_sub(1)));
+                set(&mut headers, CONTENT_RANGE, format!("bytes {begin}-{}/{size}", end.saturating_sub(1)));
                 body = body.slice(begin..end);
             }
             Part::Nothing => {
                 status = StatusCode::RANGE_NOT_SATISFIABLE;
                 without_body(&mut headers);
-                set(&mut headers, CONTENT_RANGE, &format!("bytes */{size}"));
+                set(&mut headers, CONTENT_RANGE, format!("bytes */{size}"));
                 body = Bytes::new();
             }
         }
     }
     if status != StatusCode::NO_CONTENT {
-        set(&mut headers, CONTENT_LENGTH, &body.len().to_string());
+        set(&mut headers, CONTENT_LENGTH, body.len());
     }
     response(status, headers, if method == Method::HEAD { Bytes::new() } else { body })
 }
@@ -48,8 +48,8 @@ fn response(status: StatusCode, headers: HeaderMap, body: Bytes) -> Response<Byt
     response
 }
 
-fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) {
-    if let Ok(value) = HeaderValue::from_str(value) {
+fn set(headers: &mut HeaderMap, name: HeaderName, value: impl TryInto<HeaderValue>) {
+    if let Ok(value) = value.try_into() {
         // Fails only for a head with 32,768 headers.
         let _ = headers.try_insert(name, value);
     }

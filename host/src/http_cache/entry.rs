@@ -63,7 +63,9 @@ fn read(bytes: &Bytes) -> Option<Entry> {
             let [received, initial_age, retry_at] = [items.number()?, items.number()?, items.number()?];
             let lines = items.array()? / 2;
             // Each line takes at least two bytes, so a wrong number cannot reserve more than the entry has.
-            let mut headers = HeaderMap::with_capacity(usize::try_from(lines).ok()?.min(bytes.len() / 2).min(64));
+            let lines_to_reserve = usize::try_from(lines).ok()?.min(bytes.len() / 2).min(64);
+            // An answer adds `Age`, `Content-Length` and `Cache-Status`.
+            let mut headers = HeaderMap::with_capacity(lines_to_reserve + 3);
             for _ in 0..lines {
                 let name = HeaderName::from_bytes(&items.string()?).ok()?;
                 headers.try_append(name, HeaderValue::from_maybe_shared(items.string()?).ok()?).ok()?;

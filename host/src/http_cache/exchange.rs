@@ -54,7 +54,7 @@ const INVALIDATION_ATTEMPTS: u32 = 60;
 type Cached<B> = Response<HttpCacheBody<B>>;
 
 impl<S> Exchange<S> {
-    /// Answers a request.
+    /// Answers a request. The futures that call the handler are boxed: they are large, and a hit would copy them too.
     pub(super) async fn run<A, B>(self, request: Request<A>) -> Result<Cached<B>, S::Error>
     where
         S: Service<Request<A>, Response = Response<B>> + Send + 'static,
@@ -74,15 +74,15 @@ impl<S> Exchange<S> {
         let plan = Plan::of(&parts, has_body, &directives);
         let bypass = |why| CacheStatus::forwarded(ForwardReason::Bypass, Some(why));
         let (key, shares) = match (plan, key(&parts.uri, &parts.headers)) {
-            (Plan::Bypass(why), _) => return self.forward(Request::from_parts(parts, body), bypass(why)).await,
-            (_, None) => return self.forward(Request::from_parts(parts, body), bypass("host")).await,
-            (Plan::Invalidate, Some(key)) => return self.change(Request::from_parts(parts, body), &key).await,
+            (Plan::Bypass(why), _) => return Box::pin(self.forward(Request::from_parts(parts, body), bypass(why))).await,
+            (_, None) => return Box::pin(self.forward(Request::from_parts(parts, body), bypass("host"))).await,
+            (Plan::Invalidate, Some(key)) => return Box::pin(self.change(Request::from_parts(parts, body), &key)).await,
             (Plan::Read, Some(key)) => (key, false),
             (Plan::Share, Some(key)) => (key, true),
         };
         // Without a runtime, nobody could wait for a response or store it.
         let Ok(runtime) = Handle::try_current() else {
-            return self.forward(Request::from_parts(parts, body), bypass("runtime")).await;
+            return Box::pin(self.forward(Request::from_parts(parts, body), bypass("runtime"))).await;
         };
         let place = Place::first(key, parts.headers.contains_key(AUTHORIZATION));
         match self.store.find(&parts, &directives, place, shares).await {
@@ -90,7 +90,7 @@ impl<S> Exchange<S> {
             Answer::Compute(computation) => {
                 let stale = computation.stale.as_ref().filter(|stale| self.store.serves_meanwhile(stale, &directives));
                 let Some(stale) = stale.cloned() else {
-                    return self.compute(parts, body, directives, *computation).await;
+                    return Box::pin(self.compute(parts, body, directives, *computation)).await;
                 };
                 let response = self.store.respond(&parts.method, &parts.headers, stale);
                 let longest = self.store.options.max_wait;
@@ -107,7 +107,7 @@ impl<S> Exchange<S> {
             }
             Answer::Forward { why, detail } => {
                 let detail = detail.or(directives.no_store.then_some("no-store"));
-                self.forward(Request::from_parts(parts, body), CacheStatus::forwarded(why, detail)).await
+                Box::pin(self.forward(Request::from_parts(parts, body), CacheStatus::forwarded(why, detail))).await
             }
         }
     }

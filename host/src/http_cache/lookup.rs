@@ -91,7 +91,7 @@ impl ResponseStore {
             let forward = |why, detail| Answer::Forward { why, detail };
             let value = match self.read(&place, shares, deadline).await {
                 Ok(Some(Found::Hit(value))) => value,
-                Ok(Some(Found::Vacant(vacancy))) => return self.begin(vacancy, place, miss).await,
+                Ok(Some(Found::Vacant(vacancy))) => return Box::pin(self.begin(vacancy, place, miss)).await,
                 Ok(Some(Found::Failed(_) | Found::Busy)) => return forward(miss, None),
                 Ok(None) => return forward(miss, Some("timeout")),
                 Err(error) => {
@@ -121,7 +121,7 @@ impl ResponseStore {
             }
             // Another request is replacing an expired response, and is about to hide it. If not, the clocks disagree.
             if why == ForwardReason::Request || pause >= LONGEST_PAUSE {
-                match self.claim(&place, Instant::now()).await {
+                match Box::pin(self.claim(&place, Instant::now())).await {
                     Ok(Some(vacancy)) => {
                         return Answer::Compute(Box::new(Computation { vacancy, place, stale: Some(stored), why }));
                     }
@@ -141,7 +141,7 @@ impl ResponseStore {
     async fn read(&self, place: &Place, shares: bool, deadline: Instant) -> Result<Option<Found<Bytes>>, Error> {
         let content = place.content.as_deref();
         if !shares {
-            let value = self.cache.get_cbor(&place.key, content).await?;
+            let value = Box::pin(self.cache.get_cbor(&place.key, content)).await?;
             return Ok(Some(value.map_or(Found::Busy, Found::Hit)));
         }
         timeout_at(deadline, self.cache.lookup_cbor(&place.key, content, Duration::MAX)).await.ok().transpose()
