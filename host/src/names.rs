@@ -74,14 +74,22 @@ pub struct LockKeys(Arc<Keys>);
 
 #[derive(Debug)]
 struct Keys {
-    name: String,
     mode: LockMode,
-    key: String,
-    fence: String,
-    queue: String,
-    alive: String,
-    channel: String,
-    fences: String,
+    /// The name and all keys, one after the other. One allocation matters for programs that lock each order by a name of its own.
+    text: String,
+    /// Where each [`Part`] of the text begins, and where the last one ends.
+    bounds: [usize; 8],
+}
+
+#[derive(Clone, Copy)]
+enum Part {
+    Name,
+    Key,
+    Fence,
+    Queue,
+    Alive,
+    Channel,
+    Fences,
 }
 
 impl LockKeys {
@@ -113,24 +121,32 @@ impl LockKeys {
         if name.starts_with(CACHES) {
             return Err(reserved(CACHES).into());
         }
-        let key = format!("{}{name}", prefix.0);
+        let key = [&prefix.0, name].concat();
         if key.contains(COMPANION) {
             return Err(reserved(COMPANION).into());
         }
         let companion = match hash_tag(&key) {
             // The suffix keeps the hash tag, and with it the slot. `at` tells these keys from those of a lock whose whole key is this tag.
-            Some(_) => format!("{key}{COMPANION}at:"),
+            Some(_) => [&key, COMPANION, "at:"].concat(),
             None if key.contains('}') => return Err(Invalid::Slot { name: name.to_owned() }.into()),
-            None => format!("{{{key}}}{COMPANION}"),
+            None => ["{", &key, "}", COMPANION].concat(),
         };
         let (key, companion) = match mode.form().keys() {
             None => (key, companion),
             Some(kind) => (format!("{companion}{kind}"), format!("{companion}{kind}:")),
         };
-        let companion = |what| format!("{companion}{what}");
-        let (fence, queue, alive) = (companion("fence"), companion("queue"), companion("alive"));
-        let (channel, fences) = (companion("grant:"), companion("fences"));
-        Ok(Self(Arc::new(Keys { name: name.to_owned(), mode, key, fence, queue, alive, channel, fences })))
+        let companions = ["fence", "queue", "alive", "grant:", "fences"].map(|what| [companion.as_str(), what]);
+        let (mut text, mut bounds) = (String::with_capacity(7 * (companion.len() + 8)), [0; 8]);
+        for (part, end) in [[name, ""], [&key, ""]].into_iter().chain(companions).zip(&mut bounds[1..]) {
+            text.extend(part);
+            *end = text.len();
+        }
+        Ok(Self(Arc::new(Keys { mode, text, bounds })))
+    }
+
+    fn part(&self, part: Part) -> &str {
+        let Keys { text, bounds, .. } = &*self.0;
+        &text[bounds[part as usize]..bounds[part as usize + 1]]
     }
 
     /// How a holder uses the lock.
@@ -148,43 +164,44 @@ impl LockKeys {
     /// The lock's name as the user gave it.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.0.name
+        self.part(Part::Name)
     }
 
     /// The key that holds the token, or all tokens of a lock that can have several holders.
     #[must_use]
     pub fn key(&self) -> &str {
-        &self.0.key
+        self.part(Part::Key)
     }
 
     /// The key that holds the last fence, and the tokens that were released last.
     #[must_use]
     pub fn fence(&self) -> &str {
-        &self.0.fence
+        self.part(Part::Fence)
     }
 
     /// The key that holds the queue of waiters.
     #[must_use]
     pub fn queue(&self) -> &str {
-        &self.0.queue
+        self.part(Part::Queue)
     }
 
     /// The key that holds until when the waiters' processes count as alive.
     #[must_use]
     pub fn alive(&self) -> &str {
-        &self.0.alive
+        self.part(Part::Alive)
     }
 
-    /// The start of the channels on which waiters learn that the lock is theirs. The id of their process follows.
+    /// The start of the channels on which waiters learn that the lock is theirs. The id of their process follows. It is also the key
+    /// with the token of a waiter that is ready for its turn.
     #[must_use]
     pub fn channel(&self) -> &str {
-        &self.0.channel
+        self.part(Part::Channel)
     }
 
     /// The key that holds the fence of each holder, for a lock that can have several.
     #[must_use]
     pub fn fences(&self) -> &str {
-        &self.0.fences
+        self.part(Part::Fences)
     }
 
     /// The key by which a scan of all keys recognizes the lock. For a plain lock, whose own key can look like anything, it is the key of
@@ -220,7 +237,7 @@ impl LockKeys {
 
 impl PartialEq for LockKeys {
     fn eq(&self, other: &Self) -> bool {
-        (&self.0.key, self.0.mode) == (&other.0.key, other.0.mode)
+        (self.key(), self.0.mode) == (other.key(), other.0.mode)
     }
 }
 
@@ -228,7 +245,7 @@ impl Eq for LockKeys {}
 
 impl Hash for LockKeys {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (&self.0.key, self.0.mode).hash(state);
+        (self.key(), self.0.mode).hash(state);
     }
 }
 

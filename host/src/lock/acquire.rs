@@ -19,21 +19,24 @@ use crate::error::{Error, Limit, LossReason, NotHeld, Unavailable, UnavailableRe
 use crate::names::LockKeys;
 use crate::store::{AcquireRequest, Attempt, QueueMode, Renewal, Route, Token};
 
-/// Acquires the lock; see [`Lock::acquire`].
+/// Acquires the lock; see [`Lock::acquire`]. The futures that a free lock does not need are boxed, to keep this one small.
 pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Error> {
     let deadline = wait.deadline(Instant::now());
     let mut failures = 0;
     loop {
         let mut pending = PendingAcquire::new(lock, Token::of(&lock.holder)?)?;
         let Some((fence, lease)) = pending.obtain(wait, deadline).await? else { return Ok(None) };
+        if lock.options.quorum.is_none() {
+            return Ok(pending.into_guard(fence, lease));
+        }
         // Replicas can take long, and the queue does not know that they are asked.
-        let _shown_while_waiting = lock.options.quorum.map(|_| lock.retry_error.set(no_quorum(lock)));
-        let confirmed = pending.confirm_with_replicas(wait, deadline, &lease).await;
+        let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
+        let confirmed = Box::pin(pending.confirm_with_replicas(wait, deadline, &lease)).await;
         if matches!(confirmed, Ok(true)) {
             return Ok(pending.into_guard(fence, lease));
         }
         // Not in the background: after an error, this process may be about to end.
-        pending.release_now().await;
+        Box::pin(pending.release_now()).await;
         let is_over = is_over(wait, deadline);
         match confirmed {
             Err(error) if is_over || !may_pass(&error) => return Err(error),
@@ -97,6 +100,8 @@ pub(super) struct PendingAcquire<'a> {
     /// Set once the token may have a place in the store's queue.
     in_use: Option<TokenInUse>,
     waiter: Option<WaiterHandle>,
+    /// When the store was told that this waiter is ready. That is done once, so a grant with the full lease was made later.
+    ready_since: Option<Instant>,
 }
 
 impl<'a> PendingAcquire<'a> {
@@ -111,6 +116,7 @@ impl<'a> PendingAcquire<'a> {
             uncertain: false,
             in_use: None,
             waiter: None,
+            ready_since: None,
         })
     }
 
@@ -142,9 +148,12 @@ impl<'a> PendingAcquire<'a> {
                     Err(error) => return Err(error),
                 }
             }
-            match self.wait_for_turn(direct, queueing, deadline).await {
+            match Box::pin(self.wait_for_turn(direct, queueing, deadline)).await {
                 Some(Wakeup::Granted { fence, sent, left }) => {
                     let now = Instant::now();
+                    if let Some(lease) = self.lease_of_full_grant(fence, now) {
+                        return Ok(Some((fence, lease)));
+                    }
                     let lease = Lease::granted(lock.options.lease, left, sent, now);
                     // Replicas are asked about a full lease. One that knows only the short grant would end the lock too soon.
                     if !lease.is_over(now) && lock.options.quorum.is_none() {
@@ -166,6 +175,12 @@ impl<'a> PendingAcquire<'a> {
             // The token may hold the lock, which only the store knows.
             must_ask = true;
         }
+    }
+
+    /// The lease of a grant that needs no confirmation.
+    fn lease_of_full_grant(&self, fence: u64, now: Instant) -> Option<Lease> {
+        self.in_use.as_ref().filter(|in_use| in_use.is_granted_in_full(fence))?;
+        Lease::granted_in_full(self.lock.options.lease?, self.ready_since?, now)
     }
 
     /// Extends a grant to a full lease; `None` if it has ended.
@@ -215,17 +230,32 @@ impl<'a> PendingAcquire<'a> {
     ) -> Option<Wakeup> {
         let request = self.request.clone()?;
         let Lock { shared, keys, options, .. } = self.lock;
-        self.in_use = Some(TokenInUse::begin(&request.token));
+        let token = request.token.clone();
+        let in_use = self.in_use.insert(TokenInUse::begin(&token));
         let waiter = self.waiter.insert(shared.queues.join(keys, request, queueing, options, &self.lock.owner, &self.runtime));
         // Not sooner: a grant for the place that was asked for may have arrived already.
         drop(direct);
-        let wakeup = match deadline {
-            None => Some(waiter.wakeup().await),
-            Some(deadline) => match timeout_at(deadline, waiter.wakeup()).await {
-                Ok(wakeup) => Some(wakeup),
-                Err(_) => waiter.try_wakeup(),
-            },
+        // Without a lease, a waiter that is cut off would block the lock for ever. Replicas are asked after a confirmation.
+        // The names of one lock share a token, which would not tell their grants apart.
+        let reports = self.ready_since.is_none() && options.lease.is_some() && options.quorum.is_none() && !options.among_several;
+        let turn = async {
+            tokio::select! {
+                biased;
+                wakeup = waiter.wakeup() => return wakeup,
+                () = in_use.called(), if reports => {}
+            }
+            // The caller reports this itself: the queue's task would also report one that is no longer polled.
+            self.ready_since = Some(Instant::now());
+            if let Err(error) = shared.queues.store().report_ready(keys, &token).await {
+                tracing::debug!(lock = keys.name(), %error, "not reported as ready: the grant will be confirmed");
+            }
+            waiter.wakeup().await
         };
+        let wakeup = match deadline {
+            None => Some(turn.await),
+            Some(deadline) => timeout_at(deadline, turn).await.ok(),
+        };
+        let wakeup = wakeup.or_else(|| waiter.try_wakeup());
         // A waiter that was woken has left the local queue. It can still have a place in the store's queue, even if it failed.
         if wakeup.is_some() {
             self.waiter = None;

@@ -27,6 +27,7 @@
 //! is none if the program installs one later. Without a recorder, all calls of an acquire and a release together take well under
 //! a microsecond.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -34,7 +35,7 @@ use tokio::time::Instant;
 use super::options::{Kind, ValidatedOptions};
 use crate::error::{Error, LossReason};
 use crate::names::LockMode;
-use crate::recorders::to_recorders;
+use crate::recorders::{Metric, to_recorders};
 
 const WAIT: &str = "bellwether_lock_wait_seconds";
 const HOLD: &str = "bellwether_lock_hold_seconds";
@@ -97,54 +98,82 @@ impl Labels {
         }
     }
 
-    /// The label `kind` of metrics, which also tells the modes of a lock apart.
-    const fn metric_kind(self) -> &'static str {
-        match self.mode {
-            LockMode::Alone if self.among_several => "several",
-            LockMode::Alone => self.kind(),
-            LockMode::Reader => "reader",
-            LockMode::Writer => "writer",
-            LockMode::Permit { .. } => "semaphore",
+    /// The label `kind` of metrics, which also tells the modes of a lock apart, and its index in [`TIMES`].
+    const fn metric_kind(self) -> (usize, &'static str) {
+        match (self.mode, self.kind) {
+            (LockMode::Alone, _) if self.among_several => (0, "several"),
+            (LockMode::Alone, Kind::Simple) => (1, self.kind()),
+            (LockMode::Alone, Kind::Quorum) => (2, self.kind()),
+            (LockMode::Reader, _) => (3, "reader"),
+            (LockMode::Writer, _) => (4, "writer"),
+            (LockMode::Permit { .. }, _) => (5, "semaphore"),
         }
     }
+
+    fn times(self) -> &'static Times {
+        let (index, kind) = self.metric_kind();
+        let (kind, lock_type) = (("kind", kind), ("type", self.lock_type()));
+        TIMES[index].get_or_init(|| Times {
+            waits: OUTCOMES.map(|outcome| Metric::new(WAIT, &[kind, ("outcome", outcome), lock_type])),
+            holds: Metric::new(HOLD, &[kind, lock_type]),
+        })
+    }
 }
+
+/// The histograms of each kind. Putting their labels together for each call would be a tenth of the client's work for a lock.
+static TIMES: [OnceLock<Times>; 6] = [const { OnceLock::new() }; 6];
+
+#[derive(Debug)]
+struct Times {
+    /// By [`Outcome`].
+    waits: [Metric; OUTCOMES.len()],
+    holds: Metric,
+}
+
+/// How a wait ended.
+#[derive(Debug, Clone, Copy)]
+enum Outcome {
+    Acquired,
+    Busy,
+    Failed,
+    Cancelled,
+}
+
+const OUTCOMES: [&str; 4] = ["acquired", "busy", "failed", "cancelled"];
 
 /// Measures an acquire. If it is dropped before its end, the acquire was cancelled.
 #[derive(Debug)]
 pub(super) struct AcquireTimer {
     labels: Labels,
     since: Instant,
-    outcome: &'static str,
+    outcome: Outcome,
 }
 
 impl AcquireTimer {
     /// Starts when an acquire begins.
     pub(super) fn begin(labels: Labels) -> Self {
-        Self { labels, since: Instant::now(), outcome: "cancelled" }
+        Self { labels, since: Instant::now(), outcome: Outcome::Cancelled }
     }
 
     /// Records the outcome.
     pub(super) fn end<T>(mut self, outcome: &Result<Option<T>, Error>) {
         self.outcome = match outcome {
-            Ok(Some(_)) => "acquired",
-            Ok(None) => "busy",
-            Err(_) => "failed",
+            Ok(Some(_)) => Outcome::Acquired,
+            Ok(None) => Outcome::Busy,
+            Err(_) => Outcome::Failed,
         };
     }
 }
 
 impl Drop for AcquireTimer {
     fn drop(&mut self) {
-        to_recorders!(
-            histogram!(WAIT, "kind" => self.labels.metric_kind(), "outcome" => self.outcome, "type" => self.labels.lock_type())
-                .record(self.since.elapsed())
-        );
+        self.labels.times().waits[self.outcome as usize].record(self.since.elapsed());
     }
 }
 
 /// Counts the time of a hold that has ended.
 pub(super) fn held(labels: Labels, time: Duration) {
-    to_recorders!(histogram!(HOLD, "kind" => labels.metric_kind(), "type" => labels.lock_type()).record(time));
+    labels.times().holds.record(time);
 }
 
 /// Counts a lost lock. A lock that was released is not lost.

@@ -278,7 +278,7 @@ impl Lock {
     /// few replicas for the quorum.
     pub async fn acquire(&self, wait: Wait) -> Result<Option<Guard>, Error> {
         if let Some(member) = &self.member {
-            return self.owner.while_open(pin!(member.acquire(self, wait))).await;
+            return self.owner.while_open(Box::pin(member.acquire(self, wait)).as_mut()).await;
         }
         self.owner.charge(1)?;
         let labels = self.labels();

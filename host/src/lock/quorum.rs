@@ -220,7 +220,8 @@ async fn poll_replicas(
         let until = match action {
             Action::Ask { doubtful, until } => {
                 poll.ask(doubtful);
-                until
+                // The answers decide what comes next. A timer of a millisecond would cost as much as one of them.
+                until.max(after(Instant::now(), PAUSES.1)).min(limit)
             }
             Action::Listen { until } => until,
             Action::Reached => return Ok(Ok(())),

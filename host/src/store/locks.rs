@@ -15,6 +15,12 @@ use crate::names::{LockKeys, Prefix};
 /// name of its own, so this decides how much the store holds.
 pub(super) const FENCE_RETENTION: Millis = Millis::seconds(300);
 
+/// How long the fence of a lock with this lease is kept, in milliseconds.
+#[cfg(feature = "redis")]
+pub(super) fn fence_ttl(lease: Millis) -> u64 {
+    lease.millis().saturating_add(FENCE_RETENTION.millis())
+}
+
 /// The operations on locks.
 ///
 /// Read-write locks and semaphores can have several holders. [`LockKeys::share`] says how the caller uses such a lock: as a reader, as a
@@ -83,6 +89,13 @@ pub trait LockStore: Send + Sync {
     /// for a store that evicts no locks or does not tell.
     fn eviction(&self) -> Reply<'_, Option<String>> {
         Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// Reports that the waiter with this token is ready for its turn, after the store has called it. If the turn comes within a
+    /// moment, the waiter is granted its full lease. A store that wraps another one should pass this on.
+    fn report_ready<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, ()> {
+        let _ = (lock, token);
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Subscribes to grants of the lock to waiters of this process. On return the subscription is active: every later grant is either

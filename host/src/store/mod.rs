@@ -46,6 +46,7 @@ pub(crate) use locks::check_adoptable;
 pub use locks::{
     AcquireRequest, Adopted, Attempt, AttemptAll, LeaseStatus, LockStore, QueueMode, Release, ReleaseOutcome, Renewal,
 };
+pub(crate) use notifications::WatchEvent;
 pub use notifications::{InvalidationListener, Notification, Tracking, Watch};
 pub use open::{StoreBuilder, StoreOptions, open};
 pub use replicas::{ReplicaAcks, ReplicaPoll, Replicas, Route};

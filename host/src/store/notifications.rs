@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::Token;
+use tokio::sync::mpsc::UnboundedReceiver;
 
 /// An event on a watched lock or entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,25 +19,68 @@ pub enum Notification {
     Doubt,
 }
 
+/// A [`Notification`], or one of the events that only the stores of this crate have. Programs match on all notifications, so there
+/// cannot be more of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis calls waiters"))]
+pub(crate) enum WatchEvent {
+    Notified(Notification),
+    /// The turn of this token is near. Its waiter can [report that it is ready](super::LockStore::report_ready).
+    Called(Token),
+    /// This token holds the lock now, with its full lease, because its waiter was ready.
+    GrantedInFull {
+        token: Token,
+        fence: u64,
+    },
+}
+
 /// A subscription to one lock or entry. It ends when dropped.
 pub struct Watch {
-    notifications: tokio::sync::mpsc::UnboundedReceiver<Notification>,
+    source: Source,
     over: bool,
     _subscription: Box<dyn Send + Sync>,
+}
+
+enum Source {
+    Notifications(UnboundedReceiver<Notification>),
+    #[cfg(feature = "redis")]
+    Events(UnboundedReceiver<WatchEvent>),
 }
 
 impl Watch {
     /// A watch that receives `notifications`. `subscription` is dropped with it.
     #[must_use]
-    pub fn new(notifications: tokio::sync::mpsc::UnboundedReceiver<Notification>, subscription: Box<dyn Send + Sync>) -> Self {
-        Self { notifications, over: false, _subscription: subscription }
+    pub fn new(notifications: UnboundedReceiver<Notification>, subscription: Box<dyn Send + Sync>) -> Self {
+        Self { source: Source::Notifications(notifications), over: false, _subscription: subscription }
+    }
+
+    /// The same for a store that has more events.
+    #[cfg(feature = "redis")]
+    pub(super) fn of_events(events: UnboundedReceiver<WatchEvent>, subscription: Box<dyn Send + Sync>) -> Self {
+        Self { source: Source::Events(events), over: false, _subscription: subscription }
     }
 
     /// Waits for the next notification. Cancel-safe: a dropped call loses none.
     pub async fn next(&mut self) -> Notification {
-        match self.notifications.recv().await {
-            Some(notification) => notification,
-            None if !std::mem::replace(&mut self.over, true) => Notification::Doubt,
+        loop {
+            match self.next_event().await {
+                WatchEvent::Notified(notification) => return notification,
+                WatchEvent::GrantedInFull { token, fence } => return Notification::Granted { token, fence },
+                WatchEvent::Called(_) => {}
+            }
+        }
+    }
+
+    /// The same with all events.
+    pub(crate) async fn next_event(&mut self) -> WatchEvent {
+        let event = match &mut self.source {
+            Source::Notifications(notifications) => notifications.recv().await.map(WatchEvent::Notified),
+            #[cfg(feature = "redis")]
+            Source::Events(events) => events.recv().await,
+        };
+        match event {
+            Some(event) => event,
+            None if !std::mem::replace(&mut self.over, true) => WatchEvent::Notified(Notification::Doubt),
             // Waiters have a poll interval and a deadline as well.
             None => std::future::pending().await,
         }

@@ -1,6 +1,7 @@
 //! The tokens of lock holders.
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::names::Holder;
@@ -13,7 +14,7 @@ const SECRET: usize = 32;
 /// Our tokens are 128 random bits in 32 hexadecimal digits, followed by `@` and the holder's label if there is one. Only the digits are
 /// secret; they are never shown.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Token(String);
+pub struct Token(Arc<str>);
 
 impl Token {
     /// A new token without a label.
@@ -21,7 +22,7 @@ impl Token {
     /// # Errors
     /// [`Error::Unavailable`] if the operating system gives no random bits.
     pub fn random() -> Result<Self, Error> {
-        Ok(Self(format!("{:032x}", secret()?)))
+        Ok(Self(secret(0)?.into()))
     }
 
     /// A new token with the label of its holder.
@@ -29,7 +30,8 @@ impl Token {
     /// # Errors
     /// As [`Token::random`].
     pub fn of(holder: &Holder) -> Result<Self, Error> {
-        Ok(Self(format!("{:032x}@{holder}", secret()?)))
+        let label = holder.as_str();
+        Ok(Self((secret(1 + label.len())? + "@" + label).into()))
     }
 
     /// A token from a hand-over. Other programs use other forms of tokens, so any printable text of 8 to 256 bytes is accepted.
@@ -38,7 +40,7 @@ impl Token {
     /// [`Invalid::Token`] for anything else.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
         let fits = (8..=256).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
-        if fits { Ok(Self(text.to_owned())) } else { Err(Invalid::Token) }
+        if fits { Ok(Self(text.into())) } else { Err(Invalid::Token) }
     }
 
     /// The token's text, which is a secret.
@@ -62,13 +64,20 @@ impl fmt::Debug for Token {
     }
 }
 
-fn secret() -> Result<u128, Error> {
-    let mut bits = [0; 16];
+/// Random digits, with room for `more` bytes.
+fn secret(more: usize) -> Result<String, Error> {
+    const HEX: &[u8; 16] = b"0123456789abcdef";
+    let mut bits = [0; SECRET / 2];
     getrandom::fill(&mut bits).map_err(|why| Unavailable {
         store: "random bits of the operating system".into(),
         why: UnavailableReason::Failed(why.to_string()),
     })?;
-    Ok(u128::from_be_bytes(bits))
+    let mut digits = String::with_capacity(SECRET + more);
+    for byte in bits {
+        digits.push(HEX[usize::from(byte >> 4)].into());
+        digits.push(HEX[usize::from(byte & 15)].into());
+    }
+    Ok(digits)
 }
 
 #[cfg(test)]

@@ -53,6 +53,14 @@ impl Lease {
         Self { confirmed: false, ..Self::new(length, Some(left), sent, now) }
     }
 
+    /// A lock that was granted for its full `length` some time after `sent`. `None` if that is so long ago that the holder could
+    /// count on noticeably less.
+    pub(super) fn granted_in_full(length: Millis, sent: Instant, now: Instant) -> Option<Self> {
+        const MOST_USED: Duration = Duration::from_millis(25);
+        let is_recent = now.saturating_duration_since(sent) <= MOST_USED.min(length.duration() / 100);
+        is_recent.then(|| Self::new(Some(length), Some(length.duration()), sent, now))
+    }
+
     /// Whether it is a full one.
     pub(super) const fn is_confirmed(&self) -> bool {
         self.confirmed
@@ -156,6 +164,16 @@ mod tests {
         assert_eq!(lease.ends(), Some(sent + 12 * SECOND));
         assert!(!lease.is_over(sent + 11 * SECOND) && lease.is_over(sent + 12 * SECOND));
         assert!(!lease.record_status(LeaseStatus::No, sent, sent));
+    }
+
+    #[test]
+    fn full_grant_counts_from_the_report_and_only_while_it_is_recent() {
+        let (sent, ms) = (Instant::now(), Duration::from_millis(1));
+        let granted = |length, age| Lease::granted_in_full(Millis::new("lease", length).unwrap(), sent, sent + age);
+        let lease = granted(30 * SECOND, 25 * ms).unwrap();
+        assert!(lease.is_confirmed() && lease.ends() == Some(sent + 30 * SECOND));
+        assert!(granted(30 * SECOND, 26 * ms).is_none());
+        assert!(granted(SECOND, 10 * ms).is_some() && granted(SECOND, 11 * ms).is_none());
     }
 
     #[test]

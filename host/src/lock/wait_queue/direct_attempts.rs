@@ -3,7 +3,7 @@
 //! The store may already give such an attempt a place in its own queue, and then a grant, before the caller has joined the local
 //! queue. So what happens to that place is recorded here until then.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
@@ -13,12 +13,14 @@ use crate::store::Token;
 /// The direct attempts for one lock.
 #[derive(Debug, Default)]
 pub(super) struct DirectAttempts {
-    ids: HashMap<Token, WaiterId>,
-    attempts: BTreeMap<WaiterId, AttemptState>,
+    /// In the order of their ids. Answers come in that order too, so a search for a token rarely gets far.
+    attempts: VecDeque<AttemptState>,
 }
 
 #[derive(Debug)]
 struct AttemptState {
+    token: Token,
+    id: WaiterId,
     began: Instant,
     /// The store has answered that others hold the lock.
     answered: bool,
@@ -48,18 +50,15 @@ impl DirectAttempts {
         self.attempts.len()
     }
 
-    /// Records the start of an attempt.
+    /// Records the start of an attempt, whose id is larger than all before.
     pub(super) fn begin(&mut self, token: Token, id: WaiterId, now: Instant) {
-        self.attempts.insert(id, AttemptState { began: now, answered: false, uncertain: false, granted: None });
-        if let Some(before) = self.ids.insert(token, id) {
-            self.attempts.remove(&before);
-        }
+        self.attempts.push_back(AttemptState { token, id, began: now, answered: false, uncertain: false, granted: None });
     }
 
     /// Records the end of an attempt.
     pub(super) fn end(&mut self, token: &Token) {
-        if let Some(id) = self.ids.remove(token) {
-            self.attempts.remove(&id);
+        if let Some(at) = self.attempts.iter().position(|attempt| attempt.token == *token) {
+            self.attempts.remove(at);
         }
     }
 
@@ -79,25 +78,25 @@ impl DirectAttempts {
 
     /// Marks the places that were asked for until then as uncertain.
     pub(super) fn mark_uncertain(&mut self, until: Instant) {
-        for attempt in self.attempts.values_mut().filter(|attempt| attempt.began <= until) {
+        for attempt in self.attempts.iter_mut().filter(|attempt| attempt.began <= until) {
             attempt.uncertain = true;
         }
     }
 
     /// What is known of an attempt. Removes its grant.
     pub(super) fn take(&mut self, token: &Token) -> Option<AttemptKnowledge> {
-        let id = *self.ids.get(token)?;
-        let attempt = self.attempts.get_mut(&id)?;
+        let attempt = self.attempt(token)?;
         let certain_since = (attempt.answered && !attempt.uncertain).then_some(attempt.began);
-        Some(AttemptKnowledge { id, certain_since, granted: attempt.granted.take() })
+        Some(AttemptKnowledge { id: attempt.id, certain_since, granted: attempt.granted.take() })
     }
 
     /// When the last attempt before this one began.
     pub(super) fn began_before(&self, id: WaiterId) -> Option<Instant> {
-        self.attempts.range(..id).next_back().map(|(_, attempt)| attempt.began)
+        let before = self.attempts.partition_point(|attempt| attempt.id < id).checked_sub(1)?;
+        self.attempts.get(before).map(|attempt| attempt.began)
     }
 
     fn attempt(&mut self, token: &Token) -> Option<&mut AttemptState> {
-        self.attempts.get_mut(self.ids.get(token)?)
+        self.attempts.iter_mut().find(|attempt| attempt.token == *token)
     }
 }

@@ -5,10 +5,10 @@
 //! turns with others are soon back, and then grants are received already.
 
 use std::borrow::Borrow;
-use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use foldhash::HashMap;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -29,8 +29,10 @@ pub(super) mod queue;
 mod queue_task;
 #[cfg(test)]
 mod tests;
+mod tokens;
 
 pub(super) use self::queue::{PLACES, Wakeup};
+pub(super) use self::tokens::TokenInUse;
 
 /// The queues of one store, by the lock's key. Readers and writers of one lock share a queue. Clones are cheap.
 #[derive(Debug, Clone)]
@@ -308,44 +310,4 @@ impl Hash for QueueKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.0.key().hash(state);
     }
-}
-
-/// The tokens in use, each with a count. They belong to the whole process, because every listener of a store receives the grants
-/// to all users of that store.
-static TOKENS: LazyLock<Mutex<HashMap<Token, usize>>> = LazyLock::new(Mutex::default);
-
-/// Marks a token as in use until it is dropped. A token in use may have a place in the store's queue, and a caller of this
-/// process would still take its grant. A place can outlast its waiter: after a failover, the new primary may not know that the
-/// place was served or given up. The lock would then be granted to nobody, and stay held until the grant ends. So the process
-/// that receives a grant for a token that is not in use releases the lock.
-#[derive(Debug)]
-pub(super) struct TokenInUse(Token);
-
-impl TokenInUse {
-    /// Marks a token, before it can be granted anything.
-    pub(super) fn begin(token: &Token) -> Self {
-        *tokens_in_use().entry(token.clone()).or_default() += 1;
-        Self(token.clone())
-    }
-}
-
-impl Drop for TokenInUse {
-    fn drop(&mut self) {
-        let mut tokens = tokens_in_use();
-        if let Some(uses) = tokens.get_mut(&self.0) {
-            *uses -= 1;
-            if *uses == 0 {
-                tokens.remove(&self.0);
-            }
-        }
-    }
-}
-
-/// Whether a token is in use.
-fn is_in_use(token: &Token) -> bool {
-    tokens_in_use().contains_key(token)
-}
-
-fn tokens_in_use() -> MutexGuard<'static, HashMap<Token, usize>> {
-    TOKENS.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,7 +8,8 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep_until};
 
 use super::queue::{PLACES, QueueAction, WaiterId, Wakeup};
-use super::{ServedQueue, WaitQueues, is_in_use};
+use super::tokens::Turn;
+use super::{ServedQueue, WaitQueues};
 use crate::backoff::random;
 use crate::error::Error;
 use crate::fallback::Fallback;
@@ -17,7 +18,7 @@ use crate::lock::background::release_unclaimed_grant;
 use crate::lock::metrics;
 use crate::lock::owner::Owner;
 use crate::names::LockKeys;
-use crate::store::{Attempt, Notification, Token, Watch};
+use crate::store::{Attempt, Notification, Token, Watch, WatchEvent};
 
 /// How long the task runs on without waiters.
 const LINGER: Duration = Duration::from_secs(1);
@@ -70,7 +71,7 @@ pub(super) async fn run_queue(mut ending: QueueTaskEnd, owner: Owner) {
             notification = next_notification(watch.as_mut()) => {
                 polled.on_notification(&notification);
                 if let Notification::Granted { token, .. } = &notification
-                    && !is_in_use(token)
+                    && Turn::of(token).is_none()
                 {
                     tokio::spawn(release_unclaimed_grant(queues.clone(), lock.clone(), token.clone(), owner.clone()));
                 }
@@ -123,10 +124,18 @@ fn listen<'a>(queues: &'a WaitQueues, lock: &'a LockKeys) -> BoxFuture<'a, Optio
     watch.map(logged).boxed()
 }
 
+/// The next notification for the queue. What concerns only one waiter goes to its token.
 async fn next_notification(watch: Option<&mut Watch>) -> Notification {
-    match watch {
-        Some(watch) => watch.next().await,
-        None => std::future::pending().await,
+    let Some(watch) = watch else { return std::future::pending().await };
+    loop {
+        match watch.next_event().await {
+            WatchEvent::Notified(notification) => return notification,
+            WatchEvent::Called(token) => Turn::of(&token).iter().for_each(|turn| turn.call()),
+            WatchEvent::GrantedInFull { token, fence } => {
+                Turn::of(&token).iter().for_each(|turn| turn.grant_in_full(fence));
+                return Notification::Granted { token, fence };
+            }
+        }
     }
 }
 

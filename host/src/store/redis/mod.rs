@@ -35,6 +35,7 @@ use connection::connector::{Connector, UNKNOWN_SERVICE};
 use connection::request_error::{RequestError, integer, unexpected_reply};
 use entries::tracking::Tracker;
 use executor::Executor;
+use locks::batching::Batching;
 use scripts::request::{self, Request, Waiter};
 use subscribe::Subscriptions;
 use topology::Topology;
@@ -46,7 +47,8 @@ use topology::replicas::RedisReplicas;
 #[derive(Debug)]
 pub struct RedisStore {
     address: String,
-    executor: Executor,
+    executor: Arc<Executor>,
+    batching: Arc<Batching>,
     subscriptions: Subscriptions,
     tracker: Tracker,
     clock: ServerClock,
@@ -101,23 +103,26 @@ impl RedisStore {
             Kind::Server | Kind::Sentinel { .. } => Topology::One(Primary::new(connector, options.response_timeout)),
             Kind::Cluster => Topology::Many(Cluster::new(connector, address.endpoints.clone(), options.response_timeout)),
         };
-        let client = Token::random()?.as_str().to_owned();
+        // The sign tells scripts that this client understands `call_next`.
+        let client = format!("{}+", Token::random()?.as_str());
         let subscriptions = Subscriptions::new(topology.clone(), options.response_timeout);
         let replicas = RedisReplicas::new(shown.clone(), topology.clone(), options.response_timeout);
         let tracker = Tracker::new(topology.clone(), options.response_timeout);
         let clock = ServerClock::new(topology.clone(), options.response_timeout);
         let executor = Executor::new(topology, options.response_timeout, options.connect_timeout);
-        let (eviction_checked, has_shards) = (Arc::default(), AtomicBool::new(false));
+        let executor = Arc::new(executor);
+        let (batching, eviction_checked) = (Arc::new(Batching::new(Arc::clone(&executor))), Arc::default());
         Ok(Self {
             address: shown,
             executor,
+            batching,
             subscriptions,
             tracker,
             clock,
             client,
             replicas,
             eviction_checked,
-            has_shards,
+            has_shards: AtomicBool::new(false),
             renewals: None,
         })
     }

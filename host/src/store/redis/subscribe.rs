@@ -21,7 +21,7 @@ use super::connection::{ClosedFlag, Connection, OpenConnection};
 use super::topology::{RetryAction, Topology};
 use crate::fallback::Fallback;
 use crate::migrating_task::{self, MigratingTask};
-use crate::store::{Notification, Token, Watch};
+use crate::store::{Notification, Token, Watch, WatchEvent};
 
 /// How long a subscription outlives its last watch. A waiter that takes turns with others is back before that, and need not
 /// subscribe again.
@@ -32,6 +32,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(25), Duration::from_
 
 /// How many redirections in a row are followed.
 const REDIRECTIONS: usize = 4;
+
+const DOUBT: WatchEvent = WatchEvent::Notified(Notification::Doubt);
 
 /// The subscriptions of a store. Cheap to clone.
 #[derive(Clone)]
@@ -60,7 +62,7 @@ struct Topic {
 
 /// A watcher, and the runtime where it began to watch.
 struct Listener {
-    notifications: mpsc::UnboundedSender<Notification>,
+    notifications: mpsc::UnboundedSender<WatchEvent>,
     runtime: Handle,
 }
 
@@ -100,10 +102,10 @@ impl Subscriptions {
             Err(RequestError::Unreachable("the subscription ended".into()))
         };
         timeout(self.0.timeout, confirmed).await.unwrap_or(Err(RequestError::TimedOut(self.0.timeout)))?;
-        Ok(Watch::new(notifications, Box::new(watching)))
+        Ok(Watch::of_events(notifications, Box::new(watching)))
     }
 
-    fn topic(&self, channel: &str) -> (Arc<Topic>, mpsc::UnboundedReceiver<Notification>) {
+    fn topic(&self, channel: &str) -> (Arc<Topic>, mpsc::UnboundedReceiver<WatchEvent>) {
         let runtime = Handle::current();
         let mut starts = false;
         let (topic, notifications) = {
@@ -228,7 +230,7 @@ impl Topic {
         Self { channel: channel.to_owned(), watches, state, listeners, was_subscribed, retry_now }
     }
 
-    fn listen(&self, runtime: Handle) -> mpsc::UnboundedReceiver<Notification> {
+    fn listen(&self, runtime: Handle) -> mpsc::UnboundedReceiver<WatchEvent> {
         let (notifications, heard) = mpsc::unbounded_channel();
         let mut listeners = self.listeners();
         // A channel can be watched for weeks without a message.
@@ -249,8 +251,8 @@ impl Topic {
     }
 
     /// Notifies all watchers, and drops those that have gone.
-    fn notify(&self, notification: &Notification) {
-        self.listeners().retain(|listener| listener.notifications.send(notification.clone()).is_ok());
+    fn notify(&self, event: &WatchEvent) {
+        self.listeners().retain(|listener| listener.notifications.send(event.clone()).is_ok());
     }
 
     /// Returns when nobody has watched for a while.
@@ -326,7 +328,7 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
                 topic.state.send_replace(State::Subscribed);
                 if topic.was_subscribed.swap(true, Ordering::AcqRel) {
                     // A grant in the meantime was missed.
-                    topic.notify(&Notification::Doubt);
+                    topic.notify(&DOUBT);
                 }
                 tokio::select! {
                     () = subscription.live.closed() => topic.count_loss(),
@@ -368,7 +370,7 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
     let Some(topic) = topic else { return };
     match push.kind {
         // A message that cannot be parsed may have been a grant.
-        PushKind::Message | PushKind::SMessage => topic.notify(&granted(push.data.get(1)).unwrap_or(Notification::Doubt)),
+        PushKind::Message | PushKind::SMessage => topic.notify(&event(push.data.get(1)).unwrap_or(DOUBT)),
         // This was not requested, so the channel's slot has moved. The driver may have taken the message for the reply to another
         // request, so the connection cannot be used any longer.
         PushKind::Unsubscribe | PushKind::SUnsubscribe if matches!(*topic.state.borrow(), State::Subscribed) => closed.close(),
@@ -376,11 +378,16 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
     }
 }
 
-/// Parses a grant as scripts publish it: `<token> <fence>`.
-fn granted(payload: Option<&Value>) -> Option<Notification> {
+/// Parses a message of a script: `<token> <fence>`, `<token> <fence> full` or `<token> next`.
+fn event(payload: Option<&Value>) -> Option<WatchEvent> {
     let Some(Value::BulkString(payload)) = payload else { return None };
-    let (token, fence) = std::str::from_utf8(payload).ok()?.split_once(' ')?;
-    Some(Notification::Granted { token: Token::parse(token).ok()?, fence: fence.parse().ok()? })
+    let (token, rest) = std::str::from_utf8(payload).ok()?.split_once(' ')?;
+    let token = Token::parse(token).ok()?;
+    Some(match rest.strip_suffix(" full") {
+        Some(fence) => WatchEvent::GrantedInFull { token, fence: fence.parse().ok()? },
+        None if rest == "next" => WatchEvent::Called(token),
+        None => WatchEvent::Notified(Notification::Granted { token, fence: rest.parse().ok()? }),
+    })
 }
 
 impl fmt::Debug for Subscriptions {

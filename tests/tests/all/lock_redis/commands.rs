@@ -70,12 +70,11 @@ async fn acquire_is_one_command_and_so_is_a_release() {
     let (here, _there) = two_processes(&server).await;
     let mut counting = Counting::on(&server).unwrap();
     let lock = open(&here, LOCK, NO_RETRY);
-    // A lock that was not used within five minutes costs one more command, for its fence.
-    for (what, most) in [("a first acquire", 6), ("an acquire", 5)] {
+    for what in ["a first acquire", "an acquire"] {
         counting.restart().unwrap();
         let guard = take(&lock).await;
         tokio::time::sleep(SETTLE).await;
-        assert_bounds(what, &counting.so_far().unwrap(), 1, most);
+        assert_bounds(what, &counting.so_far().unwrap(), 1, 5);
 
         counting.restart().unwrap();
         guard.release().await.unwrap();

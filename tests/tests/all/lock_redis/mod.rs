@@ -9,9 +9,11 @@ use bellwether_tests::{Server, until};
 use tokio::time::Instant;
 
 mod abandoned_places;
+mod batches;
 mod commands;
 mod dead_processes;
 mod fair;
+mod full_grants;
 mod many_clients;
 mod many_waiters;
 mod outage;

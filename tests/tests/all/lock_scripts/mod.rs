@@ -1,5 +1,5 @@
-//! The scripts that acquire and release a lock begin with a fast path for the usual case. It must leave the same data and return
-//! the same reply as the general path. The test runs the same operations on two locks, one with the fast path and one without,
+//! The scripts that acquire and release a lock begin with a fast path for the usual case, and so do those for batches. These must
+//! leave the same data and return the same reply as the general path. The test runs the same operations on one lock for each path,
 //! and compares them after each step.
 
 mod history;
@@ -13,7 +13,7 @@ use bellwether_tests::Server;
 use history::{Step, history};
 use proptest::test_runner::{Config, TestRunner};
 use redis::{Connection, PubSub};
-use scripts::{ScriptPath, ScriptedLock};
+use scripts::{PATHS, ScriptedLock};
 
 #[test]
 fn lock_scripts_do_the_same_on_the_fast_path_and_the_general_path() {
@@ -32,14 +32,15 @@ fn lock_scripts_do_the_same_on_the_fast_path_and_the_general_path() {
 }
 
 fn compare(connection: &mut Connection, subscriptions: &mut PubSub<'_>, steps: &[Step]) {
-    let mut locks = [ScriptPath::WithFastPath, ScriptPath::General].map(|path| ScriptedLock::new(connection, path));
+    let mut locks = PATHS.map(|path| ScriptedLock::new(connection, path));
     for (number, step) in steps.iter().enumerate() {
         let context = || format!("step {number}, {step:?}");
-        let [with_fast_path, general] = locks.each_mut().map(|lock| lock.perform(connection, step));
-        assert_eq!(with_fast_path, general, "the replies to {}", context());
-        let [with_fast_path, general] = scripts::notifications(connection, subscriptions);
-        assert_eq!(with_fast_path, general, "the notifications of {}", context());
-        let [with_fast_path, general] = locks.each_mut().map(|lock| lock.state(connection));
+        let [with_fast_path, in_batch, general] = locks.each_mut().map(|lock| lock.perform(connection, step));
+        assert_eq!([&with_fast_path, &in_batch], [&general; 2], "the replies to {}", context());
+        let [with_fast_path, in_batch, general] = scripts::notifications(connection, subscriptions);
+        assert_eq!([&with_fast_path, &in_batch], [&general; 2], "the notifications of {}", context());
+        let [with_fast_path, in_batch, general] = locks.each_mut().map(|lock| lock.state(connection));
         with_fast_path.assert_equals(&general, context);
+        in_batch.assert_equals(&general, context);
     }
 }

@@ -12,6 +12,8 @@ macro_rules! lua {
 /// The scripts are composed as in `host/src/store/redis/scripts/mod.rs`.
 const ACQUIRE: [&str; 2] = [lua!("acquire_fast"), lua!("clock" "fence" "queue" "acquire")];
 pub(crate) const RELEASE: [&str; 2] = [lua!("release_fast"), lua!("clock" "fence" "queue" "release")];
+const ACQUIRE_BATCH: &str = lua!("acquire_batch");
+const RELEASE_BATCH: &str = lua!("release_batch");
 const ADOPT: &str = lua!("clock" "fence" "adopt");
 pub(crate) const BREAK: &str = lua!("clock" "fence" "queue" "break");
 pub(crate) const SHARED_RELEASE: &str = lua!("clock" "fence" "queue" "shared" "shared_release");
@@ -22,7 +24,7 @@ const EXTEND: &str = lua!("extend_fence_ttl" "extend");
 /// How long a fence is remembered after the lease, in milliseconds.
 const RETENTION: u64 = 300_000;
 
-/// The first two subscribe to grants, and the third is dead.
+/// The first two subscribe to grants, and the third is dead. None is called before its turn, which only the fast path does.
 const CLIENTS: [&str; 3] = ["here", "there", "dead"];
 
 /// 2027, in microseconds since 1970.
@@ -34,10 +36,14 @@ const STEP: i64 = 700;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScriptPath {
     WithFastPath,
+    /// In a batch, where the request can be in one.
+    InBatch,
     General,
 }
 
-/// One of the two locks that are compared.
+pub(crate) const PATHS: [ScriptPath; 3] = [ScriptPath::WithFastPath, ScriptPath::InBatch, ScriptPath::General];
+
+/// One of the locks that are compared.
 pub(crate) struct ScriptedLock {
     path: ScriptPath,
     tokens: [u32; USERS],
@@ -70,13 +76,20 @@ impl ScriptedLock {
                 if waits {
                     arguments.extend([&*place, if joins { "join" } else { "" }, if fair { "fair" } else { "" }, publish(user)]);
                 }
-                self.run(connection, &self.source(ACQUIRE, "acquire"), if waits { 5 } else { 2 }, &arguments)
+                let batched =
+                    (!waits && !lease.is_empty()).then(|| self.run_in_batch(connection, ACQUIRE, ACQUIRE_BATCH, 2, &arguments));
+                let alone = || self.run(connection, &self.source(ACQUIRE, "acquire"), if waits { 5 } else { 2 }, &arguments);
+                batched.flatten().unwrap_or_else(alone)
             }
             Step::HolderReleases => {
                 let holder: Option<String> = redis::cmd("GET").arg(&lock).query(connection).unwrap();
                 let user = (0..USERS).find(|user| holder.as_ref() == Some(&self.token(*user)));
                 let Some(user) = user else { return plain(connection, &["DEL", &lock]) };
-                self.run(connection, &self.source(RELEASE, "release"), 5, &[&self.token(user), publish(user)])
+                let token = self.token(user);
+                let batched =
+                    (publish(user) == "PUBLISH").then(|| self.run_in_batch(connection, RELEASE, RELEASE_BATCH, 5, &[&token]));
+                let alone = || self.run(connection, &self.source(RELEASE, "release"), 5, &[&token, publish(user)]);
+                batched.flatten().unwrap_or_else(alone)
             }
             Step::Release { user, withdraws, next, yields } => {
                 let (token, place) = (self.token(user), self.place(user));
@@ -143,19 +156,49 @@ impl ScriptedLock {
             // This simulates Redis 6.0, which does not know the option GT.
             return format!("local taken, announced, unreachable\n{general}").replace("'GT'", "'unknown'");
         }
-        let mut parts = with_fast_path.split("return {1").enumerate();
+        let usual = if what == "acquire" { "return fence" } else { "return 1" };
+        let mut parts = with_fast_path.split(usual).enumerate();
         let (_, first) = parts.next().unwrap();
-        let counted = parts.map(|(number, rest)| format!("redis.call('INCR', 'fast-{what}-{number}')\nreturn {{1{rest}"));
+        let counted = parts.map(|(number, rest)| format!("redis.call('INCR', 'fast-{what}-{number}')\n{usual}{rest}"));
         std::iter::once(first.to_owned()).chain(counted).collect::<String>() + general
     }
 
     fn run(&self, connection: &mut Connection, source: &str, keys: usize, arguments: &[&str]) -> String {
+        self.shown(self.command(source, &self.keys()[..keys], arguments).query(connection))
+    }
+
+    /// Runs a request behind one that is skipped. `None` if it has to be sent alone.
+    fn run_in_batch(
+        &self,
+        connection: &mut Connection,
+        alone: [&str; 2],
+        batch: &str,
+        keys: usize,
+        arguments: &[&str],
+    ) -> Option<String> {
+        if self.path != ScriptPath::InBatch {
+            return None;
+        }
+        let counted = batch.replace("reply = fence", "redis.call('INCR', 'fast-acquire-batch') reply = fence");
+        let counted = counted.replace("replies[at] = 1", "redis.call('INCR', 'fast-release-batch') replies[at] = 1");
+        let source = format!("local function alone(KEYS, ARGV)\n{}end\n{counted}", alone.concat());
+        let keys: Vec<_> = self.keys()[..keys].iter().flat_map(|key| [format!("skipped:{key}"), key.clone()]).collect();
+        let arguments = [&[""], &arguments[1..], arguments].concat();
+        let replies: Vec<Value> = self.command(&source, &keys, &arguments).query(connection).ok()?;
+        assert_eq!(replies[0], Value::Nil);
+        let is_final = !matches!(replies[1], Value::Nil | Value::ServerError(_));
+        is_final.then(|| self.shown(Ok(replies[1].clone())))
+    }
+
+    fn command(&self, source: &str, keys: &[String], arguments: &[&str]) -> redis::Cmd {
         let clock = format!("redis.call('LRANGE', '{}', 0, 1)", self.clock());
-        let source = source.replace("redis.call('TIME')", &clock);
         let mut command = redis::cmd("EVAL");
-        command.arg(source).arg(keys);
-        command.arg(&self.keys()[..keys]).arg(arguments);
-        let answer = match command.query::<Value>(connection) {
+        command.arg(source.replace("redis.call('TIME')", &clock)).arg(keys.len()).arg(keys).arg(arguments);
+        command
+    }
+
+    fn shown(&self, answer: redis::RedisResult<Value>) -> String {
+        let answer = match answer {
             Ok(answer) => format!("{:?}", rounded(answer)),
             Err(error) => error.to_string(),
         };
@@ -164,7 +207,7 @@ impl ScriptedLock {
     }
 }
 
-/// Rounds times to ten seconds, because the two locks are not used at exactly the same time.
+/// Rounds times to ten seconds, because the locks are not used at exactly the same time.
 fn rounded(answer: Value) -> Value {
     match answer {
         Value::Int(millis @ 10_000..1_000_000_000) => Value::Int((millis + 5_000) / 10_000 * 10_000),
@@ -174,17 +217,17 @@ fn rounded(answer: Value) -> Value {
 }
 
 /// Returns how often each fast path was taken.
-pub(crate) fn fast_path_uses(connection: &mut Connection) -> [u64; 3] {
-    ["fast-acquire-1", "fast-release-1", "fast-release-2"].map(|counter| {
+pub(crate) fn fast_path_uses(connection: &mut Connection) -> [u64; 5] {
+    ["fast-acquire-1", "fast-release-1", "fast-release-2", "fast-acquire-batch", "fast-release-batch"].map(|counter| {
         let count: Option<u64> = redis::cmd("GET").arg(counter).query(connection).unwrap();
         count.unwrap_or_default()
     })
 }
 
-/// Subscribes to the grants of both locks.
+/// Subscribes to the grants of all locks.
 pub(crate) fn listen(connection: &mut Connection) -> PubSub<'_> {
     let mut subscriptions = connection.as_pubsub();
-    for path in [ScriptPath::WithFastPath, ScriptPath::General] {
+    for path in PATHS {
         for client in &CLIENTS[..2] {
             subscriptions.subscribe(format!("{path:?}:channel:{client}")).unwrap();
         }
@@ -194,14 +237,14 @@ pub(crate) fn listen(connection: &mut Connection) -> PubSub<'_> {
 }
 
 /// Returns the notifications of each lock since the last call.
-pub(crate) fn notifications(connection: &mut Connection, subscriptions: &mut PubSub<'_>) -> [Vec<String>; 2] {
+pub(crate) fn notifications(connection: &mut Connection, subscriptions: &mut PubSub<'_>) -> [Vec<String>; 3] {
     redis::cmd("PUBLISH").arg("end").arg("").exec(connection).unwrap();
-    let mut notifications = [Vec::new(), Vec::new()];
+    let mut notifications = PATHS.map(|_| Vec::new());
     loop {
         let word = subscriptions.get_message().unwrap();
         let Some((path, channel)) = word.get_channel_name().split_once(':') else { return notifications };
         let word = format!("{channel} {}", word.get_payload::<String>().unwrap());
-        notifications[usize::from(path != "WithFastPath")].push(word);
+        notifications[PATHS.iter().position(|known| format!("{known:?}") == path).unwrap()].push(word);
     }
 }
 

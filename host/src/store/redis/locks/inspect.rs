@@ -81,7 +81,8 @@ fn holder([share, label, digest, left, fence]: &[Value; 5]) -> Result<Option<Hol
     Ok(Some(HolderInfo { label, fingerprint, part, fence: digits(fence), lease_left: time_left(integer(left)?) }))
 }
 
-fn digits(value: &Value) -> Option<u64> {
+/// A number in a text.
+pub(super) fn digits(value: &Value) -> Option<u64> {
     text(value)?.parse().ok()
 }
 

@@ -5,8 +5,9 @@ use redis::Value;
 
 use super::RedisStore;
 use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
+use super::scripts::lock_batch::Operation;
 use super::scripts::request::{Argument, Request};
-use super::scripts::{self, LockScript, Script};
+use super::scripts::{self, LockScript};
 use super::topology::{Topology, slots};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
@@ -16,6 +17,7 @@ use crate::store::{
     Release, ReleaseOutcome, Renewal, Reply, Token, Watch, already_released, check_adoptable,
 };
 
+pub(super) mod batching;
 mod eviction;
 mod inspect;
 
@@ -23,12 +25,14 @@ impl LockStore for RedisStore {
     fn attempt<'a>(&'a self, lock: &'a LockKeys, request: &'a AcquireRequest, queueing: QueueMode) -> Reply<'a, Attempt> {
         async move {
             let argument = Argument::Queueing(self.waiter(), queueing, request);
-            let reply = self.run(LockScript::Acquire.script(lock), lock, &request.token, argument).await?;
+            let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
+            let operation = lease.map(|lease| Operation::Acquire { lease });
+            let reply = self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await?;
+            if let Some(fence) = inspect::digits(&reply) {
+                self.after_acquire();
+                return Ok(Attempt::Acquired { fence });
+            }
             match numbers(&reply).as_deref() {
-                Some([1, fence]) => {
-                    self.after_acquire();
-                    Ok(Attempt::Acquired { fence: fence.unsigned_abs() })
-                }
                 Some([0, left, fence]) => Ok(Attempt::Busy { lease_left: time_left(*left), fence: fence.unsigned_abs() }),
                 Some([2]) => Err(already_released(&self.address)),
                 _ => Err(self.unexpected_reply("an attempt's outcome", &reply)),
@@ -55,7 +59,7 @@ impl LockStore for RedisStore {
     fn adopt<'a>(&'a self, lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Reply<'a, Option<Adopted>> {
         async move {
             check_adoptable(lock)?;
-            let reply = self.run(&scripts::ADOPT, lock, old, Argument::Token(new)).await?;
+            let reply = self.ask(Request::Run(&scripts::ADOPT, lock, old, Argument::Token(new))).await?;
             match numbers(&reply).as_deref() {
                 Some([]) => Ok(None),
                 Some([fence, left]) => Ok(Some(Adopted { fence: fence.unsigned_abs(), lease_left: time_left(*left) })),
@@ -67,8 +71,12 @@ impl LockStore for RedisStore {
 
     fn release<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, ReleaseOutcome> {
         async move {
-            let reply =
-                self.run(LockScript::Release.script(lock), lock, release.token, Argument::Next(self.waiter(), release)).await?;
+            let operation = (release.withdraws.is_none() && release.next.is_none()).then_some(Operation::Release);
+            let argument = Argument::Next(self.waiter(), release);
+            let reply = self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await?;
+            if matches!(reply, Value::Int(1)) {
+                return Ok(ReleaseOutcome::Now);
+            }
             match numbers_or_warning(lock, &reply).as_deref() {
                 Some([0]) => Ok(ReleaseOutcome::NotHeld),
                 Some([1]) => Ok(ReleaseOutcome::Now),
@@ -160,6 +168,10 @@ impl LockStore for RedisStore {
         .boxed()
     }
 
+    fn report_ready<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, ()> {
+        self.ask(Request::Ready(lock, token)).map(|reply| reply.map(drop)).boxed()
+    }
+
     fn watch<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Watch> {
         async move {
             let channel = format!("{}{}", lock.channel(), self.client);
@@ -175,9 +187,22 @@ impl RedisStore {
         eviction::warn_once(&self.eviction_checked, self.executor.topology(), self.executor.timeout(), &self.address);
     }
 
-    /// Runs a script on a lock.
-    async fn run(&self, script: &'static Script, lock: &LockKeys, token: &Token, argument: Argument<'_>) -> Result<Value, Error> {
-        self.ask(Request::Run(script, lock, token, argument)).await
+    /// Runs a script on a lock. With an `operation` that does the same, it can be a part of a batch.
+    async fn run_or_batch(
+        &self,
+        script: LockScript,
+        lock: &LockKeys,
+        token: &Token,
+        argument: Argument<'_>,
+        operation: Option<Operation>,
+    ) -> Result<Value, Error> {
+        let batchable = operation.filter(|_| lock.share().is_alone()).map(|operation| (self.batching.begin(), operation));
+        if let Some((under_way, operation)) = &batchable
+            && let Some(reply) = under_way.in_batch(lock, token, *operation).await
+        {
+            return reply.map_err(|fault| self.error(fault, lock.key()));
+        }
+        self.ask(Request::Run(script.script(lock), lock, token, argument)).await
     }
 }
 

@@ -4,8 +4,8 @@
 -- KEYS: the lock, its fence, its queue, its live clients, the prefix of its channels.
 -- ARGV: the token, the lease in ms or '', how long to keep the fence in ms, its place, 'join' to take it, 'fair' not to overtake
 -- others, PUBLISH or SPUBLISH. Without 'join' and 'fair', it gets only the first two keys and the first three arguments.
--- Returns {1, fence}, {0, remaining time in ms, or -1 for a lock without lease, last fence}, or {2} for a token that was given up
--- before.
+-- Returns the fence as text, {0, remaining time in ms, or -1 for a lock without lease, last fence}, or {2} for a token that was
+-- given up before. The usual replies are no tables, which cost the server as much as a command.
 local token, lease, place, joins, fair = ARGV[1], ARGV[2], ARGV[4], ARGV[5] == 'join', ARGV[6] == 'fair'
 local last, notes = read_fence(KEYS[2])
 if not last then
@@ -34,7 +34,10 @@ if not taken then
   local holder = redis.call('GET', KEYS[1])
   if holder ~= token then
     if joins then
-      join(KEYS[3], KEYS[4], place)
+      local is_first = join(KEYS[3], KEYS[4], place)
+      if is_first and holder and micros() - fence < SHORT_HOLD then
+        call_next(KEYS[5], ARGV[7], place)
+      end
     end
     -- Free, because the holder's lease ended or another program deleted the key. Nothing else would notify the first waiter.
     if others_first and not holder then
@@ -63,4 +66,4 @@ if taken or fence == 0 then
   fence = next_fence(fence)
 end
 write_fence(KEYS[2], digits(fence), notes, lease)
-return {1, fence}
+return digits(fence)

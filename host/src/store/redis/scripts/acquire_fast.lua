@@ -1,13 +1,13 @@
--- The usual case of acquire.lua, without the functions that the other cases need: the lock is free, its fence is older than now,
--- and the token is in no note. Numbers stay strings, because converting them takes longer than everything else here.
+-- The usual case of acquire.lua, without the functions that the other cases need: the lock is free, it has no fence or one that is
+-- older than now, and the token is in no note. Numbers stay strings, because converting them takes longer than everything else here.
 local taken
 if ARGV[6] ~= 'fair' and #ARGV[1] >= 16 then
-  local kept = redis.pcall('GET', KEYS[2])
+  local kept = redis.pcall('GET', KEYS[2]) or '0000000000000000'
   -- A fence has 16 digits from 2001 to 2286, and notes follow. Anything else is left to acquire.lua.
   if type(kept) == 'string' and #kept % 18 == 16 and not string.find(kept, string.sub(ARGV[1], 1, 16), 17, true) then
     local time = redis.call('TIME')
     local fence = time[1] .. string.sub('00000' .. time[2], -6)
-    if #fence == 16 and fence > string.sub(kept, 1, 16) then
+    if #fence == 16 and fence > kept then
       if ARGV[2] == '' then
         taken = redis.call('SET', KEYS[1], ARGV[1], 'NX')
       else
@@ -22,7 +22,7 @@ if ARGV[6] ~= 'fair' and #ARGV[1] >= 16 then
         if ARGV[5] == 'join' then
           redis.pcall('ZREM', KEYS[3], ARGV[4])
         end
-        return {1, tonumber(fence)}
+        return fence
       end
     end
   end

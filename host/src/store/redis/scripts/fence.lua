@@ -8,7 +8,7 @@ local DIGITS, OLDER = '%-16.16s', 7 * 18
 local MOST = 9007199254740991
 
 -- How long the fence is kept after the lease, in ms. By then the clock has passed it, unless the clock was set back by more.
--- release_fast.lua, extend_fence_ttl.lua and FENCE_RETENTION in Rust have the same number.
+-- release_fast.lua, release_batch.lua, extend_fence_ttl.lua and FENCE_RETENTION in Rust have the same number.
 local RETENTION = 300000
 
 -- Returns the fence and the notes, or no fence and the error to return. The error names this key rather than the lock's.

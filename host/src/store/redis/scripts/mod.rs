@@ -8,6 +8,7 @@ use crate::clock::Millis;
 use crate::names::LockKeys;
 
 pub(super) mod entry_script;
+pub(super) mod lock_batch;
 pub(super) mod request;
 
 /// A script and its digest, by which a server that has loaded it runs it.
@@ -35,10 +36,14 @@ impl Script {
 }
 
 macro_rules! script {
-    ($name:ident, $file:literal $(after $($prelude:literal)*)?, $keys:literal, $repeatable:literal) => {
+    ($name:ident, $file:literal $(after $($prelude:literal)*)? $(with $($alone:literal)*)?, $keys:literal, $repeatable:literal) => {
         #[doc = concat!("See `", $file, "`.")]
         pub(super) static $name: Script = Script {
-            source: concat!($($(include_str!($prelude),)*)? include_str!($file)),
+            source: concat!(
+                $($(include_str!($prelude),)*)?
+                $("local function alone(KEYS, ARGV)\n", $(include_str!($alone),)* "end\n",)?
+                include_str!($file)
+            ),
             digested: LazyLock::new(|| redis::Script::new($name.source)),
             keys: $keys,
             repeatable: $repeatable,
@@ -49,6 +54,8 @@ macro_rules! script {
 script!(ACQUIRE, "acquire.lua" after "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5, true);
 script!(ADOPT, "adopt.lua" after "clock.lua" "fence.lua", 2, true);
 script!(RELEASE, "release.lua" after "release_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5, true);
+script!(ACQUIRE_BATCH, "acquire_batch.lua" with "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua" "acquire.lua", 2, true);
+script!(RELEASE_BATCH, "release_batch.lua" with "release_fast.lua" "clock.lua" "fence.lua" "queue.lua" "release.lua", 5, true);
 script!(EXTEND, "extend.lua" after "extend_fence_ttl.lua", 2, false);
 script!(RENEW, "renew.lua" after "extend_fence_ttl.lua", 2, true);
 script!(HOLDING, "holding.lua", 1, true);

@@ -35,7 +35,7 @@ local function mark_alive(alive, client, ms, others)
   return redis.call('ZADD', alive, ends, client) == 1
 end
 
--- Takes the last place, or keeps the one that is there already.
+-- Takes the last place, or keeps the one that is there already. Returns whether the queue was empty.
 local function join(queue, alive, place)
   local _, _, kept, client = read_place(place)
   kept = tonumber(kept)
@@ -51,6 +51,7 @@ local function join(queue, alive, place)
       redis.call('ZREM', alive, gone)
     end
   end
+  return not last
 end
 
 -- If the key of the queue holds something else, there are no places, and the holder of the lock keeps it. The client stays in the
@@ -82,6 +83,18 @@ local function notify(channel, publish, client, word)
     heard = redis.pcall('PUBLISH', channel .. client, word)
   end
   return type(heard) == 'number' and heard > 0
+end
+
+-- A hold of less than this many microseconds is short. release_fast.lua has the same number.
+local SHORT_HOLD = 20000
+
+-- Tells a waiter that its turn is near, so that it can report that it is ready; see release_fast.lua. Clients without a '+' at the
+-- end of their name do not know this message.
+local function call_next(channel, publish, place)
+  local token, _, _, client = read_place(place)
+  if string.sub(client, -1) == '+' then
+    notify(channel, publish, client, token .. ' next')
+  end
 end
 
 -- Gives the free lock to the token of a place. Until the client confirms it, the lock lasts no longer than the place is kept.

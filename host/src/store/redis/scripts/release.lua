@@ -3,8 +3,8 @@
 -- KEYS: the lock, its fence, its queue, its live clients, the prefix of its channels.
 -- ARGV: the token, PUBLISH or SPUBLISH, the place that is given up or '', the place that is next or '', 'yield' to let earlier
 -- waiters go before that one. The last three only if there is such a place.
--- Returns {1} if the lock is free or another process has it now, {3, fence} if it went to the place that is next, {2} if this token
--- released it before, {0} if this token does not hold it. After {1}, the reason follows if waiters could not be notified.
+-- Returns 1 if the lock is free or another process has it now, {3, fence} if it went to the place that is next, {2} if this token
+-- released it before, {0} if this token does not hold it, and {1, reason} if waiters could not be notified.
 local token, withdrawn, place, yields = ARGV[1], ARGV[3] or '', ARGV[4] or '', ARGV[5] == 'yield'
 local holder = redis.call('GET', KEYS[1])
 local last, notes = read_fence(KEYS[2])
@@ -69,4 +69,4 @@ redis.call('SET', KEYS[2], digits(fence) .. notes, 'PX', RETENTION)
 if passes then
   return {3, fence}
 end
-return {1, why}
+return why and {1, why} or 1

@@ -1,11 +1,14 @@
 -- The usual case of release.lua, without the functions that the other cases need: the token holds the lock, no place is given up or
 -- next, and either there are no waiters or the first one can be notified. Numbers stay strings, as in acquire_fast.lua. When the
 -- server is busy, a script costs as much as the code that it runs, so this uses as few commands as possible.
+--
+-- A waiter that was called has a moment to report that it is ready, by storing its token under the prefix of the channels. Only
+-- such a waiter is granted its full lease, because only it is known to be there.
 
 -- The fence that was sent to a client without a counted listener, and that client, as in hand_on_one.
 local announced, unreachable
 if not ARGV[3] and #ARGV[1] >= 16 then
-  local found = redis.call('MGET', KEYS[1], KEYS[2])
+  local found = redis.call('MGET', KEYS[1], KEYS[2], KEYS[5])
   local kept, note = found[2], ' -' .. string.sub(ARGV[1], 1, 16)
   -- A token that released the lock before may have it again, through a place that it had left behind. It is noted once.
   if found[1] == ARGV[1] and kept and #kept % 18 == 16 and not string.find(kept, note, 17, true) then
@@ -16,21 +19,35 @@ if not ARGV[3] and #ARGV[1] >= 16 then
     if not place and not first.err then
       redis.call('DEL', KEYS[1])
       redis.call('SET', KEYS[2], string.sub(kept, 1, 16) .. notes, 'PX', '300000')
-      return {1}
+      return 1
     end
     local token, lease, brief, client = string.match(place or '', '^(%S+) (%S+) (%S+) (%S+) %S+$')
     local time = redis.call('TIME')
     local fence = time[1] .. string.sub('00000' .. time[2], -6)
-    local alive = token and redis.pcall('ZSCORE', KEYS[4], client)
-    if type(alive) == 'string' and tonumber(alive) > tonumber(string.sub(fence, 1, -4)) and #fence == 16 and fence > string.sub(kept, 1, 16) then
-      local heard = redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence)
+    local last, ready = string.sub(kept, 1, 16), found[3] == token and lease ~= '-'
+    local alive = token and not ready and redis.pcall('ZSCORE', KEYS[4], client)
+    if (ready or type(alive) == 'string' and tonumber(alive) > tonumber(string.sub(fence, 1, -4))) and #fence == 16 and fence > last then
+      -- As call_next. It comes before the grant, because the server sends the last message first.
+      if ready or fence - (tonumber(last) or 0) < 20000 then
+        local second = redis.pcall('ZRANGE', KEYS[3], '0', '0')[1]
+        local its_token, its_client = string.match(second or '', '^(%S+) %S+ %S+ (%S+%+) %S+$')
+        if its_token then
+          redis.pcall(ARGV[2], KEYS[5] .. its_client, its_token .. ' next')
+        end
+      end
+      local heard = redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence .. (ready and ' full' or ''))
       if type(heard) == 'number' and heard > 0 then
-        if lease ~= '-' and tonumber(lease) < tonumber(brief) then
+        if ready or lease ~= '-' and tonumber(lease) < tonumber(brief) then
           brief = lease
         end
         redis.call('SET', KEYS[1], token, 'PX', brief)
-        redis.call('SET', KEYS[2], fence .. notes, 'PX', '300000')
-        return {1}
+        -- The fence outlasts the grant by five minutes. Most leases are below 100 s, and need no conversion for that.
+        local retention = not ready and '300000' or #lease < 6 and '400000' or string.format('%.0f', 300000 + lease)
+        redis.call('SET', KEYS[2], fence .. notes, 'PX', retention)
+        if ready then
+          redis.call('DEL', KEYS[5])
+        end
+        return 1
       end
       if type(heard) == 'number' then
         announced, unreachable = fence, {[client] = true}

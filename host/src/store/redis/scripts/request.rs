@@ -6,11 +6,12 @@ use bytes::Bytes;
 use redis::Cmd;
 
 use super::entry_script::EntryScript;
+use super::lock_batch::LockBatch;
 use super::{LockScript, Script, time_or_none};
 use crate::clock::Millis;
 use crate::names::{LockKeys, LockMode};
 use crate::store::browse::HEAD;
-use crate::store::locks::FENCE_RETENTION;
+use crate::store::locks::fence_ttl;
 use crate::store::redis::connection::backlog::Lane;
 use crate::store::redis::connection::request_error::BAD_FENCE;
 use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, Release, Token, WriteCondition};
@@ -40,6 +41,10 @@ pub(crate) enum Request<'a> {
     Run(&'static Script, &'a LockKeys, &'a Token, Argument<'a>),
     /// Takes many locks of one slot. Overtakes waiters unless it is fair.
     AcquireAll { locks: &'a [LockKeys], token: &'a Token, lease: Option<Millis>, fair: bool },
+    /// Runs the attempts or the releases of several callers.
+    Batch(LockBatch<'a>),
+    /// Reports that the waiter with this token is ready for its turn.
+    Ready(&'a LockKeys, &'a Token),
     /// Counts the holders of a shared lock.
     Count(&'a LockKeys),
     /// Who holds a lock.
@@ -99,6 +104,9 @@ fn share(lock: &LockKeys) -> Cow<'static, str> {
 /// No lock can have this name, because it begins like a companion key, and no entry either, because it is in no cache.
 const PROBE: &str = ":bellwether:probe";
 
+/// For how long a waiter counts as ready. If it is cut off within that time, it blocks the lock as a holder would.
+const READY_FOR_MS: u64 = 20;
+
 /// The number of a lock's keys that an acquire without queueing needs.
 const LOCK_AND_FENCE: usize = 2;
 
@@ -116,6 +124,8 @@ impl<'a> Request<'a> {
             Self::Set(entry, _) => &entry.key,
             Self::Run(_, lock, ..) | Self::Count(lock) | Self::Inspect(lock) | Self::Break(lock, ..) => lock.key(),
             Self::AcquireAll { locks, .. } | Self::FindWrongType(locks) => locks.first().map_or(PROBE, LockKeys::key),
+            Self::Batch(batch) => batch.key(),
+            Self::Ready(lock, _) => lock.channel(),
             Self::Probe => PROBE,
         }
     }
@@ -142,7 +152,7 @@ impl<'a> Request<'a> {
     /// Whether repeating it after a lost reply gives the same reply, and cannot undo what another client has written in between.
     pub(crate) fn repeatable(&self) -> bool {
         match self {
-            Self::Set(..) => false,
+            Self::Set(..) | Self::Ready(..) => false,
             Self::Entry(EntryScript::Fill(fill, _)) => matches!(fill.replaces, WriteCondition::Claimed(_)),
             _ => self.script().is_none_or(|script| script.repeatable),
         }
@@ -191,6 +201,7 @@ impl<'a> Request<'a> {
         match self {
             Self::Run(script, ..) => Some(script),
             Self::AcquireAll { .. } => Some(&super::ACQUIRE_ALL),
+            Self::Batch(batch) => Some(batch.script()),
             Self::Count(_) => Some(&super::SHARED_HOLDERS),
             Self::Inspect(lock) => Some(LockScript::Inspect.script(lock)),
             Self::Break(lock, ..) => Some(LockScript::Break.script(lock)),
@@ -203,7 +214,8 @@ impl<'a> Request<'a> {
             | Self::Set(..)
             | Self::SetNew(..)
             | Self::Exists(_)
-            | Self::Probe => None,
+            | Self::Probe
+            | Self::Ready(..) => None,
         }
     }
 
@@ -229,6 +241,12 @@ impl<'a> Request<'a> {
                 command.arg(token.as_str());
                 time_or_none(&mut command, *lease);
                 command.arg(if *fair { "fair" } else { "" });
+                command
+            }
+            Self::Batch(batch) => batch.command(),
+            Self::Ready(lock, token) => {
+                let mut command = simple("SET", lock.channel());
+                command.arg(token.as_str()).arg("NX").arg("PX").arg(READY_FOR_MS);
                 command
             }
             Self::Count(lock) => evaluate(&super::SHARED_HOLDERS, std::slice::from_ref(lock)),
@@ -315,7 +333,7 @@ fn run(script: &Script, lock: &LockKeys, token: &Token, argument: Argument<'_>) 
         Argument::Queueing(waiter, queueing @ QueueMode { joins, fair, .. }, request) => {
             let lease = request.taken(queueing);
             time_or_none(&mut command, lease);
-            command.arg(lease.map_or(0, |lease| lease.millis().saturating_add(FENCE_RETENTION.millis())));
+            command.arg(lease.map_or(0, fence_ttl));
             if !alone || joins || fair {
                 command.arg(waiter.place(lock, (joins || fair).then_some(request)));
                 command.arg(if joins { "join" } else { "" }).arg(if fair { "fair" } else { "" }).arg(waiter.publish);

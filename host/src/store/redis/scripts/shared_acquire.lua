@@ -36,4 +36,4 @@ set_holder(KEYS[1], KEYS[6], member, math.max(lease_end(lease), ends or 0), fenc
 leave(KEYS[3], place)
 local given = hand_out(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, fence)
 redis.call('SET', KEYS[2], digits(given) .. notes, 'PX', RETENTION)
-return {1, fence}
+return digits(fence)

@@ -1,0 +1,130 @@
+//! A lock that is held briefly is handed on with its full lease, but only to a waiter that has just reported that it is ready.
+
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use bellwether::clock::Wait;
+use bellwether_tests::Cluster;
+use bellwether_tests::commands::Counting;
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+
+use super::*;
+
+const LEASE: Duration = Duration::from_mins(10);
+
+/// The longest grant that still has to be confirmed, in milliseconds.
+const SHORT_GRANT: i64 = 6_500;
+
+const FENCE: &str = "{lock}:bellwether:fence";
+
+/// Makes the hold look short however slow the test is, by a fence that is ahead of the clock.
+fn pretend_short_hold(server: &Server) {
+    server.command::<()>(&["SET", FENCE, "4000000000000000", "KEEPTTL"]).unwrap();
+}
+
+/// Only a release with a fence behind the clock can grant the full lease.
+fn forget_short_hold(server: &Server) {
+    server.command::<()>(&["SET", FENCE, "1000000000000000", "KEEPTTL"]).unwrap();
+}
+
+fn time_left(server: &Server, key: &str) -> i64 {
+    server.command(&["PTTL", key]).unwrap()
+}
+
+/// Three processes hand the lock on a thousand times, and until 100 hand-offs needed no confirmation. `server` has the lock.
+async fn take_turns(url: &str, server: &Server) {
+    let (last, turns) = (AtomicU64::new(0), AtomicU64::new(0));
+    let counting = std::sync::Mutex::new(Counting::on(server).unwrap());
+    // A turn has three scripts: an attempt, a question for the time left, and a release. A confirmation is a fourth.
+    let full_grants = || (4 * turns.load(SeqCst)).saturating_sub(counting.lock().unwrap().so_far().unwrap().of("evalsha"));
+    let processes = (0..3).map(async |_| {
+        let lock = lock(&Locks::new(store::open(url, &StoreOptions::default()).await.unwrap()), LEASE, true);
+        while turns.load(SeqCst) < 1_000 || full_grants() < 100 {
+            assert!(turns.load(SeqCst) < 10_000, "only {} of {turns:?} hand-offs had the full lease", full_grants());
+            let guard = lock.acquire(Wait::Forever).await.unwrap().unwrap();
+            assert!(last.swap(guard.fence(), SeqCst) < guard.fence());
+            let left = guard.remaining().await.unwrap().unwrap();
+            assert!(left > LEASE.checked_sub(10 * SECOND).unwrap(), "work began with {left:?}");
+            if turns.fetch_add(1, SeqCst) % 10 == 0 {
+                assert!(time_left(server, FENCE) > time_left(server, "lock"), "held locks are found by their fences");
+            }
+            tokio::time::sleep(MS).await;
+            guard.release().await.unwrap();
+        }
+    });
+    join_all(processes).await;
+}
+
+#[tokio::test]
+async fn hot_lock_is_handed_on_with_its_full_lease() {
+    let server = Server::start().unwrap();
+    take_turns(&server.url(), &server).await;
+    let cluster = Cluster::start().unwrap();
+    take_turns(&cluster.url(), cluster.primary_of("lock").unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_that_is_no_longer_polled_gets_only_a_short_grant() {
+    let server = Server::start().unwrap();
+    let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
+    pretend_short_hold(&server);
+    let wanted = lock(&locks(&server).await, LEASE, true);
+    let mut waiter = Box::pin(wanted.acquire(Wait::Forever));
+    while !matches!(wanted.waiting_for(), Some(bellwether::lock::WaitReason::Others)) {
+        assert!(waiter.as_mut().now_or_never().is_none());
+        tokio::task::yield_now().await;
+    }
+    somebody_waits(&server);
+    forget_short_hold(&server);
+    holder.release().await.unwrap();
+    assert!((1..=SHORT_GRANT).contains(&time_left(&server, "lock")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_that_was_ready_a_while_ago_gets_only_a_short_grant() {
+    let server = Server::start().unwrap();
+    let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
+    pretend_short_hold(&server);
+    let wanted = lock(&locks(&server).await, LEASE, true);
+    let mut counting = Counting::on(&server).unwrap();
+    let mut waiter = Box::pin(wanted.acquire(Wait::Forever));
+    while counting.so_far().unwrap().of("publish") == 0 {
+        assert!(tokio::time::timeout(MS, waiter.as_mut()).await.is_err());
+    }
+    assert!(tokio::time::timeout(200 * MS, waiter.as_mut()).await.is_err());
+    forget_short_hold(&server);
+    holder.release().await.unwrap();
+    assert!((1..=SHORT_GRANT).contains(&time_left(&server, "lock")));
+    assert!(waiter.await.unwrap().unwrap().remaining().await.unwrap().unwrap() > LEASE / 2);
+}
+
+/// Processes of earlier releases take an unknown message for a lost grant, and ask again for all their places.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_of_an_earlier_release_is_not_called() {
+    let server = Server::start().unwrap();
+    let lock = lock(&locks(&server).await, LEASE, true);
+    let mut connection = server.connection().unwrap();
+    let mut messages = connection.as_pubsub();
+    messages.subscribe(&["first", "second", "second+"].map(|client| format!("{{lock}}:bellwether:grant:{client}"))).unwrap();
+    let mut first_message = async |second: &str| {
+        server.command::<()>(&["FLUSHALL"]).unwrap();
+        for (rank, client) in [("1", "first"), ("2", second)] {
+            let place = format!("token-of-the-{client} 600000 3000 {client} -");
+            server.command::<u64>(&["ZADD", "{lock}:bellwether:queue", rank, &place]).unwrap();
+            server.command::<u64>(&["ZADD", "{lock}:bellwether:alive", "8000000000000", client]).unwrap();
+        }
+        lock.acquire(Wait::None).await.unwrap().unwrap().release().await.unwrap();
+        messages.get_message().unwrap().get_payload::<String>().unwrap()
+    };
+    for _ in 0..20 {
+        let grant = first_message("second").await;
+        assert!(grant.strip_prefix("token-of-the-first ").is_some_and(|fence| fence.parse::<u64>().is_ok()), "{grant}");
+    }
+    // The same steps call a waiter of this release, unless the machine is so busy that the hold is long.
+    for _ in 0..1_000 {
+        if first_message("second+").await == "token-of-the-second+ next" {
+            return;
+        }
+    }
+    panic!("no waiter was called");
+}
