@@ -88,7 +88,9 @@ impl Cache {
             return;
         }
         if let Err(error) = self.timed(Operation::FillMany, self.store_fills(&mut claimed, expire, tags)).await {
-            claimed.iter_mut().for_each(|fill| *fill.result = Err(error.clone()));
+            for fill in &mut claimed {
+                *fill.result = Err(error.clone());
+            }
         }
         let mut unstored = Vec::new();
         for Fill { vacancy, value, result, .. } in claimed {

@@ -16,36 +16,44 @@ use crate::report::Report;
 
 /// Measures the selected cases on one server and on a cluster with three primaries.
 pub(super) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
-    const ONE: &str = "cache-compute-many";
-    const CLUSTER: &str = "cache-compute-many-cluster";
-    if report.wants(ONE) {
-        report.print(&pinned::run(url, async || measure(ONE, url, |_| Ok(url.to_owned()), rounds).await)?)?;
+    const ONE: [&str; 2] = ["cache-compute-many", "cache-compute-many-floor"];
+    const CLUSTER: [&str; 2] = ["cache-compute-many-cluster", "cache-compute-many-cluster-floor"];
+    let mut figures = Vec::new();
+    if ONE.iter().any(|case| report.wants(case)) {
+        figures.extend(pinned::run(url, async || measure(ONE, url, |_| Ok(url.to_owned()), rounds).await)?);
     }
-    if report.wants(CLUSTER) {
+    if CLUSTER.iter().any(|case| report.wants(case)) {
         let cluster = Cluster::start()?;
-        report.print(&measure(CLUSTER, &cluster.url(), |key| Ok(cluster.primary_of(key)?.url()), rounds).await?)?;
+        figures.extend(measure(CLUSTER, &cluster.url(), |key| Ok(cluster.primary_of(key)?.url()), rounds).await?);
     }
-    Ok(())
+    figures.iter().try_for_each(|figure| report.print(figure))
 }
 
+/// The floor is raw pipelines that claim each entry, and fill it with a script of its own.
 async fn measure(
-    case: &str,
+    [case, floor]: [&str; 2],
     url: &str,
     server: impl Fn(&str) -> anyhow::Result<String>,
     rounds: usize,
-) -> anyhow::Result<Figure> {
+) -> anyhow::Result<[Figure; 2]> {
     const CALLS: usize = 20;
+    const RAW: &str = "raw pipelines of 1,000 GETs and 1,000 SETs, p50";
     let caches = Caches::new(store::open(url, &StoreOptions::default()).await?);
     let cache = caches.cache("bench-compute-many").compressor(StageChoice::None).open()?;
     let (text, keys) = (text()?, (0..KEYS).map(|number| format!("key-{number}")).collect::<Vec<_>>());
     let raw = Raw::connect(&cache, &keys, &server).await?;
     let compute = |missing: Vec<&String>| std::future::ready(vec![text.clone(); missing.len()]);
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let script = raw.load_fill_script().await?;
+    let (mut ours, mut theirs, mut least) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds * CALLS {
         raw.delete().await?;
         let start = Instant::now();
         raw.fill_missing(&text).await?;
         theirs.push(start.elapsed());
+        raw.delete().await?;
+        let start = Instant::now();
+        raw.claim_and_fill_missing(&script, &text).await?;
+        least.push(start.elapsed());
         raw.delete().await?;
         let start = Instant::now();
         cache.get_or_insert_many_with(&keys, compute).await?;
@@ -56,5 +64,6 @@ async fn measure(
     let mut connection = redis::Client::open(server(&first)?)?.get_multiplexed_async_connection().await?;
     let figure = Figure::of_times(case, (median(&mut ours), median(&mut theirs)), rounds * CALLS);
     let stored = stored_bytes(&mut connection, &first, &text).await?;
-    Ok(figure.of(stored).against("raw pipelines of 1,000 GETs and 1,000 SETs, p50").goal("≤ 3 ×"))
+    let floor = Figure::of_times(floor, (median(&mut least), median(&mut theirs)), rounds * CALLS);
+    Ok([figure.of(stored).against(RAW).goal("≤ 3 ×"), floor.against(RAW).goal("report")])
 }

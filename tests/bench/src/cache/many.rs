@@ -8,6 +8,7 @@ use bellwether::store::{self, StoreOptions};
 use bellwether_tests::Cluster;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use redis::Pipeline;
 use redis::aio::MultiplexedConnection;
 
 use super::document_value;
@@ -102,6 +103,30 @@ impl Raw {
 
     /// Finds all entries missing, and then sets them.
     pub(super) async fn fill_missing(&self, text: &str) -> anyhow::Result<()> {
+        self.find_missing().await?;
+        self.for_each_key(|pipeline, key| pipeline.set(key, text.to_owned())).await
+    }
+
+    /// The same with a claim for each entry, and the shortest script that sets it only if it still has that claim.
+    pub(super) async fn claim_and_fill_missing(&self, script: &redis::Script, text: &str) -> anyhow::Result<()> {
+        self.find_missing().await?;
+        self.for_each_key(|pipeline, key| pipeline.cmd("SET").arg(key).arg("claim").arg("PX").arg(10_000).arg("NX")).await?;
+        self.for_each_key(|pipeline, key| pipeline.cmd("EVALSHA").arg(script.get_hash()).arg(1).arg(key).arg(text.to_owned()))
+            .await
+    }
+
+    /// Loads the script for [`Raw::claim_and_fill_missing`].
+    pub(super) async fn load_fill_script(&self) -> anyhow::Result<redis::Script> {
+        let script = redis::Script::new(
+            "if redis.call('GET', KEYS[1]) == 'claim' then redis.call('SET', KEYS[1], ARGV[1]) return 1 end return 0",
+        );
+        for (connection, _) in &self.0 {
+            script.load_async(&mut connection.clone()).await?;
+        }
+        Ok(script)
+    }
+
+    async fn find_missing(&self) -> anyhow::Result<()> {
         let gets = self.0.iter().map(async |(connection, keys)| {
             let mut pipeline = redis::pipe();
             for key in keys {
@@ -111,26 +136,23 @@ impl Raw {
             ensure!(values.iter().all(Option::is_none), "an entry exists");
             Ok(())
         });
-        try_join_all(gets).await?;
-        let sets = self.0.iter().map(async |(connection, keys)| {
-            let mut pipeline = redis::pipe();
-            for key in keys {
-                pipeline.set(key, text.to_owned()).ignore();
-            }
-            anyhow::Ok(pipeline.exec_async(&mut connection.clone()).await?)
-        });
-        try_join_all(sets).await.map(drop)
+        try_join_all(gets).await.map(drop)
     }
 
     pub(super) async fn delete(&self) -> anyhow::Result<()> {
-        for (connection, keys) in &self.0 {
+        self.for_each_key(|pipeline, key| pipeline.del(key)).await
+    }
+
+    /// Sends one pipeline to each server, with a command for each of its keys.
+    async fn for_each_key(&self, add: impl for<'p> Fn(&'p mut Pipeline, &str) -> &'p mut Pipeline) -> anyhow::Result<()> {
+        let requests = self.0.iter().map(async |(connection, keys)| {
             let mut pipeline = redis::pipe();
             for key in keys {
-                pipeline.del(key).ignore();
+                add(&mut pipeline, key).ignore();
             }
-            pipeline.exec_async(&mut connection.clone()).await?;
-        }
-        Ok(())
+            anyhow::Ok(pipeline.exec_async(&mut connection.clone()).await?)
+        });
+        try_join_all(requests).await.map(drop)
     }
 
     async fn set(&self, value: &Bytes) -> anyhow::Result<()> {
