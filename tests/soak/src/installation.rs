@@ -20,11 +20,11 @@ pub(crate) struct Installation {
 }
 
 impl Installation {
-    /// Takes the files from the target directory in which this program is.
-    pub(crate) fn new(beside: Option<&Path>) -> Result<Self> {
+    /// Takes the files from the target directory in which this program is, unless others are given.
+    pub(crate) fn new(beside: Option<&Path>, components: Option<&Path>) -> Result<Self> {
         let program = std::env::current_exe()?;
         let target = program.ancestors().nth(2).context("this program is not in a target directory")?;
-        let components = target.join("wasm32-wasip2/debug");
+        let components = components.map_or_else(|| target.join("wasm32-wasip2/debug"), Path::to_owned);
         Ok(Self {
             host: copy(&program.with_file_name("bellwether-soak-host"))?,
             beside: beside.map(copy).transpose()?,

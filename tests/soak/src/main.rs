@@ -52,6 +52,9 @@ struct Options {
     /// Another build of the host program, which one of the two processes runs.
     #[arg(long, value_name = "FILE")]
     beside: Option<PathBuf>,
+    /// The directory with other builds of the plugin and the serializer, which both processes run.
+    #[arg(long, value_name = "DIR")]
+    components: Option<PathBuf>,
     /// Keeps the history of every run in this directory, as JSON. By default, only that of a run that failed is kept.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
@@ -72,7 +75,7 @@ fn main() -> Result<()> {
 /// Returns the number of broken promises.
 fn run(options: &Options) -> Result<usize> {
     let seed = options.seed.unwrap_or_else(|| fastrand::u64(..1_000_000));
-    let installation = Installation::new(options.beside.as_deref())?;
+    let installation = Installation::new(options.beside.as_deref(), options.components.as_deref())?;
     let topologies = if options.topology.is_empty() { Topology::value_variants() } else { &options.topology };
     let mut all = 0;
     for topology in topologies {

@@ -1,4 +1,4 @@
-//! Builds the host program of the soak with the library of another commit.
+//! Builds the host program and the components of the soak with the library and the SDK of another commit.
 
 use std::path::{Path, PathBuf};
 
@@ -8,17 +8,19 @@ use xshell::cmd;
 
 use crate::linked_workspace::{self, extract, renamed_manifest, section, write};
 use crate::steps::Steps;
+use crate::toolchain::WASM;
 
 /// The package of the other library. Members of a workspace need different names.
 const LIBRARY: &str = "bellwether-beside";
 
-/// Builds the program, and returns its file.
-pub(super) fn build(steps: &Steps, commit: &str) -> Result<PathBuf> {
+/// Returns the file of the program, and the directory of the components.
+pub(super) fn build(steps: &Steps, commit: &str) -> Result<(PathBuf, PathBuf)> {
     let shell = steps.shell();
     let revision = format!("{commit}^{{commit}}");
     let id = cmd!(shell, "git rev-parse --quiet --verify --short=12 --end-of-options {revision}")
         .read()
         .with_context(|| format!("{commit:?} is not a commit of this repository: give --beside a hash, a branch or a tag"))?;
+    let components = build_components(steps, &id)?;
     let workspace = steps.target().join("soak/beside");
     let program = format!("bellwether-soak-host-{id}");
     write_library(steps, &id, &workspace.join(&id))?;
@@ -28,7 +30,17 @@ pub(super) fn build(steps: &Steps, commit: &str) -> Result<PathBuf> {
     let _target = shell.push_env("CARGO_TARGET_DIR", steps.target());
     // The test is empty. It selects the features with which the dependencies are already compiled.
     cmd!(shell, "cargo build --workspace --bin {program} --test features").run()?;
-    Ok(steps.target().join("debug").join(program))
+    Ok((steps.target().join("debug").join(program), components))
+}
+
+/// Both hosts run these, because the other one may not know the present version of the WIT.
+fn build_components(steps: &Steps, id: &str) -> Result<PathBuf> {
+    let (shell, workspace) = (steps.shell(), steps.target().join("soak/components").join(id));
+    extract(steps, id, &["."], &workspace)?;
+    extract(steps, "HEAD", &["tests/guests/soak", "tests/soak/host/wit"], &workspace)?;
+    let (_there, target) = (shell.push_dir(&workspace), workspace.join("target"));
+    cmd!(shell, "cargo build --target {WASM} --target-dir {target} --package test-soak --package example-msgpack").run()?;
+    Ok(target.join(WASM).join("debug"))
 }
 
 fn write_library(steps: &Steps, id: &str, to: &Path) -> Result<()> {

@@ -57,8 +57,9 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     flags.extend(options.topology.iter().flat_map(|topology| ["--topology".into(), topology.clone()]));
     flags.extend(options.keep.iter().flat_map(|keep| ["--keep".into(), keep.display().to_string()]));
     if let Some(commit) = &options.beside {
-        let host = steps.step(&format!("building the host of {commit}"), || beside::build(steps, commit))?;
+        let (host, components) = steps.step(&format!("building the host of {commit}"), || beside::build(steps, commit))?;
         flags.extend(["--beside".into(), host.display().to_string()]);
+        flags.extend(["--components".into(), components.display().to_string()]);
     }
     let program = steps.step("building the soak", || build(steps))?;
     let command = cmd!(steps.shell(), "{program} run {flags...}");
