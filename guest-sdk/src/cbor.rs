@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 mod values;
 
 pub use ciborium::Value;
-pub(crate) use values::ValueFormat;
+pub(crate) use values::{ValueFormat, Write};
 
 /// Encodes a value as one CBOR data item, with every type in its compact form. The digests of content are made of these bytes, so they never
 /// change.

@@ -4,6 +4,7 @@
 //! future is being polled, comes from within the computation.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -15,10 +16,10 @@ thread_local! {
     static COMPUTING: RefCell<Option<Rc<Computing>>> = const { RefCell::new(None) };
 }
 
-/// An entry that is being computed, and the computation around it, if any.
+/// The entries that are being computed, and the computation around that, if any.
 #[derive(Debug)]
 struct Computing {
-    entry: Entry,
+    entries: Entries,
     within: Option<Rc<Computing>>,
 }
 
@@ -32,6 +33,13 @@ pub(crate) struct Entry {
     pub(crate) content: Option<Vec<u8>>,
 }
 
+/// Entries that differ only in their keys.
+#[derive(Debug)]
+pub(crate) struct Entries {
+    first: Entry,
+    other_keys: BTreeSet<String>,
+}
+
 /// A computation, which [`COMPUTING`] names while it is polled.
 struct Tracked<F> {
     computing: Rc<Computing>,
@@ -41,36 +49,55 @@ struct Tracked<F> {
 /// Restores the previous value of [`COMPUTING`], also after a panic.
 struct RestoreOnDrop(Option<Rc<Computing>>);
 
-impl Entry {
-    /// A computation of the entry by the caller.
+impl Entries {
+    /// A computation of the entries by the caller.
     fn begin(self) -> Rc<Computing> {
-        Rc::new(Computing { entry: self, within: COMPUTING.with_borrow(Clone::clone) })
+        Rc::new(Computing { entries: self, within: COMPUTING.with_borrow(Clone::clone) })
+    }
+
+    fn contains(&self, entry: &Entry) -> bool {
+        let Entry { cache, identity, key, content } = &self.first;
+        (cache, identity, content) == (&entry.cache, &entry.identity, &entry.content)
+            && (*key == entry.key || self.other_keys.contains(&entry.key))
+    }
+}
+
+impl From<Entry> for Entries {
+    fn from(entry: Entry) -> Self {
+        entry.with_keys([])
+    }
+}
+
+impl Entry {
+    /// This entry, and the same with other keys.
+    pub(crate) fn with_keys(self, keys: impl IntoIterator<Item = String>) -> Entries {
+        Entries { first: self, other_keys: keys.into_iter().collect() }
     }
 
     /// Whether the caller is within a computation of this entry.
     pub(crate) fn is_being_computed_here(&self) -> bool {
         COMPUTING.with_borrow(|computing| {
             std::iter::successors(computing.as_deref(), |computing| computing.within.as_deref())
-                .any(|computing| computing.entry == *self)
+                .any(|computing| computing.entries.contains(self))
         })
     }
 }
 
 pub(crate) mod asynchronous {
-    use super::{Entry, Tracked};
+    use super::{Entries, Tracked};
 
-    /// Computes an entry.
-    pub(crate) async fn compute_entry<T>(entry: Entry, compute: impl AsyncFnOnce() -> T) -> T {
-        Tracked { computing: entry.begin(), compute: Box::pin(async { compute().await }) }.await
+    /// Computes an entry, or a batch of them.
+    pub(crate) async fn compute_entry<T>(entry: impl Into<Entries>, compute: impl AsyncFnOnce() -> T) -> T {
+        Tracked { computing: entry.into().begin(), compute: Box::pin(async { compute().await }) }.await
     }
 }
 
 pub(crate) mod blocking {
-    use super::{COMPUTING, Entry, RestoreOnDrop};
+    use super::{COMPUTING, Entries, RestoreOnDrop};
 
-    /// Computes an entry.
-    pub(crate) fn compute_entry<T>(entry: Entry, compute: impl FnOnce() -> T) -> T {
-        let _restore = RestoreOnDrop(COMPUTING.replace(Some(entry.begin())));
+    /// Computes an entry, or a batch of them.
+    pub(crate) fn compute_entry<T>(entry: impl Into<Entries>, compute: impl FnOnce() -> T) -> T {
+        let _restore = RestoreOnDrop(COMPUTING.replace(Some(entry.into().begin())));
         compute()
     }
 }

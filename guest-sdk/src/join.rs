@@ -4,7 +4,17 @@ use std::future::Future;
 
 use futures_util::stream::{self, StreamExt};
 
+pub(crate) mod scope;
+
+use scope::Scope;
+
+/// How many futures of a join make their calls on their own. A queue is worth its cost only for more.
+const UNQUEUED: usize = 8;
+
 /// Runs futures at the same time, and returns their outputs in the order of the futures.
+///
+/// Many [gets](crate::Cache::get) cost less here than with other joins, because their answers are fetched from the host together. Each
+/// keeps its own result and error.
 ///
 /// ```
 /// # async fn example(cache: bellwether_guest::Cache) -> bellwether_guest::Result<()> {
@@ -13,17 +23,41 @@ use futures_util::stream::{self, StreamExt};
 /// # Ok(()) }
 /// ```
 pub async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    futures_util::future::join_all(futures).await
+    let scope = Scope::new();
+    let members =
+        futures_util::future::join_all(futures.into_iter().enumerate().map(|(at, future)| scope.member(future, at >= UNQUEUED)));
+    scope.run(members).await
 }
 
 /// The same, with at most `limit` futures running at any time. A limit of 0 counts as 1.
 ///
 /// Each future is taken from the iterator only when it can start, so a lazy iterator has at most `limit` futures in memory.
 pub async fn join_at_most<F: Future>(limit: usize, futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    let numbered = futures.into_iter().enumerate().map(|(at, future)| async move { (at, future.await) });
-    let mut outputs: Vec<_> = stream::iter(numbered).buffer_unordered(limit.max(1)).collect().await;
+    let scope = Scope::new();
+    let numbered = futures.into_iter().enumerate().map(|(at, future)| {
+        let member = scope.member(future, at.min(limit) >= UNQUEUED);
+        async move { (at, member.await) }
+    });
+    let mut outputs: Vec<_> = scope.run(stream::iter(numbered).buffer_unordered(limit.max(1)).collect()).await;
     outputs.sort_unstable_by_key(|(at, _)| *at);
     outputs.into_iter().map(|(_, output)| output).collect()
+}
+
+pub(crate) mod asynchronous {
+    /// Few enough for any usual quota of calls.
+    const AT_ONCE: usize = 128;
+
+    /// Makes a call for each item, several at a time, and returns the results in the order of the items.
+    pub(crate) async fn map_all<I, O>(items: Vec<I>, call: impl AsyncFn(I) -> O) -> Vec<O> {
+        super::join_at_most(AT_ONCE, items.into_iter().map(|item| call(item))).await
+    }
+}
+
+pub(crate) mod blocking {
+    /// Makes a call for each item, and returns the results in the order of the items.
+    pub(crate) fn map_all<I, O>(items: Vec<I>, call: impl Fn(I) -> O) -> Vec<O> {
+        items.into_iter().map(call).collect()
+    }
 }
 
 #[cfg(test)]

@@ -57,6 +57,7 @@
 //! [`Cache::get_or_try_insert_with`] have one guest compute it while all others wait. The platform decides for how long a failed
 //! computation counts for others, and whether an old value is served in its place. With [`Cache::with_content`], entries also depend on the
 //! content from which they are computed: the same key with different content is a different entry.
+//! [`Cache::get_or_try_insert_many_with`] reads many entries, and computes the missing ones in one batch.
 //!
 //! # Many calls at once
 //! Every call is an `async fn`, and a guest can have thousands of them in flight. [`join_all`] runs futures at the same time, and
@@ -84,6 +85,7 @@ mod cache_options;
 pub mod cbor;
 mod cycles;
 mod error;
+mod gets;
 mod imports;
 mod join;
 mod lock;

@@ -1,6 +1,6 @@
 // A program that greets Ann. The greeting is computed once, for all programs with the same store.
 
-import { Cache } from "bellwether:sync/cache@0.2.0";
+import { Cache } from "bellwether:sync/cache@0.2.1";
 
 import { decode, encode, greeting } from "./greeting";
 

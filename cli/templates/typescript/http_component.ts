@@ -1,7 +1,7 @@
 // An HTTP handler that counts the visits to each page.
 
-import { Cache } from "bellwether:sync/cache@0.2.0";
-import { Lock } from "bellwether:sync/lock@0.2.0";
+import { Cache } from "bellwether:sync/cache@0.2.1";
+import { Lock } from "bellwether:sync/lock@0.2.1";
 import { Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam } from "wasi:http/types@{{wasi}}";
 
 import { decode, encode } from "./counts";

@@ -200,7 +200,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]lock"]
                         fn drop(_: i32);
@@ -240,7 +240,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]guard"]
                         fn drop(_: i32);
@@ -290,7 +290,7 @@ pub mod bellwether {
                         };
                         let ptr3 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                         unsafe extern "C" {
                             #[link_name = "[static]lock.open"]
                             fn wit_import4(
@@ -528,7 +528,7 @@ pub mod bellwether {
                         };
                         let ptr6 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                         unsafe extern "C" {
                             #[link_name = "[static]lock.open-as"]
                             fn wit_import7(
@@ -771,7 +771,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.acquire"]
                                     fn call(_: i32, _: i32, _: i64, _: *mut u8) -> i32;
@@ -1025,7 +1025,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.is-locked"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1247,7 +1247,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.adopt"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -1457,7 +1457,7 @@ pub mod bellwether {
                 pub fn fence(&self) -> u64 {
                     unsafe {
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                         unsafe extern "C" {
                             #[link_name = "[method]guard.fence"]
                             fn wit_import0(_: i32) -> i64;
@@ -1509,7 +1509,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.extend"]
                                     fn call(_: i32, _: i64, _: *mut u8) -> i32;
@@ -1726,7 +1726,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.renew"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1945,7 +1945,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.remaining"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -2167,7 +2167,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.held"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -2381,7 +2381,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.lost"]
                                     fn call(_: i32) -> i32;
@@ -2459,7 +2459,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.release"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -2671,7 +2671,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.hand-over"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -2907,7 +2907,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/read-write-lock@0.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/read-write-lock@0.2.1")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]read-write-lock"]
                         fn drop(_: i32);
@@ -2958,7 +2958,7 @@ pub mod bellwether {
                         let ptr3 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
                         #[link(
-                            wasm_import_module = "bellwether:core/read-write-lock@0.2.0"
+                            wasm_import_module = "bellwether:core/read-write-lock@0.2.1"
                         )]
                         unsafe extern "C" {
                             #[link_name = "[static]read-write-lock.open"]
@@ -3188,7 +3188,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/read-write-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/read-write-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]read-write-lock.read"]
@@ -3455,7 +3455,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/read-write-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/read-write-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]read-write-lock.write"]
@@ -3714,7 +3714,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/read-write-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/read-write-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]read-write-lock.is-locked"]
@@ -3939,7 +3939,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/semaphore@0.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/semaphore@0.2.1")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]semaphore"]
                         fn drop(_: i32);
@@ -3991,7 +3991,7 @@ pub mod bellwether {
                         };
                         let ptr3 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/semaphore@0.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/semaphore@0.2.1")]
                         unsafe extern "C" {
                             #[link_name = "[static]semaphore.open"]
                             fn wit_import4(
@@ -4223,7 +4223,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/semaphore@0.2.0"
+                                    wasm_import_module = "bellwether:core/semaphore@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]semaphore.acquire"]
@@ -4482,7 +4482,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/semaphore@0.2.0"
+                                    wasm_import_module = "bellwether:core/semaphore@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]semaphore.available"]
@@ -4702,7 +4702,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/multi-lock@0.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/multi-lock@0.2.1")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]multi-lock"]
                         fn drop(_: i32);
@@ -4743,7 +4743,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/multi-lock@0.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/multi-lock@0.2.1")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]multi-guard"]
                         fn drop(_: i32);
@@ -4817,7 +4817,7 @@ pub mod bellwether {
                         };
                         let ptr4 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/multi-lock@0.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/multi-lock@0.2.1")]
                         unsafe extern "C" {
                             #[link_name = "[static]multi-lock.open"]
                             fn wit_import5(
@@ -5046,7 +5046,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/multi-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/multi-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]multi-lock.acquire"]
@@ -5275,7 +5275,7 @@ pub mod bellwether {
                 pub fn fence(&self) -> u64 {
                     unsafe {
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/multi-lock@0.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/multi-lock@0.2.1")]
                         unsafe extern "C" {
                             #[link_name = "[method]multi-guard.fence"]
                             fn wit_import0(_: i32) -> i64;
@@ -5328,7 +5328,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/multi-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/multi-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]multi-guard.extend"]
@@ -5547,7 +5547,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/multi-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/multi-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]multi-guard.renew"]
@@ -5768,7 +5768,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/multi-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/multi-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]multi-guard.remaining"]
@@ -5992,7 +5992,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/multi-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/multi-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]multi-guard.held"]
@@ -6207,7 +6207,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/multi-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/multi-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]multi-guard.lost"]
@@ -6287,7 +6287,7 @@ pub mod bellwether {
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
                                 #[link(
-                                    wasm_import_module = "bellwether:core/multi-lock@0.2.0"
+                                    wasm_import_module = "bellwether:core/multi-lock@0.2.1"
                                 )]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]multi-guard.release"]
@@ -6608,7 +6608,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]vacancy"]
                         fn drop(_: i32);
@@ -6645,7 +6645,7 @@ pub mod bellwether {
                     }
                 }
             }
-            /// The result of `lookup-or-failure` and `lookup-tagged`.
+            /// The result of `lookup-or-failure`, `lookup-tagged` and `lookup-many`.
             pub enum Outcome {
                 /// The value.
                 Hit(Cbor),
@@ -6705,9 +6705,93 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]cache"]
+                        fn drop(_: i32);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn drop(_: i32) {
+                        unreachable!()
+                    }
+                    unsafe {
+                        drop(_handle as i32);
+                    }
+                }
+            }
+            /// How a get in a `get-queue` has begun.
+            #[derive(Clone)]
+            pub enum Started {
+                /// It needed no store, and this is its value.
+                Answered(::core::option::Option<Cbor>),
+                /// Its answer will have this ticket. No other get of the queue ever has the same one.
+                Waiting(u64),
+            }
+            impl ::core::fmt::Debug for Started {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Started::Answered(e) => {
+                            f.debug_tuple("Started::Answered").field(e).finish()
+                        }
+                        Started::Waiting(e) => {
+                            f.debug_tuple("Started::Waiting").field(e).finish()
+                        }
+                    }
+                }
+            }
+            /// The result of a get in a `get-queue`.
+            #[derive(Clone)]
+            pub struct Answer {
+                /// What `start` returned for the get.
+                pub ticket: u64,
+                /// What `cache.get` would have returned.
+                pub value: ::core::result::Result<::core::option::Option<Cbor>, Error>,
+            }
+            impl ::core::fmt::Debug for Answer {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Answer")
+                        .field("ticket", &self.ticket)
+                        .field("value", &self.value)
+                        .finish()
+                }
+            }
+            /// Gets that are started one by one, and whose answers are taken together. For many gets at once, that costs less than `cache.get`.
+            ///
+            /// Each get behaves like `cache.get`, and counts as a call in flight until its answer is taken. Dropping the queue cancels its gets.
+            #[derive(Debug)]
+            #[repr(transparent)]
+            pub struct GetQueue {
+                handle: _rt::Resource<GetQueue>,
+            }
+            impl GetQueue {
+                #[doc(hidden)]
+                pub unsafe fn from_handle(handle: u32) -> Self {
+                    Self {
+                        handle: unsafe { _rt::Resource::from_handle(handle) },
+                    }
+                }
+                #[doc(hidden)]
+                pub fn take_handle(&self) -> u32 {
+                    _rt::Resource::take_handle(&self.handle)
+                }
+                #[doc(hidden)]
+                pub fn handle(&self) -> u32 {
+                    _rt::Resource::handle(&self.handle)
+                }
+            }
+            unsafe impl _rt::WasmResource for GetQueue {
+                #[inline]
+                unsafe fn drop(_handle: u32) {
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
+                    unsafe extern "C" {
+                        #[link_name = "[resource-drop]get-queue"]
                         fn drop(_: i32);
                     }
                     #[cfg(not(target_arch = "wasm32"))]
@@ -6763,7 +6847,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]vacancy.fill"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -7042,7 +7126,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]vacancy.fail"]
                                     fn call(
@@ -7299,7 +7383,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]vacancy.fill-tagged"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -7627,6 +7711,495 @@ pub mod bellwether {
             }
             impl Vacancy {
                 #[allow(unused_unsafe, clippy::all)]
+                /// The same as `fill` for many vacancies, in one round trip to each node of the store. Returns the result of each, in their order:
+                /// one value that cannot be stored does not keep the others from it. A vacancy that is given twice is `invalid`.
+                #[allow(async_fn_in_trait)]
+                pub async fn fill_many(
+                    fills: _rt::Vec<(&Vacancy, Cbor)>,
+                    expire: ::core::option::Option<Milliseconds>,
+                ) -> ::core::result::Result<
+                    _rt::Vec<::core::result::Result<bool, Error>>,
+                    Error,
+                > {
+                    unsafe {
+                        #[derive(Copy, Clone)]
+                        struct ParamsLower(*mut u8, usize, i32, i64);
+                        unsafe impl Send for ParamsLower {}
+                        use ::wit_bindgen::rt::async_support::Subtask as _Subtask;
+                        struct _MySubtask<'a> {
+                            _unused: core::marker::PhantomData<&'a ()>,
+                        }
+                        #[allow(unused_parens)]
+                        unsafe impl<'a> _Subtask for _MySubtask<'a> {
+                            type Params = (
+                                _rt::Vec<(&'a Vacancy, Cbor)>,
+                                ::core::option::Option<Milliseconds>,
+                            );
+                            type Results = ::core::result::Result<
+                                _rt::Vec<::core::result::Result<bool, Error>>,
+                                Error,
+                            >;
+                            type ParamsLower = ParamsLower;
+                            fn abi_layout(&mut self) -> ::core::alloc::Layout {
+                                unsafe {
+                                    ::core::alloc::Layout::from_size_align_unchecked(
+                                        (4 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    )
+                                }
+                            }
+                            fn results_offset(&mut self) -> usize {
+                                0
+                            }
+                            unsafe fn call_import(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                                _results: *mut u8,
+                            ) -> u32 {
+                                #[cfg(target_arch = "wasm32")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
+                                unsafe extern "C" {
+                                    #[link_name = "[async-lower][static]vacancy.fill-many"]
+                                    fn call(
+                                        _: *mut u8,
+                                        _: usize,
+                                        _: i32,
+                                        _: i64,
+                                        _: *mut u8,
+                                    ) -> i32;
+                                }
+                                #[cfg(not(target_arch = "wasm32"))]
+                                unsafe extern "C" fn call(
+                                    _: *mut u8,
+                                    _: usize,
+                                    _: i32,
+                                    _: i64,
+                                    _: *mut u8,
+                                ) -> i32 {
+                                    unreachable!()
+                                }
+                                unsafe {
+                                    call(_params.0, _params.1, _params.2, _params.3, _results)
+                                        as u32
+                                }
+                            }
+                            unsafe fn params_dealloc_lists(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let base3 = _params.0;
+                                    let len3 = _params.1;
+                                    for i in 0..len3 {
+                                        let base = base3
+                                            .add(i * (3 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l0 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l1 = *base
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base2 = l0;
+                                            let len2 = l1;
+                                            _rt::cabi_dealloc(base2, len2 * 1, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base3,
+                                        len3 * (3 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                    match _params.2 {
+                                        0 => {}
+                                        _ => {}
+                                    }
+                                }
+                            }
+                            unsafe fn params_dealloc_lists_and_own(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let base3 = _params.0;
+                                    let len3 = _params.1;
+                                    for i in 0..len3 {
+                                        let base = base3
+                                            .add(i * (3 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l0 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l1 = *base
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base2 = l0;
+                                            let len2 = l1;
+                                            _rt::cabi_dealloc(base2, len2 * 1, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base3,
+                                        len3 * (3 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                    match _params.2 {
+                                        0 => {}
+                                        _ => {}
+                                    }
+                                }
+                            }
+                            unsafe fn params_lower(
+                                &mut self,
+                                (_lower0, _lower1): Self::Params,
+                                _ptr: *mut u8,
+                            ) -> Self::ParamsLower {
+                                unsafe {
+                                    let vec2 = _lower0;
+                                    let len2 = vec2.len();
+                                    let layout2 = _rt::alloc::Layout::from_size_align(
+                                            vec2.len() * (3 * ::core::mem::size_of::<*const u8>()),
+                                            ::core::mem::size_of::<*const u8>(),
+                                        )
+                                        .unwrap();
+                                    let (result2, _cleanup2) = ::wit_bindgen::rt::Cleanup::new(
+                                        layout2,
+                                    );
+                                    if let Some(cleanup) = _cleanup2 {
+                                        cleanup.forget();
+                                    }
+                                    for (i, e) in vec2.into_iter().enumerate() {
+                                        let base = result2
+                                            .add(i * (3 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let (t0_0, t0_1) = e;
+                                            *base.add(0).cast::<i32>() = (t0_0).handle() as i32;
+                                            let vec1 = <_ as Into<_rt::Vec<_>>>::into(t0_1)
+                                                .into_boxed_slice();
+                                            let ptr1 = vec1.as_ptr().cast::<u8>();
+                                            let len1 = vec1.len();
+                                            ::core::mem::forget(vec1);
+                                            *base
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len1;
+                                            *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>() = ptr1.cast_mut();
+                                        }
+                                    }
+                                    let (result3_0, result3_1) = match _lower1 {
+                                        Some(e) => (1i32, _rt::as_i64(e)),
+                                        None => (0i32, 0i64),
+                                    };
+                                    ParamsLower(result2, len2, result3_0, result3_1)
+                                }
+                            }
+                            unsafe fn results_lift(
+                                &mut self,
+                                _ptr: *mut u8,
+                            ) -> Self::Results {
+                                unsafe {
+                                    let l0 = i32::from(*_ptr.add(0).cast::<u8>());
+                                    match l0 {
+                                        0 => {
+                                            let e = {
+                                                let l1 = *_ptr
+                                                    .add(::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l2 = *_ptr
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let base25 = l1;
+                                                let len25 = l2;
+                                                let mut result25 = _rt::Vec::with_capacity(len25);
+                                                for i in 0..len25 {
+                                                    let base = base25
+                                                        .add(i * (4 * ::core::mem::size_of::<*const u8>()));
+                                                    let e25 = {
+                                                        let l3 = i32::from(*base.add(0).cast::<u8>());
+                                                        match l3 {
+                                                            0 => {
+                                                                let e = {
+                                                                    let l4 = i32::from(
+                                                                        *base.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                                                    );
+                                                                    _rt::bool_lift(l4 as u8)
+                                                                };
+                                                                Ok(e)
+                                                            }
+                                                            1 => {
+                                                                let e = {
+                                                                    let l5 = i32::from(
+                                                                        *base.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                                                    );
+                                                                    use super::super::super::bellwether::core::types::Error as V24;
+                                                                    let v24 = match l5 {
+                                                                        0 => {
+                                                                            let e24 = {
+                                                                                let l6 = *base
+                                                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<*mut u8>();
+                                                                                let l7 = *base
+                                                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<usize>();
+                                                                                let len8 = l7;
+                                                                                let bytes8 = _rt::Vec::from_raw_parts(
+                                                                                    l6.cast(),
+                                                                                    len8,
+                                                                                    len8,
+                                                                                );
+                                                                                _rt::string_lift(bytes8)
+                                                                            };
+                                                                            V24::Invalid(e24)
+                                                                        }
+                                                                        1 => {
+                                                                            let e24 = {
+                                                                                let l9 = *base
+                                                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<*mut u8>();
+                                                                                let l10 = *base
+                                                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<usize>();
+                                                                                let len11 = l10;
+                                                                                let bytes11 = _rt::Vec::from_raw_parts(
+                                                                                    l9.cast(),
+                                                                                    len11,
+                                                                                    len11,
+                                                                                );
+                                                                                _rt::string_lift(bytes11)
+                                                                            };
+                                                                            V24::Denied(e24)
+                                                                        }
+                                                                        2 => {
+                                                                            let e24 = {
+                                                                                let l12 = *base
+                                                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<*mut u8>();
+                                                                                let l13 = *base
+                                                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<usize>();
+                                                                                let len14 = l13;
+                                                                                let bytes14 = _rt::Vec::from_raw_parts(
+                                                                                    l12.cast(),
+                                                                                    len14,
+                                                                                    len14,
+                                                                                );
+                                                                                _rt::string_lift(bytes14)
+                                                                            };
+                                                                            V24::Limit(e24)
+                                                                        }
+                                                                        3 => {
+                                                                            let e24 = {
+                                                                                let l15 = *base
+                                                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<*mut u8>();
+                                                                                let l16 = *base
+                                                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<usize>();
+                                                                                let len17 = l16;
+                                                                                let bytes17 = _rt::Vec::from_raw_parts(
+                                                                                    l15.cast(),
+                                                                                    len17,
+                                                                                    len17,
+                                                                                );
+                                                                                _rt::string_lift(bytes17)
+                                                                            };
+                                                                            V24::Unavailable(e24)
+                                                                        }
+                                                                        4 => V24::NotHeld,
+                                                                        5 => {
+                                                                            let e24 = {
+                                                                                let l18 = *base
+                                                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<*mut u8>();
+                                                                                let l19 = *base
+                                                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<usize>();
+                                                                                let len20 = l19;
+                                                                                let bytes20 = _rt::Vec::from_raw_parts(
+                                                                                    l18.cast(),
+                                                                                    len20,
+                                                                                    len20,
+                                                                                );
+                                                                                _rt::string_lift(bytes20)
+                                                                            };
+                                                                            V24::Stage(e24)
+                                                                        }
+                                                                        n => {
+                                                                            debug_assert_eq!(n, 6, "invalid enum discriminant");
+                                                                            let e24 = {
+                                                                                let l21 = *base
+                                                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<*mut u8>();
+                                                                                let l22 = *base
+                                                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                                    .cast::<usize>();
+                                                                                let len23 = l22;
+                                                                                let bytes23 = _rt::Vec::from_raw_parts(
+                                                                                    l21.cast(),
+                                                                                    len23,
+                                                                                    len23,
+                                                                                );
+                                                                                _rt::string_lift(bytes23)
+                                                                            };
+                                                                            V24::Corrupt(e24)
+                                                                        }
+                                                                    };
+                                                                    v24
+                                                                };
+                                                                Err(e)
+                                                            }
+                                                            _ => _rt::invalid_enum_discriminant(),
+                                                        }
+                                                    };
+                                                    result25.push(e25);
+                                                }
+                                                _rt::cabi_dealloc(
+                                                    base25,
+                                                    len25 * (4 * ::core::mem::size_of::<*const u8>()),
+                                                    ::core::mem::size_of::<*const u8>(),
+                                                );
+                                                result25
+                                            };
+                                            Ok(e)
+                                        }
+                                        1 => {
+                                            let e = {
+                                                let l26 = i32::from(
+                                                    *_ptr.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                                );
+                                                use super::super::super::bellwether::core::types::Error as V45;
+                                                let v45 = match l26 {
+                                                    0 => {
+                                                        let e45 = {
+                                                            let l27 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l28 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len29 = l28;
+                                                            let bytes29 = _rt::Vec::from_raw_parts(
+                                                                l27.cast(),
+                                                                len29,
+                                                                len29,
+                                                            );
+                                                            _rt::string_lift(bytes29)
+                                                        };
+                                                        V45::Invalid(e45)
+                                                    }
+                                                    1 => {
+                                                        let e45 = {
+                                                            let l30 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l31 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len32 = l31;
+                                                            let bytes32 = _rt::Vec::from_raw_parts(
+                                                                l30.cast(),
+                                                                len32,
+                                                                len32,
+                                                            );
+                                                            _rt::string_lift(bytes32)
+                                                        };
+                                                        V45::Denied(e45)
+                                                    }
+                                                    2 => {
+                                                        let e45 = {
+                                                            let l33 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l34 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len35 = l34;
+                                                            let bytes35 = _rt::Vec::from_raw_parts(
+                                                                l33.cast(),
+                                                                len35,
+                                                                len35,
+                                                            );
+                                                            _rt::string_lift(bytes35)
+                                                        };
+                                                        V45::Limit(e45)
+                                                    }
+                                                    3 => {
+                                                        let e45 = {
+                                                            let l36 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l37 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len38 = l37;
+                                                            let bytes38 = _rt::Vec::from_raw_parts(
+                                                                l36.cast(),
+                                                                len38,
+                                                                len38,
+                                                            );
+                                                            _rt::string_lift(bytes38)
+                                                        };
+                                                        V45::Unavailable(e45)
+                                                    }
+                                                    4 => V45::NotHeld,
+                                                    5 => {
+                                                        let e45 = {
+                                                            let l39 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l40 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len41 = l40;
+                                                            let bytes41 = _rt::Vec::from_raw_parts(
+                                                                l39.cast(),
+                                                                len41,
+                                                                len41,
+                                                            );
+                                                            _rt::string_lift(bytes41)
+                                                        };
+                                                        V45::Stage(e45)
+                                                    }
+                                                    n => {
+                                                        debug_assert_eq!(n, 6, "invalid enum discriminant");
+                                                        let e45 = {
+                                                            let l42 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l43 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len44 = l43;
+                                                            let bytes44 = _rt::Vec::from_raw_parts(
+                                                                l42.cast(),
+                                                                len44,
+                                                                len44,
+                                                            );
+                                                            _rt::string_lift(bytes44)
+                                                        };
+                                                        V45::Corrupt(e45)
+                                                    }
+                                                };
+                                                v45
+                                            };
+                                            Err(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    }
+                                }
+                            }
+                        }
+                        _MySubtask {
+                            _unused: core::marker::PhantomData,
+                        }
+                            .call((fills, expire))
+                            .await
+                    }
+                }
+            }
+            impl Vacancy {
+                #[allow(unused_unsafe, clippy::all)]
                 /// Reports that the computation failed, and why, and lets the platform decide how long the failure counts. For that time nobody
                 /// tries again, as after `fail`; if the platform has no setting, the next waiter computes the value. If that one fails too, all
                 /// that still wait get the text.
@@ -7675,7 +8248,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][static]vacancy.computation-failed"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -7900,8 +8473,7 @@ pub mod bellwether {
                 #[allow(unused_unsafe, clippy::all)]
                 /// Opens a cache, with the platform's options if none are given. Checks the name and the options; does not access the store.
                 ///
-                /// The character U+001F, `version=` and a version can follow the name. Each version has its own entries, but `invalidate-tag`,
-                /// `delete-pattern` and `clear` reach all versions. A host that knows no versions refuses such a name.
+                /// A name that is followed by the character U+001F, `version=` and a version has the effect of `open-version`.
                 #[allow(async_fn_in_trait)]
                 pub fn open(
                     name: &str,
@@ -8060,7 +8632,7 @@ pub mod bellwether {
                         };
                         let ptr7 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                         unsafe extern "C" {
                             #[link_name = "[static]cache.open"]
                             fn wit_import8(_: *mut u8, _: *mut u8);
@@ -8211,6 +8783,327 @@ pub mod bellwether {
             }
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
+                /// Opens a version of a cache, in place of the platform's. An empty text is no version. Each version has its own entries, but
+                /// `invalidate-tag`, `delete-pattern` and `clear` reach all versions.
+                #[allow(async_fn_in_trait)]
+                pub fn open_version(
+                    name: &str,
+                    version: &str,
+                    options: ::core::option::Option<&Options>,
+                ) -> ::core::result::Result<Cache, Error> {
+                    unsafe {
+                        #[repr(align(8))]
+                        struct RetArea(
+                            [::core::mem::MaybeUninit<
+                                u8,
+                            >; 56 + 12 * ::core::mem::size_of::<*const u8>()],
+                        );
+                        let mut ret_area = RetArea(
+                            [::core::mem::MaybeUninit::uninit(); 56
+                                + 12 * ::core::mem::size_of::<*const u8>()],
+                        );
+                        let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                        let vec1 = name;
+                        let ptr1 = vec1.as_ptr().cast::<u8>();
+                        let len1 = vec1.len();
+                        *ptr0.add(::core::mem::size_of::<*const u8>()).cast::<usize>() = len1;
+                        *ptr0.add(0).cast::<*mut u8>() = ptr1.cast_mut();
+                        let vec2 = version;
+                        let ptr2 = vec2.as_ptr().cast::<u8>();
+                        let len2 = vec2.len();
+                        *ptr0
+                            .add(3 * ::core::mem::size_of::<*const u8>())
+                            .cast::<usize>() = len2;
+                        *ptr0
+                            .add(2 * ::core::mem::size_of::<*const u8>())
+                            .cast::<*mut u8>() = ptr2.cast_mut();
+                        match options {
+                            Some(e) => {
+                                *ptr0
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<u8>() = (1i32) as u8;
+                                let Options {
+                                    herd: herd3,
+                                    expire: expire3,
+                                    identity: identity3,
+                                    serializer: serializer3,
+                                    compressor: compressor3,
+                                } = e;
+                                match herd3 {
+                                    Some(e) => {
+                                        *ptr0
+                                            .add(8 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (1i32) as u8;
+                                        let Herd {
+                                            herd_timeout: herd_timeout4,
+                                            extend_timeout: extend_timeout4,
+                                        } = e;
+                                        *ptr0
+                                            .add(16 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<i64>() = _rt::as_i64(herd_timeout4);
+                                        *ptr0
+                                            .add(24 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<i64>() = _rt::as_i64(extend_timeout4);
+                                    }
+                                    None => {
+                                        *ptr0
+                                            .add(8 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (0i32) as u8;
+                                    }
+                                };
+                                match expire3 {
+                                    Some(e) => {
+                                        *ptr0
+                                            .add(32 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (1i32) as u8;
+                                        *ptr0
+                                            .add(40 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<i64>() = _rt::as_i64(e);
+                                    }
+                                    None => {
+                                        *ptr0
+                                            .add(32 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (0i32) as u8;
+                                    }
+                                };
+                                match identity3 {
+                                    Stage::Default => {
+                                        *ptr0
+                                            .add(48 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (0i32) as u8;
+                                    }
+                                    Stage::None => {
+                                        *ptr0
+                                            .add(48 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (1i32) as u8;
+                                    }
+                                    Stage::Named(e) => {
+                                        *ptr0
+                                            .add(48 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (2i32) as u8;
+                                        let vec5 = e;
+                                        let ptr5 = vec5.as_ptr().cast::<u8>();
+                                        let len5 = vec5.len();
+                                        *ptr0
+                                            .add(48 + 6 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>() = len5;
+                                        *ptr0
+                                            .add(48 + 5 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>() = ptr5.cast_mut();
+                                    }
+                                }
+                                match serializer3 {
+                                    Stage::Default => {
+                                        *ptr0
+                                            .add(48 + 7 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (0i32) as u8;
+                                    }
+                                    Stage::None => {
+                                        *ptr0
+                                            .add(48 + 7 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (1i32) as u8;
+                                    }
+                                    Stage::Named(e) => {
+                                        *ptr0
+                                            .add(48 + 7 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (2i32) as u8;
+                                        let vec6 = e;
+                                        let ptr6 = vec6.as_ptr().cast::<u8>();
+                                        let len6 = vec6.len();
+                                        *ptr0
+                                            .add(48 + 9 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>() = len6;
+                                        *ptr0
+                                            .add(48 + 8 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>() = ptr6.cast_mut();
+                                    }
+                                }
+                                match compressor3 {
+                                    Stage::Default => {
+                                        *ptr0
+                                            .add(48 + 10 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (0i32) as u8;
+                                    }
+                                    Stage::None => {
+                                        *ptr0
+                                            .add(48 + 10 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (1i32) as u8;
+                                    }
+                                    Stage::Named(e) => {
+                                        *ptr0
+                                            .add(48 + 10 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (2i32) as u8;
+                                        let vec7 = e;
+                                        let ptr7 = vec7.as_ptr().cast::<u8>();
+                                        let len7 = vec7.len();
+                                        *ptr0
+                                            .add(48 + 12 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>() = len7;
+                                        *ptr0
+                                            .add(48 + 11 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>() = ptr7.cast_mut();
+                                    }
+                                }
+                            }
+                            None => {
+                                *ptr0
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<u8>() = (0i32) as u8;
+                            }
+                        };
+                        let ptr8 = ret_area.0.as_mut_ptr().cast::<u8>();
+                        #[cfg(target_arch = "wasm32")]
+                        #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
+                        unsafe extern "C" {
+                            #[link_name = "[static]cache.open-version"]
+                            fn wit_import9(_: *mut u8, _: *mut u8);
+                        }
+                        #[cfg(not(target_arch = "wasm32"))]
+                        unsafe extern "C" fn wit_import9(_: *mut u8, _: *mut u8) {
+                            unreachable!()
+                        }
+                        wit_import9(ptr0, ptr8);
+                        let l10 = i32::from(*ptr8.add(0).cast::<u8>());
+                        let result32 = match l10 {
+                            0 => {
+                                let e = {
+                                    let l11 = *ptr8
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<i32>();
+                                    Cache::from_handle(l11 as u32)
+                                };
+                                Ok(e)
+                            }
+                            1 => {
+                                let e = {
+                                    let l12 = i32::from(
+                                        *ptr8.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                    );
+                                    use super::super::super::bellwether::core::types::Error as V31;
+                                    let v31 = match l12 {
+                                        0 => {
+                                            let e31 = {
+                                                let l13 = *ptr8
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l14 = *ptr8
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len15 = l14;
+                                                let bytes15 = _rt::Vec::from_raw_parts(
+                                                    l13.cast(),
+                                                    len15,
+                                                    len15,
+                                                );
+                                                _rt::string_lift(bytes15)
+                                            };
+                                            V31::Invalid(e31)
+                                        }
+                                        1 => {
+                                            let e31 = {
+                                                let l16 = *ptr8
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l17 = *ptr8
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len18 = l17;
+                                                let bytes18 = _rt::Vec::from_raw_parts(
+                                                    l16.cast(),
+                                                    len18,
+                                                    len18,
+                                                );
+                                                _rt::string_lift(bytes18)
+                                            };
+                                            V31::Denied(e31)
+                                        }
+                                        2 => {
+                                            let e31 = {
+                                                let l19 = *ptr8
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l20 = *ptr8
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len21 = l20;
+                                                let bytes21 = _rt::Vec::from_raw_parts(
+                                                    l19.cast(),
+                                                    len21,
+                                                    len21,
+                                                );
+                                                _rt::string_lift(bytes21)
+                                            };
+                                            V31::Limit(e31)
+                                        }
+                                        3 => {
+                                            let e31 = {
+                                                let l22 = *ptr8
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l23 = *ptr8
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len24 = l23;
+                                                let bytes24 = _rt::Vec::from_raw_parts(
+                                                    l22.cast(),
+                                                    len24,
+                                                    len24,
+                                                );
+                                                _rt::string_lift(bytes24)
+                                            };
+                                            V31::Unavailable(e31)
+                                        }
+                                        4 => V31::NotHeld,
+                                        5 => {
+                                            let e31 = {
+                                                let l25 = *ptr8
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l26 = *ptr8
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len27 = l26;
+                                                let bytes27 = _rt::Vec::from_raw_parts(
+                                                    l25.cast(),
+                                                    len27,
+                                                    len27,
+                                                );
+                                                _rt::string_lift(bytes27)
+                                            };
+                                            V31::Stage(e31)
+                                        }
+                                        n => {
+                                            debug_assert_eq!(n, 6, "invalid enum discriminant");
+                                            let e31 = {
+                                                let l28 = *ptr8
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l29 = *ptr8
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len30 = l29;
+                                                let bytes30 = _rt::Vec::from_raw_parts(
+                                                    l28.cast(),
+                                                    len30,
+                                                    len30,
+                                                );
+                                                _rt::string_lift(bytes30)
+                                            };
+                                            V31::Corrupt(e31)
+                                        }
+                                    };
+                                    v31
+                                };
+                                Err(e)
+                            }
+                            _ => _rt::invalid_enum_discriminant(),
+                        };
+                        result32
+                    }
+                }
+            }
+            impl Cache {
+                #[allow(unused_unsafe, clippy::all)]
                 /// The value of an entry; none if there is no entry.
                 ///
                 /// With herd protection, also none if the value is old and this caller has to recompute and `set` it. All tasks that share one
@@ -8258,7 +9151,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.get"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -8612,7 +9505,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.get-many"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -9046,7 +9939,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.set"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -9423,7 +10316,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.set-many"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -9849,7 +10742,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.exists"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -10179,7 +11072,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.ttl"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -10517,7 +11410,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -10847,7 +11740,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete-many"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -11228,7 +12121,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete-pattern"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -11461,7 +12354,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.clear"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -11687,7 +12580,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.lookup"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -12055,7 +12948,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.lookup-or-failure"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -12398,9 +13291,7 @@ pub mod bellwether {
                 #[allow(unused_unsafe, clippy::all)]
                 /// The same as `lookup-or-failure`, for a value that will have these tags. Use it for tags that are known before the computation.
                 ///
-                /// A caller that cannot decode a hit repeats the lookup with two items before its tags: an empty text, and `unreadable=` with the
-                /// CRC-32 of the hit as a decimal number. An entry that still has this value then counts as missing. The error is `corrupt` if the
-                /// platform keeps such entries, and `invalid` from a host that does not know these items.
+                /// An empty text and `unreadable=` with a decimal number before the tags have the effect of `unreadable` in `lookup-many`.
                 #[allow(async_fn_in_trait)]
                 pub async fn lookup_tagged(
                     &self,
@@ -12445,7 +13336,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.lookup-tagged"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -12874,6 +13765,613 @@ pub mod bellwether {
             }
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
+                /// The same as `lookup-tagged` for many entries, in the order of the keys. Compute the values of all vacancies, store them with
+                /// `vacancy.fill-many`, and then ask again for the entries that were `busy`.
+                ///
+                /// The call waits only while all entries are busy. So callers whose keys overlap cannot deadlock if they fill or drop their
+                /// vacancies before they ask again. An entry is also `busy` if its key has got a vacancy earlier in the list, or if the values
+                /// before it have reached the platform's limit for one call. Until the call returns, each key counts as an open resource.
+                ///
+                /// A caller that cannot decode a hit asks again, with the CRC-32 of the hit in `unreadable`. An entry that still has this value
+                /// then counts as missing. The error is `corrupt` if the platform keeps such entries.
+                #[allow(async_fn_in_trait)]
+                pub async fn lookup_many(
+                    &self,
+                    keys: _rt::Vec<_rt::String>,
+                    content: ::core::option::Option<Cbor>,
+                    wait: Milliseconds,
+                    tags: _rt::Vec<_rt::String>,
+                    unreadable: _rt::Vec<u32>,
+                ) -> ::core::result::Result<_rt::Vec<Outcome>, Error> {
+                    unsafe {
+                        #[derive(Copy, Clone)]
+                        struct ParamsLower(*mut u8);
+                        unsafe impl Send for ParamsLower {}
+                        use ::wit_bindgen::rt::async_support::Subtask as _Subtask;
+                        struct _MySubtask<'a> {
+                            _unused: core::marker::PhantomData<&'a ()>,
+                        }
+                        #[allow(unused_parens)]
+                        unsafe impl<'a> _Subtask for _MySubtask<'a> {
+                            type Params = (
+                                &'a Cache,
+                                _rt::Vec<_rt::String>,
+                                ::core::option::Option<Cbor>,
+                                Milliseconds,
+                                _rt::Vec<_rt::String>,
+                                _rt::Vec<u32>,
+                            );
+                            type Results = ::core::result::Result<
+                                _rt::Vec<Outcome>,
+                                Error,
+                            >;
+                            type ParamsLower = ParamsLower;
+                            fn abi_layout(&mut self) -> ::core::alloc::Layout {
+                                unsafe {
+                                    ::core::alloc::Layout::from_size_align_unchecked(
+                                        (8 + 14 * ::core::mem::size_of::<*const u8>()),
+                                        8,
+                                    )
+                                }
+                            }
+                            fn results_offset(&mut self) -> usize {
+                                (8 + 10 * ::core::mem::size_of::<*const u8>())
+                            }
+                            unsafe fn call_import(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                                _results: *mut u8,
+                            ) -> u32 {
+                                #[cfg(target_arch = "wasm32")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
+                                unsafe extern "C" {
+                                    #[link_name = "[async-lower][method]cache.lookup-many"]
+                                    fn call(_: *mut u8, _: *mut u8) -> i32;
+                                }
+                                #[cfg(not(target_arch = "wasm32"))]
+                                unsafe extern "C" fn call(_: *mut u8, _: *mut u8) -> i32 {
+                                    unreachable!()
+                                }
+                                unsafe { call(_params.0, _results) as u32 }
+                            }
+                            unsafe fn params_dealloc_lists(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base4 = l0;
+                                    let len4 = l1;
+                                    for i in 0..len4 {
+                                        let base = base4
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l2 = *base.add(0).cast::<*mut u8>();
+                                            let l3 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            _rt::cabi_dealloc(l2, l3, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base4,
+                                        len4 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                    let l5 = i32::from(
+                                        *_params
+                                            .0
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    match l5 {
+                                        0 => {}
+                                        _ => {
+                                            let l6 = *_params
+                                                .0
+                                                .add(4 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l7 = *_params
+                                                .0
+                                                .add(5 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base8 = l6;
+                                            let len8 = l7;
+                                            _rt::cabi_dealloc(base8, len8 * 1, 1);
+                                        }
+                                    }
+                                    let l9 = *_params
+                                        .0
+                                        .add(8 + 6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l10 = *_params
+                                        .0
+                                        .add(8 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base13 = l9;
+                                    let len13 = l10;
+                                    for i in 0..len13 {
+                                        let base = base13
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l11 = *base.add(0).cast::<*mut u8>();
+                                            let l12 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            _rt::cabi_dealloc(l11, l12, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base13,
+                                        len13 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                    let l14 = *_params
+                                        .0
+                                        .add(8 + 8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l15 = *_params
+                                        .0
+                                        .add(8 + 9 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base16 = l14;
+                                    let len16 = l15;
+                                    _rt::cabi_dealloc(base16, len16 * 4, 4);
+                                }
+                            }
+                            unsafe fn params_dealloc_lists_and_own(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base4 = l0;
+                                    let len4 = l1;
+                                    for i in 0..len4 {
+                                        let base = base4
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l2 = *base.add(0).cast::<*mut u8>();
+                                            let l3 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            _rt::cabi_dealloc(l2, l3, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base4,
+                                        len4 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                    let l5 = i32::from(
+                                        *_params
+                                            .0
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    match l5 {
+                                        0 => {}
+                                        _ => {
+                                            let l6 = *_params
+                                                .0
+                                                .add(4 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l7 = *_params
+                                                .0
+                                                .add(5 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base8 = l6;
+                                            let len8 = l7;
+                                            _rt::cabi_dealloc(base8, len8 * 1, 1);
+                                        }
+                                    }
+                                    let l9 = *_params
+                                        .0
+                                        .add(8 + 6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l10 = *_params
+                                        .0
+                                        .add(8 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base13 = l9;
+                                    let len13 = l10;
+                                    for i in 0..len13 {
+                                        let base = base13
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l11 = *base.add(0).cast::<*mut u8>();
+                                            let l12 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            _rt::cabi_dealloc(l11, l12, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base13,
+                                        len13 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                    let l14 = *_params
+                                        .0
+                                        .add(8 + 8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l15 = *_params
+                                        .0
+                                        .add(8 + 9 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base16 = l14;
+                                    let len16 = l15;
+                                    _rt::cabi_dealloc(base16, len16 * 4, 4);
+                                }
+                            }
+                            unsafe fn params_lower(
+                                &mut self,
+                                (
+                                    _lower0,
+                                    _lower1,
+                                    _lower2,
+                                    _lower3,
+                                    _lower4,
+                                    _lower5,
+                                ): Self::Params,
+                                _ptr: *mut u8,
+                            ) -> Self::ParamsLower {
+                                let _param_ptr = unsafe { _ptr.add(0) };
+                                unsafe {
+                                    *_param_ptr.add(0).cast::<i32>() = (_lower0).handle()
+                                        as i32;
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add(::core::mem::size_of::<*const u8>())
+                                };
+                                unsafe {
+                                    let vec1 = _lower1;
+                                    let len1 = vec1.len();
+                                    let layout1 = _rt::alloc::Layout::from_size_align(
+                                            vec1.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                            ::core::mem::size_of::<*const u8>(),
+                                        )
+                                        .unwrap();
+                                    let (result1, _cleanup1) = ::wit_bindgen::rt::Cleanup::new(
+                                        layout1,
+                                    );
+                                    if let Some(cleanup) = _cleanup1 {
+                                        cleanup.forget();
+                                    }
+                                    for (i, e) in vec1.into_iter().enumerate() {
+                                        let base = result1
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let vec0 = (e.into_bytes()).into_boxed_slice();
+                                            let ptr0 = vec0.as_ptr().cast::<u8>();
+                                            let len0 = vec0.len();
+                                            ::core::mem::forget(vec0);
+                                            *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len0;
+                                            *base.add(0).cast::<*mut u8>() = ptr0.cast_mut();
+                                        }
+                                    }
+                                    *_param_ptr
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len1;
+                                    *_param_ptr.add(0).cast::<*mut u8>() = result1;
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((3 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    match _lower2 {
+                                        Some(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            let vec0 = <_ as Into<_rt::Vec<_>>>::into(e)
+                                                .into_boxed_slice();
+                                            let ptr0 = vec0.as_ptr().cast::<u8>();
+                                            let len0 = vec0.len();
+                                            ::core::mem::forget(vec0);
+                                            *_param_ptr
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len0;
+                                            *_param_ptr
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>() = ptr0.cast_mut();
+                                        }
+                                        None => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((6 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    *_param_ptr.add(0).cast::<i64>() = _rt::as_i64(_lower3);
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((8 + 6 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    let vec1 = _lower4;
+                                    let len1 = vec1.len();
+                                    let layout1 = _rt::alloc::Layout::from_size_align(
+                                            vec1.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                            ::core::mem::size_of::<*const u8>(),
+                                        )
+                                        .unwrap();
+                                    let (result1, _cleanup1) = ::wit_bindgen::rt::Cleanup::new(
+                                        layout1,
+                                    );
+                                    if let Some(cleanup) = _cleanup1 {
+                                        cleanup.forget();
+                                    }
+                                    for (i, e) in vec1.into_iter().enumerate() {
+                                        let base = result1
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let vec0 = (e.into_bytes()).into_boxed_slice();
+                                            let ptr0 = vec0.as_ptr().cast::<u8>();
+                                            let len0 = vec0.len();
+                                            ::core::mem::forget(vec0);
+                                            *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len0;
+                                            *base.add(0).cast::<*mut u8>() = ptr0.cast_mut();
+                                        }
+                                    }
+                                    *_param_ptr
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len1;
+                                    *_param_ptr.add(0).cast::<*mut u8>() = result1;
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((8 + 8 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    let vec0 = <_ as Into<_rt::Vec<_>>>::into(_lower5)
+                                        .into_boxed_slice();
+                                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                                    let len0 = vec0.len();
+                                    ::core::mem::forget(vec0);
+                                    *_param_ptr
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len0;
+                                    *_param_ptr.add(0).cast::<*mut u8>() = ptr0.cast_mut();
+                                }
+                                ParamsLower(_ptr)
+                            }
+                            unsafe fn results_lift(
+                                &mut self,
+                                _ptr: *mut u8,
+                            ) -> Self::Results {
+                                unsafe {
+                                    let l0 = i32::from(*_ptr.add(0).cast::<u8>());
+                                    match l0 {
+                                        0 => {
+                                            let e = {
+                                                let l1 = *_ptr
+                                                    .add(::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l2 = *_ptr
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let base12 = l1;
+                                                let len12 = l2;
+                                                let mut result12 = _rt::Vec::with_capacity(len12);
+                                                for i in 0..len12 {
+                                                    let base = base12
+                                                        .add(i * (3 * ::core::mem::size_of::<*const u8>()));
+                                                    let e12 = {
+                                                        let l3 = i32::from(*base.add(0).cast::<u8>());
+                                                        let v11 = match l3 {
+                                                            0 => {
+                                                                let e11 = {
+                                                                    let l4 = *base
+                                                                        .add(::core::mem::size_of::<*const u8>())
+                                                                        .cast::<*mut u8>();
+                                                                    let l5 = *base
+                                                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                        .cast::<usize>();
+                                                                    let len6 = l5;
+                                                                    <_ as From<
+                                                                        _rt::Vec<_>,
+                                                                    >>::from(_rt::Vec::from_raw_parts(l4.cast(), len6, len6))
+                                                                };
+                                                                Outcome::Hit(e11)
+                                                            }
+                                                            1 => {
+                                                                let e11 = {
+                                                                    let l7 = *base
+                                                                        .add(::core::mem::size_of::<*const u8>())
+                                                                        .cast::<i32>();
+                                                                    Vacancy::from_handle(l7 as u32)
+                                                                };
+                                                                Outcome::Vacant(e11)
+                                                            }
+                                                            2 => Outcome::Busy,
+                                                            n => {
+                                                                debug_assert_eq!(n, 3, "invalid enum discriminant");
+                                                                let e11 = {
+                                                                    let l8 = *base
+                                                                        .add(::core::mem::size_of::<*const u8>())
+                                                                        .cast::<*mut u8>();
+                                                                    let l9 = *base
+                                                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                        .cast::<usize>();
+                                                                    let len10 = l9;
+                                                                    let bytes10 = _rt::Vec::from_raw_parts(
+                                                                        l8.cast(),
+                                                                        len10,
+                                                                        len10,
+                                                                    );
+                                                                    _rt::string_lift(bytes10)
+                                                                };
+                                                                Outcome::Failed(e11)
+                                                            }
+                                                        };
+                                                        v11
+                                                    };
+                                                    result12.push(e12);
+                                                }
+                                                _rt::cabi_dealloc(
+                                                    base12,
+                                                    len12 * (3 * ::core::mem::size_of::<*const u8>()),
+                                                    ::core::mem::size_of::<*const u8>(),
+                                                );
+                                                result12
+                                            };
+                                            Ok(e)
+                                        }
+                                        1 => {
+                                            let e = {
+                                                let l13 = i32::from(
+                                                    *_ptr.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                                );
+                                                use super::super::super::bellwether::core::types::Error as V32;
+                                                let v32 = match l13 {
+                                                    0 => {
+                                                        let e32 = {
+                                                            let l14 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l15 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len16 = l15;
+                                                            let bytes16 = _rt::Vec::from_raw_parts(
+                                                                l14.cast(),
+                                                                len16,
+                                                                len16,
+                                                            );
+                                                            _rt::string_lift(bytes16)
+                                                        };
+                                                        V32::Invalid(e32)
+                                                    }
+                                                    1 => {
+                                                        let e32 = {
+                                                            let l17 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l18 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len19 = l18;
+                                                            let bytes19 = _rt::Vec::from_raw_parts(
+                                                                l17.cast(),
+                                                                len19,
+                                                                len19,
+                                                            );
+                                                            _rt::string_lift(bytes19)
+                                                        };
+                                                        V32::Denied(e32)
+                                                    }
+                                                    2 => {
+                                                        let e32 = {
+                                                            let l20 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l21 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len22 = l21;
+                                                            let bytes22 = _rt::Vec::from_raw_parts(
+                                                                l20.cast(),
+                                                                len22,
+                                                                len22,
+                                                            );
+                                                            _rt::string_lift(bytes22)
+                                                        };
+                                                        V32::Limit(e32)
+                                                    }
+                                                    3 => {
+                                                        let e32 = {
+                                                            let l23 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l24 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len25 = l24;
+                                                            let bytes25 = _rt::Vec::from_raw_parts(
+                                                                l23.cast(),
+                                                                len25,
+                                                                len25,
+                                                            );
+                                                            _rt::string_lift(bytes25)
+                                                        };
+                                                        V32::Unavailable(e32)
+                                                    }
+                                                    4 => V32::NotHeld,
+                                                    5 => {
+                                                        let e32 = {
+                                                            let l26 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l27 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len28 = l27;
+                                                            let bytes28 = _rt::Vec::from_raw_parts(
+                                                                l26.cast(),
+                                                                len28,
+                                                                len28,
+                                                            );
+                                                            _rt::string_lift(bytes28)
+                                                        };
+                                                        V32::Stage(e32)
+                                                    }
+                                                    n => {
+                                                        debug_assert_eq!(n, 6, "invalid enum discriminant");
+                                                        let e32 = {
+                                                            let l29 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l30 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len31 = l30;
+                                                            let bytes31 = _rt::Vec::from_raw_parts(
+                                                                l29.cast(),
+                                                                len31,
+                                                                len31,
+                                                            );
+                                                            _rt::string_lift(bytes31)
+                                                        };
+                                                        V32::Corrupt(e32)
+                                                    }
+                                                };
+                                                v32
+                                            };
+                                            Err(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    }
+                                }
+                            }
+                        }
+                        _MySubtask {
+                            _unused: core::marker::PhantomData,
+                        }
+                            .call((self, keys, content, wait, tags, unreadable))
+                            .await
+                    }
+                }
+            }
+            impl Cache {
+                #[allow(unused_unsafe, clippy::all)]
                 /// Stores a value with tags.
                 #[allow(async_fn_in_trait)]
                 pub async fn set_tagged(
@@ -12921,7 +14419,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.set-tagged"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -13395,7 +14893,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.set-many-tagged"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -13906,7 +15404,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@0.2.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.invalidate-tag"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -14104,6 +15602,837 @@ pub mod bellwether {
                             _unused: core::marker::PhantomData,
                         }
                             .call((self, tag))
+                            .await
+                    }
+                }
+            }
+            impl GetQueue {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Opens an empty queue.
+                #[allow(async_fn_in_trait)]
+                pub fn open() -> ::core::result::Result<GetQueue, Error> {
+                    unsafe {
+                        #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                        #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                        struct RetArea(
+                            [::core::mem::MaybeUninit<
+                                u8,
+                            >; 4 * ::core::mem::size_of::<*const u8>()],
+                        );
+                        let mut ret_area = RetArea(
+                            [::core::mem::MaybeUninit::uninit(); 4
+                                * ::core::mem::size_of::<*const u8>()],
+                        );
+                        let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                        #[cfg(target_arch = "wasm32")]
+                        #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
+                        unsafe extern "C" {
+                            #[link_name = "[static]get-queue.open"]
+                            fn wit_import1(_: *mut u8);
+                        }
+                        #[cfg(not(target_arch = "wasm32"))]
+                        unsafe extern "C" fn wit_import1(_: *mut u8) {
+                            unreachable!()
+                        }
+                        wit_import1(ptr0);
+                        let l2 = i32::from(*ptr0.add(0).cast::<u8>());
+                        let result24 = match l2 {
+                            0 => {
+                                let e = {
+                                    let l3 = *ptr0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<i32>();
+                                    GetQueue::from_handle(l3 as u32)
+                                };
+                                Ok(e)
+                            }
+                            1 => {
+                                let e = {
+                                    let l4 = i32::from(
+                                        *ptr0.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                    );
+                                    use super::super::super::bellwether::core::types::Error as V23;
+                                    let v23 = match l4 {
+                                        0 => {
+                                            let e23 = {
+                                                let l5 = *ptr0
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l6 = *ptr0
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len7 = l6;
+                                                let bytes7 = _rt::Vec::from_raw_parts(
+                                                    l5.cast(),
+                                                    len7,
+                                                    len7,
+                                                );
+                                                _rt::string_lift(bytes7)
+                                            };
+                                            V23::Invalid(e23)
+                                        }
+                                        1 => {
+                                            let e23 = {
+                                                let l8 = *ptr0
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l9 = *ptr0
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len10 = l9;
+                                                let bytes10 = _rt::Vec::from_raw_parts(
+                                                    l8.cast(),
+                                                    len10,
+                                                    len10,
+                                                );
+                                                _rt::string_lift(bytes10)
+                                            };
+                                            V23::Denied(e23)
+                                        }
+                                        2 => {
+                                            let e23 = {
+                                                let l11 = *ptr0
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l12 = *ptr0
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len13 = l12;
+                                                let bytes13 = _rt::Vec::from_raw_parts(
+                                                    l11.cast(),
+                                                    len13,
+                                                    len13,
+                                                );
+                                                _rt::string_lift(bytes13)
+                                            };
+                                            V23::Limit(e23)
+                                        }
+                                        3 => {
+                                            let e23 = {
+                                                let l14 = *ptr0
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l15 = *ptr0
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len16 = l15;
+                                                let bytes16 = _rt::Vec::from_raw_parts(
+                                                    l14.cast(),
+                                                    len16,
+                                                    len16,
+                                                );
+                                                _rt::string_lift(bytes16)
+                                            };
+                                            V23::Unavailable(e23)
+                                        }
+                                        4 => V23::NotHeld,
+                                        5 => {
+                                            let e23 = {
+                                                let l17 = *ptr0
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l18 = *ptr0
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len19 = l18;
+                                                let bytes19 = _rt::Vec::from_raw_parts(
+                                                    l17.cast(),
+                                                    len19,
+                                                    len19,
+                                                );
+                                                _rt::string_lift(bytes19)
+                                            };
+                                            V23::Stage(e23)
+                                        }
+                                        n => {
+                                            debug_assert_eq!(n, 6, "invalid enum discriminant");
+                                            let e23 = {
+                                                let l20 = *ptr0
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l21 = *ptr0
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len22 = l21;
+                                                let bytes22 = _rt::Vec::from_raw_parts(
+                                                    l20.cast(),
+                                                    len22,
+                                                    len22,
+                                                );
+                                                _rt::string_lift(bytes22)
+                                            };
+                                            V23::Corrupt(e23)
+                                        }
+                                    };
+                                    v23
+                                };
+                                Err(e)
+                            }
+                            _ => _rt::invalid_enum_discriminant(),
+                        };
+                        result24
+                    }
+                }
+            }
+            impl GetQueue {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Starts a get, and does not wait for the store.
+                #[allow(async_fn_in_trait)]
+                pub fn start(
+                    &self,
+                    cache: &Cache,
+                    key: &str,
+                    content: ::core::option::Option<&[u8]>,
+                ) -> ::core::result::Result<Started, Error> {
+                    unsafe {
+                        #[repr(align(8))]
+                        struct RetArea(
+                            [::core::mem::MaybeUninit<
+                                u8,
+                            >; 24 + 2 * ::core::mem::size_of::<*const u8>()],
+                        );
+                        let mut ret_area = RetArea(
+                            [::core::mem::MaybeUninit::uninit(); 24
+                                + 2 * ::core::mem::size_of::<*const u8>()],
+                        );
+                        let vec0 = key;
+                        let ptr0 = vec0.as_ptr().cast::<u8>();
+                        let len0 = vec0.len();
+                        let (result2_0, result2_1, result2_2) = match content {
+                            Some(e) => {
+                                let vec1 = e;
+                                let ptr1 = vec1.as_ptr().cast::<u8>();
+                                let len1 = vec1.len();
+                                (1i32, ptr1.cast_mut(), len1)
+                            }
+                            None => (0i32, ::core::ptr::null_mut(), 0usize),
+                        };
+                        let ptr3 = ret_area.0.as_mut_ptr().cast::<u8>();
+                        #[cfg(target_arch = "wasm32")]
+                        #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
+                        unsafe extern "C" {
+                            #[link_name = "[method]get-queue.start"]
+                            fn wit_import4(
+                                _: i32,
+                                _: i32,
+                                _: *mut u8,
+                                _: usize,
+                                _: i32,
+                                _: *mut u8,
+                                _: usize,
+                                _: *mut u8,
+                            );
+                        }
+                        #[cfg(not(target_arch = "wasm32"))]
+                        unsafe extern "C" fn wit_import4(
+                            _: i32,
+                            _: i32,
+                            _: *mut u8,
+                            _: usize,
+                            _: i32,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        ) {
+                            unreachable!()
+                        }
+                        wit_import4(
+                            (self).handle() as i32,
+                            (cache).handle() as i32,
+                            ptr0.cast_mut(),
+                            len0,
+                            result2_0,
+                            result2_1,
+                            result2_2,
+                            ptr3,
+                        );
+                        let l5 = i32::from(*ptr3.add(0).cast::<u8>());
+                        let result33 = match l5 {
+                            0 => {
+                                let e = {
+                                    let l6 = i32::from(*ptr3.add(8).cast::<u8>());
+                                    let v12 = match l6 {
+                                        0 => {
+                                            let e12 = {
+                                                let l7 = i32::from(*ptr3.add(16).cast::<u8>());
+                                                match l7 {
+                                                    0 => None,
+                                                    1 => {
+                                                        let e = {
+                                                            let l8 = *ptr3
+                                                                .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l9 = *ptr3
+                                                                .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len10 = l9;
+                                                            <_ as From<
+                                                                _rt::Vec<_>,
+                                                            >>::from(_rt::Vec::from_raw_parts(l8.cast(), len10, len10))
+                                                        };
+                                                        Some(e)
+                                                    }
+                                                    _ => _rt::invalid_enum_discriminant(),
+                                                }
+                                            };
+                                            Started::Answered(e12)
+                                        }
+                                        n => {
+                                            debug_assert_eq!(n, 1, "invalid enum discriminant");
+                                            let e12 = {
+                                                let l11 = *ptr3.add(16).cast::<i64>();
+                                                l11 as u64
+                                            };
+                                            Started::Waiting(e12)
+                                        }
+                                    };
+                                    v12
+                                };
+                                Ok(e)
+                            }
+                            1 => {
+                                let e = {
+                                    let l13 = i32::from(*ptr3.add(8).cast::<u8>());
+                                    use super::super::super::bellwether::core::types::Error as V32;
+                                    let v32 = match l13 {
+                                        0 => {
+                                            let e32 = {
+                                                let l14 = *ptr3
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l15 = *ptr3
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len16 = l15;
+                                                let bytes16 = _rt::Vec::from_raw_parts(
+                                                    l14.cast(),
+                                                    len16,
+                                                    len16,
+                                                );
+                                                _rt::string_lift(bytes16)
+                                            };
+                                            V32::Invalid(e32)
+                                        }
+                                        1 => {
+                                            let e32 = {
+                                                let l17 = *ptr3
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l18 = *ptr3
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len19 = l18;
+                                                let bytes19 = _rt::Vec::from_raw_parts(
+                                                    l17.cast(),
+                                                    len19,
+                                                    len19,
+                                                );
+                                                _rt::string_lift(bytes19)
+                                            };
+                                            V32::Denied(e32)
+                                        }
+                                        2 => {
+                                            let e32 = {
+                                                let l20 = *ptr3
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l21 = *ptr3
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len22 = l21;
+                                                let bytes22 = _rt::Vec::from_raw_parts(
+                                                    l20.cast(),
+                                                    len22,
+                                                    len22,
+                                                );
+                                                _rt::string_lift(bytes22)
+                                            };
+                                            V32::Limit(e32)
+                                        }
+                                        3 => {
+                                            let e32 = {
+                                                let l23 = *ptr3
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l24 = *ptr3
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len25 = l24;
+                                                let bytes25 = _rt::Vec::from_raw_parts(
+                                                    l23.cast(),
+                                                    len25,
+                                                    len25,
+                                                );
+                                                _rt::string_lift(bytes25)
+                                            };
+                                            V32::Unavailable(e32)
+                                        }
+                                        4 => V32::NotHeld,
+                                        5 => {
+                                            let e32 = {
+                                                let l26 = *ptr3
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l27 = *ptr3
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len28 = l27;
+                                                let bytes28 = _rt::Vec::from_raw_parts(
+                                                    l26.cast(),
+                                                    len28,
+                                                    len28,
+                                                );
+                                                _rt::string_lift(bytes28)
+                                            };
+                                            V32::Stage(e32)
+                                        }
+                                        n => {
+                                            debug_assert_eq!(n, 6, "invalid enum discriminant");
+                                            let e32 = {
+                                                let l29 = *ptr3
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l30 = *ptr3
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len31 = l30;
+                                                let bytes31 = _rt::Vec::from_raw_parts(
+                                                    l29.cast(),
+                                                    len31,
+                                                    len31,
+                                                );
+                                                _rt::string_lift(bytes31)
+                                            };
+                                            V32::Corrupt(e32)
+                                        }
+                                    };
+                                    v32
+                                };
+                                Err(e)
+                            }
+                            _ => _rt::invalid_enum_discriminant(),
+                        };
+                        result33
+                    }
+                }
+            }
+            impl GetQueue {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Cancels a get. Does nothing if its answer was taken.
+                #[allow(async_fn_in_trait)]
+                pub fn cancel(&self, ticket: u64) -> () {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")]
+                        #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
+                        unsafe extern "C" {
+                            #[link_name = "[method]get-queue.cancel"]
+                            fn wit_import0(_: i32, _: i64);
+                        }
+                        #[cfg(not(target_arch = "wasm32"))]
+                        unsafe extern "C" fn wit_import0(_: i32, _: i64) {
+                            unreachable!()
+                        }
+                        wit_import0((self).handle() as i32, _rt::as_i64(&ticket));
+                    }
+                }
+            }
+            impl GetQueue {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Waits until a get has an answer, and takes all answers that there are, in any order. The list is empty if the queue has no
+                /// gets. The error is `invalid` while another call waits for answers of this queue.
+                #[allow(async_fn_in_trait)]
+                pub async fn answers(
+                    &self,
+                ) -> ::core::result::Result<_rt::Vec<Answer>, Error> {
+                    unsafe {
+                        #[derive(Copy, Clone)]
+                        struct ParamsLower(i32);
+                        unsafe impl Send for ParamsLower {}
+                        use ::wit_bindgen::rt::async_support::Subtask as _Subtask;
+                        struct _MySubtask<'a> {
+                            _unused: core::marker::PhantomData<&'a ()>,
+                        }
+                        #[allow(unused_parens)]
+                        unsafe impl<'a> _Subtask for _MySubtask<'a> {
+                            type Params = (&'a GetQueue,);
+                            type Results = ::core::result::Result<
+                                _rt::Vec<Answer>,
+                                Error,
+                            >;
+                            type ParamsLower = ParamsLower;
+                            fn abi_layout(&mut self) -> ::core::alloc::Layout {
+                                unsafe {
+                                    ::core::alloc::Layout::from_size_align_unchecked(
+                                        (4 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    )
+                                }
+                            }
+                            fn results_offset(&mut self) -> usize {
+                                0
+                            }
+                            unsafe fn call_import(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                                _results: *mut u8,
+                            ) -> u32 {
+                                #[cfg(target_arch = "wasm32")]
+                                #[link(wasm_import_module = "bellwether:core/cache@0.2.1")]
+                                unsafe extern "C" {
+                                    #[link_name = "[async-lower][method]get-queue.answers"]
+                                    fn call(_: i32, _: *mut u8) -> i32;
+                                }
+                                #[cfg(not(target_arch = "wasm32"))]
+                                unsafe extern "C" fn call(_: i32, _: *mut u8) -> i32 {
+                                    unreachable!()
+                                }
+                                unsafe { call(_params.0, _results) as u32 }
+                            }
+                            unsafe fn params_dealloc_lists(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {}
+                            }
+                            unsafe fn params_dealloc_lists_and_own(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {}
+                            }
+                            unsafe fn params_lower(
+                                &mut self,
+                                (_lower0,): Self::Params,
+                                _ptr: *mut u8,
+                            ) -> Self::ParamsLower {
+                                unsafe { ParamsLower((_lower0).handle() as i32) }
+                            }
+                            unsafe fn results_lift(
+                                &mut self,
+                                _ptr: *mut u8,
+                            ) -> Self::Results {
+                                unsafe {
+                                    let l0 = i32::from(*_ptr.add(0).cast::<u8>());
+                                    match l0 {
+                                        0 => {
+                                            let e = {
+                                                let l1 = *_ptr
+                                                    .add(::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l2 = *_ptr
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let base29 = l1;
+                                                let len29 = l2;
+                                                let mut result29 = _rt::Vec::with_capacity(len29);
+                                                for i in 0..len29 {
+                                                    let base = base29
+                                                        .add(i * (8 + 4 * ::core::mem::size_of::<*const u8>()));
+                                                    let e29 = {
+                                                        let l3 = *base.add(0).cast::<i64>();
+                                                        let l4 = i32::from(*base.add(8).cast::<u8>());
+                                                        Answer {
+                                                            ticket: l3 as u64,
+                                                            value: match l4 {
+                                                                0 => {
+                                                                    let e = {
+                                                                        let l5 = i32::from(
+                                                                            *base
+                                                                                .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                                                .cast::<u8>(),
+                                                                        );
+                                                                        match l5 {
+                                                                            0 => None,
+                                                                            1 => {
+                                                                                let e = {
+                                                                                    let l6 = *base
+                                                                                        .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<*mut u8>();
+                                                                                    let l7 = *base
+                                                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<usize>();
+                                                                                    let len8 = l7;
+                                                                                    <_ as From<
+                                                                                        _rt::Vec<_>,
+                                                                                    >>::from(_rt::Vec::from_raw_parts(l6.cast(), len8, len8))
+                                                                                };
+                                                                                Some(e)
+                                                                            }
+                                                                            _ => _rt::invalid_enum_discriminant(),
+                                                                        }
+                                                                    };
+                                                                    Ok(e)
+                                                                }
+                                                                1 => {
+                                                                    let e = {
+                                                                        let l9 = i32::from(
+                                                                            *base
+                                                                                .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                                                .cast::<u8>(),
+                                                                        );
+                                                                        use super::super::super::bellwether::core::types::Error as V28;
+                                                                        let v28 = match l9 {
+                                                                            0 => {
+                                                                                let e28 = {
+                                                                                    let l10 = *base
+                                                                                        .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<*mut u8>();
+                                                                                    let l11 = *base
+                                                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<usize>();
+                                                                                    let len12 = l11;
+                                                                                    let bytes12 = _rt::Vec::from_raw_parts(
+                                                                                        l10.cast(),
+                                                                                        len12,
+                                                                                        len12,
+                                                                                    );
+                                                                                    _rt::string_lift(bytes12)
+                                                                                };
+                                                                                V28::Invalid(e28)
+                                                                            }
+                                                                            1 => {
+                                                                                let e28 = {
+                                                                                    let l13 = *base
+                                                                                        .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<*mut u8>();
+                                                                                    let l14 = *base
+                                                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<usize>();
+                                                                                    let len15 = l14;
+                                                                                    let bytes15 = _rt::Vec::from_raw_parts(
+                                                                                        l13.cast(),
+                                                                                        len15,
+                                                                                        len15,
+                                                                                    );
+                                                                                    _rt::string_lift(bytes15)
+                                                                                };
+                                                                                V28::Denied(e28)
+                                                                            }
+                                                                            2 => {
+                                                                                let e28 = {
+                                                                                    let l16 = *base
+                                                                                        .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<*mut u8>();
+                                                                                    let l17 = *base
+                                                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<usize>();
+                                                                                    let len18 = l17;
+                                                                                    let bytes18 = _rt::Vec::from_raw_parts(
+                                                                                        l16.cast(),
+                                                                                        len18,
+                                                                                        len18,
+                                                                                    );
+                                                                                    _rt::string_lift(bytes18)
+                                                                                };
+                                                                                V28::Limit(e28)
+                                                                            }
+                                                                            3 => {
+                                                                                let e28 = {
+                                                                                    let l19 = *base
+                                                                                        .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<*mut u8>();
+                                                                                    let l20 = *base
+                                                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<usize>();
+                                                                                    let len21 = l20;
+                                                                                    let bytes21 = _rt::Vec::from_raw_parts(
+                                                                                        l19.cast(),
+                                                                                        len21,
+                                                                                        len21,
+                                                                                    );
+                                                                                    _rt::string_lift(bytes21)
+                                                                                };
+                                                                                V28::Unavailable(e28)
+                                                                            }
+                                                                            4 => V28::NotHeld,
+                                                                            5 => {
+                                                                                let e28 = {
+                                                                                    let l22 = *base
+                                                                                        .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<*mut u8>();
+                                                                                    let l23 = *base
+                                                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<usize>();
+                                                                                    let len24 = l23;
+                                                                                    let bytes24 = _rt::Vec::from_raw_parts(
+                                                                                        l22.cast(),
+                                                                                        len24,
+                                                                                        len24,
+                                                                                    );
+                                                                                    _rt::string_lift(bytes24)
+                                                                                };
+                                                                                V28::Stage(e28)
+                                                                            }
+                                                                            n => {
+                                                                                debug_assert_eq!(n, 6, "invalid enum discriminant");
+                                                                                let e28 = {
+                                                                                    let l25 = *base
+                                                                                        .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<*mut u8>();
+                                                                                    let l26 = *base
+                                                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                                                        .cast::<usize>();
+                                                                                    let len27 = l26;
+                                                                                    let bytes27 = _rt::Vec::from_raw_parts(
+                                                                                        l25.cast(),
+                                                                                        len27,
+                                                                                        len27,
+                                                                                    );
+                                                                                    _rt::string_lift(bytes27)
+                                                                                };
+                                                                                V28::Corrupt(e28)
+                                                                            }
+                                                                        };
+                                                                        v28
+                                                                    };
+                                                                    Err(e)
+                                                                }
+                                                                _ => _rt::invalid_enum_discriminant(),
+                                                            },
+                                                        }
+                                                    };
+                                                    result29.push(e29);
+                                                }
+                                                _rt::cabi_dealloc(
+                                                    base29,
+                                                    len29 * (8 + 4 * ::core::mem::size_of::<*const u8>()),
+                                                    8,
+                                                );
+                                                result29
+                                            };
+                                            Ok(e)
+                                        }
+                                        1 => {
+                                            let e = {
+                                                let l30 = i32::from(
+                                                    *_ptr.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                                );
+                                                use super::super::super::bellwether::core::types::Error as V49;
+                                                let v49 = match l30 {
+                                                    0 => {
+                                                        let e49 = {
+                                                            let l31 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l32 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len33 = l32;
+                                                            let bytes33 = _rt::Vec::from_raw_parts(
+                                                                l31.cast(),
+                                                                len33,
+                                                                len33,
+                                                            );
+                                                            _rt::string_lift(bytes33)
+                                                        };
+                                                        V49::Invalid(e49)
+                                                    }
+                                                    1 => {
+                                                        let e49 = {
+                                                            let l34 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l35 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len36 = l35;
+                                                            let bytes36 = _rt::Vec::from_raw_parts(
+                                                                l34.cast(),
+                                                                len36,
+                                                                len36,
+                                                            );
+                                                            _rt::string_lift(bytes36)
+                                                        };
+                                                        V49::Denied(e49)
+                                                    }
+                                                    2 => {
+                                                        let e49 = {
+                                                            let l37 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l38 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len39 = l38;
+                                                            let bytes39 = _rt::Vec::from_raw_parts(
+                                                                l37.cast(),
+                                                                len39,
+                                                                len39,
+                                                            );
+                                                            _rt::string_lift(bytes39)
+                                                        };
+                                                        V49::Limit(e49)
+                                                    }
+                                                    3 => {
+                                                        let e49 = {
+                                                            let l40 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l41 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len42 = l41;
+                                                            let bytes42 = _rt::Vec::from_raw_parts(
+                                                                l40.cast(),
+                                                                len42,
+                                                                len42,
+                                                            );
+                                                            _rt::string_lift(bytes42)
+                                                        };
+                                                        V49::Unavailable(e49)
+                                                    }
+                                                    4 => V49::NotHeld,
+                                                    5 => {
+                                                        let e49 = {
+                                                            let l43 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l44 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len45 = l44;
+                                                            let bytes45 = _rt::Vec::from_raw_parts(
+                                                                l43.cast(),
+                                                                len45,
+                                                                len45,
+                                                            );
+                                                            _rt::string_lift(bytes45)
+                                                        };
+                                                        V49::Stage(e49)
+                                                    }
+                                                    n => {
+                                                        debug_assert_eq!(n, 6, "invalid enum discriminant");
+                                                        let e49 = {
+                                                            let l46 = *_ptr
+                                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<*mut u8>();
+                                                            let l47 = *_ptr
+                                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                .cast::<usize>();
+                                                            let len48 = l47;
+                                                            let bytes48 = _rt::Vec::from_raw_parts(
+                                                                l46.cast(),
+                                                                len48,
+                                                                len48,
+                                                            );
+                                                            _rt::string_lift(bytes48)
+                                                        };
+                                                        V49::Corrupt(e49)
+                                                    }
+                                                };
+                                                v49
+                                            };
+                                            Err(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    }
+                                }
+                            }
+                        }
+                        _MySubtask {
+                            _unused: core::marker::PhantomData,
+                        }
+                            .call((self,))
                             .await
                     }
                 }
@@ -14419,16 +16748,16 @@ macro_rules! __export_guest_impl {
         exports::wasi::cli::run::__export_wasi_cli_run_0_3_0_cabi!($ty with_types_in
         $($path_to_types_root)*:: exports::wasi::cli::run); const _ : () = {
         #[rustfmt::skip] #[cfg(target_arch = "wasm32")] #[unsafe (link_section =
-        "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.0:guest:imports and exports")]
+        "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.1:guest:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 4070] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 4594] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xea\x1e\x01A\x02\x01\
-A\x14\x01B\x06\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
-q\x07\x07invalid\x01s\0\x06denied\x01s\0\x05limit\x01s\0\x0bunavailable\x01s\0\x08\
-not-held\0\0\x05stage\x01s\0\x07corrupt\x01s\0\x04\0\x05error\x03\0\x04\x03\0\x1b\
-bellwether:core/types@0.2.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x05err\
-or\x01B5\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x02\x04\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xf6\"\x01A\x02\x01A\x14\
+\x01B\x06\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01q\x07\
+\x07invalid\x01s\0\x06denied\x01s\0\x05limit\x01s\0\x0bunavailable\x01s\0\x08not\
+-held\0\0\x05stage\x01s\0\x07corrupt\x01s\0\x04\0\x05error\x03\0\x04\x03\0\x1bbe\
+llwether:core/types@0.2.1\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x05error\
+\x01B5\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x02\x04\
 \0\x05error\x03\0\x02\x01m\x02\x06simple\x06quorum\x04\0\x04kind\x03\0\x04\x01k\x01\
 \x01r\x05\x04kind\x05\x05lease\x06\x05renew\x7f\x04fair\x7f\x05retry\x01\x04\0\x07\
 options\x03\0\x07\x01q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04\
@@ -14446,7 +16775,7 @@ od]guard.renew\x01!\x01j\x01\x06\x01\x03\x01C\x01\x04self\x1d\0\"\x04\0\x17[meth
 od]guard.remaining\x01#\x01C\x01\x04self\x1d\0\x19\x04\0\x12[method]guard.held\x01\
 $\x01C\x01\x04self\x1d\x01\0\x04\0\x12[method]guard.lost\x01%\x04\0\x15[method]g\
 uard.release\x01!\x01j\x01\x0c\x01\x03\x01C\x01\x04self\x1d\0&\x04\0\x17[method]\
-guard.hand-over\x01'\x03\0\x1abellwether:core/lock@0.2.0\x05\x03\x02\x03\0\x01\x05\
+guard.hand-over\x01'\x03\0\x1abellwether:core/lock@0.2.1\x05\x03\x02\x03\0\x01\x05\
 guard\x02\x03\0\x01\x07options\x02\x03\0\x01\x04wait\x01B\x17\x02\x03\x02\x01\x02\
 \x04\0\x05error\x03\0\0\x02\x03\x02\x01\x04\x04\0\x05guard\x03\0\x02\x02\x03\x02\
 \x01\x05\x04\0\x07options\x03\0\x04\x02\x03\x02\x01\x06\x04\0\x04wait\x03\0\x06\x04\
@@ -14455,7 +16784,7 @@ options\x05\0\x0a\x04\0\x1c[static]read-write-lock.open\x01\x0b\x01h\x08\x01i\x0
 \x01k\x0d\x01j\x01\x0e\x01\x01\x01C\x02\x04self\x0c\x04wait\x07\0\x0f\x04\0\x1c[\
 method]read-write-lock.read\x01\x10\x04\0\x1d[method]read-write-lock.write\x01\x10\
 \x01j\x01\x7f\x01\x01\x01C\x01\x04self\x0c\0\x11\x04\0![method]read-write-lock.i\
-s-locked\x01\x12\x03\0%bellwether:core/read-write-lock@0.2.0\x05\x07\x01B\x16\x02\
+s-locked\x01\x12\x03\0%bellwether:core/read-write-lock@0.2.1\x05\x07\x01B\x16\x02\
 \x03\x02\x01\x02\x04\0\x05error\x03\0\0\x02\x03\x02\x01\x04\x04\0\x05guard\x03\0\
 \x02\x02\x03\x02\x01\x05\x04\0\x07options\x03\0\x04\x02\x03\x02\x01\x06\x04\0\x04\
 wait\x03\0\x06\x04\0\x09semaphore\x03\x01\x01i\x08\x01j\x01\x09\x01\x01\x01@\x03\
@@ -14463,7 +16792,7 @@ wait\x03\0\x06\x04\0\x09semaphore\x03\x01\x01i\x08\x01j\x01\x09\x01\x01\x01@\x03
 \x01h\x08\x01i\x03\x01k\x0d\x01j\x01\x0e\x01\x01\x01C\x02\x04self\x0c\x04wait\x07\
 \0\x0f\x04\0\x19[method]semaphore.acquire\x01\x10\x01j\x01y\x01\x01\x01C\x01\x04\
 self\x0c\0\x11\x04\0\x1b[method]semaphore.available\x01\x12\x03\0\x1fbellwether:\
-core/semaphore@0.2.0\x05\x08\x01B'\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\
+core/semaphore@0.2.1\x05\x08\x01B'\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\
 \0\0\x02\x03\x02\x01\x02\x04\0\x05error\x03\0\x02\x02\x03\x02\x01\x05\x04\0\x07o\
 ptions\x03\0\x04\x02\x03\x02\x01\x06\x04\0\x04wait\x03\0\x06\x04\0\x0amulti-lock\
 \x03\x01\x04\0\x0bmulti-guard\x03\x01\x01ps\x01i\x08\x01j\x01\x0b\x01\x03\x01@\x02\
@@ -14476,8 +16805,8 @@ y\x01\0\x15\x04\0\x1a[method]multi-guard.extend\x01\x16\x01C\x01\x04self\x13\0\x
 \x04self\x13\0\x19\x04\0\x1d[method]multi-guard.remaining\x01\x1a\x01j\x01\x7f\x01\
 \x03\x01C\x01\x04self\x13\0\x1b\x04\0\x18[method]multi-guard.held\x01\x1c\x01C\x01\
 \x04self\x13\x01\0\x04\0\x18[method]multi-guard.lost\x01\x1d\x04\0\x1b[method]mu\
-lti-guard.release\x01\x17\x03\0\x20bellwether:core/multi-lock@0.2.0\x05\x09\x02\x03\
-\0\0\x04cbor\x01BR\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\
+lti-guard.release\x01\x17\x03\0\x20bellwether:core/multi-lock@0.2.1\x05\x09\x02\x03\
+\0\0\x04cbor\x01Br\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\
 \x01\x0a\x04\0\x04cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x05error\x03\0\x04\x01\
 q\x03\x07default\0\0\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x06\x01r\x02\
 \x0cherd-timeout\x01\x0eextend-timeout\x01\x04\0\x04herd\x03\0\x08\x01k\x09\x01k\
@@ -14486,37 +16815,48 @@ pressor\x07\x04\0\x07options\x03\0\x0c\x01q\x03\x06absent\0\0\x0apersistent\0\0\
 remaining\x01\x01\0\x04\0\x0ctime-to-live\x03\0\x0e\x04\0\x07vacancy\x03\x01\x01\
 i\x10\x01q\x03\x03hit\x01\x03\0\x06vacant\x01\x11\0\x04busy\0\0\x04\0\x05found\x03\
 \0\x12\x01q\x04\x03hit\x01\x03\0\x06vacant\x01\x11\0\x04busy\0\0\x06failed\x01s\0\
-\x04\0\x07outcome\x03\0\x14\x04\0\x05cache\x03\x01\x01h\x10\x01j\x01\x7f\x01\x05\
-\x01C\x03\x04self\x17\x05value\x03\x06expire\x0b\0\x18\x04\0\x14[method]vacancy.\
-fill\x01\x19\x01C\x03\x04self\x17\x03whys\x06expire\x01\0\x18\x04\0\x14[method]v\
-acancy.fail\x01\x1a\x01ps\x01C\x04\x04self\x17\x05value\x03\x06expire\x0b\x04tag\
-s\x1b\0\x18\x04\0\x1b[method]vacancy.fill-tagged\x01\x1c\x01k\x03\x01j\x01\x1d\x01\
-\x05\x01C\x02\x04this\x11\x03whys\0\x1e\x04\0\"[static]vacancy.computation-faile\
-d\x01\x1f\x01k\x0d\x01i\x16\x01j\x01!\x01\x05\x01@\x02\x04names\x07options\x20\0\
-\"\x04\0\x12[static]cache.open\x01#\x01h\x16\x01C\x03\x04self$\x03keys\x07conten\
-t\x1d\0\x1e\x04\0\x11[method]cache.get\x01%\x01p\x1d\x01j\x01&\x01\x05\x01C\x03\x04\
-self$\x04keys\x1b\x07content\x1d\0'\x04\0\x16[method]cache.get-many\x01(\x01j\0\x01\
-\x05\x01C\x05\x04self$\x03keys\x05value\x03\x07content\x1d\x06expire\x0b\0)\x04\0\
-\x11[method]cache.set\x01*\x01o\x02s\x03\x01p+\x01C\x04\x04self$\x07entries,\x07\
-content\x1d\x06expire\x0b\0)\x04\0\x16[method]cache.set-many\x01-\x01C\x03\x04se\
-lf$\x03keys\x07content\x1d\0\x18\x04\0\x14[method]cache.exists\x01.\x01j\x01\x0f\
-\x01\x05\x01C\x03\x04self$\x03keys\x07content\x1d\0/\x04\0\x11[method]cache.ttl\x01\
-0\x04\0\x14[method]cache.delete\x01.\x01j\x01w\x01\x05\x01C\x03\x04self$\x04keys\
-\x1b\x07content\x1d\01\x04\0\x19[method]cache.delete-many\x012\x01C\x02\x04self$\
-\x07patterns\01\x04\0\x1c[method]cache.delete-pattern\x013\x01C\x01\x04self$\01\x04\
-\0\x13[method]cache.clear\x014\x01j\x01\x13\x01\x05\x01C\x04\x04self$\x03keys\x07\
-content\x1d\x04wait\x01\05\x04\0\x14[method]cache.lookup\x016\x01j\x01\x15\x01\x05\
-\x01C\x04\x04self$\x03keys\x07content\x1d\x04wait\x01\07\x04\0\x1f[method]cache.\
-lookup-or-failure\x018\x01C\x05\x04self$\x03keys\x07content\x1d\x04wait\x01\x04t\
-ags\x1b\07\x04\0\x1b[method]cache.lookup-tagged\x019\x01C\x06\x04self$\x03keys\x05\
-value\x03\x07content\x1d\x06expire\x0b\x04tags\x1b\0)\x04\0\x18[method]cache.set\
--tagged\x01:\x01C\x05\x04self$\x07entries,\x07content\x1d\x06expire\x0b\x04tags\x1b\
-\0)\x04\0\x1d[method]cache.set-many-tagged\x01;\x01C\x02\x04self$\x03tags\0\x18\x04\
-\0\x1c[method]cache.invalidate-tag\x01<\x03\0\x1bbellwether:core/cache@0.2.0\x05\
-\x0b\x01B\x03\x01j\0\0\x01C\0\0\0\x04\0\x03run\x01\x01\x04\0\x12wasi:cli/run@0.3\
-.0\x05\x0c\x04\0\x1bbellwether:core/guest@0.2.0\x04\0\x0b\x0b\x01\0\x05guest\x03\
-\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-\
-bindgen-rust\x060.61.1";
+\x04\0\x07outcome\x03\0\x14\x04\0\x05cache\x03\x01\x01k\x03\x01q\x02\x08answered\
+\x01\x17\0\x07waiting\x01w\0\x04\0\x07started\x03\0\x18\x01j\x01\x17\x01\x05\x01\
+r\x02\x06ticketw\x05value\x1a\x04\0\x06answer\x03\0\x1b\x04\0\x09get-queue\x03\x01\
+\x01h\x10\x01j\x01\x7f\x01\x05\x01C\x03\x04self\x1e\x05value\x03\x06expire\x0b\0\
+\x1f\x04\0\x14[method]vacancy.fill\x01\x20\x01C\x03\x04self\x1e\x03whys\x06expir\
+e\x01\0\x1f\x04\0\x14[method]vacancy.fail\x01!\x01ps\x01C\x04\x04self\x1e\x05val\
+ue\x03\x06expire\x0b\x04tags\"\0\x1f\x04\0\x1b[method]vacancy.fill-tagged\x01#\x01\
+o\x02\x1e\x03\x01p$\x01p\x1f\x01j\x01&\x01\x05\x01C\x02\x05fills%\x06expire\x0b\0\
+'\x04\0\x19[static]vacancy.fill-many\x01(\x01C\x02\x04this\x11\x03whys\0\x1a\x04\
+\0\"[static]vacancy.computation-failed\x01)\x01k\x0d\x01i\x16\x01j\x01+\x01\x05\x01\
+@\x02\x04names\x07options*\0,\x04\0\x12[static]cache.open\x01-\x01@\x03\x04names\
+\x07versions\x07options*\0,\x04\0\x1a[static]cache.open-version\x01.\x01h\x16\x01\
+C\x03\x04self/\x03keys\x07content\x17\0\x1a\x04\0\x11[method]cache.get\x010\x01p\
+\x17\x01j\x011\x01\x05\x01C\x03\x04self/\x04keys\"\x07content\x17\02\x04\0\x16[m\
+ethod]cache.get-many\x013\x01j\0\x01\x05\x01C\x05\x04self/\x03keys\x05value\x03\x07\
+content\x17\x06expire\x0b\04\x04\0\x11[method]cache.set\x015\x01o\x02s\x03\x01p6\
+\x01C\x04\x04self/\x07entries7\x07content\x17\x06expire\x0b\04\x04\0\x16[method]\
+cache.set-many\x018\x01C\x03\x04self/\x03keys\x07content\x17\0\x1f\x04\0\x14[met\
+hod]cache.exists\x019\x01j\x01\x0f\x01\x05\x01C\x03\x04self/\x03keys\x07content\x17\
+\0:\x04\0\x11[method]cache.ttl\x01;\x04\0\x14[method]cache.delete\x019\x01j\x01w\
+\x01\x05\x01C\x03\x04self/\x04keys\"\x07content\x17\0<\x04\0\x19[method]cache.de\
+lete-many\x01=\x01C\x02\x04self/\x07patterns\0<\x04\0\x1c[method]cache.delete-pa\
+ttern\x01>\x01C\x01\x04self/\0<\x04\0\x13[method]cache.clear\x01?\x01j\x01\x13\x01\
+\x05\x01C\x04\x04self/\x03keys\x07content\x17\x04wait\x01\0\xc0\0\x04\0\x14[meth\
+od]cache.lookup\x01A\x01j\x01\x15\x01\x05\x01C\x04\x04self/\x03keys\x07content\x17\
+\x04wait\x01\0\xc2\0\x04\0\x1f[method]cache.lookup-or-failure\x01C\x01C\x05\x04s\
+elf/\x03keys\x07content\x17\x04wait\x01\x04tags\"\0\xc2\0\x04\0\x1b[method]cache\
+.lookup-tagged\x01D\x01py\x01p\x15\x01j\x01\xc6\0\x01\x05\x01C\x06\x04self/\x04k\
+eys\"\x07content\x17\x04wait\x01\x04tags\"\x0aunreadable\xc5\0\0\xc7\0\x04\0\x19\
+[method]cache.lookup-many\x01H\x01C\x06\x04self/\x03keys\x05value\x03\x07content\
+\x17\x06expire\x0b\x04tags\"\04\x04\0\x18[method]cache.set-tagged\x01I\x01C\x05\x04\
+self/\x07entries7\x07content\x17\x06expire\x0b\x04tags\"\04\x04\0\x1d[method]cac\
+he.set-many-tagged\x01J\x01C\x02\x04self/\x03tags\0\x1f\x04\0\x1c[method]cache.i\
+nvalidate-tag\x01K\x01i\x1d\x01j\x01\xcc\0\x01\x05\x01@\0\0\xcd\0\x04\0\x16[stat\
+ic]get-queue.open\x01N\x01h\x1d\x01j\x01\x19\x01\x05\x01@\x04\x04self\xcf\0\x05c\
+ache/\x03keys\x07content\x17\0\xd0\0\x04\0\x17[method]get-queue.start\x01Q\x01@\x02\
+\x04self\xcf\0\x06ticketw\x01\0\x04\0\x18[method]get-queue.cancel\x01R\x01p\x1c\x01\
+j\x01\xd3\0\x01\x05\x01C\x01\x04self\xcf\0\0\xd4\0\x04\0\x19[method]get-queue.an\
+swers\x01U\x03\0\x1bbellwether:core/cache@0.2.1\x05\x0b\x01B\x03\x01j\0\0\x01C\0\
+\0\0\x04\0\x03run\x01\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x0c\x04\0\x1bbellwethe\
+r:core/guest@0.2.1\x04\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cp\
+rocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
         };
     };
 }
@@ -14525,17 +16865,17 @@ pub use __export_guest_impl as export_guest;
 #[rustfmt::skip]
 #[cfg(target_arch = "wasm32")]
 #[unsafe(
-    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.0:guest-with-all-of-its-exports-removed:encoded world"
+    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.1:guest-with-all-of-its-exports-removed:encoded world"
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 4091] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xdf\x1e\x01A\x02\x01\
-A\x12\x01B\x06\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
-q\x07\x07invalid\x01s\0\x06denied\x01s\0\x05limit\x01s\0\x0bunavailable\x01s\0\x08\
-not-held\0\0\x05stage\x01s\0\x07corrupt\x01s\0\x04\0\x05error\x03\0\x04\x03\0\x1b\
-bellwether:core/types@0.2.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x05err\
-or\x01B5\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x02\x04\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 4615] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xeb\"\x01A\x02\x01A\x12\
+\x01B\x06\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01q\x07\
+\x07invalid\x01s\0\x06denied\x01s\0\x05limit\x01s\0\x0bunavailable\x01s\0\x08not\
+-held\0\0\x05stage\x01s\0\x07corrupt\x01s\0\x04\0\x05error\x03\0\x04\x03\0\x1bbe\
+llwether:core/types@0.2.1\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x05error\
+\x01B5\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x02\x04\
 \0\x05error\x03\0\x02\x01m\x02\x06simple\x06quorum\x04\0\x04kind\x03\0\x04\x01k\x01\
 \x01r\x05\x04kind\x05\x05lease\x06\x05renew\x7f\x04fair\x7f\x05retry\x01\x04\0\x07\
 options\x03\0\x07\x01q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04\
@@ -14553,7 +16893,7 @@ od]guard.renew\x01!\x01j\x01\x06\x01\x03\x01C\x01\x04self\x1d\0\"\x04\0\x17[meth
 od]guard.remaining\x01#\x01C\x01\x04self\x1d\0\x19\x04\0\x12[method]guard.held\x01\
 $\x01C\x01\x04self\x1d\x01\0\x04\0\x12[method]guard.lost\x01%\x04\0\x15[method]g\
 uard.release\x01!\x01j\x01\x0c\x01\x03\x01C\x01\x04self\x1d\0&\x04\0\x17[method]\
-guard.hand-over\x01'\x03\0\x1abellwether:core/lock@0.2.0\x05\x03\x02\x03\0\x01\x05\
+guard.hand-over\x01'\x03\0\x1abellwether:core/lock@0.2.1\x05\x03\x02\x03\0\x01\x05\
 guard\x02\x03\0\x01\x07options\x02\x03\0\x01\x04wait\x01B\x17\x02\x03\x02\x01\x02\
 \x04\0\x05error\x03\0\0\x02\x03\x02\x01\x04\x04\0\x05guard\x03\0\x02\x02\x03\x02\
 \x01\x05\x04\0\x07options\x03\0\x04\x02\x03\x02\x01\x06\x04\0\x04wait\x03\0\x06\x04\
@@ -14562,7 +16902,7 @@ options\x05\0\x0a\x04\0\x1c[static]read-write-lock.open\x01\x0b\x01h\x08\x01i\x0
 \x01k\x0d\x01j\x01\x0e\x01\x01\x01C\x02\x04self\x0c\x04wait\x07\0\x0f\x04\0\x1c[\
 method]read-write-lock.read\x01\x10\x04\0\x1d[method]read-write-lock.write\x01\x10\
 \x01j\x01\x7f\x01\x01\x01C\x01\x04self\x0c\0\x11\x04\0![method]read-write-lock.i\
-s-locked\x01\x12\x03\0%bellwether:core/read-write-lock@0.2.0\x05\x07\x01B\x16\x02\
+s-locked\x01\x12\x03\0%bellwether:core/read-write-lock@0.2.1\x05\x07\x01B\x16\x02\
 \x03\x02\x01\x02\x04\0\x05error\x03\0\0\x02\x03\x02\x01\x04\x04\0\x05guard\x03\0\
 \x02\x02\x03\x02\x01\x05\x04\0\x07options\x03\0\x04\x02\x03\x02\x01\x06\x04\0\x04\
 wait\x03\0\x06\x04\0\x09semaphore\x03\x01\x01i\x08\x01j\x01\x09\x01\x01\x01@\x03\
@@ -14570,7 +16910,7 @@ wait\x03\0\x06\x04\0\x09semaphore\x03\x01\x01i\x08\x01j\x01\x09\x01\x01\x01@\x03
 \x01h\x08\x01i\x03\x01k\x0d\x01j\x01\x0e\x01\x01\x01C\x02\x04self\x0c\x04wait\x07\
 \0\x0f\x04\0\x19[method]semaphore.acquire\x01\x10\x01j\x01y\x01\x01\x01C\x01\x04\
 self\x0c\0\x11\x04\0\x1b[method]semaphore.available\x01\x12\x03\0\x1fbellwether:\
-core/semaphore@0.2.0\x05\x08\x01B'\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\
+core/semaphore@0.2.1\x05\x08\x01B'\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\
 \0\0\x02\x03\x02\x01\x02\x04\0\x05error\x03\0\x02\x02\x03\x02\x01\x05\x04\0\x07o\
 ptions\x03\0\x04\x02\x03\x02\x01\x06\x04\0\x04wait\x03\0\x06\x04\0\x0amulti-lock\
 \x03\x01\x04\0\x0bmulti-guard\x03\x01\x01ps\x01i\x08\x01j\x01\x0b\x01\x03\x01@\x02\
@@ -14583,8 +16923,8 @@ y\x01\0\x15\x04\0\x1a[method]multi-guard.extend\x01\x16\x01C\x01\x04self\x13\0\x
 \x04self\x13\0\x19\x04\0\x1d[method]multi-guard.remaining\x01\x1a\x01j\x01\x7f\x01\
 \x03\x01C\x01\x04self\x13\0\x1b\x04\0\x18[method]multi-guard.held\x01\x1c\x01C\x01\
 \x04self\x13\x01\0\x04\0\x18[method]multi-guard.lost\x01\x1d\x04\0\x1b[method]mu\
-lti-guard.release\x01\x17\x03\0\x20bellwether:core/multi-lock@0.2.0\x05\x09\x02\x03\
-\0\0\x04cbor\x01BR\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\
+lti-guard.release\x01\x17\x03\0\x20bellwether:core/multi-lock@0.2.1\x05\x09\x02\x03\
+\0\0\x04cbor\x01Br\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\
 \x01\x0a\x04\0\x04cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x05error\x03\0\x04\x01\
 q\x03\x07default\0\0\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x06\x01r\x02\
 \x0cherd-timeout\x01\x0eextend-timeout\x01\x04\0\x04herd\x03\0\x08\x01k\x09\x01k\
@@ -14593,36 +16933,48 @@ pressor\x07\x04\0\x07options\x03\0\x0c\x01q\x03\x06absent\0\0\x0apersistent\0\0\
 remaining\x01\x01\0\x04\0\x0ctime-to-live\x03\0\x0e\x04\0\x07vacancy\x03\x01\x01\
 i\x10\x01q\x03\x03hit\x01\x03\0\x06vacant\x01\x11\0\x04busy\0\0\x04\0\x05found\x03\
 \0\x12\x01q\x04\x03hit\x01\x03\0\x06vacant\x01\x11\0\x04busy\0\0\x06failed\x01s\0\
-\x04\0\x07outcome\x03\0\x14\x04\0\x05cache\x03\x01\x01h\x10\x01j\x01\x7f\x01\x05\
-\x01C\x03\x04self\x17\x05value\x03\x06expire\x0b\0\x18\x04\0\x14[method]vacancy.\
-fill\x01\x19\x01C\x03\x04self\x17\x03whys\x06expire\x01\0\x18\x04\0\x14[method]v\
-acancy.fail\x01\x1a\x01ps\x01C\x04\x04self\x17\x05value\x03\x06expire\x0b\x04tag\
-s\x1b\0\x18\x04\0\x1b[method]vacancy.fill-tagged\x01\x1c\x01k\x03\x01j\x01\x1d\x01\
-\x05\x01C\x02\x04this\x11\x03whys\0\x1e\x04\0\"[static]vacancy.computation-faile\
-d\x01\x1f\x01k\x0d\x01i\x16\x01j\x01!\x01\x05\x01@\x02\x04names\x07options\x20\0\
-\"\x04\0\x12[static]cache.open\x01#\x01h\x16\x01C\x03\x04self$\x03keys\x07conten\
-t\x1d\0\x1e\x04\0\x11[method]cache.get\x01%\x01p\x1d\x01j\x01&\x01\x05\x01C\x03\x04\
-self$\x04keys\x1b\x07content\x1d\0'\x04\0\x16[method]cache.get-many\x01(\x01j\0\x01\
-\x05\x01C\x05\x04self$\x03keys\x05value\x03\x07content\x1d\x06expire\x0b\0)\x04\0\
-\x11[method]cache.set\x01*\x01o\x02s\x03\x01p+\x01C\x04\x04self$\x07entries,\x07\
-content\x1d\x06expire\x0b\0)\x04\0\x16[method]cache.set-many\x01-\x01C\x03\x04se\
-lf$\x03keys\x07content\x1d\0\x18\x04\0\x14[method]cache.exists\x01.\x01j\x01\x0f\
-\x01\x05\x01C\x03\x04self$\x03keys\x07content\x1d\0/\x04\0\x11[method]cache.ttl\x01\
-0\x04\0\x14[method]cache.delete\x01.\x01j\x01w\x01\x05\x01C\x03\x04self$\x04keys\
-\x1b\x07content\x1d\01\x04\0\x19[method]cache.delete-many\x012\x01C\x02\x04self$\
-\x07patterns\01\x04\0\x1c[method]cache.delete-pattern\x013\x01C\x01\x04self$\01\x04\
-\0\x13[method]cache.clear\x014\x01j\x01\x13\x01\x05\x01C\x04\x04self$\x03keys\x07\
-content\x1d\x04wait\x01\05\x04\0\x14[method]cache.lookup\x016\x01j\x01\x15\x01\x05\
-\x01C\x04\x04self$\x03keys\x07content\x1d\x04wait\x01\07\x04\0\x1f[method]cache.\
-lookup-or-failure\x018\x01C\x05\x04self$\x03keys\x07content\x1d\x04wait\x01\x04t\
-ags\x1b\07\x04\0\x1b[method]cache.lookup-tagged\x019\x01C\x06\x04self$\x03keys\x05\
-value\x03\x07content\x1d\x06expire\x0b\x04tags\x1b\0)\x04\0\x18[method]cache.set\
--tagged\x01:\x01C\x05\x04self$\x07entries,\x07content\x1d\x06expire\x0b\x04tags\x1b\
-\0)\x04\0\x1d[method]cache.set-many-tagged\x01;\x01C\x02\x04self$\x03tags\0\x18\x04\
-\0\x1c[method]cache.invalidate-tag\x01<\x03\0\x1bbellwether:core/cache@0.2.0\x05\
-\x0b\x04\0;bellwether:core/guest-with-all-of-its-exports-removed@0.2.0\x04\0\x0b\
-+\x01\0%guest-with-all-of-its-exports-removed\x03\0\0\0G\x09producers\x01\x0cpro\
-cessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+\x04\0\x07outcome\x03\0\x14\x04\0\x05cache\x03\x01\x01k\x03\x01q\x02\x08answered\
+\x01\x17\0\x07waiting\x01w\0\x04\0\x07started\x03\0\x18\x01j\x01\x17\x01\x05\x01\
+r\x02\x06ticketw\x05value\x1a\x04\0\x06answer\x03\0\x1b\x04\0\x09get-queue\x03\x01\
+\x01h\x10\x01j\x01\x7f\x01\x05\x01C\x03\x04self\x1e\x05value\x03\x06expire\x0b\0\
+\x1f\x04\0\x14[method]vacancy.fill\x01\x20\x01C\x03\x04self\x1e\x03whys\x06expir\
+e\x01\0\x1f\x04\0\x14[method]vacancy.fail\x01!\x01ps\x01C\x04\x04self\x1e\x05val\
+ue\x03\x06expire\x0b\x04tags\"\0\x1f\x04\0\x1b[method]vacancy.fill-tagged\x01#\x01\
+o\x02\x1e\x03\x01p$\x01p\x1f\x01j\x01&\x01\x05\x01C\x02\x05fills%\x06expire\x0b\0\
+'\x04\0\x19[static]vacancy.fill-many\x01(\x01C\x02\x04this\x11\x03whys\0\x1a\x04\
+\0\"[static]vacancy.computation-failed\x01)\x01k\x0d\x01i\x16\x01j\x01+\x01\x05\x01\
+@\x02\x04names\x07options*\0,\x04\0\x12[static]cache.open\x01-\x01@\x03\x04names\
+\x07versions\x07options*\0,\x04\0\x1a[static]cache.open-version\x01.\x01h\x16\x01\
+C\x03\x04self/\x03keys\x07content\x17\0\x1a\x04\0\x11[method]cache.get\x010\x01p\
+\x17\x01j\x011\x01\x05\x01C\x03\x04self/\x04keys\"\x07content\x17\02\x04\0\x16[m\
+ethod]cache.get-many\x013\x01j\0\x01\x05\x01C\x05\x04self/\x03keys\x05value\x03\x07\
+content\x17\x06expire\x0b\04\x04\0\x11[method]cache.set\x015\x01o\x02s\x03\x01p6\
+\x01C\x04\x04self/\x07entries7\x07content\x17\x06expire\x0b\04\x04\0\x16[method]\
+cache.set-many\x018\x01C\x03\x04self/\x03keys\x07content\x17\0\x1f\x04\0\x14[met\
+hod]cache.exists\x019\x01j\x01\x0f\x01\x05\x01C\x03\x04self/\x03keys\x07content\x17\
+\0:\x04\0\x11[method]cache.ttl\x01;\x04\0\x14[method]cache.delete\x019\x01j\x01w\
+\x01\x05\x01C\x03\x04self/\x04keys\"\x07content\x17\0<\x04\0\x19[method]cache.de\
+lete-many\x01=\x01C\x02\x04self/\x07patterns\0<\x04\0\x1c[method]cache.delete-pa\
+ttern\x01>\x01C\x01\x04self/\0<\x04\0\x13[method]cache.clear\x01?\x01j\x01\x13\x01\
+\x05\x01C\x04\x04self/\x03keys\x07content\x17\x04wait\x01\0\xc0\0\x04\0\x14[meth\
+od]cache.lookup\x01A\x01j\x01\x15\x01\x05\x01C\x04\x04self/\x03keys\x07content\x17\
+\x04wait\x01\0\xc2\0\x04\0\x1f[method]cache.lookup-or-failure\x01C\x01C\x05\x04s\
+elf/\x03keys\x07content\x17\x04wait\x01\x04tags\"\0\xc2\0\x04\0\x1b[method]cache\
+.lookup-tagged\x01D\x01py\x01p\x15\x01j\x01\xc6\0\x01\x05\x01C\x06\x04self/\x04k\
+eys\"\x07content\x17\x04wait\x01\x04tags\"\x0aunreadable\xc5\0\0\xc7\0\x04\0\x19\
+[method]cache.lookup-many\x01H\x01C\x06\x04self/\x03keys\x05value\x03\x07content\
+\x17\x06expire\x0b\x04tags\"\04\x04\0\x18[method]cache.set-tagged\x01I\x01C\x05\x04\
+self/\x07entries7\x07content\x17\x06expire\x0b\x04tags\"\04\x04\0\x1d[method]cac\
+he.set-many-tagged\x01J\x01C\x02\x04self/\x03tags\0\x1f\x04\0\x1c[method]cache.i\
+nvalidate-tag\x01K\x01i\x1d\x01j\x01\xcc\0\x01\x05\x01@\0\0\xcd\0\x04\0\x16[stat\
+ic]get-queue.open\x01N\x01h\x1d\x01j\x01\x19\x01\x05\x01@\x04\x04self\xcf\0\x05c\
+ache/\x03keys\x07content\x17\0\xd0\0\x04\0\x17[method]get-queue.start\x01Q\x01@\x02\
+\x04self\xcf\0\x06ticketw\x01\0\x04\0\x18[method]get-queue.cancel\x01R\x01p\x1c\x01\
+j\x01\xd3\0\x01\x05\x01C\x01\x04self\xcf\0\0\xd4\0\x04\0\x19[method]get-queue.an\
+swers\x01U\x03\0\x1bbellwether:core/cache@0.2.1\x05\x0b\x04\0;bellwether:core/gu\
+est-with-all-of-its-exports-removed@0.2.1\x04\0\x0b+\x01\0%guest-with-all-of-its\
+-exports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-componen\
+t\x070.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

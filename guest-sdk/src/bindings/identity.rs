@@ -206,22 +206,22 @@ pub mod exports {
                 }
                 #[doc(hidden)]
                 #[macro_export]
-                macro_rules! __export_bellwether_core_identity_0_2_0_cabi {
+                macro_rules! __export_bellwether_core_identity_0_2_1_cabi {
                     ($ty:ident with_types_in $($path_to_types:tt)*) => {
                         const _ : () = { #[unsafe (export_name =
-                        "bellwether:core/identity@0.2.0#generate")] unsafe extern "C" fn
+                        "bellwether:core/identity@0.2.1#generate")] unsafe extern "C" fn
                         export_generate(arg0 : * mut u8, arg1 : usize, arg2 : * mut u8,
                         arg3 : usize, arg4 : i32, arg5 : * mut u8, arg6 : usize,) -> *
                         mut u8 { unsafe { $($path_to_types)*::
                         _export_generate_cabi::<$ty > (arg0, arg1, arg2, arg3, arg4,
                         arg5, arg6) } } #[unsafe (export_name =
-                        "cabi_post_bellwether:core/identity@0.2.0#generate")] unsafe
+                        "cabi_post_bellwether:core/identity@0.2.1#generate")] unsafe
                         extern "C" fn _post_return_generate(arg0 : * mut u8,) { unsafe {
                         $($path_to_types)*:: __post_return_generate::<$ty > (arg0) } } };
                     };
                 }
                 #[doc(hidden)]
-                pub use __export_bellwether_core_identity_0_2_0_cabi;
+                pub use __export_bellwether_core_identity_0_2_1_cabi;
                 #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
                 #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
                 struct _RetArea(
@@ -297,11 +297,11 @@ macro_rules! __export_identity_stage_impl {
     };
     ($ty:ident with_types_in $($path_to_types_root:tt)*) => {
         $($path_to_types_root)*::
-        exports::bellwether::core::identity::__export_bellwether_core_identity_0_2_0_cabi!($ty
+        exports::bellwether::core::identity::__export_bellwether_core_identity_0_2_1_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::bellwether::core::identity);
         const _ : () = { #[rustfmt::skip] #[cfg(target_arch = "wasm32")] #[unsafe
         (link_section =
-        "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.0:identity-stage:imports and exports")]
+        "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.1:identity-stage:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
         __WIT_BINDGEN_COMPONENT_TYPE : [u8; 448] = *
         b"\
@@ -309,10 +309,10 @@ macro_rules! __export_identity_stage_impl {
 A\x05\x01B\x06\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x07\x07invalid\x01s\0\x06denied\x01s\0\x05limit\x01s\0\x0bunavailable\x01s\0\x08\
 not-held\0\0\x05stage\x01s\0\x07corrupt\x01s\0\x04\0\x05error\x03\0\x04\x03\0\x1b\
-bellwether:core/types@0.2.0\x05\0\x02\x03\0\0\x04cbor\x01B\x06\x02\x03\x02\x01\x01\
+bellwether:core/types@0.2.1\x05\0\x02\x03\0\0\x04cbor\x01B\x06\x02\x03\x02\x01\x01\
 \x04\0\x04cbor\x03\0\0\x01k\x01\x01j\x01s\x01s\x01@\x03\x05caches\x03keys\x07con\
-tent\x02\0\x03\x04\0\x08generate\x01\x04\x04\0\x1ebellwether:core/identity@0.2.0\
-\x05\x02\x04\0$bellwether:core/identity-stage@0.2.0\x04\0\x0b\x14\x01\0\x0eident\
+tent\x02\0\x03\x04\0\x08generate\x01\x04\x04\0\x1ebellwether:core/identity@0.2.1\
+\x05\x02\x04\0$bellwether:core/identity-stage@0.2.1\x04\0\x0b\x14\x01\0\x0eident\
 ity-stage\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.\
 258.3\x10wit-bindgen-rust\x060.61.1";
         };
@@ -323,7 +323,7 @@ pub use __export_identity_stage_impl as export_identity_stage;
 #[rustfmt::skip]
 #[cfg(target_arch = "wasm32")]
 #[unsafe(
-    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.0:identity-stage-with-all-of-its-exports-removed:encoded world"
+    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.1:identity-stage-with-all-of-its-exports-removed:encoded world"
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
@@ -332,8 +332,8 @@ pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 402] = *b"\
 A\x02\x01B\x06\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x07\x07invalid\x01s\0\x06denied\x01s\0\x05limit\x01s\0\x0bunavailable\x01s\0\x08\
 not-held\0\0\x05stage\x01s\0\x07corrupt\x01s\0\x04\0\x05error\x03\0\x04\x03\0\x1b\
-bellwether:core/types@0.2.0\x05\0\x04\0Dbellwether:core/identity-stage-with-all-\
-of-its-exports-removed@0.2.0\x04\0\x0b4\x01\0.identity-stage-with-all-of-its-exp\
+bellwether:core/types@0.2.1\x05\0\x04\0Dbellwether:core/identity-stage-with-all-\
+of-its-exports-removed@0.2.1\x04\0\x0b4\x01\0.identity-stage-with-all-of-its-exp\
 orts-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x07\
 0.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]

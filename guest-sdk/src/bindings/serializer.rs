@@ -261,30 +261,30 @@ pub mod exports {
                 }
                 #[doc(hidden)]
                 #[macro_export]
-                macro_rules! __export_bellwether_core_serializer_0_2_0_cabi {
+                macro_rules! __export_bellwether_core_serializer_0_2_1_cabi {
                     ($ty:ident with_types_in $($path_to_types:tt)*) => {
                         const _ : () = { #[unsafe (export_name =
-                        "bellwether:core/serializer@0.2.0#serialize")] unsafe extern "C"
+                        "bellwether:core/serializer@0.2.1#serialize")] unsafe extern "C"
                         fn export_serialize(arg0 : * mut u8, arg1 : usize,) -> * mut u8 {
                         unsafe { $($path_to_types)*:: _export_serialize_cabi::<$ty >
                         (arg0, arg1) } } #[unsafe (export_name =
-                        "cabi_post_bellwether:core/serializer@0.2.0#serialize")] unsafe
+                        "cabi_post_bellwether:core/serializer@0.2.1#serialize")] unsafe
                         extern "C" fn _post_return_serialize(arg0 : * mut u8,) { unsafe {
                         $($path_to_types)*:: __post_return_serialize::<$ty > (arg0) } }
                         #[unsafe (export_name =
-                        "bellwether:core/serializer@0.2.0#deserialize")] unsafe extern
+                        "bellwether:core/serializer@0.2.1#deserialize")] unsafe extern
                         "C" fn export_deserialize(arg0 : * mut u8, arg1 : usize,) -> *
                         mut u8 { unsafe { $($path_to_types)*::
                         _export_deserialize_cabi::<$ty > (arg0, arg1) } } #[unsafe
                         (export_name =
-                        "cabi_post_bellwether:core/serializer@0.2.0#deserialize")] unsafe
+                        "cabi_post_bellwether:core/serializer@0.2.1#deserialize")] unsafe
                         extern "C" fn _post_return_deserialize(arg0 : * mut u8,) { unsafe
                         { $($path_to_types)*:: __post_return_deserialize::<$ty > (arg0) }
                         } };
                     };
                 }
                 #[doc(hidden)]
-                pub use __export_bellwether_core_serializer_0_2_0_cabi;
+                pub use __export_bellwether_core_serializer_0_2_1_cabi;
                 #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
                 #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
                 struct _RetArea(
@@ -346,11 +346,11 @@ macro_rules! __export_serializer_stage_impl {
     };
     ($ty:ident with_types_in $($path_to_types_root:tt)*) => {
         $($path_to_types_root)*::
-        exports::bellwether::core::serializer::__export_bellwether_core_serializer_0_2_0_cabi!($ty
+        exports::bellwether::core::serializer::__export_bellwether_core_serializer_0_2_1_cabi!($ty
         with_types_in $($path_to_types_root)*:: exports::bellwether::core::serializer);
         const _ : () = { #[rustfmt::skip] #[cfg(target_arch = "wasm32")] #[unsafe
         (link_section =
-        "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.0:serializer-stage:imports and exports")]
+        "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.1:serializer-stage:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
         __WIT_BINDGEN_COMPONENT_TYPE : [u8; 475] = *
         b"\
@@ -358,11 +358,11 @@ macro_rules! __export_serializer_stage_impl {
 A\x05\x01B\x06\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x07\x07invalid\x01s\0\x06denied\x01s\0\x05limit\x01s\0\x0bunavailable\x01s\0\x08\
 not-held\0\0\x05stage\x01s\0\x07corrupt\x01s\0\x04\0\x05error\x03\0\x04\x03\0\x1b\
-bellwether:core/types@0.2.0\x05\0\x02\x03\0\0\x04cbor\x01B\x09\x02\x03\x02\x01\x01\
+bellwether:core/types@0.2.1\x05\0\x02\x03\0\0\x04cbor\x01B\x09\x02\x03\x02\x01\x01\
 \x04\0\x04cbor\x03\0\0\x01p}\x01j\x01\x02\x01s\x01@\x01\x05value\x01\0\x03\x04\0\
 \x09serialize\x01\x04\x01j\x01\x01\x01s\x01@\x01\x05bytes\x02\0\x05\x04\0\x0bdes\
-erialize\x01\x06\x04\0\x20bellwether:core/serializer@0.2.0\x05\x02\x04\0&bellwet\
-her:core/serializer-stage@0.2.0\x04\0\x0b\x16\x01\0\x10serializer-stage\x03\0\0\0\
+erialize\x01\x06\x04\0\x20bellwether:core/serializer@0.2.1\x05\x02\x04\0&bellwet\
+her:core/serializer-stage@0.2.1\x04\0\x0b\x16\x01\0\x10serializer-stage\x03\0\0\0\
 G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindge\
 n-rust\x060.61.1";
         };
@@ -373,7 +373,7 @@ pub use __export_serializer_stage_impl as export_serializer_stage;
 #[rustfmt::skip]
 #[cfg(target_arch = "wasm32")]
 #[unsafe(
-    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.0:serializer-stage-with-all-of-its-exports-removed:encoded world"
+    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@0.2.1:serializer-stage-with-all-of-its-exports-removed:encoded world"
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
@@ -382,8 +382,8 @@ pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 406] = *b"\
 A\x02\x01B\x06\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x07\x07invalid\x01s\0\x06denied\x01s\0\x05limit\x01s\0\x0bunavailable\x01s\0\x08\
 not-held\0\0\x05stage\x01s\0\x07corrupt\x01s\0\x04\0\x05error\x03\0\x04\x03\0\x1b\
-bellwether:core/types@0.2.0\x05\0\x04\0Fbellwether:core/serializer-stage-with-al\
-l-of-its-exports-removed@0.2.0\x04\0\x0b6\x01\00serializer-stage-with-all-of-its\
+bellwether:core/types@0.2.1\x05\0\x04\0Fbellwether:core/serializer-stage-with-al\
+l-of-its-exports-removed@0.2.1\x04\0\x0b6\x01\00serializer-stage-with-all-of-its\
 -exports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-componen\
 t\x070.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]

@@ -20,7 +20,7 @@ use crate::{ComputeError, Error, Result};
 const MAX_TEXT: usize = 1024;
 
 /// How often one call asks the host, while others keep storing values of another type or keep failing.
-const MAX_LOOKUPS: u32 = 3;
+pub(super) const MAX_LOOKUPS: u32 = 3;
 
 /// The result of [`Cache::lookup`].
 #[derive(Debug)]
@@ -40,8 +40,8 @@ pub enum Found<T> {
 #[derive(Debug)]
 #[must_use = "dropping a vacancy leaves the computation to the next waiter"]
 pub struct Vacancy {
-    inner: wit::Vacancy,
-    format: ValueFormat,
+    pub(super) inner: wit::Vacancy,
+    pub(super) format: ValueFormat,
 }
 
 impl Cache {
@@ -72,13 +72,13 @@ impl Cache {
     }
 
     /// What identifies an entry.
-    fn entry(&self, key: &str) -> Entry {
+    pub(super) fn entry(&self, key: &str) -> Entry {
         let (cache, identity) = (Rc::clone(&self.versioned_name), Rc::clone(&self.identity));
         Entry { cache, identity, key: key.to_owned(), content: self.content.clone() }
     }
 
     /// The error of a lookup within its own computation, with the text that the host uses.
-    fn recursive(&self, entry: &Entry) -> Error {
+    pub(super) fn recursive(&self, entry: &Entry) -> Error {
         Error::Invalid(format!(
             "the entry {:?} of the cache {:?} is looked up within its own computation, which would wait for itself: compute it without \
              that lookup",
@@ -95,25 +95,17 @@ impl Cache {
         };
         let mut lookups = 1;
         loop {
-            let value = match outcome {
-                wit::Outcome::Hit(value) => value,
-                wit::Outcome::Vacant(inner) => return Ok(Found::Vacant(Vacancy { inner, format: self.format.clone() })),
-                wit::Outcome::Busy => return Ok(Found::Busy),
-                wit::Outcome::Failed(why) => return Ok(Found::Failed(why)),
-            };
-            let mismatch = match cbor::decode(&value) {
-                Err(mismatch) if lookups < MAX_LOOKUPS => mismatch,
-                decoded => return decoded.map(Found::Hit),
+            let (mismatch, checksum) = match self.found(outcome) {
+                Err(unreadable) if lookups < MAX_LOOKUPS => unreadable,
+                found => return found.map_err(|(mismatch, _)| mismatch),
             };
             lookups += 1;
-            // Only the guest knows the type. The host replaces the entry if it still has this value: see `lookup-tagged` in the WIT.
-            let rejection = [String::new(), format!("unreadable={}", crc32fast::hash(&value))];
-            let tags = [&rejection[..], &self.tags[..]].concat();
-            outcome = match self.inner.lookup_tagged(key.into(), self.content(), wait, list!(tags)).await.map_err(Error::from) {
-                // A host that cannot do that refuses the empty tag.
-                Err(Error::Invalid(_)) => return Err(mismatch),
+            // Only the guest knows the type. The host replaces the entry if it still has this value.
+            let (keys, unreadable) = (vec![key.to_owned()], vec![checksum]);
+            let outcomes = self.inner.lookup_many(list!(keys), self.content(), wait, self.tags(), list!(unreadable)).await;
+            outcome = match outcomes.map_err(Error::from) {
                 Err(Error::Corrupt(why)) => return Err(Error::Corrupt(format!("{why} ({mismatch})"))),
-                outcome => outcome?,
+                outcomes => outcomes?.pop().ok_or(mismatch)?,
             };
         }
     }
@@ -174,17 +166,19 @@ impl Cache {
         T: Serialize + DeserializeOwned,
     {
         // The failures of others do not mean that this computation would fail.
-        match self
-            .get_or_compute(key.as_ref(), MAX_LOOKUPS, async || Ok::<_, Infallible>((compute().await, None::<Duration>)))
-            .await
-        {
-            Ok(value) => Ok(value),
-            Err(ComputeError::Cache(error)) => Err(error),
-            Err(ComputeError::Compute(never)) => match never {},
-            Err(ComputeError::Failed(why)) => Err(Error::Unavailable(format!(
+        let compute = async || Ok::<_, Infallible>((compute().await, None::<Duration>));
+        self.get_or_compute(key.as_ref(), MAX_LOOKUPS, compute).await.map_err(|error| self.without_computation(error))
+    }
+
+    /// The error for a caller whose computation cannot fail.
+    pub(super) fn without_computation(&self, error: ComputeError<Infallible>) -> Error {
+        match error {
+            ComputeError::Cache(error) => error,
+            ComputeError::Compute(never) => match never {},
+            ComputeError::Failed(why) => Error::Unavailable(format!(
                 "the cache {:?} has no value for this entry: computing it failed recently: {why}",
                 self.name
-            ))),
+            )),
         }
     }
 
@@ -247,7 +241,9 @@ impl Cache {
         let (value, expire, vacancy) = match (compute_entry(entry, compute).await, vacancy) {
             (Ok((value, expire)), Some(vacancy)) => (value, expire.into(), vacancy),
             (Ok((value, _)), None) => return Ok(value),
-            (Err(error), vacancy) => return self.old_value(vacancy, error).await,
+            (Err(error), vacancy) => {
+                return self.old_value(vacancy, &error.to_string()).await.ok_or(ComputeError::Compute(error));
+            }
         };
         // The host counts and logs what it cannot store. That includes no bytes, for a value that cannot be encoded.
         let mut write = self.format.write();
@@ -261,9 +257,8 @@ impl Cache {
     }
 
     /// Reports a failed computation, and returns the old value if the platform serves it in place of the error.
-    async fn old_value<T: DeserializeOwned, E: Display>(&self, vacancy: Option<Vacancy>, error: E) -> Result<T, ComputeError<E>> {
-        let Some(vacancy) = vacancy else { return Err(ComputeError::Compute(error)) };
-        let why = error.to_string();
+    pub(super) async fn old_value<T: DeserializeOwned>(&self, vacancy: Option<Vacancy>, why: &str) -> Option<T> {
+        let vacancy = vacancy?;
         // The host would refuse a text that is too long for a call.
         let why = why.get(..why.floor_char_boundary(MAX_TEXT)).unwrap_or_default();
         let old = match self.failures {
@@ -271,7 +266,7 @@ impl Cache {
             None => vacancy.computation_failed(why).await,
         };
         // The error of the computation says more than why there is no old value.
-        old.unwrap_or_default().ok_or(ComputeError::Compute(error))
+        old.unwrap_or_default()
     }
 }
 

@@ -35,10 +35,15 @@ type Bytes = Vec<u8>;
 
 impl<M: Mode> Cache<M> {
     pub(crate) fn open(name: &str, options: Option<&Options>) -> Result<Self, Error> {
-        let native = Host::current()
-            .caches
-            .open_for_guest(name, options.map(convert::cache_options), |_| Ok(()))
-            .map_err(|why| error(&why))?;
+        Self::open_in(&Host::current().caches, name, options)
+    }
+
+    pub(crate) fn open_version(name: &str, version: &str, options: Option<&Options>) -> Result<Self, Error> {
+        Self::open_in(&Host::current().caches.with_version_of(name, version), name, options)
+    }
+
+    fn open_in(caches: &cache::Caches, name: &str, options: Option<&Options>) -> Result<Self, Error> {
+        let native = caches.open_for_guest(name, options.map(convert::cache_options), |_| Ok(())).map_err(|why| error(&why))?;
         Ok(Self { native, mode: PhantomData })
     }
 
@@ -133,18 +138,48 @@ impl<M: Mode> Cache<M> {
     pub(crate) fn lookup_tagged(&self, key: String, content: Option<Bytes>, wait: u64, tags: Vec<String>) -> M::Call<Outcome<M>> {
         let cache = self.native.clone();
         M::call(async move {
-            let found = cache.lookup_for_guest(&key, content.as_deref(), Duration::from_millis(wait), &tags).await?;
-            Ok(match found {
-                Found::Hit(value) => Outcome::Hit(value.into()),
-                Found::Vacant(vacancy) => Outcome::Vacant(Vacancy { native: Arc::new(vacancy), mode: PhantomData }),
-                Found::Busy => Outcome::Busy,
-                Found::Failed(why) => Outcome::Failed(why),
-            })
+            Ok(Outcome::of(cache.lookup_for_guest(&key, content.as_deref(), Duration::from_millis(wait), &tags).await?))
+        })
+    }
+
+    pub(crate) fn lookup_many(
+        &self,
+        keys: Vec<String>,
+        content: Option<Bytes>,
+        wait: u64,
+        tags: Vec<String>,
+        unreadable: Vec<u32>,
+    ) -> M::Call<Vec<Outcome<M>>> {
+        let (cache, wait) = (self.native.clone(), Duration::from_millis(wait));
+        M::call(async move {
+            let found = cache.lookup_many_for_guest(&keys, content.as_deref(), wait, &tags, &unreadable).await?;
+            Ok(found.into_iter().map(Outcome::of).collect())
         })
     }
 }
 
+impl<M> Outcome<M> {
+    fn of(found: Found<impl Into<Bytes>>) -> Self {
+        match found {
+            Found::Hit(value) => Self::Hit(value.into()),
+            Found::Vacant(vacancy) => Self::Vacant(Vacancy { native: Arc::new(vacancy), mode: PhantomData }),
+            Found::Busy => Self::Busy,
+            Found::Failed(why) => Self::Failed(why),
+        }
+    }
+}
+
 impl<M: Mode> Vacancy<M> {
+    pub(crate) fn fill_many(fills: Vec<(&Self, Bytes)>, expire: Option<u64>) -> M::Call<Vec<Result<bool, Error>>> {
+        let (vacancies, values): (Vec<_>, Vec<_>) =
+            fills.into_iter().map(|(vacancy, value)| (Arc::clone(&vacancy.native), value.into())).unzip();
+        M::call(async move {
+            let fills = vacancies.iter().map(|vacancy| &**vacancy).zip(values).collect();
+            let results = cache::Vacancy::fill_many_cbor(fills, convert::time(expire), &[]).await;
+            Ok(results.into_iter().map(|result| result.map_err(|why| error(&why))).collect())
+        })
+    }
+
     pub(crate) fn fill(&self, value: Bytes, expire: Option<u64>) -> M::Call<bool> {
         self.fill_tagged(value, expire, Vec::new())
     }

@@ -15,13 +15,14 @@ use crate::testing::block_on;
 
 mod caches;
 mod convert;
+mod get_queue;
 mod locks;
 
 pub(crate) use convert::error;
 
 /// The modules of the bindings for a mode.
 macro_rules! bindings {
-    ($mode:ident) => {
+    ($mode:ident $(, $of_caches:item)*) => {
         use super::{caches, locks, $mode};
         use crate::bindings::guest::bellwether::core;
 
@@ -49,13 +50,18 @@ macro_rules! bindings {
             pub(crate) type Cache = super::caches::Cache<super::$mode>;
             pub(crate) type Vacancy = super::caches::Vacancy<super::$mode>;
             pub(crate) type Outcome = super::caches::Outcome<super::$mode>;
+            $($of_caches)*
         }
     };
 }
 
 /// The functions that a guest awaits.
 pub(crate) mod asynchronous {
-    bindings!(Asynchronous);
+    bindings!(
+        Asynchronous,
+        pub(crate) use super::core::cache::{Answer, Started};,
+        pub(crate) use crate::memory::get_queue::GetQueue;
+    );
 }
 
 /// The functions that return when they are done.
@@ -87,6 +93,8 @@ impl Mode for Asynchronous {
         Box::pin(async {
             let task = runtime()?.spawn(work);
             let _withdraw = AbortOnDrop(task.abort_handle());
+            // The other thread may be done already. Futures beside this one make their calls first all the same, as they do on a host.
+            tokio::task::yield_now().await;
             let answer = task.await.map_err(|why| Error::Unavailable(format!("the call was not finished: {why}")))?;
             answer.map_err(|why| error(&why))
         })

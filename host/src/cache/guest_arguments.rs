@@ -1,6 +1,6 @@
 //! What guests say through arguments that would otherwise be invalid: see `open` and `lookup-tagged` in `wit/cache.wit`.
 //!
-//! Unlike new functions, these let a guest link to every host of the same WIT version. The items are public for the SDK, whose
+//! Guests of version 0.2.0 have no other way, as they lack `open-version` and `lookup-many`. The items are public for the SDK, whose
 //! native tests stand in for a host.
 
 use std::time::Duration;
@@ -78,7 +78,6 @@ impl Cache {
 
     /// The same within the memory of the guest.
     #[cfg(any(test, feature = "component"))]
-    #[cfg_attr(not(test), allow(dead_code, reason = "the binding follows"))]
     pub(crate) async fn lookup_many_undelivered(
         &self,
         keys: &[String],

@@ -120,6 +120,8 @@ pub use lookup::Found;
 pub use near::NearLimits;
 pub use options::{CacheLimits, CacheOptions, CachePolicy, Herd, Pins, Tuning};
 pub use outage::Resilience;
+#[cfg(feature = "component")]
+pub(crate) use read::UndeliveredRead;
 pub use vacancy::Vacancy;
 
 #[doc(hidden)]

@@ -216,6 +216,12 @@ pub enum Invalid {
     /// A value that is not a CBOR byte string, with serializer `none`.
     #[error("serializer `none` takes only CBOR byte strings, and this value is not one: wrap it in one, or name a serializer")]
     NotByteString,
+    /// A guest gave one vacancy several values in one call.
+    #[error("a vacancy is in the list twice: give each vacancy one value")]
+    VacancyTwice,
+    /// A guest waits for the answers of one queue of gets in two calls.
+    #[error("another call waits for the answers of this queue: wait in one call at a time")]
+    QueueHasWaiter,
     /// An increment of an entry that is not a number, or beyond the largest one.
     #[error(
         "the entry {key:?} and its increment are no whole numbers of 64 bits: delete the entry, or use another key for the counter"

@@ -15,5 +15,6 @@ wasmtime::component::bindgen!({
         "bellwether:core/multi-lock.multi-guard": crate::guest::multi_lock::MultiGuardEntry,
         "bellwether:core/cache.cache": crate::guest::cache::CacheEntry,
         "bellwether:core/cache.vacancy": crate::guest::cache::VacancyEntry,
+        "bellwether:core/cache.get-queue": crate::guest::get_queue::GetQueueEntry,
     },
 });

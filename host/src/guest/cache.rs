@@ -4,16 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use foldhash::HashSet;
 use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::bindings::bellwether::core::cache::{Options, TimeToLive};
-use super::bindings::bellwether::core::types::{Cbor, Milliseconds};
-use super::call::{Call, Entry};
+use super::bindings::bellwether::core::types::{self, Cbor, Milliseconds};
+use super::call::{Call, Entry, Reservation};
 use super::convert::{Failure, time};
-use super::interface::{Caller, Interface, call};
-use super::view::BellwetherView;
-use crate::cache::{self, Cache, Key, Vacancy};
-use crate::error::Error;
+use super::interface::{Caller, Interface, call, item};
+use super::view::{BellwetherCtxView, BellwetherView};
+use crate::cache::{self, Cache, Key, UndeliveredRead, Vacancy};
+use crate::error::{Error, Invalid};
 
 /// A cache in the guest's table.
 pub type CacheEntry = Entry<Cache>;
@@ -55,6 +56,12 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
         let reserved = guest.reserve(1)?;
         guest.insert(cache, reserved)
     })?;
+    to.function("[static]cache.open-version", |mut guest, (name, version, options): (String, String, Option<Options>)| {
+        guest.ctx.grant.cache(&name)?;
+        let cache = guest.ctx.caches.with_version_of(&name, &version).open(&name, options.map(Into::into))?;
+        let reserved = guest.reserve(1)?;
+        guest.insert(cache, reserved)
+    })?;
     call!(to, "[method]cache.get", get(this, key, content))?;
     call!(to, "[method]cache.get-many", get_many(this, keys, content))?;
     call!(to, "[method]cache.set", set(this, key, value, content, expire))?;
@@ -68,14 +75,17 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]cache.lookup", lookup(this, key, content, wait))?;
     call!(to, "[method]cache.lookup-or-failure", lookup_or_failure(this, key, content, wait))?;
     call!(to, "[method]cache.lookup-tagged", lookup_tagged(this, key, content, wait, tags))?;
+    call!(to, "[method]cache.lookup-many", lookup_many(this, keys, content, wait, tags, unreadable))?;
     call!(to, "[method]cache.set-tagged", set_tagged(this, key, value, content, expire, tags))?;
     call!(to, "[method]cache.set-many-tagged", set_many_tagged(this, entries, content, expire, tags))?;
     call!(to, "[method]cache.invalidate-tag", invalidate_tag(this, tag))?;
+    super::get_queue::add_to_linker(&mut to)?;
 
     to.resource::<Vacancy>("vacancy")?;
     call!(to, "[method]vacancy.fill", fill(this, value, expire))?;
     call!(to, "[method]vacancy.fail", fail(this, why, expire))?;
     call!(to, "[method]vacancy.fill-tagged", fill_tagged(this, value, expire, tags))?;
+    call!(to, "[static]vacancy.fill-many", fill_many(fills, expire))?;
     call!(to, "[static]vacancy.computation-failed", computation_failed(this, why))
 }
 
@@ -85,11 +95,24 @@ async fn get(
     key: String,
     content: Option<Cbor>,
 ) -> Result<Option<Bytes>, Failure> {
-    let call = Call::begin(&mut guest, &this, key.len() + size(content.as_ref()))?;
-    // `take_reserved` comes last, because the guest may have dropped the call before there is an answer.
-    let read = call.perform(|cache| async move { cache.get_undelivered(&key, content.as_deref()).await }).await?;
+    begin_get(&mut guest, &this, key, content)?.await.map(deliver)
+}
+
+/// Begins a get, whose result [`deliver`] takes.
+pub(super) fn begin_get(
+    guest: &mut Caller<'_>,
+    this: &Resource<CacheEntry>,
+    key: String,
+    content: Option<Cbor>,
+) -> Result<impl Future<Output = Result<UndeliveredRead<Option<Bytes>>, Failure>> + Send + use<>, Failure> {
+    let call = Call::begin(guest, this, key.len() + size(content.as_ref()))?;
+    Ok(call.perform(|cache| async move { cache.get_undelivered(&key, content.as_deref()).await }))
+}
+
+/// The value for the guest. This comes last, because the guest may drop a call before there is an answer.
+pub(super) fn deliver(read: UndeliveredRead<Option<Bytes>>) -> Option<Bytes> {
     let (value, mut memory) = read.take_reserved();
-    Ok(value.map(|bytes| memory.attach(bytes)))
+    value.map(|bytes| memory.attach(bytes))
 }
 
 async fn get_many(
@@ -208,6 +231,29 @@ async fn lookup_tagged(
     find(guest, call, key, content, wait, Some(tags)).await
 }
 
+async fn lookup_many(
+    mut guest: Caller<'_>,
+    this: Resource<CacheEntry>,
+    keys: Vec<String>,
+    content: Option<Cbor>,
+    wait: Milliseconds,
+    tags: Vec<String>,
+    unreadable: Vec<u32>,
+) -> Result<Vec<Outcome>, Failure> {
+    let call =
+        Call::begin(&mut guest, &this, sizes(&keys) + size(content.as_ref()) + sizes(&tags) + ITEM_OVERHEAD * unreadable.len())?;
+    // Each key can get a vacancy.
+    let reserved: Vec<_> = guest.with(|view| keys.iter().map(|_| view.reserve(1)).collect::<Result<_, _>>())?;
+    let wait = Duration::from_millis(wait);
+    let found = call
+        .perform(|cache| async move { cache.lookup_many_undelivered(&keys, content.as_deref(), wait, &tags, &unreadable).await });
+    let (found, mut memory) = found.await?.take_reserved();
+    guest.with(|mut view| {
+        let outcome = |(found, reserved)| outcome(&mut view, found, reserved, |value| memory.attach(value));
+        found.into_iter().zip(reserved).map(outcome).collect()
+    })
+}
+
 async fn set_tagged(
     mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
@@ -261,9 +307,19 @@ async fn find(
         }
     });
     let (found, mut memory) = found.await?.take_reserved();
+    guest.with(|mut view| outcome(&mut view, found, reserved, |value| memory.attach(value)))
+}
+
+/// What the guest gets of a lookup. `keep` attaches the memory of the read to a value.
+fn outcome(
+    guest: &mut BellwetherCtxView<'_>,
+    found: cache::Found<Bytes>,
+    reserved: Reservation,
+    keep: impl FnOnce(Bytes) -> Bytes,
+) -> Result<Outcome, Failure> {
     match found {
-        cache::Found::Hit(value) => Ok(Outcome::Hit(memory.attach(value))),
-        cache::Found::Vacant(vacancy) => guest.with(|mut view| view.insert(vacancy, reserved)).map(Outcome::Vacant),
+        cache::Found::Hit(value) => Ok(Outcome::Hit(keep(value))),
+        cache::Found::Vacant(vacancy) => guest.insert(vacancy, reserved).map(Outcome::Vacant),
         cache::Found::Busy => Ok(Outcome::Busy),
         cache::Found::Failed(why) => Ok(Outcome::Failed(why)),
     }
@@ -306,11 +362,31 @@ async fn fill_tagged(
     call.perform(|vacancy| async move { vacancy.fill_tagged_cbor(Bytes::from(value), time(expire), tags).await }).await
 }
 
+async fn fill_many(
+    mut guest: Caller<'_>,
+    fills: Vec<(Resource<VacancyEntry>, Cbor)>,
+    expire: Option<Milliseconds>,
+) -> Result<Vec<Result<bool, types::Error>>, Failure> {
+    let vacancies = guest.with(|view| fills.iter().map(|(vacancy, _)| view.shared(vacancy)).collect::<Result<Vec<_>, _>>());
+    let vacancies = vacancies.map_err(Failure::Trap)?;
+    // So the quota of resources limits how many requests one call makes.
+    if vacancies.iter().map(Arc::as_ptr).collect::<HashSet<_>>().len() < vacancies.len() {
+        return Err(Invalid::VacancyTwice.into());
+    }
+    let bytes = fills.iter().map(|(_, value)| ITEM_OVERHEAD + value.len()).sum();
+    let call = guest.with(|view| Call::on(&view, Arc::new(vacancies.clone()), bytes)).map_err(Error::from);
+    // As in `begin_fill`.
+    let call = call.inspect_err(|refusal| vacancies.iter().for_each(|vacancy| vacancy.not_shared(refusal)))?;
+    let results = call.perform(|vacancies| async move {
+        let fills = vacancies.iter().zip(fills).map(|(vacancy, (_, value))| (&**vacancy, Bytes::from(value))).collect();
+        Ok(Vacancy::fill_many_cbor(fills, time(expire), &[]).await)
+    });
+    results.await?.into_iter().map(|result| item(&mut guest, result.map_err(Failure::Answer))).collect()
+}
+
 async fn computation_failed(mut guest: Caller<'_>, this: Resource<VacancyEntry>, why: String) -> Result<Option<Bytes>, Failure> {
     let call = Call::last(&mut guest, this, why.len())?;
-    let read = call.perform(|vacancy| async move { vacancy.computation_failed_undelivered(&why).await }).await?;
-    let (old, mut memory) = read.take_reserved();
-    Ok(old.map(|bytes| memory.attach(bytes)))
+    call.perform(|vacancy| async move { vacancy.computation_failed_undelivered(&why).await }).await.map(deliver)
 }
 
 /// What an item of a list counts for in addition to its bytes.

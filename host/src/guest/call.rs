@@ -26,7 +26,7 @@ use super::lock::GuardEntry;
 use super::quota::{CallShare, Share};
 use super::view::BellwetherCtxView;
 use crate::account::Account;
-use crate::error::Error;
+use crate::error::{Error, Limit};
 use crate::lock::Guard;
 
 /// A resource in the guest's table: the native object, and its share of the quota.
@@ -51,18 +51,20 @@ pub(super) struct Call<N> {
 impl<N: Send + Sync + 'static> Call<N> {
     /// Begins a call whose arguments have this many bytes.
     pub(super) fn begin(guest: &mut Caller<'_>, this: &Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
-        guest.with(|view| {
-            let native = Arc::clone(&view.table.get(this).map_err(|why| Failure::Trap(why.into()))?.native);
-            Ok(Self { native, share: view.ctx.quota.call(bytes)?, executor: view.ctx.executor.clone() })
-        })
+        guest.with(|view| Ok(Self::on(&view, view.shared(this).map_err(Failure::Trap)?, bytes)?))
     }
 
     /// Begins a call that consumes its resource. The resource is removed even if the call exceeds the quota.
     pub(super) fn last(guest: &mut Caller<'_>, this: Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
         guest.with(|view| {
             let entry = view.table.delete(this).map_err(|why| Failure::Trap(why.into()))?;
-            Ok(Self { native: entry.native, share: view.ctx.quota.call(bytes)?, executor: view.ctx.executor.clone() })
+            Ok(Self::on(&view, entry.native, bytes)?)
         })
+    }
+
+    /// Begins a call on any native object.
+    pub(super) fn on(guest: &BellwetherCtxView<'_>, native: Arc<N>, bytes: usize) -> Result<Self, Limit> {
+        Ok(Self { native, share: guest.ctx.quota.call(bytes)?, executor: guest.ctx.executor.clone() })
     }
 
     /// Charges renewals that the guest asks for to its tenant. Those of the host are free, but a guest could send these in a loop.
@@ -133,6 +135,11 @@ impl BellwetherCtxView<'_> {
     /// The native object of a resource.
     pub(super) fn native<N: Send + Sync + 'static>(&self, this: &Resource<Entry<N>>) -> wasmtime::Result<&N> {
         Ok(&self.table.get(this)?.native)
+    }
+
+    /// The same for a call that waits.
+    pub(super) fn shared<N: Send + Sync + 'static>(&self, this: &Resource<Entry<N>>) -> wasmtime::Result<Arc<N>> {
+        Ok(Arc::clone(&self.table.get(this)?.native))
     }
 
     /// Removes a resource that the guest dropped.
@@ -388,7 +395,7 @@ impl fmt::Debug for Inbox {
 }
 
 /// Ignores poisoning: after a panic, the data behind these mutexes is either consistent or not used again.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -94,6 +94,14 @@ pub(super) fn returned<A: Answer>(mut guest: Caller<'_>, answer: A) -> wasmtime:
     answer.into_return()
 }
 
+/// The same for one of many results of a call.
+pub(super) fn item<R>(guest: &mut Caller<'_>, result: Result<R, Failure>) -> Result<Result<R, types::Error>, Failure>
+where
+    (Result<R, types::Error>,): ComponentNamedList + Lower + 'static,
+{
+    returned(guest.reborrow(), result).map(|(result,)| result).map_err(Failure::Trap)
+}
+
 /// The guest that has made a call.
 pub(super) enum Caller<'a> {
     /// It can make other calls meanwhile, so a call can only borrow its context between two waits.

@@ -39,6 +39,8 @@ mod cache;
 mod call;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod convert;
+#[allow(unreachable_pub, reason = "the bindings re-export its types")]
+mod get_queue;
 mod grant;
 mod interface;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]

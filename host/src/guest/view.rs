@@ -26,15 +26,25 @@ pub(crate) struct Package {
 }
 
 /// The newest first. Guests that were built against earlier versions keep running.
-pub(crate) const PACKAGES: [Package; 3] = [
+pub(crate) const PACKAGES: [Package; 5] = [
+    Package { name: "bellwether:core", version: "0.2.1", interfaces: INTERFACES, calls: Calls::Concurrent },
+    Package { name: "bellwether:sync", version: "0.2.1", interfaces: INTERFACES, calls: Calls::Blocking },
     Package { name: "bellwether:core", version: "0.2.0", interfaces: INTERFACES, calls: Calls::Concurrent },
     Package { name: "bellwether:sync", version: "0.2.0", interfaces: INTERFACES, calls: Calls::Blocking },
     Package { name: "bellwether:core", version: "0.1.0", interfaces: &["types", "lock", "cache"], calls: Calls::Concurrent },
 ];
 
+impl Package {
+    /// Whether a linker that has this package serves the imports of another one too. It does if only their patch numbers differ.
+    fn serves(&self, older: &Self) -> bool {
+        let minor = |package: &Self| package.version.rsplit_once('.').map(|(minor, _)| minor);
+        self.name == older.name && minor(self) == minor(older)
+    }
+}
+
 const INTERFACES: &[&str] = &["types", "lock", "read-write-lock", "semaphore", "multi-lock", "cache"];
 
-/// Adds everything that guests can import from `bellwether:core`, in the versions 0.2.0 and 0.1.0, from `bellwether:sync`, and from
+/// Adds everything that guests can import from all versions of `bellwether:core` and `bellwether:sync`, and from
 /// `wasi:keyvalue`. The linker's engine needs `Config::wasm_component_model_async`.
 ///
 /// The [`BellwetherCtx`] in a guest's store decides what the guest may do with them.
@@ -42,7 +52,9 @@ const INTERFACES: &[&str] = &["types", "lock", "read-write-lock", "semaphore", "
 /// # Errors
 /// If the linker already has one of them.
 pub fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> wasmtime::Result<()> {
-    for Package { name: package, version, interfaces, calls } in &PACKAGES {
+    let linked =
+        PACKAGES.iter().enumerate().filter(|(at, package)| !PACKAGES.iter().take(*at).any(|newer| newer.serves(package)));
+    for (_, Package { name: package, version, interfaces, calls }) in linked {
         for interface in *interfaces {
             let to = Interface::new(linker.instance(&format!("{package}/{interface}@{version}"))?, *calls);
             // Later versions only added functions, so the same ones serve all. A function that changes needs types of its own for the old

@@ -185,7 +185,7 @@ async fn plugin_that_does_not_fit_is_refused_with_both_types() {
 
     let waits = r#"(component (import "bellwether:core/lock@0.2.0" (instance (export "wait" (func async)))))"#;
     let why = plugins.load::<wit::Rule>(wat::parse_str(waits).unwrap()).err().unwrap().to_string();
-    assert!(why.contains("could not wait") && why.contains("`bellwether:sync@0.2.0`"), "{why}");
+    assert!(why.contains("could not wait") && why.contains("`bellwether:sync@0.2.1`"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,9 +12,9 @@ const MODULES: [&str; 2] = ["cache", "lock"];
 /// What is replaced, in code and in its examples.
 const RULES: [(&str, &str); 6] = [
     ("async fn ", "fn "),
-    ("async ||", "||"),
+    ("async |", "|"),
     (".await", ""),
-    ("AsyncFnOnce", "FnOnce"),
+    ("AsyncFn", "Fn"),
     // The modules that the code is built on come in pairs: `asynchronous` and `blocking`.
     ("asynchronous::", "blocking::"),
     ("bellwether_guest::", "bellwether_guest::blocking::"),

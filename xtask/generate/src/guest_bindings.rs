@@ -41,7 +41,7 @@ pub(crate) fn generate(root: &Path) -> Result<crate::Files> {
         if module.name == "blocking" {
             // Both have the same errors.
             let types = "crate::bindings::guest::bellwether::core::types".to_owned();
-            options.with.push(("bellwether:sync/types@0.2.0".to_owned(), WithOption::Path(types)));
+            options.with.push((packages.packages[package].name.interface_id("types"), WithOption::Path(types)));
         }
         let mut files = Files::default();
         options.build().generate(&mut packages, world, &mut files)?;

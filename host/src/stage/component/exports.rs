@@ -10,7 +10,7 @@ use wasmtime::component::{Component, ComponentExportIndex, Instance, TypedFunc};
 use super::state::InstanceState;
 
 /// The versions whose stages have the functions below, the newest first.
-const VERSIONS: [&str; 2] = ["0.2.0", "0.1.0"];
+const VERSIONS: [&str; 3] = ["0.2.1", "0.2.0", "0.1.0"];
 
 /// The interfaces of stages.
 const STAGES: [&str; 3] = ["identity", "serializer", "compressor"];

@@ -76,3 +76,19 @@ pub(crate) fn tags() -> Result<()> {
     assert_eq!(cache.get_many::<Forecast>(["oslo", "bergen", "tromsø"])?, [None, None, None]);
     Ok(())
 }
+
+pub(crate) fn batches() -> Result<()> {
+    let cache = Cache::open("batches")?;
+    cache.set("oslo", &forecast("Kristiania"))?;
+    cache.set("quito", "another type")?;
+    let values = cache.get_or_insert_many_with(["athens", "oslo", "quito", "athens"], |missing| {
+        assert_eq!(missing, ["athens", "quito"]);
+        assert!(matches!(cache.get_or_insert_with("quito", || forecast("within")), Err(Error::Invalid(_))));
+        missing.into_iter().map(forecast).collect()
+    });
+    assert_eq!(values?, ["athens", "Kristiania", "quito", "athens"].map(forecast));
+    assert_eq!(cache.get("quito")?, Some(forecast("quito")));
+    let failed = cache.get_or_try_insert_many_with(["oslo", "lima"], |_| Err::<Vec<Forecast>, _>("no luck"));
+    assert_eq!(failed, Err(ComputeError::Compute("no luck")));
+    Ok(())
+}

@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         Some("caches") => {
             caches::values()?;
             caches::computing()?;
+            caches::batches()?;
             caches::tags()?;
         }
         Some("locks") => {
@@ -37,6 +38,7 @@ mod tests {
     fn blocking_caches_work_natively() -> Result<()> {
         caches::values()?;
         caches::computing()?;
+        caches::batches()?;
         caches::tags()
     }
 

@@ -8,6 +8,7 @@
     reason = "a trap shows what went wrong in a test guest"
 )]
 
+mod batches;
 mod caches;
 mod classes;
 mod herds;
@@ -63,6 +64,7 @@ impl bindings::exports::wasi::cli::run::Guest for Probe {
             ["class", rest @ ..] => classes::run(rest).await,
             ["kinds", rest @ ..] => kinds::run(rest).await,
             ["cache", rest @ ..] => caches::run(rest).await,
+            ["batch", rest @ ..] => batches::run(rest).await,
             ["tags", rest @ ..] => tags::run(rest).await,
             ["herd", rest @ ..] => herds::run(rest).await,
             ["misbehave", rest @ ..] => misbehave::run(rest).await,

@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a trap is how a test guest fails")]
 
+mod batches;
 mod caches;
 mod failures;
+mod joins;
 mod kinds;
 mod locks;
 mod outages;
@@ -38,6 +40,14 @@ async fn try_out(subject: &str) -> Result<(), Box<dyn Error>> {
         "computing without the store" => outages::without_store().await?,
         "computing within itself" => outages::within_itself().await?,
         "concurrency" => caches::concurrency().await?,
+        "batches" => batches::computing().await?,
+        "failing batches" => batches::failing().await?,
+        "vacancies of batches" => batches::vacancies().await?,
+        "overlapping batches" => batches::overlapping().await?,
+        "batch of a hundred" => batches::hundred().await?,
+        "joined gets" => joins::own_results().await?,
+        "joined gets that are given up" => joins::given_up().await?,
+        "joined gets of large values" => joins::large_values().await?,
         "tags" => caches::tags().await?,
         "writing for others" => plain::write().await?,
         "reading of others" => plain::read().await?,
@@ -79,7 +89,7 @@ mod tests {
     use super::*;
 
     /// What does not depend on the settings of a platform.
-    const SUBJECTS: [&str; 24] = [
+    const SUBJECTS: [&str; 30] = [
         "values",
         "content",
         "raw",
@@ -94,6 +104,12 @@ mod tests {
         "failing as asked",
         "failing at once",
         "concurrency",
+        "batches",
+        "failing batches",
+        "vacancies of batches",
+        "overlapping batches",
+        "joined gets",
+        "joined gets that are given up",
         "tags",
         "holding",
         "waiting",

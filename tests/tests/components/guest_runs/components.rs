@@ -62,7 +62,7 @@ async fn error_for_a_missing_export_names_it() {
 async fn error_for_an_unknown_import_names_it() {
     let other = command(r#"(import "wasi:http/types@0.2.0" (instance (export "f" (func))))"#);
     assert_says(&refusal_of_text(&other).await, &["cannot import", "wasi:http/types@0.2.0", "bellwether:core/{types,lock,"]);
-    for unknown in ["lock@0.3.0", "semaphore@0.1.0", "lock"] {
+    for unknown in ["lock@0.3.0", "lock@0.2.2", "semaphore@0.1.0", "lock"] {
         let unknown = format!("bellwether:core/{unknown}");
         let text = refusal_of_text(&command(&format!(r#"(import "{unknown}" (instance (export "f" (func))))"#))).await;
         assert_says(
@@ -70,7 +70,7 @@ async fn error_for_an_unknown_import_names_it() {
             &[&unknown, "this version does not have", ",cache}@0.2.0`", "`bellwether:core/{types,lock,cache}@0.1.0`"],
         );
     }
-    for version in ["0.1.0", "0.2.0"] {
+    for version in ["0.1.0", "0.2.0", "0.2.1"] {
         let lock = format!("bellwether:core/lock@{version}");
         let text = refusal_of_text(&command(&format!(r#"(import "{lock}" (instance (export "f" (func))))"#))).await;
         assert_says(&text, &[&lock, "cannot import"]);
@@ -91,7 +91,7 @@ async fn synchronous_command_runs_unless_it_has_to_wait() {
     let text = refusal_of_text(&waits).await;
     assert_says(
         &text,
-        &["bellwether:core/cache@0.1.0", "[method]cache.delete-pattern", "wasi:cli/run@0.2.6", "bellwether:sync@0.2.0"],
+        &["bellwether:core/cache@0.1.0", "[method]cache.delete-pattern", "wasi:cli/run@0.2.6", "bellwether:sync@0.2.1"],
     );
 }
 
@@ -113,6 +113,9 @@ async fn guest_can_import_every_package_that_is_accepted() {
         ("wasi:sockets/types@0.3.0", resource("tcp-socket")),
         ("bellwether:core/lock@0.1.0", resource("lock")),
         ("bellwether:core/lock@0.2.0", resource("lock")),
+        ("bellwether:core/lock@0.2.1", resource("lock")),
+        ("bellwether:sync/lock@0.2.0", resource("lock")),
+        ("bellwether:sync/lock@0.2.1", resource("lock")),
     ];
     let imports = imports.map(|(name, item)| format!(r#"(import "{name}" (instance {item}))"#)).concat();
     let runtime = builder().build().await.unwrap();

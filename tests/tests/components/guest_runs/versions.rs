@@ -57,6 +57,19 @@ async fn guest_of_0_1_0_uses_caches() {
 }
 
 #[tokio::test]
+async fn guests_of_0_2_0_use_everything_also_beside_the_sdk() {
+    for name in ["test-v0-2", "test-v0-2-sync", "test-v0-2-with-sdk"] {
+        let runtime = builder().build().await.unwrap();
+        let guest = runtime.load(bellwether_tests::component(name).unwrap()).unwrap();
+        assert_eq!(run(&guest, "").await.lines(), ["works"], "{name}");
+    }
+    for (name, contract) in [("test-v0-2", "bellwether:core@0.2.0"), ("test-v0-2-sync", "bellwether:sync@0.2.0")] {
+        let info = bellwether::runtime::ComponentInfo::read(bellwether_tests::component(name).unwrap()).unwrap();
+        assert_eq!(info.contracts(), [contract]);
+    }
+}
+
+#[tokio::test]
 async fn guests_of_both_versions_exclude_each_other_and_share_a_grant() {
     let (runtime, guest) = old().await;
     let new = runtime.load(&*PROBE).unwrap();

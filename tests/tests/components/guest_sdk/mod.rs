@@ -1,5 +1,6 @@
 //! Guests and stages that use the SDK.
 
+mod batches;
 mod blocking;
 mod examples;
 mod failures;

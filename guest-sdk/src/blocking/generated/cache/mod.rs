@@ -12,10 +12,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::cbor::{self, ByteBuf, Bytes, ValueFormat};
+use crate::gets::blocking::get;
 use crate::imports::blocking::{cache as wit, list};
 use crate::time::millis;
 use crate::{CacheOptions, Result, StageChoice, Ttl};
 
+mod batch;
 mod convert;
 mod lookup;
 
@@ -28,7 +30,7 @@ pub use lookup::{Found, Vacancy};
 pub struct Cache {
     inner: Rc<wit::Cache>,
     name: Rc<str>,
-    /// The name as the host got it, with the version if there is one.
+    /// The name, and after a character that no name has the version if there is one.
     versioned_name: Rc<str>,
     options: Option<Rc<wit::Options>>,
     identity: Rc<StageChoice>,
@@ -68,11 +70,11 @@ impl Cache {
     /// [`Cache::clear`] reach all versions.
     ///
     /// # Errors
-    /// As [`Cache::open`], as a version follows the rules for names. A host that knows no versions refuses the name.
+    /// As [`Cache::open`], as a version follows the rules for names.
     pub fn with_version(&self, version: impl fmt::Display) -> Result<Self> {
-        let name = format!("{}\u{1f}version={version}", self.name);
-        let inner = Rc::new(wit::Cache::open(&name, self.options.as_deref())?);
-        Ok(Self { inner, versioned_name: name.into(), ..self.clone() })
+        let version = version.to_string();
+        let inner = Rc::new(wit::Cache::open_version(&self.name, &version, self.options.as_deref())?);
+        Ok(Self { inner, versioned_name: format!("{}\u{1f}{version}", self.name).into(), ..self.clone() })
     }
 
     /// The same cache, for entries that are computed from `content`: the same key with different content is a different entry.
@@ -212,7 +214,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::get`].
     pub fn get_cbor(&self, key: impl AsRef<str>) -> Result<Option<Vec<u8>>> {
-        Ok(self.inner.get(key.as_ref().into(), self.content())?)
+        Ok(get(&self.inner, key.as_ref(), self.content.as_deref())?)
     }
 
     /// Stores a value given as exactly one CBOR data item. With `expire`, it lives this long.

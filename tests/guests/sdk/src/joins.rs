@@ -1,0 +1,91 @@
+//! Tests of many gets in one join, whose answers come through a queue.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::Poll;
+
+use bellwether_guest::{Cache, CacheOptions, Error, Result, join_all, join_at_most};
+
+/// The future's output, if one poll gives it.
+async fn poll_once<F: Future>(mut future: Pin<&mut F>) -> Option<F::Output> {
+    poll_fn(|cx| Poll::Ready(if let Poll::Ready(output) = future.as_mut().poll(cx) { Some(output) } else { None })).await
+}
+
+async fn numbers() -> Result<Cache> {
+    let cache = Cache::open("numbers")?;
+    cache.set_many((0..200_u32).map(|number| (number.to_string(), number))).await?;
+    Ok(cache)
+}
+
+pub(crate) async fn own_results() -> Result<()> {
+    let cache = numbers().await?;
+    Cache::open_with("numbers", CacheOptions::default().serializer("json"))?.set("foreign", &1).await?;
+    let other = cache.with_content("other")?;
+    other.set("1", &1_001).await?;
+    let kinds = [(&cache, "1"), (&other, "1"), (&cache, "missing"), (&cache, ""), (&cache, "foreign")];
+    let mut alone = Vec::new();
+    for (cache, key) in kinds {
+        alone.push(cache.get::<u32>(key).await);
+    }
+    assert!(matches!(alone[..], [Ok(Some(1)), Ok(Some(1_001)), Ok(None), Err(Error::Invalid(_)), Err(Error::Corrupt(_))]));
+    let gets = || kinds.iter().cycle().take(500).map(|(cache, key)| cache.get::<u32>(key));
+    for joined in [join_all(gets()).await, join_at_most(30, gets()).await] {
+        assert!(joined.iter().eq(alone.iter().cycle().take(500)));
+    }
+
+    // Joins within a join, and futures that make several gets.
+    let row = async |row: u32| {
+        let first = cache.get::<u32>(row.to_string()).await;
+        let rest = join_all((0..20).map(|column| cache.get::<u32>((row + column).to_string()))).await;
+        assert!(rest.into_iter().eq((0..20).map(|column| Ok(Some(row + column)))));
+        assert_eq!((first, cache.get((row + 1).to_string()).await), (Ok(Some(row)), Ok(Some(row + 1))));
+    };
+    join_all((0..30).map(row)).await;
+    Ok(())
+}
+
+pub(crate) async fn given_up() -> Result<()> {
+    let cache = numbers().await?;
+    let get = |number: u32| cache.get::<u32>(number.to_string());
+    // A get that is dropped leaves its answer to no other.
+    let second = async |number| {
+        poll_once(pin!(get(number + 100))).await;
+        assert_eq!(get(number).await, Ok(Some(number)));
+    };
+    join_all((0..100).map(second)).await;
+
+    // Gets outlive their join, whether it was dropped or is just not polled.
+    for is_dropped in [true, false] {
+        let gets: Vec<_> = (0..100).map(|number| Some(Box::pin(get(number)))).map(RefCell::new).collect();
+        let begin = gets.iter().map(|get| {
+            poll_fn(move |cx| {
+                let mut get = get.borrow_mut();
+                if get.as_mut().is_some_and(|get| get.as_mut().poll(cx).is_ready()) {
+                    *get = None;
+                }
+                Poll::<()>::Pending
+            })
+        });
+        let mut join = Some(Box::pin(join_all(begin)));
+        poll_once(join.as_mut().unwrap().as_mut()).await;
+        drop(join.take_if(|_| is_dropped));
+        for (number, get) in (0..).zip(&gets) {
+            if let Some(get) = get.take() {
+                assert_eq!(get.await, Ok(Some(number)));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads more than it has memory for, and prints how many gets had a value and how many were refused.
+pub(crate) async fn large_values() -> Result<()> {
+    let cache = Cache::open("large")?;
+    cache.set_bytes("value", &vec![7; 200_000], None).await?;
+    let size = async |_| cache.get_cbor("value").await.map(|value| value.unwrap().len());
+    let sizes = join_all((0..300).map(size)).await;
+    let count = |wanted: fn(&Result<usize>) -> bool| sizes.iter().filter(|size| wanted(size)).count();
+    println!("{} {}", count(|size| *size == Ok(200_005)), count(|size| matches!(size, Err(Error::Limit(_)))));
+    Ok(())
+}
