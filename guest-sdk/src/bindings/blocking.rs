@@ -11807,8 +11807,8 @@ pub mod bellwether {
             }
             impl GetQueue {
                 #[allow(unused_unsafe, clippy::all)]
-                /// Waits until a get has an answer, and takes all answers that there are, in any order. The list is empty if the queue has no
-                /// gets. The error is `invalid` while another call waits for answers of this queue.
+                /// Waits until a get has an answer, and takes one or more answers, in any order. The list is empty if the queue has no gets.
+                /// The error is `invalid` while another call waits for answers of this queue.
                 #[allow(async_fn_in_trait)]
                 pub fn answers(
                     &self,

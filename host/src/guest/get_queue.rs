@@ -1,8 +1,9 @@
 //! The resource `get-queue`: gets that a guest starts one by one, and whose answers it takes together.
 //!
-//! An asynchronous call costs wasmtime about as much as a get costs the library. A plain function costs a fraction of that. So only the
+//! Wasmtime keeps a task for each asynchronous call, and enters the guest once for each result. A plain function needs neither. So only the
 //! wait for answers is asynchronous here. Each get is still a call of its own, with its own share of the quotas and its own result.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -37,13 +38,16 @@ struct Gets {
     next_ticket: u64,
 }
 
-type Read = Result<UndeliveredRead<Option<Bytes>>, Failure>;
-type Get = BoxFuture<'static, Read>;
+type Get = BoxFuture<'static, Result<UndeliveredRead<Option<Bytes>>, Failure>>;
+type Value = Result<Option<Bytes>, Failure>;
+
+/// A list of answers ends with the value that reaches this size. A guest that handles its values one by one then needs no memory for all.
+const ANSWER_BYTES: usize = 256 * 1024;
 
 /// The gets that may have an answer, and the call that waits for one.
 #[derive(Default)]
 struct Woken {
-    tickets: Vec<u64>,
+    tickets: VecDeque<u64>,
     waiter: Option<Waker>,
     has_waiter: bool,
 }
@@ -100,8 +104,8 @@ fn start(
 async fn answers(mut guest: Caller<'_>, this: Resource<GetQueueEntry>) -> Result<Vec<Answer>, Failure> {
     let queue = guest.with(|view| view.shared(&this)).map_err(Failure::Trap)?;
     let waiter = Waiter::of(queue).ok_or(Invalid::QueueHasWaiter)?;
-    let reads = std::future::poll_fn(|cx| waiter.0.poll_reads(cx)).await;
-    reads.into_iter().map(|(ticket, read)| Ok(Answer { ticket, value: item(&mut guest, read.map(deliver))? })).collect()
+    let values = std::future::poll_fn(|cx| waiter.0.poll_answers(cx)).await;
+    values.into_iter().map(|(ticket, value)| Ok(Answer { ticket, value: item(&mut guest, value)? })).collect()
 }
 
 impl GetQueue {
@@ -130,35 +134,44 @@ impl GetQueue {
         waiter.into_iter().for_each(Waker::wake);
     }
 
-    /// All gets that have an answer. Pending while there are gets, and none of them has one.
-    fn poll_reads(&self, cx: &Context<'_>) -> Poll<Vec<(u64, Read)>> {
+    /// Takes answers, up to [`ANSWER_BYTES`]. Pending while there are gets, and none of them has one.
+    fn poll_answers(&self, cx: &Context<'_>) -> Poll<Vec<(u64, Value)>> {
         let mut woken = lock(&self.woken);
         woken.waiter = Some(cx.waker().clone());
-        let tickets = std::mem::take(&mut woken.tickets);
+        let mut tickets = std::mem::take(&mut woken.tickets);
         drop(woken);
-        let (mut gets, mut reads) = (lock(&self.gets), Vec::with_capacity(tickets.len()));
-        for ticket in tickets {
+        let (mut gets, mut values, mut bytes) = (lock(&self.gets), Vec::new(), 0);
+        while bytes < ANSWER_BYTES
+            && let Some(ticket) = tickets.pop_front()
+        {
             if let Some((get, waker)) = gets.by_ticket.get_mut(&ticket)
                 && let Poll::Ready(read) = get.as_mut().poll(&mut Context::from_waker(waker))
             {
                 gets.by_ticket.remove(&ticket);
-                reads.push((ticket, read));
+                let value = read.map(deliver);
+                bytes += value.iter().flatten().map(Bytes::len).sum::<usize>();
+                values.push((ticket, value));
             }
+        }
+        if !tickets.is_empty() {
+            let mut woken = lock(&self.woken);
+            tickets.append(&mut woken.tickets);
+            woken.tickets = tickets;
         }
         if gets.by_ticket.is_empty() {
             // An empty queue counts as one resource, whatever it held before.
             gets.by_ticket.shrink_to_fit();
-        } else if reads.is_empty() {
+        } else if values.is_empty() {
             return Poll::Pending;
         }
-        Poll::Ready(reads)
+        Poll::Ready(values)
     }
 }
 
 impl Wake for GetWaker {
     fn wake(self: Arc<Self>) {
         let mut woken = lock(&self.woken);
-        woken.tickets.push(self.ticket);
+        woken.tickets.push_back(self.ticket);
         let waiter = woken.waiter.take();
         drop(woken);
         waiter.into_iter().for_each(Waker::wake);

@@ -108,7 +108,7 @@ async fn batch_is_computed_while_the_store_is_down() {
 async fn joined_gets_count_as_calls_and_wait_for_memory() {
     let server = Server::start().unwrap();
     let (_runtime, guest) = load(builder().store(server.url())).await;
-    // The tenant's memory for reads is far less than the 60 MB of all values.
+    // The guest's own memory and that for its reads are far less than the 60 MB of all values.
     let limits = GuestLimits { memory: 24 << 20, ..GuestLimits::default() };
     assert_eq!(printed(&guest, "joined gets of large values", GuestRun::default().limits(limits)).await, "300 0\n");
     let few_calls = within(Quotas { calls: 50, ..Quotas::default() });
