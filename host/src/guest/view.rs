@@ -52,9 +52,9 @@ const INTERFACES: &[&str] = &["types", "lock", "read-write-lock", "semaphore", "
 /// # Errors
 /// If the linker already has one of them.
 pub fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> wasmtime::Result<()> {
-    let linked =
+    let newest =
         PACKAGES.iter().enumerate().filter(|(at, package)| !PACKAGES.iter().take(*at).any(|newer| newer.serves(package)));
-    for (_, Package { name: package, version, interfaces, calls }) in linked {
+    for (_, Package { name: package, version, interfaces, calls }) in newest {
         for interface in *interfaces {
             let to = Interface::new(linker.instance(&format!("{package}/{interface}@{version}"))?, *calls);
             // Later versions only added functions, so the same ones serve all. A function that changes needs types of its own for the old
