@@ -149,6 +149,14 @@ impl PendingClaims {
     }
 }
 
+#[cfg(feature = "component")]
+impl super::Cache {
+    /// Forgets the claims of this handle, as its drop would. The set of a later run is no answer to them.
+    pub(crate) fn forget_claims(&self) {
+        *self.inner.pending_claims.lock() = ClaimsByKey::default();
+    }
+}
+
 impl ClaimsByKey {
     fn remove(&mut self, key: &str) {
         if let Some((number, _)) = self.by_key.remove(key) {

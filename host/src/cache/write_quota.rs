@@ -59,6 +59,16 @@ impl Caches {
     }
 }
 
+#[cfg(feature = "component")]
+impl Caches {
+    /// Begins to count again, for a new run. This includes the caches that are open.
+    pub(crate) fn reset_write_quota(&self) {
+        if let Some(quota) = &self.write_quota {
+            *quota.today.lock().unwrap_or_else(PoisonError::into_inner) = Written { bytes: 0, began: Instant::now() };
+        }
+    }
+}
+
 impl Cache {
     /// Counts entries that are about to be written, with their keys.
     pub(super) fn count_entries<'e>(&self, entries: impl Iterator<Item = &'e Entry>) -> Result<(), Limit> {

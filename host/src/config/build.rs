@@ -239,6 +239,9 @@ fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<
     if guest.network && !guest.allow.is_empty() {
         return Err(Refused::Field("allow", "has no effect with `network = true`, which allows all hosts: keep one of them"));
     }
+    if guest.reuse == Some(0) {
+        return Err(Refused::Field("reuse", "is 0, so an instance could serve nothing: give 1 for a new instance each time"));
+    }
     let prefix = guest.prefix.clone().unwrap_or_default();
     Prefix::new(&prefix)?;
     let mut policy = GuestPolicy::default().grant(grant(guest, resolve)?).limits(limits(guest)).prefix(prefix);
@@ -251,6 +254,7 @@ fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<
     set_size(&mut policy.output, guest.output);
     policy.write_bytes = guest.write_bytes.map(|size| size.0);
     policy.lock_names = guest.lock_names.unwrap_or(policy.lock_names);
+    policy.reuse = guest.reuse.unwrap_or(policy.reuse);
     set_time(&mut policy.max_lease, guest.max_lease);
     set_time(&mut policy.min_retry, guest.min_retry);
     Ok(policy.tenant_quotas(tenant_quotas(&guest.quotas)?))

@@ -41,6 +41,9 @@ fn other_form(written: &str, header: &str, message: &str) -> Option<String> {
             _ => None,
         };
     }
+    if message.starts_with("unknown field `reuse`") && name.starts_with("http") {
+        return Some("write `reuse` in `[guests.NAME]` for one guest, or in `[guest]` for all others".to_owned());
+    }
     if written != header {
         return None;
     }

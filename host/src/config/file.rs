@@ -320,6 +320,10 @@ pub(super) struct Guest {
     pub(super) max_lease: Option<Time>,
     /// The shortest pause between two attempts while a guest waits for a lock. A shorter one counts as this.
     pub(super) min_retry: Option<Time>,
+    /// How many HTTP requests or plugin calls an instance serves, one after the other. More than 1 is faster, but a request can
+    /// then find in memory what earlier ones have left there.
+    #[schemars(range(min = 1))]
+    pub(super) reuse: Option<u32>,
     /// What all runs and HTTP requests of a guest can use together, in each process.
     #[serde(default)]
     pub(super) quotas: Quotas,

@@ -185,6 +185,8 @@ fn config_refuses_settings_with_their_line() {
         ("[guests.a]\ncomponent = \"a\"\nallow = [\"b\"]", "`[guests.a]`: the allowed host \"b\": has no port"),
         ("[guest]\nnetwork = true\nallow = [\"b:1\"]", "line 4: `guest.allow` has no effect"),
         ("[http]\nlisten = \"8080\"", "line 3: `http.listen` is no address"),
+        ("[guest]\nreuse = 0", "line 3: `guest.reuse` is 0"),
+        ("[http]\nreuse = 100", "write `reuse` in `[guests.NAME]`"),
         ("[http]\nconcurrency = 0", "line 3: `http.concurrency` is 0"),
         ("[http]\ntimeout = \"0s\"", "line 3: `http.timeout` is 0"),
         ("[[http.route]]\nguest = \"shop\"", "the guest \"shop\": there is no such guest: give it a table"),
@@ -221,6 +223,7 @@ fn config_has_guests_with_their_own_policies() {
         lock_names = 5
         max_lease = "1h"
         min_retry = "1s"
+        reuse = 100
     "#;
     let config = Config::parse(text).unwrap();
     let guest = config.guest("reports").unwrap();
@@ -230,6 +233,7 @@ fn config_has_guests_with_their_own_policies() {
     assert_eq!((policy.prefix.as_str(), policy.hosts.len(), policy.env.len()), ("reports:", 1, 1));
     assert_eq!(policy.limits.deadline, Some(Duration::from_mins(1)));
     assert_eq!((policy.output, policy.write_bytes, policy.lock_names), (1024, Some(2048), 5));
+    assert_eq!(policy.reuse, 100);
     assert_eq!((policy.max_lease, policy.min_retry), (Duration::from_hours(1), Duration::from_secs(1)));
 }
 

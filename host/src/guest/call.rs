@@ -33,7 +33,18 @@ use crate::lock::Guard;
 #[derive(Debug)]
 pub struct Entry<N> {
     native: Arc<N>,
-    _share: Share,
+    share: Share,
+}
+
+impl<N> Entry<N> {
+    pub(super) fn native(&self) -> &N {
+        &self.native
+    }
+
+    /// How many resources it counts for.
+    pub(super) fn share(&self) -> u64 {
+        self.share.amount
+    }
 }
 
 /// Quota that is reserved for a new resource. It is reserved before the store is asked, so that no lock is acquired for which there is no
@@ -128,7 +139,7 @@ impl BellwetherCtxView<'_> {
         native: N,
         reserved: Reservation,
     ) -> Result<Resource<Entry<N>>, Failure> {
-        let entry = Entry { native: Arc::new(native), _share: reserved.0 };
+        let entry = Entry { native: Arc::new(native), share: reserved.0 };
         self.table.push(entry).map_err(|why| Failure::Trap(why.into()))
     }
 
@@ -306,6 +317,11 @@ impl CallExecutor {
     /// Runs everything in the current tokio runtime, wherever the guest is polled. Without one, as [`CallExecutor::default`].
     pub(super) fn here() -> Self {
         Self { home: Handle::try_current().ok(), ..Self::default() }
+    }
+
+    /// Runs everything from now on in the current tokio runtime.
+    pub(super) fn move_here(&mut self) {
+        self.home = Handle::try_current().ok();
     }
 
     fn runtime(&self) -> Option<Handle> {

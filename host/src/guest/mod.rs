@@ -52,6 +52,7 @@ mod multi_lock;
 mod quota;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod read_write_lock;
+mod reuse;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod semaphore;
 mod view;

@@ -70,6 +70,15 @@ impl Quota {
         Ok(CallShare { _call: self.calls.take(1)?, _bytes: self.bytes.take(bytes as u64)?, _memory: self.memory(bytes)? })
     }
 
+    /// How many calls and how many resources the guest has now.
+    pub(super) fn in_use(&self) -> (u64, u64) {
+        (self.calls.used.load(Ordering::Relaxed), self.resources.used.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn max_resources(&self) -> u64 {
+        self.resources.max
+    }
+
     fn memory(&self, bytes: usize) -> Result<Option<MemoryShare>, Limit> {
         let Some(account) = self.account.as_ref().filter(|_| bytes > SMALL_ARGUMENTS) else { return Ok(None) };
         let mut memory = account.memory_share();
@@ -90,7 +99,7 @@ pub(super) struct CallShare {
 #[derive(Debug)]
 pub(super) struct Share {
     pool: Arc<Pool>,
-    amount: u64,
+    pub(super) amount: u64,
 }
 
 impl Drop for Share {
@@ -222,6 +231,18 @@ impl LockUse {
         }
         names.today.insert(digest, without_lease);
         Ok(())
+    }
+
+    /// Forgets all names, for a new run.
+    pub(super) fn reset(&self) {
+        let mut names = self.names();
+        (names.today, names.yesterday) = Default::default();
+    }
+
+    /// Whether the guest opened any lock without a lease.
+    pub(super) fn has_name_without_lease(&self) -> bool {
+        let names = self.names();
+        names.today.values().chain(names.yesterday.values()).any(|without| *without)
     }
 
     /// Whether the guest opened this lock without a lease.

@@ -9,6 +9,7 @@ use wasmtime::{ResourceLimiter, Store};
 
 use super::error::MemoryRefusal;
 use super::footprint::Footprint;
+use super::reuse::Room;
 use crate::account::{Account, MemoryShare};
 use crate::guest::Quotas;
 
@@ -76,6 +77,8 @@ pub struct GuestMeter {
     limits: GuestLimits,
     /// The bytes for wasmtime's tasks, and again for its handles. They cannot be measured, so their number is limited.
     unmeasured: u64,
+    /// The memory of its tenant.
+    tenant_memory: u64,
     memory_left: u64,
     table_left: u64,
     memories: u32,
@@ -94,6 +97,7 @@ impl GuestMeter {
     pub fn new(limits: GuestLimits) -> Self {
         Self {
             unmeasured: limits.host_memory(),
+            tenant_memory: u64::MAX,
             memory_left: limits.memory,
             table_left: limits.table,
             memories: 0,
@@ -107,8 +111,10 @@ impl GuestMeter {
 
     /// The meter of a new instance that also counts against the memory of its tenant.
     pub(super) fn of_tenant(limits: GuestLimits, account: &Arc<Account>) -> Self {
-        let unmeasured = limits.memory.min(account.quotas().memory.unwrap_or(u64::MAX)).max(HOST_MEMORY);
-        Self { unmeasured, share: AssertUnwindSafe(account.is_metered().then(|| account.memory_share())), ..Self::new(limits) }
+        let tenant_memory = account.quotas().memory.unwrap_or(u64::MAX);
+        let unmeasured = limits.memory.min(tenant_memory).max(HOST_MEMORY);
+        let share = AssertUnwindSafe(account.is_metered().then(|| account.memory_share()));
+        Self { unmeasured, tenant_memory, share, ..Self::new(limits) }
     }
 
     /// The limits.
@@ -156,6 +162,13 @@ impl GuestMeter {
     /// Why the guest was refused memory during this call, if it was.
     pub(super) fn refusal(&self) -> Option<MemoryRefusal> {
         self.resource_refusal.as_ref().or(self.refusal.as_ref()).cloned()
+    }
+
+    /// What the instance can still get, if it is the only one of its tenant.
+    pub(super) fn room(&self) -> Room {
+        let used = (self.limits.memory - self.memory_left).saturating_add(self.resources);
+        let for_resources = self.limits.host_memory().saturating_sub(self.resources);
+        Room([self.memory_left, self.table_left, for_resources, self.tenant_memory.saturating_sub(used)])
     }
 
     /// Forgets refusals that the guest has survived.

@@ -14,6 +14,7 @@ use super::error::GuestError;
 use super::footprint::Footprint;
 use super::limits::GuestMeter;
 use super::policy::GuestPolicy;
+use super::reuse::Wear;
 use super::run::GuestRun;
 use super::slots::Slot;
 use super::state::{GuestState, Host, Outputs};
@@ -39,10 +40,34 @@ pub(super) struct Loaded {
 pub(super) struct Prepared {
     pub(super) store: Store<Host>,
     pub(super) outputs: Outputs,
-    _slot: Slot,
+    pub(super) wear: Wear,
+    slot: Slot,
+    extra_places: u64,
+    /// Those places, while it waits for a call.
+    extra_slots: Option<Slot>,
 }
 
 impl Prepared {
+    /// Lets it wait for another call. One with several memories fills more than its own place. It takes the others too for as long
+    /// as it waits, so that a call which needs them makes it give way.
+    pub(super) fn suspend(&mut self) -> Result<(), &'static str> {
+        GuestState::end_call(&mut self.store, &self.outputs)?;
+        self.wear.check(GuestState::meter(self.store.data_mut()).room())?;
+        self.extra_slots = Some(self.slot.try_take_more(self.extra_places).ok_or("too few reserved places are free")?);
+        Ok(())
+    }
+
+    /// Readies an instance that has waited. Call it on the caller's tokio runtime.
+    pub(super) fn resume(&mut self) {
+        self.extra_slots = None;
+        GuestState::resume(&mut self.store);
+    }
+
+    /// Call it between the start of the instance and its first call, if it may be used again.
+    pub(super) fn started(&mut self) {
+        self.wear.started(GuestState::meter(self.store.data_mut()).room());
+    }
+
     pub(super) fn memory_share(&mut self) -> Option<&mut MemoryShare> {
         GuestState::meter(self.store.data_mut()).share()
     }
@@ -116,12 +141,13 @@ impl Loaded {
         let policy = self.policy.of_run(&mut run);
         let (tenant, guest) = (self.account().id(), &self.name);
         let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
+        let wear = Wear::new(self.tenant.state.stages.changes());
         let mut store = GuestState::new_store(&self.tenant, guest, run, &outputs, policy)?;
         GuestMeter::admit(&mut store, GuestState::meter, footprint).map_err(|refusal| {
             let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
             GuestError::of_trap(guest, &why, Some(refusal), "")
         })?;
-        Ok(Prepared { store, outputs, _slot: slot })
+        Ok(Prepared { store, outputs, wear, slot, extra_places: footprint.extra_places, extra_slots: None })
     }
 
     /// Runs guest code until it returns, or until its deadline. While it computes, it is kept away from the threads that serve everybody.

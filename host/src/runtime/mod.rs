@@ -52,6 +52,7 @@ mod output;
 mod output_quota;
 mod plugin;
 mod policy;
+mod reuse;
 mod run;
 mod slots;
 mod stages;

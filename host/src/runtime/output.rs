@@ -186,6 +186,14 @@ pub(super) enum GuestOutput {
 }
 
 impl GuestOutput {
+    /// Delivers a last line without an end, so that the next call does not continue it.
+    pub(super) fn end_line(&self) -> io::Result<()> {
+        match self {
+            Self::Direct(DirectWriter::Lines(lines)) | Self::Std { lines: Some(lines), .. } => lines.finish(),
+            _ => Ok(()),
+        }
+    }
+
     /// Waits until everything has been written. Call it after the instance has ended.
     ///
     /// # Errors

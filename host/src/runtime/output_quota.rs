@@ -69,6 +69,14 @@ impl OutputQuota {
         self.printed().tail.clear();
     }
 
+    /// Begins to count again, for a new run. False if the last one was over its quota.
+    pub(super) fn reset(&self) -> bool {
+        let mut printed = self.printed();
+        printed.today = 0;
+        printed.tail.clear();
+        !printed.exceeded
+    }
+
     /// The end of the standard error of the present call, as one line for a log.
     pub(super) fn last_errors(&self) -> String {
         let tail = Vec::from(self.printed().tail.clone());

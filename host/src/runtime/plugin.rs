@@ -22,7 +22,7 @@
 //! ```
 //!
 //! Each [`Plugin::call`] has an instance of its own, so that no call can leave anything behind for the next. [`Plugin::start`] starts an instance
-//! for several calls.
+//! for several calls, and [`GuestPolicy::reuse`] lets the runtime use instances again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +35,7 @@ use super::code::{Build, Wasm};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
+use super::reuse::{Reuse, Ticket};
 use super::run::GuestRun;
 use super::state::{GuestState, Host};
 use super::tenant::held::Held;
@@ -200,7 +201,7 @@ impl Plugins {
     fn load_for<W: PluginWorld>(&self, tenant: Tenant, wasm: &Wasm) -> Result<Plugin<W>, Error> {
         let loaded = Loaded::new(tenant, "plugin", &wasm.name());
         let build = Held::new(loaded.account(), self.compile::<W>(wasm)?);
-        Ok(Plugin { plugins: self.clone(), loaded, build, settings: GuestRun::default(), warm: None })
+        Ok(Plugin { plugins: self.clone(), reuse: Reuse::new(&loaded), loaded, build, settings: GuestRun::default(), warm: None })
     }
 
     fn compile<W: PluginWorld>(&self, wasm: &Wasm) -> Result<Arc<Build<W::Pre>>, Error> {
@@ -219,6 +220,7 @@ pub struct Plugin<W: PluginWorld> {
     build: Arc<Held<Arc<Build<W::Pre>>>>,
     settings: GuestRun,
     warm: Option<Arc<WarmOf<W>>>,
+    reuse: Reuse<Live<W>>,
 }
 
 impl<W: PluginWorld> Plugin<W> {
@@ -228,11 +230,12 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// [`Error::Invalid`] or [`Error::Limit`] for a prefix that cannot be used.
     pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self { loaded: self.loaded.with_policy(policy)?, ..self.clone() }.with_new_warm(self.wanted()))
+        Ok(Self { loaded: self.loaded.with_policy(policy)?, ..self.clone() }.with_new_instances())
     }
 
     /// The same plugin, of which this many instances are started in advance, so that a call does not wait for that. An instance still serves one
-    /// call. Worth it for plugins in languages that start slowly, such as Python. Outside of a tokio runtime, the first call starts them.
+    /// call, unless the policy has [reuse](GuestPolicy::reuse). Worth it for plugins in languages that start slowly, such as Python.
+    /// Outside of a tokio runtime, the first call starts them.
     ///
     /// They give way when a call needs their [reserved place](super::RuntimeBuilder::reserve_instances), or their tenant its memory.
     #[must_use]
@@ -247,6 +250,11 @@ impl<W: PluginWorld> Plugin<W> {
     }
 
     /// Instances have the policy and the settings with which they were started, so a changed plugin needs new ones.
+    fn with_new_instances(self) -> Self {
+        let wanted = self.warm.as_ref().map_or(0, |warm| warm.wanted());
+        Self { reuse: self.reuse.renewed(&self.loaded), ..self }.with_new_warm(wanted)
+    }
+
     fn with_new_warm(self, instances: usize) -> Self {
         let warm = (instances > 0).then(|| Arc::new(Warm::new(instances)));
         if let Some(warm) = &warm {
@@ -256,14 +264,10 @@ impl<W: PluginWorld> Plugin<W> {
         Self { warm, ..self }
     }
 
-    fn wanted(&self) -> usize {
-        self.warm.as_ref().map_or(0, |warm| warm.wanted())
-    }
-
     /// The same plugin with these arguments, this environment and this input and output. By default it has none of them.
     #[must_use]
     pub fn with_settings(&self, settings: GuestRun) -> Self {
-        Self { settings, ..self.clone() }.with_new_warm(self.wanted())
+        Self { settings, ..self.clone() }.with_new_instances()
     }
 
     /// The name in errors: the path of its file, or the name that was given with its bytes.
@@ -278,7 +282,7 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Runtime::load_plugin`]. The plugin is then unchanged.
     pub fn replace(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        Ok(self.build.put(self.plugins.compile::<W>(&wasm.into())?)?)
+        self.put_build(self.plugins.compile::<W>(&wasm.into())?)
     }
 
     /// [`Plugin::replace`] without blocking the thread. If the future is dropped, the former build stays.
@@ -287,10 +291,17 @@ impl<W: PluginWorld> Plugin<W> {
     /// As [`Plugin::replace`].
     pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
-        Ok(self.build.put(self.loaded.tenant.loading(move || this.plugins.compile::<W>(&wasm)).await?)?)
+        self.put_build(self.loaded.tenant.loading(move || this.plugins.compile::<W>(&wasm)).await?)
     }
 
-    /// Calls a function of a new instance. `call` gets the instance and its store, whose data is a [`Host`].
+    fn put_build(&self, build: Arc<Build<W::Pre>>) -> Result<(), Error> {
+        self.build.put(build)?;
+        self.reuse.replaced();
+        Ok(())
+    }
+
+    /// Calls a function of a new instance, or with [reuse](GuestPolicy::reuse) of one that has served earlier calls. `call` gets the
+    /// instance and its store, whose data is a [`Host`].
     ///
     /// The locks that the instance still holds afterwards are released. Dropping the future ends the call, and releases them too. The
     /// policy's deadline includes the start.
@@ -302,8 +313,8 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let (turn, start) = (self.loaded.admit().await?, self.starting().await?);
-        let work = async move { start.await?.perform(call).await.map(|(_, answer)| answer) };
+        let (turn, (start, ticket)) = (self.loaded.admit().await?, self.for_one_call().await?);
+        let work = async move { start.await?.perform(call).await.map(|(live, answer)| live.end_call(ticket, answer)) };
         self.loaded.run(turn, self.deadline(), Box::pin(work)).await
     }
 
@@ -316,8 +327,8 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let (turn, start) = (self.loaded.admit().await?, self.starting().await?);
-        let work = async move { start.await?.perform_concurrent(call).await.map(|(_, answer)| answer) };
+        let (turn, (start, ticket)) = (self.loaded.admit().await?, self.for_one_call().await?);
+        let work = async move { start.await?.perform_concurrent(call).await.map(|(live, answer)| live.end_call(ticket, answer)) };
         self.loaded.run(turn, self.deadline(), Box::pin(work)).await
     }
 
@@ -337,7 +348,17 @@ impl<W: PluginWorld> Plugin<W> {
         self.loaded.deadline(&self.settings)
     }
 
-    /// An instance for one caller, once it is awaited.
+    /// An instance that may have served other calls, once it is awaited.
+    async fn for_one_call(&self) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
+        let (idle, ticket) = self.reuse.begin_call(&self.loaded);
+        let start: Starting<W> = match idle {
+            Some(live) => Box::pin(std::future::ready(Ok(live))),
+            None => self.starting().await?,
+        };
+        Ok((start, ticket))
+    }
+
+    /// A new instance for one caller, once it is awaited.
     async fn starting(&self) -> Result<Starting<W>, GuestError> {
         let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
         let start = match self.warm.as_ref().and_then(|warm| warm.take(&build)) {
@@ -380,7 +401,10 @@ impl<W: PluginWorld> Plugin<W> {
         Box::pin(async move {
             let _ticking = loaded.code().ticker.keep_ticking();
             match W::start(&build.exports, &mut prepared.store).await {
-                Ok(world) => Ok(Live(Box::new(Running { world, prepared, loaded }))),
+                Ok(world) => {
+                    prepared.started();
+                    Ok(Live(Box::new(Running { world, prepared, loaded })))
+                }
                 Err(why) => Err(loaded.error(prepared.store.data(), &why, false)),
             }
         })
@@ -395,6 +419,7 @@ impl<W: PluginWorld> Clone for Plugin<W> {
             build: Arc::clone(&self.build),
             settings: self.settings.clone(),
             warm: self.warm.clone(),
+            reuse: self.reuse.clone(),
         }
     }
 }
@@ -472,7 +497,21 @@ struct Running<W> {
     loaded: Loaded,
 }
 
+impl<W> AsMut<Prepared> for Live<W> {
+    fn as_mut(&mut self) -> &mut Prepared {
+        &mut self.0.prepared
+    }
+}
+
 impl<W: PluginWorld> Live<W> {
+    /// Ends the instance, unless it has a ticket and can serve another call.
+    fn end_call<R>(self, ticket: Option<Ticket<Self>>, answer: R) -> R {
+        if let Some(ticket) = ticket {
+            ticket.end_call(self);
+        }
+        answer
+    }
+
     async fn perform<R, F>(mut self, call: F) -> Result<(Self, R), GuestError>
     where
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>>,

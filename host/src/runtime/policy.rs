@@ -50,6 +50,8 @@ pub struct GuestPolicy {
     pub max_lease: Duration,
     /// The shortest pause between two attempts while it waits for a lock. A shorter one counts as this. 10 ms by default.
     pub min_retry: Duration,
+    /// How many calls or requests an instance of a plugin or an HTTP handler serves: see [`GuestPolicy::reuse`]. 1 by default.
+    pub reuse: u32,
     /// What all calls of the tenant may use together. The other limits are for each run.
     pub tenant_quotas: TenantQuotas,
     /// Whether the tenant's prefix may be empty, and may overlap those of other tenants that allow it. Such tenants can use each
@@ -70,6 +72,7 @@ impl Default for GuestPolicy {
             lock_names: BellwetherCtx::LOCK_NAMES,
             max_lease: BellwetherCtx::MAX_LEASE,
             min_retry: BellwetherCtx::MIN_RETRY,
+            reuse: 1,
             tenant_quotas: TenantQuotas::default(),
             shared_prefix: false,
         }
@@ -135,6 +138,16 @@ impl GuestPolicy {
     /// Sets the shortest pause between two attempts while it waits for a lock.
     pub fn min_retry(mut self, retry: Duration) -> Self {
         self.min_retry = retry;
+        self
+    }
+
+    /// Lets an instance of a plugin or an HTTP handler serve up to this many calls or requests, one after the other. That saves its
+    /// start, but a call can then find in memory what earlier calls have left there. 0 counts as 1, and programs are not affected.
+    ///
+    /// An instance never serves two tenants. It ends after a call that failed, or that left a lock, a vacancy or a task behind.
+    /// The deadline and the other limits of a run apply to each call.
+    pub fn reuse(mut self, calls: u32) -> Self {
+        self.reuse = calls;
         self
     }
 

@@ -1,4 +1,4 @@
-//! The reserved places of instances. Instances that were started in advance give theirs up when a call needs one.
+//! The reserved places of instances. Instances that wait for a caller give theirs up when a call needs one.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,13 +19,22 @@ pub(super) struct Slots {
 
 /// Instances that no caller has yet.
 pub(super) trait SpareInstances: Send + Sync {
-    /// Ends them. False if none of them has a slot.
+    /// Ends at least one of them. False if none of them has a slot.
     fn give_way(&self) -> bool;
 }
 
 /// The place of one instance. Drop it after the instance.
 pub(super) struct Slot {
-    _permit: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Slot {
+    /// This many more places, if they are free now.
+    pub(super) fn try_take_more(&self, places: u64) -> Option<Self> {
+        let Some(permit) = self.permit.as_ref().filter(|_| places > 0) else { return Some(Self { permit: None }) };
+        let more = Arc::clone(permit.semaphore()).try_acquire_many_owned(places.try_into().ok()?).ok()?;
+        Some(Self { permit: Some(more) })
+    }
 }
 
 impl Slots {
@@ -44,7 +53,7 @@ impl Slots {
     /// A slot that is free now.
     pub(super) fn try_take(&self) -> Option<Slot> {
         let permit = self.free.as_ref().map(|free| Arc::clone(free).try_acquire_owned()).transpose().ok()?;
-        Some(Slot { _permit: permit })
+        Some(Slot { permit })
     }
 
     /// A slot for a call. `None` if other calls have all of them.
@@ -67,7 +76,7 @@ impl Slots {
             // As a waiter, this call gets the next slot before any new start in advance.
             let next = tokio::time::timeout(ENDING / 100, Arc::clone(self.free.as_ref()?).acquire_owned());
             if let Ok(permit) = next.await {
-                return Some(Slot { _permit: permit.ok() });
+                return Some(Slot { permit: permit.ok() });
             }
         }
     }

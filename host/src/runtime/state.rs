@@ -77,6 +77,36 @@ impl GuestState {
         state.printed.begin_call();
     }
 
+    /// Ends a call that has returned, so that the next one is a run of its own. An error says why no further call may follow.
+    pub(super) fn end_call(store: &mut Store<Host>, outputs: &Outputs) -> Result<(), &'static str> {
+        // These would go on during the next call, and a response that nobody ends would stay open.
+        if store.concurrent_resource_table().is_some_and(|table| !table.is_empty()) {
+            return Err("it still has a task, a stream or a future");
+        }
+        let host = store.data_mut();
+        bellwether_wasi::end_call(host)?;
+        host.bellwether().end_call()?;
+        let state = Self::of(host);
+        #[cfg(feature = "http")]
+        if state.outgoing.has_open_request() {
+            return Err("an HTTP request that it sent is still open");
+        }
+        if state.meter.refusal().is_some() {
+            return Err("it was refused memory");
+        }
+        if !state.printed.reset() || outputs.iter().flatten().any(|output| output.end_line().is_err()) {
+            return Err("its output could not be written");
+        }
+        Ok(())
+    }
+
+    /// Readies an instance that has waited. Call it on the caller's tokio runtime.
+    pub(super) fn resume(store: &mut Store<Host>) {
+        // Otherwise it would yield at once, for the epochs that have passed meanwhile.
+        store.set_epoch_deadline(1);
+        Self::split(store.data_mut()).0.bellwether.move_here();
+    }
+
     #[allow(clippy::expect_used, reason = "only `new_store` creates hosts")]
     pub(super) fn of(host: &Host) -> &Self {
         bellwether_wasi::state(host).downcast_ref().expect("every host has this state")

@@ -56,7 +56,7 @@ pub trait RuntimeState: Any + Send {
 
 impl Host {
     /// The platform's value of this type, for its own imports: pass this function to the `add_to_linker` that `bindgen!` generates.
-    /// Each instance has a value of its own, which is the default at first.
+    /// Each instance has a value of its own, which is the default at first. With reuse, each call has a new one.
     #[allow(clippy::expect_used, clippy::missing_panics_doc, reason = "the value that is found has this type")]
     pub fn own<X: Default + Send + 'static>(&mut self) -> &mut X {
         let known = self.own.iter().position(|own| own.is::<X>());
@@ -112,6 +112,27 @@ pub fn state(host: &Host) -> &dyn Any {
 #[inline]
 pub fn split(host: &mut Host) -> (&mut dyn Any, WasiCtxView<'_>) {
     (&mut *host.state, WasiCtxView { ctx: &mut host.wasi, table: &mut host.table })
+}
+
+/// Ends a call of a guest that is to serve another one.
+///
+/// # Errors
+/// The reason why its resources do not allow that.
+pub fn end_call(host: &mut Host) -> Result<(), &'static str> {
+    // Far below the limit, because each measurement looks at all of them.
+    const KEPT_HANDLES: usize = 1_000;
+    host.own.clear();
+    // What the last measurement saw may be gone, and must not count against the tenant while the instance waits.
+    host.measure();
+    if host.withdrawn.is_some() || host.table.iter_mut().nth(KEPT_HANDLES).is_some() {
+        return Err("it has kept too many handles");
+    }
+    // Its reader would wait for ever.
+    #[cfg(feature = "http")]
+    if host.table.iter_mut().any(|resource| resource.is::<wasmtime_wasi_http::p2::body::HostOutgoingBody>()) {
+        return Err("it has not finished a body");
+    }
+    Ok(())
 }
 
 /// Adds WASI 0.2 and 0.3 to a linker.

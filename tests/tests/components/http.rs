@@ -167,6 +167,78 @@ async fn http_guest_releases_its_locks_after_each_request() {
     assert!(!is_locked(&runtime, "kept").await);
 }
 
+/// The handlers of WASI 0.3 and 0.2, with reuse.
+async fn both_reused() -> (Runtime, [HttpGuest; 2]) {
+    let (runtime, guests) = both().await;
+    (runtime, guests.map(|guest| guest.with_policy(guest.policy().clone().reuse(u32::MAX)).unwrap()))
+}
+
+/// How often the instance that gets the next request has been asked this.
+async fn served(guest: &HttpGuest) -> u32 {
+    guest.wait_idle().await;
+    let count = get(guest, "/served").await.1.unwrap().parse().unwrap();
+    guest.wait_idle().await;
+    count
+}
+
+#[tokio::test]
+async fn http_guest_with_reuse_serves_a_thousand_requests_in_one_instance() {
+    let (_runtime, guests) = both_reused().await;
+    for guest in &guests {
+        for count in 1..=1_000 {
+            assert_eq!(served(guest).await, count);
+        }
+        assert_eq!(get(guest, "/big/3000000").await.1.unwrap().len(), 3_000_000);
+        guest.wait_idle().await;
+        assert_eq!(get(guest, "/count/home").await.0, 200);
+        guest.wait_idle().await;
+        let unread = guest.handle(Request::post("http://example.com/hello").body("unread".to_owned()).unwrap()).await;
+        unread.collect().await.unwrap();
+        assert_eq!(served(guest).await, 1_001);
+    }
+    let echo = guests[0].handle(Request::post("http://example.com/echo").body("read".to_owned()).unwrap()).await;
+    assert_eq!(echo.collect().await.unwrap().to_bytes(), "read");
+    assert_eq!(served(&guests[0]).await, 1_002);
+    assert_eq!(get(&guests[1], "/keep-released/job").await, ok("kept"));
+    assert_eq!(served(&guests[1]).await, 1_002, "a guard that was released holds nothing");
+}
+
+#[tokio::test]
+async fn http_guest_with_reuse_ends_an_instance_that_fails_or_keeps_a_part_of_its_request() {
+    let (runtime, [new, old]) = both_reused().await;
+    let of_both = ["/trap", "/trap-later", "/keep-request", "/keep-response"];
+    for (guest, own) in [(&new, &["/refuse", "/exit-later/10", "/hold/kept"][..]), (&old, &["/nothing"])] {
+        assert_eq!(served(guest).await, 1);
+        for path in of_both.iter().chain(own) {
+            let request = Request::post(format!("http://example.com{path}")).body("a body".to_owned()).unwrap();
+            let ended = async { drop(guest.handle(request).await.collect().await) };
+            tokio::time::timeout(Duration::from_secs(30), ended).await.expect(path);
+            assert_eq!(served(guest).await, 1, "{path}");
+        }
+    }
+    runtime.wait_idle().await;
+    assert!(!is_locked(&runtime, "kept").await);
+    drop(send(&new, "/big/100000000").await);
+    assert_eq!(served(&new).await, 1, "the client has left");
+}
+
+#[tokio::test]
+async fn http_guest_with_reuse_keeps_an_instance_until_its_work_after_the_response_ends() {
+    let (runtime, [guest, _]) = both_reused().await;
+    let guard = runtime.locks().lock("busy").acquire().await.unwrap();
+    assert_eq!(served(&guest).await, 1);
+    let impatient = guest.with_limits(HttpLimits::default().response(Duration::from_secs(2)));
+    for path in ["/wait-later/busy", "/wait/busy"] {
+        get(&impatient, path).await;
+        impatient.wait_idle().await;
+        assert_eq!(served(&guest).await, 1, "{path} has timed out");
+    }
+    assert_eq!(get(&guest, "/wait-later/busy").await, ok("later"));
+    assert_eq!(get(&guest, "/served").await, ok("1"), "the first instance is still busy");
+    guard.release().await.unwrap();
+    assert_eq!(served(&guest).await, 2);
+}
+
 /// A server that answers each request with its head. Returns its port and the number of connections that it has accepted.
 async fn mirror() -> (u16, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -16,18 +16,45 @@ use wasmtime_wasi_http::{Error, WasiBody};
 use crate::account::Account;
 use crate::runtime::GuestError;
 
+/// What the bodies of one request and its handler tell each other.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Whether the request has a body that is neither read to its end nor dropped.
+    is_unread: AtomicBool,
+    /// Whether that body has exceeded its limit.
+    pub(super) is_too_large: AtomicBool,
+    /// Whether the handler has failed.
+    pub(super) is_broken: AtomicBool,
+}
+
+impl Progress {
+    /// Whether the handler is done with the body of the request.
+    pub(super) fn is_request_over(&self) -> bool {
+        !self.is_unread.load(Relaxed) && !self.is_too_large.load(Relaxed)
+    }
+}
+
 /// The body of a request, which ends with an error when it exceeds its limit.
 pub(super) struct LimitedBody<B> {
     body: Pin<Box<B>>,
     left: u64,
     max: u64,
-    exceeded: Arc<AtomicBool>,
+    progress: Arc<Progress>,
 }
 
-impl<B> LimitedBody<B> {
-    /// `exceeded` is set if the limit is.
-    pub(super) fn new(body: B, max: u64, exceeded: Arc<AtomicBool>) -> Self {
-        Self { body: Box::pin(body), left: max, max, exceeded }
+impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static> LimitedBody<B> {
+    pub(super) fn wrap(body: B, max: u64, progress: &Arc<Progress>) -> WasiBody {
+        if body.is_end_stream() {
+            return WasiBody::default();
+        }
+        progress.is_unread.store(true, Relaxed);
+        WasiBody::new(Self { body: Box::pin(body), left: max, max, progress: Arc::clone(progress) })
+    }
+}
+
+impl<B> Drop for LimitedBody<B> {
+    fn drop(&mut self) {
+        self.progress.is_unread.store(false, Relaxed);
     }
 }
 
@@ -36,11 +63,14 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>>> Body f
     type Error = Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
-        let Some(frame) = ready!(self.body.as_mut().poll_frame(cx)) else { return Poll::Ready(None) };
+        let Some(frame) = ready!(self.body.as_mut().poll_frame(cx)) else {
+            self.progress.is_unread.store(false, Relaxed);
+            return Poll::Ready(None);
+        };
         let frame = frame.map_err(|why| Error::InternalError(Some(why.into().to_string())))?;
         let size = frame.data_ref().map_or(0, |data| data.len() as u64);
         if size > self.left {
-            self.exceeded.store(true, Relaxed);
+            self.progress.is_too_large.store(true, Relaxed);
             return Poll::Ready(Some(Err(Error::HttpRequestBodySize(Some(self.max)))));
         }
         self.left -= size;
@@ -61,8 +91,7 @@ pub(super) struct Handler {
     task: Option<JoinHandle<Result<(), GuestError>>>,
     /// How long it can go on after its response.
     rest: Duration,
-    /// Whether it has failed.
-    broken: Arc<AtomicBool>,
+    pub(super) progress: Arc<Progress>,
     account: Arc<Account>,
 }
 
@@ -70,10 +99,10 @@ impl Handler {
     pub(super) fn new(
         task: JoinHandle<Result<(), GuestError>>,
         rest: Duration,
-        broken: Arc<AtomicBool>,
+        progress: Arc<Progress>,
         account: Arc<Account>,
     ) -> Self {
-        Self { task: Some(task), rest, broken, account }
+        Self { task: Some(task), rest, progress, account }
     }
 
     /// Waits for its end. `None` if it was ended from outside.
@@ -141,7 +170,7 @@ impl Body for ResponseBody {
             Source::Host(text) => Pin::new(text).poll_frame(cx).map_err(|never| match never {}),
             Source::Guest { body, handler, left, .. } => {
                 let frame = match ready!(Pin::new(body).poll_frame(cx)) {
-                    None if handler.broken.load(Relaxed) => Some(Err(Error::HttpResponseIncomplete)),
+                    None if handler.progress.is_broken.load(Relaxed) => Some(Err(Error::HttpResponseIncomplete)),
                     frame => frame,
                 };
                 match &frame {
@@ -162,7 +191,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Source::Host(text) => text.is_end_stream(),
-            Source::Guest { body, handler, .. } => body.is_end_stream() && !handler.broken.load(Relaxed),
+            Source::Guest { body, handler, .. } => body.is_end_stream() && !handler.progress.is_broken.load(Relaxed),
         }
     }
 

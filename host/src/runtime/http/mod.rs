@@ -14,13 +14,13 @@
 //! ```
 //!
 //! Each request has an instance of its own, which ends with it. So the locks that it still holds are released, and no request can leave
-//! anything behind for another client. A client that goes away ends its instance.
+//! anything behind for another client. A client that goes away ends its instance. With [`GuestPolicy::reuse`], an instance serves
+//! several requests, one after the other.
 
 use std::convert::Infallible;
 use std::error::Error as StdError;
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -29,32 +29,33 @@ use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body::Body;
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tracing::Instrument as _;
 use wasmtime::component::{Component, Linker};
-use wasmtime::{AsContextMut as _, Store};
-use wasmtime_wasi::I32Exit;
-use wasmtime_wasi_http::handler::{Prepared as Handling, ProxyPre};
-use wasmtime_wasi_http::{WasiBody, WasiHttpView as _, p2, p3};
+use wasmtime_wasi_http::handler::ProxyPre;
+use wasmtime_wasi_http::{p2, p3};
 
 use super::code::{Build, Code, Wasm};
 use super::error::GuestError;
 use super::loaded::Loaded;
 use super::policy::GuestPolicy;
+use super::reuse::Reuse;
 use super::run::GuestRun;
-use super::state::{GuestState, Host};
+use super::state::Host;
 use super::tenant::held::Held;
 use super::{Runtime, Tenant, accepted, check};
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
 
 mod body;
+mod instance;
 mod outgoing;
 
 pub use body::ResponseBody;
-use body::{Handler, LimitedBody};
+use body::{Handler, LimitedBody, Progress};
+use instance::{Exchange, Instance};
 pub(super) use outgoing::{HttpClient, Outgoing};
 
 /// How long a handler that responded with an error gets to end.
@@ -122,12 +123,17 @@ impl HttpLimits {
 
 /// A component that handles HTTP requests. Clones share the code and the limits.
 #[derive(Clone)]
-pub struct HttpGuest {
+pub struct HttpGuest(Arc<Shared>);
+
+/// Behind one pointer, because each request needs a clone.
+#[derive(Clone)]
+struct Shared {
     loaded: Loaded,
     build: Arc<Held<Arc<Build<ProxyPre<Host>>>>>,
     settings: GuestRun,
     limits: HttpLimits,
     turns: Arc<Semaphore>,
+    reuse: Reuse<Box<Instance>>,
 }
 
 impl Runtime {
@@ -159,7 +165,7 @@ impl HttpGuest {
         let build = Held::new(loaded.account(), compile(loaded.code(), wasm)?);
         let (settings, limits) = (GuestRun::default(), HttpLimits::default());
         let turns = Arc::new(Semaphore::new(limits.concurrency));
-        Ok(Self { loaded, build, settings, limits, turns })
+        Ok(Self(Arc::new(Shared { reuse: Reuse::new(&loaded), loaded, build, settings, limits, turns })))
     }
 
     /// The same handler with a policy of its own, in place of the runtime's. Both share the code, also after `replace`.
@@ -168,31 +174,32 @@ impl HttpGuest {
     /// # Errors
     /// [`Error::Invalid`] or [`Error::Limit`] for a prefix that cannot be used.
     pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self { loaded: self.loaded.with_policy(policy)?, ..self.clone() })
+        let loaded = self.0.loaded.with_policy(policy)?;
+        Ok(Self(Arc::new(Shared { reuse: self.0.reuse.renewed(&loaded), loaded, ..Shared::clone(&self.0) })))
     }
 
     /// The same handler with limits of its own.
     #[must_use]
     pub fn with_limits(&self, limits: HttpLimits) -> Self {
         let turns = Arc::new(Semaphore::new(limits.concurrency.min(Semaphore::MAX_PERMITS)));
-        Self { limits, turns, ..self.clone() }
+        Self(Arc::new(Shared { limits, turns, ..Shared::clone(&self.0) }))
     }
 
     /// The same handler with these arguments, this environment and this output. By default it has none of them.
     #[must_use]
     pub fn with_settings(&self, settings: GuestRun) -> Self {
-        Self { settings, ..self.clone() }
+        Self(Arc::new(Shared { settings, reuse: self.0.reuse.renewed(&self.0.loaded), ..Shared::clone(&self.0) }))
     }
 
     /// The guest's policy.
     pub fn policy(&self) -> &GuestPolicy {
-        self.loaded.policy()
+        self.0.loaded.policy()
     }
 
     /// The name in errors: the path of its file, or the name that was given with its bytes.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.loaded.name
+        &self.0.loaded.name
     }
 
     /// Puts another build in the place of this handler, for all its clones. Requests that have begun end with the old one.
@@ -200,7 +207,7 @@ impl HttpGuest {
     /// # Errors
     /// As [`Runtime::load_http`]. The handler is then unchanged.
     pub fn replace(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        Ok(self.build.put(compile(self.loaded.code(), &wasm.into())?)?)
+        self.put_build(compile(self.0.loaded.code(), &wasm.into())?)
     }
 
     /// [`HttpGuest::replace`] without blocking the thread. If the future is dropped, the former build stays.
@@ -209,7 +216,13 @@ impl HttpGuest {
     /// As [`HttpGuest::replace`].
     pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
-        Ok(self.build.put(self.loaded.tenant.loading(move || compile(this.loaded.code(), &wasm)).await?)?)
+        self.put_build(self.0.loaded.tenant.loading(move || compile(this.0.loaded.code(), &wasm)).await?)
+    }
+
+    fn put_build(&self, build: Arc<Build<ProxyPre<Host>>>) -> Result<(), Error> {
+        self.0.build.put(build)?;
+        self.0.reuse.replaced();
+        Ok(())
     }
 
     /// Handles a request. Its URI or its `Host` says for which host it is.
@@ -225,7 +238,7 @@ impl HttpGuest {
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
-        let (tenant, guest) = (self.loaded.account().label(), self.name());
+        let (tenant, guest) = (self.0.loaded.account().label(), self.name());
         let span =
             tracing::debug_span!("http", tenant, guest, method = request.method().as_str(), status = tracing::field::Empty);
         let response = self.answer(request).instrument(span.clone()).await.unwrap_or_else(|refusal| {
@@ -238,9 +251,9 @@ impl HttpGuest {
 
     /// Waits until no request is handled any more.
     pub async fn wait_idle(&self) {
-        let all = u32::try_from(self.limits.concurrency).unwrap_or(u32::MAX);
+        let all = u32::try_from(self.0.limits.concurrency).unwrap_or(u32::MAX);
         // The semaphore is never closed.
-        let _ = self.turns.acquire_many(all).await;
+        let _ = self.0.turns.acquire_many(all).await;
     }
 
     async fn answer<B>(&self, request: Request<B>) -> Result<Response<ResponseBody>, Refusal>
@@ -248,22 +261,18 @@ impl HttpGuest {
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
         let request = with_host(request)?;
-        let max = self.limits.request_body;
+        let max = self.0.limits.request_body;
         if request.body().size_hint().lower() > max {
             return Err(too_large(max));
         }
-        let (body_excess, is_head) = (Arc::<AtomicBool>::default(), request.method() == http::Method::HEAD);
-        let request = request.map(|body| LimitedBody::new(body, max, Arc::clone(&body_excess)).boxed_unsync());
-        let turn = timeout(self.limits.wait, Arc::clone(&self.turns).acquire_owned()).await;
-        let Ok(Ok(turn)) = turn else {
-            let why = format!("{} requests are being handled, which is the limit", self.limits.concurrency);
-            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
-        };
+        let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
+        let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
+        let turn = self.turn().await?;
         let (head, response) = oneshot::channel();
-        let mut handler = self.spawn(request, head, turn).await.map_err(|why| failed(&why))?;
-        let response = match timeout(self.limits.response, response).await {
+        let mut handler = self.spawn(Exchange { request, head, progress }, turn).await.map_err(|why| failed(&why))?;
+        let response = match timeout(self.0.limits.response, response).await {
             // Whatever the handler made of a part of the body.
-            Ok(_) if body_excess.load(Relaxed) => return Err(too_large(max)),
+            Ok(_) if handler.progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
             Ok(Ok(Ok(response))) => response,
             // Wasmtime also sends an error for a handler of WASI 0.2 that is ending. Its own error says more.
             Ok(Ok(Err(why))) => {
@@ -278,90 +287,49 @@ impl HttpGuest {
                 });
             }
             Err(_) => {
-                let why = format!("the handler did not respond within {:?}", self.limits.response);
+                let why = format!("the handler did not respond within {:?}", self.0.limits.response);
                 return Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, why));
             }
         };
         Ok(response.map(|body| ResponseBody::of_guest(body, handler, is_head)))
     }
 
+    async fn turn(&self) -> Result<OwnedSemaphorePermit, Refusal> {
+        let Shared { turns, limits, .. } = &*self.0;
+        if let Ok(turn) = Arc::clone(turns).try_acquire_owned() {
+            return Ok(turn);
+        }
+        // Boxed, so that requests that need not wait stay small.
+        let turn = Box::pin(timeout(limits.wait, Arc::clone(turns).acquire_owned())).await;
+        turn.ok().and_then(Result::ok).ok_or_else(|| {
+            let why = format!("{} requests are being handled, which is the limit", limits.concurrency);
+            Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)
+        })
+    }
+
     /// Starts the handler on a task of its own, which goes on while the client reads.
-    async fn spawn(&self, request: Request<WasiBody>, head: Head, turn: OwnedSemaphorePermit) -> Result<Handler, GuestError> {
-        let (tenant_turn, deadline) = (self.loaded.admit().await?, self.loaded.deadline(&self.settings));
-        let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
-        let prepared = self.loaded.prepare(self.settings.clone(), build.footprint()).await?;
-        let loaded = self.loaded.clone();
-        let broken = Arc::<AtomicBool>::default();
-        let breaks = Arc::clone(&broken);
-        let running = async move {
-            // The block has to own the slot too, and not only the store.
-            let mut prepared = prepared;
-            let store = &mut prepared.store;
-            // Dropped before the store, however this ends.
-            let breaking = SetOnDrop(Some(breaks));
-            let _ticking = loaded.code().ticker.keep_ticking();
-            let end = match handle(store, &build.exports, request, head).await {
-                // A program that ends like this has said everything.
-                Err(why) if matches!(why.downcast_ref(), Some(I32Exit(0))) => Ok(()),
-                end => end,
-            };
-            if end.is_ok() {
-                breaking.disarm();
-            }
-            if end.is_err()
-                && let Some(why) = GuestState::of(store.data()).last_error()
-            {
-                // The trap may be no more than the consequence.
-                tracing::warn!(
-                    guest = &*loaded.name,
-                    "a handler failed. The last error that it got from a lock or cache is: {why}"
-                );
-            }
-            end.map_err(|why| loaded.error(store.data(), &why, true))
+    async fn spawn(&self, exchange: Exchange, turn: OwnedSemaphorePermit) -> Result<Handler, GuestError> {
+        let Shared { loaded, settings, limits, reuse, .. } = &*self.0;
+        let (tenant_turn, deadline) = (loaded.admit().await?, loaded.deadline(settings));
+        let (instance, ticket) = match reuse.begin_call(loaded) {
+            (Some(instance), ticket) => (instance, ticket),
+            (None, ticket) => (Box::pin(self.new_instance()).await?, ticket),
         };
-        let loaded = self.loaded.clone();
+        let (shared, progress) = (Arc::clone(&self.0), Arc::clone(&exchange.progress));
+        let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
+        let shared = Arc::clone(&self.0);
         let task = async move {
             let _turn = turn;
-            loaded.run(tenant_turn, deadline, Box::pin(running)).await
+            shared.loaded.run(tenant_turn, deadline, serving).await
         };
-        Ok(Handler::new(tokio::spawn(task.in_current_span()), self.limits.response, broken, Arc::clone(self.loaded.account())))
+        Ok(Handler::new(tokio::spawn(task.in_current_span()), limits.response, progress, Arc::clone(loaded.account())))
     }
-}
 
-/// Tells the body that the handler has ended too early. Without that, the end of its store would look like the end of the response.
-struct SetOnDrop(Option<Arc<AtomicBool>>);
-
-impl SetOnDrop {
-    fn disarm(mut self) {
-        self.0 = None;
+    async fn new_instance(&self) -> Result<Box<Instance>, GuestError> {
+        let Shared { loaded, build, settings, .. } = &*self.0;
+        let build = build.get().map_err(|why| loaded.closed(why))?;
+        Ok(Instance::new(loaded.prepare(settings.clone(), build.footprint()).await?, build))
     }
-}
-
-impl Drop for SetOnDrop {
-    fn drop(&mut self) {
-        if let Some(flag) = &self.0 {
-            flag.store(true, Relaxed);
-        }
-    }
-}
-
-type Head = oneshot::Sender<wasmtime::Result<Response<WasiBody>>>;
-
-/// Runs a handler until it has nothing more to do. The response begins before.
-async fn handle(
-    store: &mut Store<Host>,
-    component: &ProxyPre<Host>,
-    request: Request<WasiBody>,
-    head: Head,
-) -> wasmtime::Result<()> {
-    let proxy = component.instantiate_async(&mut *store).await?;
-    let handling = async |store: &wasmtime::component::Accessor<Host>| {
-        let handling = store.with(|mut store| Handling::new(store.as_context_mut(), &proxy, request, Host::http, head))?;
-        handling.run(store, std::future::pending()).await?;
-        poll_fn(|cx| store.poll_no_interesting_tasks(cx)).await;
-        Ok(())
-    };
-    store.run_concurrent(handling).await.flatten()
 }
 
 fn compile(code: &Code, wasm: &Wasm) -> Result<Arc<Build<ProxyPre<Host>>>, Error> {
@@ -472,6 +440,6 @@ where
 
 impl std::fmt::Debug for HttpGuest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("HttpGuest").field("name", &self.name()).field("limits", &self.limits).finish_non_exhaustive()
+        f.debug_struct("HttpGuest").field("name", &self.name()).field("limits", &self.0.limits).finish_non_exhaustive()
     }
 }

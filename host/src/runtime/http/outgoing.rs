@@ -105,6 +105,11 @@ impl Outgoing {
         }
     }
 
+    /// Whether a request or its reply is still under way.
+    pub(crate) fn has_open_request(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| Arc::strong_count(open) > 1)
+    }
+
     /// A further request does not wait, because the guest may read no reply before it has them all.
     fn open_request(&mut self) -> Result<Arc<OpenRequest>, String> {
         let (open, max) = (self.open.get_or_insert_default(), self.max_open);

@@ -1,5 +1,6 @@
 //! A tenant's own stages, which are added, replaced and removed while it runs.
 
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{LoadedStage, StageOptions, position, register};
@@ -85,6 +86,7 @@ pub(in crate::runtime) struct TenantStages {
     /// With the platform's stages only.
     platform: Caches,
     own: Arc<Mutex<Own>>,
+    changes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -98,11 +100,16 @@ impl TenantStages {
     pub(in crate::runtime) fn new(platform: Caches, account: &Arc<Account>) -> Self {
         let own = Arc::<Mutex<Own>>::default();
         account.hold(&own);
-        Self { account: Arc::clone(account), platform, own }
+        Self { account: Arc::clone(account), platform, own, changes: AtomicU64::new(0) }
     }
 
     pub(in crate::runtime) fn caches(&self) -> Caches {
         lock(&self.own).caches.as_ref().unwrap_or(&self.platform).clone()
+    }
+
+    /// A number that grows when [`TenantStages::caches`] changes.
+    pub(in crate::runtime) fn changes(&self) -> u64 {
+        self.changes.load(SeqCst)
     }
 
     fn with_own(&self, work: impl FnOnce(&mut Own) -> Result<(), Error>) -> Result<(), Error> {
@@ -129,6 +136,8 @@ impl TenantStages {
 
     fn own_of(&self, stages: Vec<LoadedStage>) -> Result<Own, Error> {
         let (all, defaults) = register(self.platform.stages().clone(), &stages)?;
+        // Under the lock, so that whoever sees the new number gets the new caches.
+        self.changes.fetch_add(1, SeqCst);
         Ok(Own { caches: (!stages.is_empty()).then(|| self.platform.with_own_stages(all, &defaults)), stages })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::hint::black_box;
+use std::io::Write as _;
 use std::mem::forget;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
@@ -27,6 +28,17 @@ fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
         ["env"] => return Ok(format!("{:?}", wasip2::cli::environment::get_environment())),
         ["open", name] => forget(lock(name)?),
         ["hold", name] => forget(lock(name)?.acquire()?),
+        ["claim", key] => forget(Cache::open("pages")?.lookup::<String>(key, Duration::ZERO)?),
+        ["keep-caches", count] => {
+            for _ in 0..count.parse::<u32>()? {
+                forget(Cache::open("pages")?);
+            }
+        }
+        ["say", text] => {
+            print!("{text}");
+            std::io::stdout().flush()?;
+        }
+        ["pass", name] => drop(lock(name)?.acquire()?),
         ["set", cache, key, value] => Cache::open(cache)?.set(key, value)?,
         ["get", cache, key] => return Ok(Cache::open(cache)?.get(key)?.unwrap_or_else(|| "missing".to_owned())),
         ["clear", cache] => return Ok(Cache::open(cache)?.clear()?.to_string()),

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test guest fails by trapping")]
 
 use std::io::Write;
+use std::mem::forget;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use bindings::bellwether::sync::cache::Cache;
 use bindings::bellwether::sync::lock::{Kind, Lock, Options, Wait};
@@ -16,6 +18,8 @@ mod bindings {
 }
 
 struct Handler;
+
+static SERVED: AtomicU32 = AtomicU32::new(0);
 
 wasip2::http::proxy::export!(Handler);
 
@@ -34,6 +38,25 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 visits.set(key, &[count], None, None).unwrap();
                 lock.release().unwrap();
                 respond(out, count.to_string().as_bytes());
+            }
+            ["served"] => respond(out, (SERVED.fetch_add(1, Relaxed) + 1).to_string().as_bytes()),
+            // As a language with a garbage collector does.
+            ["keep-released", name] => {
+                let options = Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 1_000 };
+                let lock = Lock::open(name, options).unwrap();
+                let guard = lock.acquire(Wait::Forever).unwrap().unwrap();
+                guard.release().unwrap();
+                forget((lock, guard, Cache::open("visits", None).unwrap()));
+                respond(out, b"kept");
+            }
+            ["keep-request"] => {
+                forget(request);
+                respond(out, b"kept");
+            }
+            ["keep-response"] => {
+                let response = OutgoingResponse::new(Fields::new());
+                forget(response.body().unwrap());
+                ResponseOutparam::set(out, Ok(response));
             }
             ["nothing"] => {}
             ["trap"] => panic!("on purpose"),

@@ -2,12 +2,17 @@
 #![cfg(target_family = "wasm")]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test guest fails by trapping")]
 
+use std::mem::forget;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
 use bellwether_guest::{Cache, Lock, LockOptions};
 use wasip3::http::client;
 use wasip3::http::types::{ErrorCode, Fields, Request, RequestOptions, Response, Scheme};
 use wasip3::{wit_bindgen, wit_future, wit_stream};
 
 struct Handler;
+
+static SERVED: AtomicU32 = AtomicU32::new(0);
 
 wasip3::http::service::export!(Handler);
 
@@ -39,7 +44,7 @@ impl wasip3::exports::http::handler::Guest for Handler {
                 Ok(respond_with(headers, 200, format!("computed {count}").into()))
             }
             ["hold", name] => {
-                std::mem::forget(Lock::open(name, LockOptions::default()).unwrap().acquire().await.unwrap());
+                forget(Lock::open(name, LockOptions::default()).unwrap().acquire().await.unwrap());
                 Ok(respond(200, b"held".to_vec()))
             }
             ["wait", name] => {
@@ -75,6 +80,23 @@ impl wasip3::exports::http::handler::Guest for Handler {
                     std::process::exit(0);
                 });
                 Ok(Response::new(Fields::new(), Some(contents), trailers).0)
+            }
+            ["served"] => Ok(respond(200, (SERVED.fetch_add(1, Relaxed) + 1).to_string().into())),
+            ["keep-request"] => {
+                forget(request);
+                Ok(respond(200, b"kept".to_vec()))
+            }
+            ["keep-response"] => {
+                let (body, contents) = wit_stream::new();
+                let (_no_trailers, trailers) = wit_future::new(|| Ok(None));
+                forget(body);
+                Ok(Response::new(Fields::new(), Some(contents), trailers).0)
+            }
+            // Waits for a lock after the response.
+            ["wait-later", name] => {
+                let lock = Lock::open(name, LockOptions::default()).unwrap();
+                wit_bindgen::spawn_local(async move { drop(lock.acquire().await) });
+                Ok(respond(200, b"later".to_vec()))
             }
             ["build"] => Ok(respond(200, b"build 1".to_vec())),
             ["loop"] => loop {

@@ -9,5 +9,6 @@ mod output;
 mod promises;
 mod quotas;
 mod reports;
+mod reuse;
 mod settings;
 mod stages;

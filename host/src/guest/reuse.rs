@@ -1,0 +1,68 @@
+//! Takes a guest's locks and caches from the end of one call to the beginning of the next, if its instance is used again.
+//!
+//! Nothing is taken away from a guest. One that still has a lock or a claim is not used again, and its end releases them.
+
+use std::any::Any;
+
+use super::call::Entry;
+use super::keyvalue::{Bucket, Cas};
+use super::view::{BellwetherCtx, BellwetherCtxView};
+use crate::cache::Cache;
+use crate::error::LossReason;
+use crate::lock::{Guard, Lock, LossReport, MultiGuard, MultiLock, RwLock, Semaphore};
+
+impl BellwetherCtxView<'_> {
+    /// Ends a call that has returned, and resets what is counted for each run. An error says why no further call may follow.
+    pub(crate) fn end_call(&mut self) -> Result<(), &'static str> {
+        let (calls, handles) = self.ctx.quota.in_use();
+        if calls > 0 {
+            return Err("a call of a lock or a cache is still running");
+        }
+        if handles > 0 {
+            // Counted from the harmless side, so that a new type of resource is never overlooked.
+            if self.table.iter_mut().filter_map(|resource| keep(resource)).sum::<u64>() < handles {
+                return Err("it still has a lock or a vacancy");
+            }
+            if handles > self.ctx.quota.max_resources() / 2 {
+                return Err("it has kept handles for half of its `resources`");
+            }
+            if self.ctx.lock_use.has_name_without_lease() {
+                return Err("it may have kept a lock that it opened without a lease");
+            }
+        }
+        self.ctx.lock_use.reset();
+        self.ctx.caches.reset_write_quota();
+        self.ctx.last_error = None;
+        Ok(())
+    }
+}
+
+impl BellwetherCtx {
+    /// Lets the next call use the tokio runtime of its own caller. That of the last one may have ended.
+    pub(crate) fn move_here(&mut self) {
+        self.executor.move_here();
+    }
+}
+
+/// Readies a resource for the next call, and returns its share of the quota. `None` if it must not outlive this call, or is WASI's.
+fn keep(resource: &dyn Any) -> Option<u64> {
+    fn share<N: 'static>(resource: &dyn Any, is_harmless: impl FnOnce(&N) -> bool) -> Option<u64> {
+        resource.downcast_ref::<Entry<N>>().filter(|entry| is_harmless(entry.native())).map(Entry::share)
+    }
+    // Languages with a garbage collector drop a guard long after its release.
+    let is_given_up = |loss: Option<LossReport>| {
+        loss.is_some_and(|loss| matches!(loss.reason(), LossReason::Released | LossReason::HandedOver))
+    };
+    if let Some(cache) = resource.downcast_ref::<Entry<Cache>>() {
+        cache.native().forget_claims();
+        return Some(cache.share());
+    }
+    share(resource, |_: &Lock| true)
+        .or_else(|| share(resource, |guard: &Guard| is_given_up(guard.loss())))
+        .or_else(|| share(resource, |_: &RwLock| true))
+        .or_else(|| share(resource, |_: &Semaphore| true))
+        .or_else(|| share(resource, |_: &MultiLock| true))
+        .or_else(|| share(resource, |guard: &MultiGuard| is_given_up(guard.loss())))
+        .or_else(|| share(resource, |_: &Bucket| true))
+        .or_else(|| share(resource, |_: &Cas| true))
+}

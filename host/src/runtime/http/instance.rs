@@ -1,0 +1,137 @@
+//! An instance of a handler, and how it handles one request.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures_channel::oneshot;
+use http::{Request, Response};
+use wasmtime::AsContextMut as _;
+use wasmtime::component::Accessor;
+use wasmtime_wasi::I32Exit;
+use wasmtime_wasi_http::handler::{Prepared as Handling, Proxy, ProxyPre};
+use wasmtime_wasi_http::{WasiBody, WasiHttpView as _};
+
+use super::body::Progress;
+use crate::runtime::code::Build;
+use crate::runtime::error::GuestError;
+use crate::runtime::loaded::{Loaded, Prepared};
+use crate::runtime::reuse::{Ticket, log_end};
+use crate::runtime::state::{GuestState, Host};
+
+/// Gets the beginning of a response.
+pub(super) type Head = oneshot::Sender<wasmtime::Result<Response<WasiBody>>>;
+
+/// An instance, which starts with its first request.
+pub(super) struct Instance {
+    prepared: Prepared,
+    build: Arc<Build<ProxyPre<Host>>>,
+    exports: Option<Proxy>,
+}
+
+/// A request, and where its response goes.
+pub(super) struct Exchange {
+    pub(super) request: Request<WasiBody>,
+    pub(super) head: Head,
+    pub(super) progress: Arc<Progress>,
+}
+
+impl Instance {
+    /// Boxed, because it moves with every request.
+    pub(super) fn new(prepared: Prepared, build: Arc<Build<ProxyPre<Host>>>) -> Box<Self> {
+        Box::new(Self { prepared, build, exports: None })
+    }
+
+    /// Handles a request. Then the instance ends, unless it has a ticket and all went well.
+    pub(super) async fn serve(
+        mut self: Box<Self>,
+        Exchange { request, head, progress }: Exchange,
+        ticket: Option<Ticket<Box<Self>>>,
+        loaded: &Loaded,
+    ) -> Result<(), GuestError> {
+        // Dropped before the store, however this ends.
+        let breaking = BreakOnDrop(Some(&progress));
+        let _ticking = loaded.code().ticker.keep_ticking();
+        let has_responded = match self.handle(request, head).await {
+            Ok(has_responded) => has_responded,
+            // A program that ends like this has said everything.
+            Err(why) if matches!(why.downcast_ref(), Some(I32Exit(0))) => false,
+            Err(why) => return Err(self.error(&why, loaded)),
+        };
+        breaking.disarm();
+        match ticket.filter(|_| has_responded) {
+            // The client's connection could not go on before the body is dropped.
+            Some(_) if !progress.is_request_over() => log_end("it has kept the body of its request, or that was too large"),
+            Some(ticket) => ticket.end_call(self),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Runs the handler until it has nothing more to do. The response begins before. False if the handler gave an error in its place.
+    async fn handle(&mut self, request: Request<WasiBody>, head: Head) -> wasmtime::Result<bool> {
+        let exports = match &mut self.exports {
+            Some(exports) => &*exports,
+            unstarted @ None => {
+                let exports = self.build.exports.instantiate_async(&mut self.prepared.store).await?;
+                self.prepared.started();
+                &*unstarted.insert(exports)
+            }
+        };
+        let (sender, mut response) = oneshot::channel();
+        let handling = async |store: &Accessor<Host>| {
+            let handling = store.with(|mut store| Handling::new(store.as_context_mut(), exports, request, Host::http, sender))?;
+            handling.run(store, std::future::pending()).await?;
+            poll_fn(|cx| store.poll_no_interesting_tasks(cx)).await;
+            wasmtime::error::Ok(())
+        };
+        let mut running = pin!(self.prepared.store.run_concurrent(handling));
+        let (mut head, mut has_responded) = (Some(head), false);
+        let end = poll_fn(|cx| {
+            let end = running.as_mut().poll(cx);
+            // Only that poll can have sent it. By now a short body is there too, so that the server writes both at once.
+            if let Ok(Some(response)) = response.try_recv()
+                && let Some(head) = head.take()
+            {
+                has_responded = response.is_ok();
+                // The client may have gone.
+                let _ = head.send(response);
+            }
+            end
+        });
+        end.await.flatten().map(|()| has_responded)
+    }
+
+    fn error(&self, why: &wasmtime::Error, loaded: &Loaded) -> GuestError {
+        let host = self.prepared.store.data();
+        if let Some(why) = GuestState::of(host).last_error() {
+            // The trap may be no more than the consequence.
+            tracing::warn!(guest = &*loaded.name, "a handler failed. The last error that it got from a lock or cache is: {why}");
+        }
+        loaded.error(host, why, true)
+    }
+}
+
+impl AsMut<Prepared> for Box<Instance> {
+    fn as_mut(&mut self) -> &mut Prepared {
+        &mut self.prepared
+    }
+}
+
+/// Tells the body that the handler has ended too early. Without that, the end of its store would look like the end of the response.
+struct BreakOnDrop<'a>(Option<&'a Progress>);
+
+impl BreakOnDrop<'_> {
+    fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for BreakOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(progress) = self.0 {
+            progress.is_broken.store(true, Relaxed);
+        }
+    }
+}
