@@ -104,7 +104,7 @@ fn write(path: &Path, contents: &[u8]) -> Result<(), Failure> {
 }
 
 /// The values of the placeholders in a component's files.
-struct Template([(&'static str, String); 9]);
+struct Template([(&'static str, String); 10]);
 
 impl Template {
     fn new(kind: Kind, language: Language, name: &str, sdk: Option<&Path>) -> Self {
@@ -114,16 +114,23 @@ impl Template {
         };
         let usage = match kind {
             Kind::Guest => format!("bellwether run {component} --store redis://localhost"),
-            Kind::Http => format!("bellwether serve {component} --store redis://localhost"),
+            Kind::Http => format!("bellwether serve {component} --store redis://localhost --reuse 1000"),
             Kind::Plugin => format!("bellwether inspect {component}      # your platform calls it"),
             Kind::Serializer => format!("bellwether run app.wasm --serializer {component}"),
             Kind::Compressor => format!("bellwether run app.wasm --compressor {component}"),
             Kind::Identity => format!("bellwether run app.wasm --identity {component}"),
         };
+        let notes = match kind {
+            Kind::Http => include_str!("../../templates/notes/http.md"),
+            Kind::Plugin => include_str!("../../templates/notes/plugin.md"),
+            _ => "",
+        };
         Self([
             ("{{name}}", name.to_owned()),
             ("{{component}}", component),
             ("{{use}}", usage),
+            // With its line, so that a README without notes does not end with an empty one.
+            ("{{notes}}\n", notes.to_owned()),
             ("{{logic}}", kind.logic().to_owned()),
             ("{{world}}", kind.world().to_owned()),
             ("{{world_snake}}", kind.world().replace('-', "_")),

@@ -120,7 +120,7 @@ impl Loaded {
             Some(guest) => (guest.tenant(runtime)?.load_http(wasm).await?, format!("[{}] ", guest.name())),
             None => (run::load_without_tenant(runtime, wasm, Runtime::load_http).await?, String::new()),
         };
-        let policy = guest.policy().clone();
+        let policy = guest.policy().clone().reuse(options.reuse.unwrap_or(guest.policy().reuse));
         let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         let output = GuestRun { env: options.rights.env()?, ..GuestRun::default() }.stdout(stderr()).stderr(stderr());
         let guest = guest.with_policy(options.rights.extend(policy))?.with_limits(limits.clone()).with_settings(output);

@@ -25,7 +25,7 @@ mod server;
 /// Serves HTTP with guests: WebAssembly components that handle requests and use locks and caches.
 ///
 /// A component exports `wasi:http/handler` of WASI 0.3 or `wasi:http/incoming-handler` of WASI 0.2. Each request has an instance of its own,
-/// whose locks are released when it ends. What guests print goes to stderr as whole lines.
+/// unless you give --reuse. Its locks are released when it ends. What guests print goes to stderr as whole lines.
 ///
 /// Without a component, the guests of the configuration answer, as its `[[http.route]]` say. Each is a tenant: its lines begin
 /// with `[NAME]`, and a request that its quotas refuse gets the status 429.
@@ -62,6 +62,11 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     concurrency: Option<u32>,
 
+    /// How many requests an instance serves, one after the other. More than 1 is several times as fast, but a request can then find in
+    /// memory what earlier ones have left there. By default the guest's `reuse` in the configuration, or else 1.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    reuse: Option<u32>,
+
     /// The largest body of a request, such as 64KiB. By default 16MiB.
     #[arg(long, value_name = "SIZE", value_parser = bellwether::units::size)]
     max_body: Option<u64>,
@@ -79,6 +84,7 @@ pub(crate) struct Options {
 const EXAMPLES: &str = "\
 Examples:
   bellwether serve app.wasm --listen 0.0.0.0:8080 --store redis://127.0.0.1:6379
+  bellwether serve app.wasm --reuse 1000             an instance serves up to 1000 requests
   bellwether serve app.wasm --watch --access-log
   bellwether serve shop --config bellwether.toml     as [guests.shop] says
   bellwether serve --config bellwether.toml          all guests that [http] names";

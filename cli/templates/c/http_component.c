@@ -1,5 +1,6 @@
 // An HTTP handler that counts the visits to each page.
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "handler.h"
@@ -13,12 +14,18 @@ static bool count_visit(handler_string_t *page, uint32_t *count, bellwether_sync
     if (!bellwether_sync_cache_static_cache_open(&name, NULL, &own_cache, error)) return false;
     bellwether_sync_cache_borrow_cache_t visits = bellwether_sync_cache_borrow_cache(own_cache);
     bellwether_sync_cache_option_cbor_t known;
-    if (!bellwether_sync_cache_method_cache_get(visits, page, NULL, &known, error)) return false;
-    *count = known.is_some ? decode(known.val.ptr, known.val.len) + 1 : 1;
-    uint8_t cbor[5];
-    encode(*count, cbor);
-    bellwether_sync_cache_cbor_t value = {cbor, sizeof cbor};
-    return bellwether_sync_cache_method_cache_set(visits, page, &value, NULL, NULL, error);
+    bool counted = bellwether_sync_cache_method_cache_get(visits, page, NULL, &known, error);
+    if (counted) {
+        *count = known.is_some ? decode(known.val.ptr, known.val.len) + 1 : 1;
+        if (known.is_some) free(known.val.ptr);
+        uint8_t cbor[5];
+        encode(*count, cbor);
+        bellwether_sync_cache_cbor_t value = {cbor, sizeof cbor};
+        counted = bellwether_sync_cache_method_cache_set(visits, page, &value, NULL, NULL, error);
+    }
+    // With reuse, the instance outlives the request. So handles are dropped, and memory is freed.
+    bellwether_sync_cache_cache_drop_own(own_cache);
+    return counted;
 }
 
 // The same with a lock, as two visitors can come at the same time.
@@ -29,7 +36,9 @@ static bool visit(handler_string_t *page, uint32_t *count, bellwether_sync_types
     if (!bellwether_sync_lock_static_lock_open(page, &options, &lock, error)) return false;
     bellwether_sync_lock_wait_t forever = {.tag = BELLWETHER_SYNC_LOCK_WAIT_FOREVER};
     bellwether_sync_lock_option_own_guard_t guard;
-    if (!bellwether_sync_lock_method_lock_acquire(bellwether_sync_lock_borrow_lock(lock), &forever, &guard, error)) return false;
+    bool acquired = bellwether_sync_lock_method_lock_acquire(bellwether_sync_lock_borrow_lock(lock), &forever, &guard, error);
+    bellwether_sync_lock_lock_drop_own(lock);
+    if (!acquired) return false;
     bool counted = count_visit(page, count, error);
     // This releases the lock.
     bellwether_sync_lock_guard_drop_own(guard.val);
@@ -61,6 +70,7 @@ void exports_wasi_http_incoming_handler_handle(exports_wasi_http_incoming_handle
     if (!wasi_http_types_method_incoming_request_path_with_query(wasi_http_types_borrow_incoming_request(request), &page)) {
         handler_string_dup(&page, "/");
     }
+    wasi_http_types_incoming_request_drop_own(request);
     uint32_t count;
     bellwether_sync_types_error_t error;
     char text[1024];
@@ -72,5 +82,7 @@ void exports_wasi_http_incoming_handler_handle(exports_wasi_http_incoming_handle
         bool has_text = error.tag != BELLWETHER_SYNC_TYPES_ERROR_NOT_HELD;
         snprintf(text, sizeof text, "%.*s\n", has_text ? (int)error.val.invalid.len : 17, has_text ? (char *)error.val.invalid.ptr : "the lock was lost");
         respond(out, 503, text);
+        bellwether_sync_types_error_free(&error);
     }
+    handler_string_free(&page);
 }

@@ -9,7 +9,8 @@ import { decode, encode } from "./counts";
 // Counts a visit. Two visitors can come at the same time, so this needs a lock.
 function visit(page: string): number {
   const visits = Cache.open("visits", undefined);
-  const guard = Lock.open(page, { kind: "simple", lease: 30_000n, renew: true, fair: false, retry: 200n }).acquire({ tag: "forever" });
+  const lock = Lock.open(page, { kind: "simple", lease: 30_000n, renew: true, fair: false, retry: 200n });
+  const guard = lock.acquire({ tag: "forever" });
   try {
     const known = visits.get(page, undefined);
     const count = known === undefined ? 1 : decode(known) + 1;
@@ -17,6 +18,8 @@ function visit(page: string): number {
     return count;
   } finally {
     guard?.release();
+    // The garbage collector may take long, and an instance that keeps many handles is not used again.
+    for (const handle of [guard, lock, visits]) handle?.[Symbol.dispose]();
   }
 }
 
@@ -34,6 +37,7 @@ function respond(out: ResponseOutparam, status: number, text: string): void {
 export const incomingHandler = {
   handle(request: IncomingRequest, out: ResponseOutparam): void {
     const page = request.pathWithQuery() ?? "/";
+    request[Symbol.dispose]();
     let status = 200;
     let text: string;
     try {

@@ -70,6 +70,26 @@ fn serve_answers_requests_and_ends_without_losing_any() {
 }
 
 #[test]
+fn serve_uses_instances_again_as_the_flag_or_the_configuration_says() {
+    let (guest, config) = (component::component("test-http").unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let (guest, file) = (guest.to_str().unwrap(), config.path().to_str().unwrap());
+    std::fs::write(file, format!("version = 1\n[guests.shop]\ncomponent = {guest:?}\nreuse = 3")).unwrap();
+    for (args, most) in [
+        (&[guest][..], 1),
+        (&[guest, "--reuse", "2"], 2),
+        (&["shop", "--config", file], 3),
+        (&["shop", "--config", file, "--reuse", "1"], 1),
+    ] {
+        let (child, address) = serve(args);
+        let served = |_| get(&address, "/served").lines().rev().nth(2).unwrap().parse::<u32>().unwrap();
+        assert_eq!((0..20).map(served).max(), Some(most), "{args:?}");
+        terminate(&child);
+        finish(child);
+    }
+    assert!(run(&["serve", guest, "--reuse", "0"]).failed(2).contains("--reuse"));
+}
+
+#[test]
 fn serve_loads_a_changed_component_again() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("app.wasm");
