@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use xshell::cmd;
 
 use crate::steps::Steps;
-use crate::{components, system_packages};
+use crate::{components, system_packages, templates};
 
 /// Measures figures and prints each beside its raw reference of the same run.
 ///
@@ -40,7 +40,8 @@ enum What {
     Guest,
     /// What tenants cost the host, and each other.
     Tenants,
-    /// What it costs that a guest answers HTTP requests. The first time this installs `wasmtime`, for comparison.
+    /// What it costs that a guest answers HTTP requests. The first time this installs `wasmtime`, for comparison, and builds
+    /// handlers in Python and TypeScript.
     Http,
     /// What a lock costs beside a bare SET NX, a hand-over beside a BLPOP, and both beside other libraries.
     Lock,
@@ -77,7 +78,10 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
         }
         if http {
             let program = steps.target().join("release").join("bellwether");
-            command = command.arg("--http").arg(built.of("bench-http")).arg("--bellwether").arg(program);
+            command = command.arg("--http").arg(built.of("bench-http")).arg("--bellwether").arg(&program);
+            for (language, component) in templates::bench_handlers(steps, &program)? {
+                command = command.arg(format!("--http-{language}")).arg(component);
+            }
             command = command.arg("--wasmtime").arg(wasmtime(steps)?);
         }
     } else {

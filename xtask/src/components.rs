@@ -13,11 +13,12 @@ pub(crate) const EXAMPLES: [&str; 6] =
     ["example-crowd", "example-licences", "example-backup", "example-msgpack", "example-lz4", "example-tenant"];
 
 /// The packages under `tests/bench/components`, and those that the bench shares with tests and examples.
-pub(crate) const BENCH: [&str; 8] = [
+pub(crate) const BENCH: [&str; 9] = [
     "bench-stage",
     "bench-guest",
     "bench-blocking",
     "bench-http",
+    "bench-http-0-3",
     "test-hostile",
     "test-http",
     "example-loyalty",

@@ -1,5 +1,7 @@
 //! Components as `bellwether new` creates them: tested, built and checked.
 
+use std::path::{Path, PathBuf};
+
 use anyhow::Result;
 use clap::Args;
 use xshell::cmd;
@@ -31,6 +33,8 @@ struct Language {
     /// Tests a component, and checks its sources.
     test: &'static str,
     build: &'static str,
+    /// The benchmark's handler in this language, and the file of a new handler that it replaces.
+    bench_handler: Option<(&'static str, &'static str)>,
 }
 
 const OTHERS: [Language; 3] = [
@@ -46,6 +50,7 @@ const OTHERS: [Language; 3] = [
             .venv/bin/componentize-py --wit-path wit --world $world bindings build/types
             MYPYPATH=build/types .venv/bin/mypy --strict *.py",
         build: "sh build.sh",
+        bench_handler: Some((include_str!("../../tests/bench/handlers/read.py"), "app.py")),
     },
     Language {
         name: "typescript",
@@ -55,6 +60,7 @@ const OTHERS: [Language; 3] = [
         test: "npm test
             npm run types",
         build: "npm run build",
+        bench_handler: Some((include_str!("../../tests/bench/handlers/read.ts"), "src/component.ts")),
     },
     Language {
         name: "c",
@@ -64,6 +70,7 @@ const OTHERS: [Language; 3] = [
         test: "$(sed -n 's/^cc -Wall/cc -Wall -Werror/; s/ &&.*//p' README.md)
             ./test",
         build: "sh build.sh",
+        bench_handler: None,
     },
 ];
 
@@ -81,7 +88,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
         cmd!(shell, "{program} new {kind} {component} --language {language}").quiet().ignore_stdout().run()?;
         Ok::<_, anyhow::Error>(component)
     };
-    let check = |component: &std::path::Path| cmd!(shell, "{program} check {component}").run();
+    let check = |component: &Path| cmd!(shell, "{program} check {component}").run();
 
     steps.step("new components in Rust", || {
         // They have the same dependencies.
@@ -98,7 +105,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
         Ok(())
     })?;
 
-    for Language { name: language, tools, installed, install, test, build } in &OTHERS {
+    for Language { name: language, tools, installed, install, test, build, bench_handler } in &OTHERS {
         let title = format!("new components in {language}");
         if let Some(missing) = tools.iter().find(|tool| !steps.works(tool, &["--version"])) {
             steps.skip(&title, &format!("{missing} is missing: install it"));
@@ -122,9 +129,41 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
                     run(build)?;
                     check(&component.join(format!("{language}-{kind}.wasm")))?;
                 }
+                if let Some((source, file)) = bench_handler.filter(|_| kind == "http") {
+                    shell.write_file(file, source)?;
+                    run(test)?;
+                }
             }
             Ok(())
         })?;
     }
     Ok(())
+}
+
+/// Builds the handlers of `tests/bench/handlers` with this program's templates, unless they are up to date. Returns each with its
+/// language.
+pub(crate) fn bench_handlers(steps: &Steps, program: &Path) -> Result<Vec<(&'static str, PathBuf)>> {
+    let (shell, mut built) = (steps.shell(), Vec::new());
+    for Language { name: language, tools, install, build, bench_handler, .. } in &OTHERS {
+        let Some((source, file)) = bench_handler else { continue };
+        let title = format!("building a handler in {language}");
+        if let Some(missing) = tools.iter().find(|tool| !steps.works(tool, &["--version"])) {
+            steps.skip(&title, &format!("{missing} is missing: install it"));
+            continue;
+        }
+        let folder = steps.target().join("bench-handlers").join(language);
+        let component = folder.join(language).with_extension("wasm");
+        if !component.exists() || shell.read_file(folder.join(file)).ok().as_deref() != Some(*source) {
+            steps.step(&title, || {
+                shell.remove_path(&folder)?;
+                cmd!(shell, "{program} new http {folder} --language {language}").quiet().ignore_stdout().run()?;
+                let _there = shell.push_dir(&folder);
+                shell.write_file(file, source)?;
+                let commands = format!("{install}\n{build}");
+                Ok(cmd!(shell, "sh -e -c {commands}").quiet().ignore_stdout().run()?)
+            })?;
+        }
+        built.push((*language, component));
+    }
+    Ok(built)
 }

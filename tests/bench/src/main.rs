@@ -52,7 +52,7 @@ struct Args {
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     hostile: Option<std::path::PathBuf>,
-    /// The component `bench-http`. `test-http` has to be beside it.
+    /// The component `bench-http`. `bench-http-0-3` and `test-http` have to be beside it.
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     http: Option<std::path::PathBuf>,

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 const CLIENTS: usize = 32;
 
 /// How long they send requests.
-const TIME: Duration = Duration::from_secs(2);
+const TIME: Duration = Duration::from_secs(1);
 
 /// What the clients have seen.
 pub(super) struct Seen {

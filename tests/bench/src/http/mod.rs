@@ -1,28 +1,28 @@
 //! `http-*`: requests that guests answer.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
-use anyhow::Context as _;
 use bellwether::Runtime;
 use clap::Args;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use tokio::process::Command;
 
-use crate::measure::{Figure, micros, percentile};
+use self::server::{Server, compare};
 use crate::processes::this_program;
 use crate::report::Report;
 
 mod load;
 pub(crate) mod native;
+mod server;
 
 /// The entry that handlers read.
 const CACHE: &str = "pages";
 const KEY: &str = "home";
 const TEXT: &str = "a page that is in the cache";
+const READ: &str = "/read/home";
+
+/// How many requests an instance serves. That is the default of `wasmtime serve` for WASI 0.3.
+const REUSE: &str = "128";
 
 /// The programs and components.
 #[derive(Debug, Args)]
@@ -33,106 +33,117 @@ pub(crate) struct Parts {
     /// The program `wasmtime`, for comparison.
     #[arg(long, value_name = "FILE")]
     wasmtime: Option<PathBuf>,
+    /// The component of `handlers/read.py`.
+    #[arg(long, value_name = "FILE")]
+    http_python: Option<PathBuf>,
+    /// The component of `handlers/read.ts`.
+    #[arg(long, value_name = "FILE")]
+    http_typescript: Option<PathBuf>,
 }
 
-/// A server in a process of its own, which ends when this is dropped.
-struct Server {
-    _process: Child,
-    address: SocketAddr,
+/// What all cases need.
+struct Bench<'a> {
+    url: &'a str,
+    bellwether: &'a Path,
+    rounds: usize,
+    report: &'a mut Report,
 }
 
-impl Server {
-    async fn start(mut command: Command) -> anyhow::Result<Self> {
-        let started = command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn();
-        let mut process = started.with_context(|| format!("cannot start {command:?}"))?;
-        let mut lines = BufReader::new(process.stderr.take().context("a server has no standard error")?).lines();
-        let address = async {
-            while let Some(line) = lines.next_line().await? {
-                if let Some((_, address)) = line.split_once("http://") {
-                    return Ok(address.trim_end_matches('/').parse()?);
-                }
-                eprintln!("{line}");
-            }
-            anyhow::bail!("{command:?} ended")
-        };
-        let address = timeout(Duration::from_mins(2), address).await.context("a server does not listen")??;
-        // Nobody needs the rest, but the server must be able to write it.
-        tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-        Ok(Self { _process: process, address })
-    }
-}
-
-/// Measures the selected cases. `hello` is the component `bench-http`, and `test-http` is beside it.
+/// Measures the selected cases. `hello` is the component `bench-http`. `bench-http-0-3` and `test-http` are beside it.
 pub(crate) async fn run(url: &str, hello: &Path, parts: &Parts, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
     let Some(bellwether) = &parts.bellwether else {
-        for case in ["http-hello", "http-cached", "http-cache-hit"] {
-            report.skip(case, &"the program is missing: give --bellwether");
-        }
-        return Ok(());
+        anyhow::bail!("the program is missing: give --bellwether");
     };
-    let serve = |component: &Path, more: &[&str]| {
-        let mut command = Command::new(bellwether);
-        command.arg("serve").arg(component).args(["--listen", "127.0.0.1:0", "--store", url]).args(more);
-        Server::start(command)
-    };
-    if let Some(wasmtime) = parts.wasmtime.as_ref().filter(|_| report.wants("http-hello")) {
-        let ours = serve(hello, &[]).await?;
-        let mut command = Command::new(wasmtime);
-        command.args(["serve", "-Scli", "--addr", "127.0.0.1:0"]).arg(hello);
-        let theirs = Server::start(command).await?;
-        let figure = compare("http-hello", (&ours, "/", "hello"), (&theirs, "/", "hello"), rounds).await?;
-        report.print(&figure.against("`wasmtime serve`").goal("≥ 1.2 ×"))?;
-    } else {
-        report.skip("http-hello", &"there is no program `wasmtime`: give --wasmtime");
-    }
-    if !report.wants("http-cached") && !report.wants("http-cache-hit") {
-        return Ok(());
-    }
+    let mut bench = Bench { url, bellwether, rounds, report };
+    let wasmtime = parts.wasmtime.as_deref();
+    bench.hello(&["http-hello", "http-hello-reuse"], hello, wasmtime).await?;
+    let cases = ["http-hello-0.3", "http-hello-0.3-reuse", "http-hello-0.3-defaults"];
+    bench.hello(&cases, &hello.with_file_name("bench_http_0_3.wasm"), wasmtime).await?;
     let runtime = Runtime::builder().store(url).build().await?;
     runtime.caches().open(CACHE, None)?.set(KEY, TEXT, None).await?;
-    let reference = Server::start({
-        let mut command = this_program(&["native-http", "--store", url])?;
-        command.stdout(Stdio::null());
-        command
-    })
-    .await?;
     let handler = hello.with_file_name("test_http.wasm");
-    let theirs = (&reference, "/read/home", TEXT);
-    if report.wants("http-cached") {
-        let ours = serve(&handler, &[]).await?;
-        let figure = compare("http-cached", (&ours, "/read/home", TEXT), theirs, rounds).await?;
-        report.print(&figure.against("an axum service that reads the same entry").goal("≥ 0.6 ×"))?;
-    }
-    if report.wants("http-cache-hit") {
-        let ours = serve(&handler, &["--http-cache", "responses"]).await?;
-        let figure = compare("http-cache-hit", (&ours, "/cacheable", "computed 1"), theirs, rounds).await?;
-        report.print(&figure.against("an axum service that reads an entry").goal("≥ 0.8 ×"))?;
-    }
-    Ok(())
+    bench.cached(&handler).await?;
+    bench.cache_hit(&handler).await?;
+    bench.language("http-python", parts.http_python.as_deref()).await?;
+    bench.language("http-typescript", parts.http_typescript.as_deref()).await
 }
 
-/// A server, the path to ask for, and a part of the expected answer.
-type Subject<'a> = (&'a Server, &'a str, &'static str);
-
-/// Asks two servers in turn.
-async fn compare(case: &str, ours: Subject<'_>, theirs: Subject<'_>, rounds: usize) -> anyhow::Result<Figure> {
-    let (mut first, mut second) = ((Vec::new(), Vec::new()), (Vec::new(), Vec::new()));
-    // The first round warms both up.
-    for round in 0..=rounds {
-        for (seen, (server, path, expected)) in [(&mut first, ours), (&mut second, theirs)] {
-            let answers = load::send(server.address, path, expected).await?;
-            if round > 0 {
-                seen.0.push(answers.per_second);
-                seen.1.extend(answers.times);
+impl Bench<'_> {
+    /// The cases are: both hosts without reuse, both with it, and only `wasmtime serve` with it.
+    async fn hello(&mut self, cases: &[&str], component: &Path, wasmtime: Option<&Path>) -> anyhow::Result<()> {
+        let Some(wasmtime) = wasmtime.filter(|_| cases.iter().any(|case| self.report.wants(case))) else {
+            for case in cases {
+                self.report.skip(case, &"there is no program `wasmtime`: give --wasmtime");
             }
+            return Ok(());
+        };
+        // With reuse and WASI 0.3, it also gives an instance up to 16 requests at once.
+        let peer = |reuse: &str| {
+            let mut command = Command::new(wasmtime);
+            command.args(["serve", "-Scli", "--addr", "127.0.0.1:0", "--max-instance-reuse-count", reuse]).arg(component);
+            Server::start(command)
+        };
+        let servers = [
+            self.serve(component, &[]).await?,
+            peer("1").await?,
+            self.serve(component, &["--reuse", REUSE]).await?,
+            peer(REUSE).await?,
+        ];
+        let [ours, theirs, ours_reused, theirs_reused] =
+            compare(servers.each_ref().map(|server| (server, "/", "hello")), self.rounds).await?;
+        let figures = [
+            (ours, theirs, "`wasmtime serve`, both without reuse", "≥ 1.5 ×"),
+            (ours_reused, theirs_reused, "`wasmtime serve`, both with a reuse of 128", "≥ 1.2 ×"),
+            (ours, theirs_reused, "`wasmtime serve`, which has reuse by default", "none"),
+        ];
+        for (case, (ours, theirs, against, goal)) in cases.iter().zip(figures) {
+            self.report.print(&ours.beside(theirs, case).against(against).goal(goal))?;
         }
+        Ok(())
     }
-    let median = |rates: &mut Vec<f64>| {
-        rates.sort_unstable_by(f64::total_cmp);
-        rates.get(rates.len() / 2).copied().unwrap_or_default()
-    };
-    let p99 = |times: &mut Vec<Duration>| micros(percentile(times, 99));
-    let detail = format!("p99 {:.0} µs, reference {:.0} µs", p99(&mut first.1), p99(&mut second.1));
-    let figure = Figure::new(case, "1/s", (median(&mut first.0), median(&mut second.0)), first.1.len());
-    Ok(figure.of(detail))
+
+    async fn cached(&mut self, handler: &Path) -> anyhow::Result<()> {
+        const AGAINST: &str = "an axum service that reads the same entry";
+        let cases @ [with, without] = ["http-cached", "http-cached-no-reuse"];
+        if !cases.iter().any(|case| self.report.wants(case)) {
+            return Ok(());
+        }
+        let servers = [self.serve(handler, &["--reuse", REUSE]).await?, self.serve(handler, &[]).await?, self.native().await?];
+        let [reused, new, native] = compare(servers.each_ref().map(|server| (server, READ, TEXT)), self.rounds).await?;
+        self.report.print(&reused.beside(native, with).against(AGAINST).goal("≥ 0.5 ×"))?;
+        self.report.print(&new.beside(native, without).against(AGAINST).goal("none"))
+    }
+
+    async fn cache_hit(&mut self, handler: &Path) -> anyhow::Result<()> {
+        const CASE: &str = "http-cache-hit";
+        if !self.report.wants(CASE) {
+            return Ok(());
+        }
+        let (ours, native) = (self.serve(handler, &["--http-cache", "responses"]).await?, self.native().await?);
+        let [ours, native] = compare([(&ours, "/cacheable", "computed 1"), (&native, READ, TEXT)], self.rounds).await?;
+        self.report.print(&ours.beside(native, CASE).against("an axum service that reads an entry").goal("≥ 0.9 ×"))
+    }
+
+    /// A handler in a language that starts slowly.
+    async fn language(&mut self, case: &str, handler: Option<&Path>) -> anyhow::Result<()> {
+        let Some(handler) = handler.filter(|_| self.report.wants(case)) else {
+            self.report.skip(case, &format!("its component is missing: give --{case}"));
+            return Ok(());
+        };
+        let servers = [self.serve(handler, &["--reuse", REUSE]).await?, self.serve(handler, &[]).await?];
+        let [reused, new] = compare(servers.each_ref().map(|server| (server, READ, TEXT)), self.rounds).await?;
+        self.report.print(&reused.beside(new, case).against("the same handler without reuse").goal("≥ 4 ×"))
+    }
+
+    fn serve(&self, component: &Path, more: &[&str]) -> impl Future<Output = anyhow::Result<Server>> {
+        let mut command = Command::new(self.bellwether);
+        command.arg("serve").arg(component).args(["--listen", "127.0.0.1:0", "--store", self.url]).args(more);
+        Server::start(command)
+    }
+
+    async fn native(&self) -> anyhow::Result<Server> {
+        let mut command = this_program(&["native-http", "--store", self.url])?;
+        command.stdout(Stdio::null());
+        Server::start(command).await
+    }
 }

@@ -1,0 +1,27 @@
+"""An HTTP handler that responds with an entry. It takes the place of `app.py` in what `bellwether new http` creates."""
+
+from componentize_py_types import Ok
+from wit_world import exports
+from wit_world.imports import cache
+from wit_world.imports.wasi_http_types import (
+    Fields,
+    IncomingRequest,
+    OutgoingBody,
+    OutgoingResponse,
+    ResponseOutparam,
+)
+
+# The head of a text of 24 to 255 bytes in CBOR.
+HEAD = 2
+
+
+class IncomingHandler(exports.IncomingHandler):
+    def handle(self, request: IncomingRequest, response_out: ResponseOutparam) -> None:
+        key = (request.path_with_query() or "").removeprefix("/read/")
+        page = cache.Cache.open("pages", None).get(key, None) or b""
+        response = OutgoingResponse(Fields())
+        body = response.body()
+        ResponseOutparam.set(response_out, Ok(response))
+        with body.write() as stream:
+            stream.blocking_write_and_flush(page[HEAD:])
+        OutgoingBody.finish(body, None)

@@ -1,0 +1,79 @@
+//! Servers in processes of their own, and their comparison.
+
+use std::net::SocketAddr;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+use super::load;
+use crate::measure::{Figure, micros, percentile};
+
+/// A server, which ends when this is dropped.
+pub(super) struct Server {
+    _process: Child,
+    address: SocketAddr,
+}
+
+impl Server {
+    pub(super) async fn start(mut command: Command) -> anyhow::Result<Self> {
+        let started = command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn();
+        let mut process = started.with_context(|| format!("cannot start {command:?}"))?;
+        let mut lines = BufReader::new(process.stderr.take().context("a server has no standard error")?).lines();
+        let address = async {
+            while let Some(line) = lines.next_line().await? {
+                if let Some((_, address)) = line.split_once("http://") {
+                    return Ok(address.trim_end_matches('/').parse()?);
+                }
+                eprintln!("{line}");
+            }
+            anyhow::bail!("{command:?} ended")
+        };
+        let address = timeout(Duration::from_mins(2), address).await.context("a server does not listen")??;
+        // Nobody needs the rest, but the server must be able to write it.
+        tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
+        Ok(Self { _process: process, address })
+    }
+}
+
+/// A server, the path to ask for, and a part of the expected answer.
+pub(super) type Subject<'a> = (&'a Server, &'a str, &'static str);
+
+/// How fast a server was.
+#[derive(Clone, Copy)]
+pub(super) struct Speed {
+    /// The median of the rounds.
+    per_second: f64,
+    p99: Duration,
+    requests: usize,
+}
+
+impl Speed {
+    pub(super) fn beside(self, reference: Self, case: &str) -> Figure {
+        let detail = format!("p99 {:.0} µs, reference {:.0} µs", micros(self.p99), micros(reference.p99));
+        Figure::new(case, "1/s", (self.per_second, reference.per_second), self.requests).of(detail)
+    }
+}
+
+/// Asks servers in turn.
+pub(super) async fn compare<const N: usize>(subjects: [Subject<'_>; N], rounds: usize) -> anyhow::Result<[Speed; N]> {
+    let mut seen = [(); N].map(|()| (Vec::new(), Vec::new()));
+    // The first round warms them up.
+    for round in 0..=rounds {
+        for ((rates, times), (server, path, expected)) in seen.iter_mut().zip(subjects) {
+            let answers = load::send(server.address, path, expected).await?;
+            if round > 0 {
+                rates.push(answers.per_second);
+                times.extend(answers.times);
+            }
+        }
+    }
+    Ok(seen.map(|(mut rates, mut times)| {
+        rates.sort_unstable_by(f64::total_cmp);
+        let per_second = rates.get(rates.len() / 2).copied().unwrap_or_default();
+        Speed { per_second, p99: percentile(&mut times, 99), requests: times.len() }
+    }))
+}
