@@ -24,7 +24,7 @@ pub(super) struct Progress {
     /// Whether that body has exceeded its limit.
     pub(super) is_too_large: AtomicBool,
     /// Whether the handler has failed.
-    pub(super) is_broken: AtomicBool,
+    pub(super) has_failed: AtomicBool,
 }
 
 impl Progress {
@@ -170,7 +170,7 @@ impl Body for ResponseBody {
             Source::Host(text) => Pin::new(text).poll_frame(cx).map_err(|never| match never {}),
             Source::Guest { body, handler, left, .. } => {
                 let frame = match ready!(Pin::new(body).poll_frame(cx)) {
-                    None if handler.progress.is_broken.load(Relaxed) => Some(Err(Error::HttpResponseIncomplete)),
+                    None if handler.progress.has_failed.load(Relaxed) => Some(Err(Error::HttpResponseIncomplete)),
                     frame => frame,
                 };
                 match &frame {
@@ -191,7 +191,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Source::Host(text) => text.is_end_stream(),
-            Source::Guest { body, handler, .. } => body.is_end_stream() && !handler.progress.is_broken.load(Relaxed),
+            Source::Guest { body, handler, .. } => body.is_end_stream() && !handler.progress.has_failed.load(Relaxed),
         }
     }
 

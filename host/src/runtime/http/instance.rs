@@ -131,7 +131,7 @@ impl BreakOnDrop<'_> {
 impl Drop for BreakOnDrop<'_> {
     fn drop(&mut self) {
         if let Some(progress) = self.0 {
-            progress.is_broken.store(true, Relaxed);
+            progress.has_failed.store(true, Relaxed);
         }
     }
 }
