@@ -1,6 +1,6 @@
 // An HTTP handler that responds with an entry. It takes the place of `src/component.ts` in what `bellwether new http` creates.
 
-import { Cache } from "bellwether:sync/cache@0.2.0";
+import { Cache } from "bellwether:sync/cache@0.2.1";
 import { Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam } from "wasi:http/types@0.2.10";
 
 // The head of a text of 24 to 255 bytes in CBOR.
