@@ -235,21 +235,21 @@ impl<'a> PendingAcquire<'a> {
         let waiter = self.waiter.insert(shared.queues.join(keys, request, queueing, options, &self.lock.owner, &self.runtime));
         // Not sooner: a grant for the place that was asked for may have arrived already.
         drop(direct);
-        // Without a lease, a waiter that is cut off would block the lock for ever. Replicas are asked after a confirmation.
-        // The names of one lock share a token, which would not tell their grants apart.
-        let reports = self.ready_since.is_none() && options.lease.is_some() && options.quorum.is_none() && !options.among_several;
-        let turn = async {
-            tokio::select! {
-                biased;
-                wakeup = waiter.wakeup() => return wakeup,
-                () = in_use.called(), if reports => {}
-            }
-            // The caller reports this itself: the queue's task would also report one that is no longer polled.
+        let reports = self.ready_since.is_none() && options.takes_full_grants();
+        // The caller reports this itself: the queue's task would also report one that is no longer polled.
+        let report = async {
+            in_use.called().await;
             self.ready_since = Some(Instant::now());
             if let Err(error) = shared.queues.store().report_ready(keys, &token).await {
                 tracing::debug!(lock = keys.name(), %error, "not reported as ready: the grant will be confirmed");
             }
-            waiter.wakeup().await
+        };
+        let turn = async {
+            tokio::select! {
+                biased;
+                wakeup = waiter.wakeup() => wakeup,
+                () = report, if reports => waiter.wakeup().await,
+            }
         };
         let wakeup = match deadline {
             None => Some(turn.await),

@@ -114,7 +114,7 @@ async fn release_until_done(queues: WaitQueues, pending: PendingRelease, owner: 
 }
 
 /// Releases a lock that was granted to a token that is not in use; see [`super::wait_queue::TokenInUse`]. If that fails, the
-/// grant ends soon.
+/// grant ends soon, unless the waiter had reported that it was ready a moment before it left.
 pub(super) async fn release_unclaimed_grant(queues: WaitQueues, lock: LockKeys, token: Token, owner: Owner) {
     tracing::debug!(lock = lock.name(), "granted to a waiter that has left");
     let until = after(Instant::now(), MAX_GRANT);

@@ -186,6 +186,13 @@ impl ValidatedOptions {
     pub(super) const fn kind(&self) -> Kind {
         if self.quorum.is_some() { Kind::Quorum } else { Kind::Simple }
     }
+
+    /// Whether a waiter reports that it is ready, to be granted its full lease at once. Without a lease, one that is cut off would
+    /// block the lock for ever. Replicas are asked after a confirmation. The names of one lock share a token, which would not tell
+    /// their grants apart.
+    pub(super) fn takes_full_grants(&self) -> bool {
+        self.handoff_lease == HandoffLease::Full && self.lease.is_some() && self.quorum.is_none() && !self.among_several
+    }
 }
 
 #[cfg(test)]

@@ -86,7 +86,7 @@ pub(super) struct QuorumConfirmation {
 /// is long compared to the time that a write needs to arrive.
 const EAGER: (Duration, u32) = (Duration::from_millis(2), 64);
 
-/// The first and the longest of the pauses, which double.
+/// The first and the longest of the pauses, which double. While no replica answers, they are asked after the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(20));
 
 impl QuorumConfirmation {

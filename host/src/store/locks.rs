@@ -92,7 +92,8 @@ pub trait LockStore: Send + Sync {
     }
 
     /// Reports that the waiter with this token is ready for its turn, after the store has called it. If the turn comes within a
-    /// moment, the waiter is granted its full lease. A store that wraps another one should pass this on.
+    /// moment, the waiter is granted its full lease. A store that wraps another one should pass this on, and return the
+    /// other's [`Watch`] as it is.
     fn report_ready<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, ()> {
         let _ = (lock, token);
         Box::pin(std::future::ready(Ok(())))

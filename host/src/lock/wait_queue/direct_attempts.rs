@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use foldhash::HashMap;
 use tokio::time::Instant;
 
 use super::queue::WaiterId;
@@ -13,8 +14,10 @@ use crate::store::Token;
 /// The direct attempts for one lock.
 #[derive(Debug, Default)]
 pub(super) struct DirectAttempts {
-    /// In the order of their ids. Answers come in that order too, so a search for a token rarely gets far.
+    /// In the order of their ids.
     attempts: VecDeque<AttemptState>,
+    /// The ids of those that began behind another. A free lock has only one attempt, which then needs no map.
+    ids: HashMap<Token, WaiterId>,
 }
 
 #[derive(Debug)]
@@ -52,13 +55,19 @@ impl DirectAttempts {
 
     /// Records the start of an attempt, whose id is larger than all before.
     pub(super) fn begin(&mut self, token: Token, id: WaiterId, now: Instant) {
+        if !self.attempts.is_empty() {
+            self.ids.insert(token.clone(), id);
+        }
         self.attempts.push_back(AttemptState { token, id, began: now, answered: false, uncertain: false, granted: None });
     }
 
     /// Records the end of an attempt.
     pub(super) fn end(&mut self, token: &Token) {
-        if let Some(at) = self.attempts.iter().position(|attempt| attempt.token == *token) {
+        if let Some(at) = self.position(token) {
             self.attempts.remove(at);
+            if !self.ids.is_empty() {
+                self.ids.remove(token);
+            }
         }
     }
 
@@ -97,6 +106,13 @@ impl DirectAttempts {
     }
 
     fn attempt(&mut self, token: &Token) -> Option<&mut AttemptState> {
-        self.attempts.iter_mut().find(|attempt| attempt.token == *token)
+        self.position(token).and_then(|at| self.attempts.get_mut(at))
+    }
+
+    fn position(&self, token: &Token) -> Option<usize> {
+        if self.attempts.front()?.token == *token {
+            return Some(0);
+        }
+        self.attempts.binary_search_by_key(self.ids.get(token)?, |attempt| attempt.id).ok()
     }
 }

@@ -43,7 +43,7 @@ pub(super) struct WaitQueue<R> {
 /// What a waiter learns when it is woken.
 #[derive(Debug, Clone)]
 pub(in crate::lock) enum Wakeup {
-    /// It has the lock, for `left` from some time after `sent`. The grant has yet to be confirmed.
+    /// It has the lock, for `left` from some time after `sent`. The grant has yet to be confirmed, unless it was made in full.
     Granted { fence: u64, sent: Instant, left: Duration },
     /// It may have the lock, and has to ask the store.
     AskAgain,

@@ -130,9 +130,15 @@ async fn next_notification(watch: Option<&mut Watch>) -> Notification {
     loop {
         match watch.next_event().await {
             WatchEvent::Notified(notification) => return notification,
-            WatchEvent::Called(token) => Turn::of(&token).iter().for_each(|turn| turn.call()),
+            WatchEvent::Called(token) => {
+                if let Some(turn) = Turn::of(&token) {
+                    turn.call();
+                }
+            }
             WatchEvent::GrantedInFull { token, fence } => {
-                Turn::of(&token).iter().for_each(|turn| turn.grant_in_full(fence));
+                if let Some(turn) = Turn::of(&token) {
+                    turn.grant_in_full(fence);
+                }
                 return Notification::Granted { token, fence };
             }
         }

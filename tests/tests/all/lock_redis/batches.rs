@@ -29,7 +29,7 @@ async fn release_all(guards: &[Guard]) {
 
 /// Uses the locks until their requests are in batches.
 async fn in_batches(locks: Locks, server: &Server) -> Locks {
-    let (mut counting, end) = (Counting::on(server).unwrap(), Instant::now() + 20 * SECOND);
+    let (mut counting, end) = (Counting::on(server).unwrap(), Instant::now() + 60 * SECOND);
     loop {
         counting.restart().unwrap();
         release_all(&take_all(&locks).await).await;
@@ -176,7 +176,7 @@ async fn cancelled_callers_of_a_batch_leave_no_lock_behind() {
 }
 
 #[tokio::test]
-async fn locks_are_not_batched_on_a_server_that_does_not_describe_itself() {
+async fn locks_are_not_batched_unless_all_keys_are_known_to_be_on_one_server() {
     let server = Server::start().unwrap();
     server.command::<()>(&["ACL", "SETUSER", "user", "on", ">secret", "~*", "&*", "+@all", "-info"]).unwrap();
     let locks = open(&server.url().replace("://", "://user:secret@")).await;

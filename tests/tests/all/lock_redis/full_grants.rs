@@ -128,3 +128,23 @@ async fn waiter_of_an_earlier_release_is_not_called() {
     }
     panic!("no waiter was called");
 }
+
+/// After a failover, a waiter can still listen on another node, where the release does not count it.
+#[tokio::test]
+async fn full_grant_is_not_announced_to_a_waiter_that_does_not_get_the_lock() {
+    let server = Server::start().unwrap();
+    let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
+    server.command::<u64>(&["ZADD", "{lock}:bellwether:queue", "1", "token-of-the-waiter 600000 3000 uncounted+ -"]).unwrap();
+    server.command::<u64>(&["ZADD", "{lock}:bellwether:alive", "8000000000000", "uncounted+"]).unwrap();
+    server.command::<()>(&["SET", "{lock}:bellwether:grant:", "token-of-the-waiter"]).unwrap();
+    let mut monitor = server.connection().unwrap();
+    redis::cmd("MONITOR").exec(&mut monitor).unwrap();
+    holder.release().await.unwrap();
+    assert_eq!(time_left(&server, "lock"), -2);
+    let commands = std::iter::repeat_with(|| format!("{:?}", monitor.recv_response().unwrap()));
+    let published: Vec<_> = commands
+        .take_while(|command| !command.contains("PTTL") || command.contains("lua]"))
+        .filter(|command| command.contains("uncounted+") && command.contains("PUBLISH"))
+        .collect();
+    assert!(!published.is_empty() && !published.iter().any(|message| message.contains(" full")), "{published:?}");
+}

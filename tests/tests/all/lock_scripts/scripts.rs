@@ -216,9 +216,9 @@ fn rounded(answer: Value) -> Value {
     }
 }
 
-/// Returns how often each fast path was taken.
+/// Returns how often each fast path was taken. The second of a release is for a waiter that is ready.
 pub(crate) fn fast_path_uses(connection: &mut Connection) -> [u64; 5] {
-    ["fast-acquire-1", "fast-release-1", "fast-release-2", "fast-acquire-batch", "fast-release-batch"].map(|counter| {
+    ["fast-acquire-1", "fast-release-1", "fast-release-3", "fast-acquire-batch", "fast-release-batch"].map(|counter| {
         let count: Option<u64> = redis::cmd("GET").arg(counter).query(connection).unwrap();
         count.unwrap_or_default()
     })

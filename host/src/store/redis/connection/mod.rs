@@ -553,7 +553,7 @@ pub(super) fn own_delay(due: Instant) -> Duration {
 
 /// Waits until the deadline, and longer by as much as this process was late itself. After it was stopped or starved of CPU time,
 /// timers and replies are due at the same moment, and the task that reads the reply may not have run yet.
-async fn in_time<F: Future>(mut deadline: Instant, mut work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
+pub(super) async fn in_time<F: Future>(mut deadline: Instant, mut work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
     const STEP: Duration = Duration::from_millis(250);
     const TURN: Duration = Duration::from_millis(100);
     // Sending a request, reading its reply and waking its caller each wait behind all other tasks of a busy runtime.

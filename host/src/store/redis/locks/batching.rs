@@ -1,9 +1,11 @@
 //! Collects the requests of concurrent callers, so that the server runs one script for many locks.
 //!
-//! A request never waits for a reply to another one. A batch has the requests that are made until its task gets its turn.
+//! A batch has the requests that are made until its task gets its turn. It does not wait for further ones, or for earlier replies.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -11,13 +13,16 @@ use redis::Value;
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
+use tokio::time::{Instant, timeout_at};
 
-use crate::names::LockKeys;
+use crate::names::{LockKeys, Prefix, hash_tag};
 use crate::store::Token;
-use crate::store::redis::connection::request_error::{RequestError, lines};
+use crate::store::redis::connection::in_time;
+use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::executor::Executor;
+use crate::store::redis::scripts::SERVER_ID;
 use crate::store::redis::scripts::lock_batch::{BatchedRequest, LockBatch, Operation};
-use crate::store::redis::scripts::request::Request;
+use crate::store::redis::scripts::request::{Argument, Request};
 use crate::store::redis::topology::Topology;
 
 /// How many requests have to be under way before further ones are collected. Fewer do not pay for the task.
@@ -26,6 +31,15 @@ const BUSY: usize = 4;
 /// The largest batch. Other clients of the server wait while it runs.
 const LARGEST: usize = 32;
 
+/// After how long the callers of a batch that is not sent yet go on alone. Its task may be on a thread that is blocked.
+const UNSENT: Duration = Duration::from_millis(50);
+
+/// How many keys have to lead to the same server. Two shards pass that by a chance of one in eight million.
+const PROBES: usize = 24;
+
+/// How long requests are sent alone after a probe or a batch has failed.
+const PAUSE: Duration = Duration::from_secs(10);
+
 /// The batches of a store.
 #[derive(Debug)]
 pub(crate) struct Batching {
@@ -33,7 +47,8 @@ pub(crate) struct Batching {
     under_way: AtomicUsize,
     /// Whether one server is known to have all keys. Otherwise a script may only use the keys of one slot.
     has_all_keys: AtomicBool,
-    was_asked: AtomicBool,
+    /// From when that can be probed again.
+    next_probe: Mutex<Instant>,
     open: Mutex<Option<OpenBatch>>,
 }
 
@@ -41,6 +56,7 @@ pub(crate) struct Batching {
 #[derive(Debug)]
 struct OpenBatch {
     runtime: runtime::Id,
+    opened: Instant,
     acquires: Vec<BatchedRequest>,
     releases: Vec<BatchedRequest>,
 }
@@ -53,9 +69,8 @@ pub(super) struct UnderWay<'a> {
 
 impl Batching {
     pub(crate) fn new(executor: Arc<Executor>) -> Self {
-        // On a cluster, two locks are rarely in the same slot.
-        let was_asked = AtomicBool::new(matches!(executor.topology(), Topology::Many(_)));
-        Self { executor, under_way: AtomicUsize::new(0), has_all_keys: AtomicBool::new(false), was_asked, open: Mutex::default() }
+        let (under_way, has_all_keys, next_probe) = (AtomicUsize::new(0), AtomicBool::new(false), Mutex::new(Instant::now()));
+        Self { executor, under_way, has_all_keys, next_probe, open: Mutex::default() }
     }
 
     /// Counts a request that could be in a batch.
@@ -64,10 +79,15 @@ impl Batching {
     }
 
     /// Adds a request to the open batch, or drops it.
-    fn add(self: &Arc<Self>, request: BatchedRequest, runtime: &Handle) {
+    fn add(self: &Arc<Self>, request: BatchedRequest, runtime: &Handle, now: Instant) {
         let mut open = self.open();
         let is_new = open.is_none();
-        let batch = open.get_or_insert_with(|| OpenBatch { runtime: runtime.id(), acquires: Vec::new(), releases: Vec::new() });
+        let batch = open.get_or_insert_with(|| OpenBatch {
+            runtime: runtime.id(),
+            opened: now,
+            acquires: Vec::new(),
+            releases: Vec::new(),
+        });
         match request.operation {
             _ if batch.runtime != runtime.id() => {}
             Operation::Acquire { .. } => batch.acquires.push(request),
@@ -96,26 +116,38 @@ impl Batching {
                     let _ = request.reply.send(Err(fault.clone()));
                 }
             }
-            Err(fault) if matches!(fault.code(), "OOM" | "NOPERM") => {}
+            Err(fault) if fault.code() == "OOM" => {}
             reply => {
-                tracing::debug!(?reply, "the server refuses a batch: requests for locks are sent one by one");
+                tracing::debug!(?reply, "the server refuses a batch: requests for locks are sent one by one for a while");
+                *self.next_probe() = Instant::now() + PAUSE;
                 self.has_all_keys.store(false, Relaxed);
             }
         }
     }
 
-    /// Finds out whether one server has all keys. A proxy of several shards may run a script on the shard of its first key, where
-    /// the other locks would exclude nobody.
-    async fn ask_server(self: Arc<Self>) {
-        let deadline = self.executor.deadline();
-        let info = async {
-            let live = self.executor.topology().owner("").connect(deadline).await?;
-            lines(&live.send(redis::cmd("INFO").arg("server"), deadline).await?, "information on the server")
-        };
-        match info.await {
-            Ok(info) => self.has_all_keys.store(is_standalone(&info), Relaxed),
-            Err(fault) => self.was_asked.store(!fault.may_pass() && !matches!(fault, RequestError::TimedOut(_)), Relaxed),
+    /// Finds out in the background whether one server has all keys, unless that was tried a moment ago. A proxy of several shards
+    /// may run a script on the shard of its first key, where the other locks would exclude nobody.
+    fn probe(self: &Arc<Self>, lock: &LockKeys, token: &Token, runtime: &Handle) {
+        // The user may have rights only under the lock's prefix. If that has a hash tag, all probes would lead to one shard.
+        let Some(prefix) = lock.key().strip_suffix(lock.name()).filter(|prefix| hash_tag(prefix).is_none()) else { return };
+        let (now, mut next_probe) = (Instant::now(), self.next_probe());
+        if now < *next_probe {
+            return;
         }
+        *next_probe = now + PAUSE;
+        drop(next_probe);
+        let probes = (0..PROBES).map(|number| LockKeys::new(&Prefix::default(), &format!("{prefix}{number}")));
+        let Ok(probes) = probes.collect::<Result<Vec<_>, _>>() else { return };
+        let (batching, token) = (Arc::clone(self), token.clone());
+        runtime.spawn(async move {
+            let requests = probes.iter().map(|probe| Request::Run(&SERVER_ID, probe, &token, Argument::None));
+            let ids = batching.executor.call_all(requests).await;
+            batching.has_all_keys.store(is_one_server(&ids), Relaxed);
+        });
+    }
+
+    fn next_probe(&self) -> MutexGuard<'_, Instant> {
+        self.next_probe.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn open(&self) -> MutexGuard<'_, Option<OpenBatch>> {
@@ -131,19 +163,28 @@ impl UnderWay<'_> {
         token: &Token,
         operation: Operation,
     ) -> Option<Result<Value, RequestError>> {
-        if self.others < BUSY {
+        let batching = self.batching;
+        // On a cluster, two locks are rarely in the same slot.
+        if self.others < BUSY || matches!(batching.executor.topology(), Topology::Many(_)) {
             return None;
         }
-        let (batching, runtime) = (self.batching, Handle::try_current().ok()?);
+        let runtime = Handle::try_current().ok()?;
         if !batching.has_all_keys.load(Relaxed) {
-            if !batching.was_asked.load(Relaxed) && !batching.was_asked.swap(true, Relaxed) {
-                runtime.spawn(Arc::clone(batching).ask_server());
-            }
+            batching.probe(lock, token, &runtime);
             return None;
         }
-        let (reply, replied) = oneshot::channel();
-        batching.add(BatchedRequest { lock: lock.clone(), token: token.clone(), operation, reply }, &runtime);
-        replied.await.ok()
+        let ((reply, replied), begun) = (oneshot::channel(), Instant::now());
+        batching.add(BatchedRequest { lock: lock.clone(), token: token.clone(), operation, reply }, &runtime, begun);
+        let mut replied = pin!(replied);
+        if let Ok(reply) = timeout_at(begun + UNSENT, replied.as_mut()).await {
+            return reply.ok();
+        }
+        let unsent = batching.open().take_if(|batch| batch.opened <= begun);
+        drop(unsent);
+        // The task has a time limit of its own, which ends first unless its thread is blocked.
+        let timeout = batching.executor.timeout();
+        let reply = Box::pin(in_time(begun + UNSENT + timeout, replied)).await;
+        reply.map_or(Some(Err(RequestError::TimedOut(timeout))), Result::ok)
     }
 }
 
@@ -165,7 +206,7 @@ impl BatchTask {
         yield_now().await;
         self.has_taken = true;
         let Some(OpenBatch { acquires, releases, .. }) = self.batching.open().take() else { return };
-        // Releases come first, because an attempt may be for the same lock.
+        // A request without a companion is dropped, and sent alone.
         let batches = chunks(releases).chain(chunks(acquires)).filter(|requests| requests.len() > 1);
         let executor = &self.batching.executor;
         let send = |requests: Vec<_>| async move { (executor.call(&Request::Batch(LockBatch(&requests))).await, requests) };
@@ -196,14 +237,10 @@ fn chunks(requests: Vec<BatchedRequest>) -> impl Iterator<Item = Vec<BatchedRequ
     std::iter::from_fn(move || (rest.len() > 0).then(|| rest.by_ref().take(LARGEST).collect()))
 }
 
-/// Whether `INFO server` describes one process that is not a node of a cluster.
-fn is_standalone(info: &str) -> bool {
-    let values = |names: &[&str]| -> Vec<_> {
-        let fields = info.lines().filter_map(|line| line.trim_end().split_once(':'));
-        fields.filter(|(name, _)| names.contains(name)).map(|(_, value)| value).collect()
-    };
-    let modes = values(&["redis_mode", "server_mode"]);
-    !modes.is_empty() && modes.iter().all(|mode| *mode == "standalone") && values(&["run_id"]).len() == 1
+/// Whether all probes were answered, and by the same process.
+fn is_one_server(ids: &[Result<Value, RequestError>]) -> bool {
+    let Some(Ok(first @ Value::BulkString(_))) = ids.first() else { return false };
+    ids.iter().all(|id| id.as_ref().is_ok_and(|id| id == first))
 }
 
 #[cfg(test)]
@@ -211,12 +248,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_need_one_process_that_calls_itself_standalone() {
-        assert!(is_standalone("# Server\r\nredis_mode:standalone\r\nrun_id:1f\r\n"));
-        assert!(is_standalone("server_mode:standalone\r\nrun_id:1f\r\n"));
-        for other in ["", "run_id:1f", "redis_mode:standalone", "redis_mode:cluster\nrun_id:1f"] {
-            assert!(!is_standalone(other), "{other}");
-        }
-        assert!(!is_standalone(&"redis_mode:standalone\nrun_id:1f\n".repeat(2)), "a proxy that lists its shards");
+    fn batches_need_all_probes_to_reach_one_server() {
+        let id = |id: &str| Ok(Value::BulkString(id.into()));
+        assert!(is_one_server(&[id("1f"), id("1f"), id("1f")]));
+        assert!(!is_one_server(&[id("1f"), id("1f"), id("2e")]));
+        assert!(!is_one_server(&[id("1f"), Err(RequestError::TimedOut(PAUSE))]));
+        assert!(!is_one_server(&[Ok(Value::Nil), Ok(Value::Nil)]) && !is_one_server(&[]));
     }
 }

@@ -70,6 +70,7 @@ script!(INSPECT, "inspect.lua" after "inspect_common.lua", 3, true);
 script!(SHARED_INSPECT, "shared_inspect.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua" "inspect_common.lua", 6, true);
 script!(BREAK, "break.lua" after "clock.lua" "fence.lua" "queue.lua", 5, true);
 script!(SHARED_BREAK, "shared_break.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6, true);
+script!(SERVER_ID, "server_id.lua", 1, true);
 script!(FIND_WRONG_TYPE, "find_wrong_type.lua", 6, true);
 
 script!(ENTRY_CLAIM, "entry_claim.lua" after "clock.lua" "entry.lua", 1, true);

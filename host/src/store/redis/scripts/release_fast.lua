@@ -25,28 +25,36 @@ if not ARGV[3] and #ARGV[1] >= 16 then
     local time = redis.call('TIME')
     local fence = time[1] .. string.sub('00000' .. time[2], -6)
     local last, ready = string.sub(kept, 1, 16), found[3] == token and lease ~= '-'
+    -- As call_next. Redis writes to the client of the last message first, so this one does not delay the grant.
+    if token and (ready or fence - (tonumber(last) or 0) < 20000) then
+      local second = redis.pcall('ZRANGE', KEYS[3], '0', '0')[1]
+      local its_token, its_client = string.match(second or '', '^(%S+) %S+ %S+ (%S+%+) %S+$')
+      if its_token then
+        redis.pcall(ARGV[2], KEYS[5] .. its_client, its_token .. ' next')
+      end
+    end
+    if ready then
+      -- A full grant is not confirmed, so it is never taken back: a listener that is not counted here can still receive it.
+      local heard = redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' next')
+      ready = type(heard) == 'number' and heard > 0
+    end
     local alive = token and not ready and redis.pcall('ZSCORE', KEYS[4], client)
     if (ready or type(alive) == 'string' and tonumber(alive) > tonumber(string.sub(fence, 1, -4))) and #fence == 16 and fence > last then
-      -- As call_next. It comes before the grant, because the server sends the last message first.
-      if ready or fence - (tonumber(last) or 0) < 20000 then
-        local second = redis.pcall('ZRANGE', KEYS[3], '0', '0')[1]
-        local its_token, its_client = string.match(second or '', '^(%S+) %S+ %S+ (%S+%+) %S+$')
-        if its_token then
-          redis.pcall(ARGV[2], KEYS[5] .. its_client, its_token .. ' next')
-        end
+      if ready then
+        redis.call('SET', KEYS[1], token, 'PX', lease)
+        -- The fence outlasts the lease by five minutes. Most leases are below 100 s, and need no conversion for that.
+        redis.call('SET', KEYS[2], fence .. notes, 'PX', #lease < 6 and '400000' or string.format('%.0f', 300000 + lease))
+        redis.call('DEL', KEYS[5])
+        redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence .. ' full')
+        return 1
       end
-      local heard = redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence .. (ready and ' full' or ''))
+      local heard = redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence)
       if type(heard) == 'number' and heard > 0 then
-        if ready or lease ~= '-' and tonumber(lease) < tonumber(brief) then
+        if lease ~= '-' and tonumber(lease) < tonumber(brief) then
           brief = lease
         end
         redis.call('SET', KEYS[1], token, 'PX', brief)
-        -- The fence outlasts the grant by five minutes. Most leases are below 100 s, and need no conversion for that.
-        local retention = not ready and '300000' or #lease < 6 and '400000' or string.format('%.0f', 300000 + lease)
-        redis.call('SET', KEYS[2], fence .. notes, 'PX', retention)
-        if ready then
-          redis.call('DEL', KEYS[5])
-        end
+        redis.call('SET', KEYS[2], fence .. notes, 'PX', '300000')
         return 1
       end
       if type(heard) == 'number' then

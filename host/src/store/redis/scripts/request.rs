@@ -104,7 +104,8 @@ fn share(lock: &LockKeys) -> Cow<'static, str> {
 /// No lock can have this name, because it begins like a companion key, and no entry either, because it is in no cache.
 const PROBE: &str = ":bellwether:probe";
 
-/// For how long a waiter counts as ready. If it is cut off within that time, it blocks the lock as a holder would.
+/// For how long a waiter counts as ready, from when the server has its report. If it is cut off by then, it blocks the lock as a
+/// holder would.
 const READY_FOR_MS: u64 = 20;
 
 /// The number of a lock's keys that an acquire without queueing needs.
