@@ -1,7 +1,7 @@
 //! How a get reaches the host: as a call of its own, or through the queue of a large join.
 //!
 //! Each asynchronous call is costly for the host. A get in a queue is started by a plain call, and one asynchronous call fetches the
-//! answers of many. It begins at the same moment either way, and has the same result.
+//! answers of many. The host sends their requests together. The result is the same either way.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

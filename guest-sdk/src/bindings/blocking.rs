@@ -11545,7 +11545,7 @@ pub mod bellwether {
             }
             impl GetQueue {
                 #[allow(unused_unsafe, clippy::all)]
-                /// Starts a get, and does not wait for the store.
+                /// Starts a get, and does not wait for the store. Its request may be held back until a call waits for `answers`.
                 #[allow(async_fn_in_trait)]
                 pub fn start(
                     &self,

@@ -9,7 +9,7 @@ use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::bindings::bellwether::core::cache::{Options, TimeToLive};
 use super::bindings::bellwether::core::types::{self, Cbor, Milliseconds};
-use super::call::{Call, Entry, Reservation};
+use super::call::{Burst, Call, Entry, Reservation};
 use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call, item};
 use super::view::{BellwetherCtxView, BellwetherView};
@@ -95,7 +95,7 @@ async fn get(
     key: String,
     content: Option<Cbor>,
 ) -> Result<Option<Bytes>, Failure> {
-    begin_get(&mut guest, &this, key, content)?.await.map(deliver)
+    begin_get(&mut guest, &this, key, content, None)?.await.map(deliver)
 }
 
 /// Begins a get, whose result [`deliver`] takes.
@@ -104,8 +104,14 @@ pub(super) fn begin_get(
     this: &Resource<CacheEntry>,
     key: String,
     content: Option<Cbor>,
+    burst: Option<&Burst>,
 ) -> Result<impl Future<Output = Result<UndeliveredRead<Option<Bytes>>, Failure>> + Send + use<>, Failure> {
     let call = Call::begin(guest, this, key.len() + size(content.as_ref()))?;
+    let call = match burst {
+        // A copy in this process needs no other thread.
+        Some(burst) if !call.native.has_near_cache() => call.in_burst(burst),
+        _ => call,
+    };
     Ok(call.perform(|cache| async move { cache.get_undelivered(&key, content.as_deref()).await }))
 }
 

@@ -14,7 +14,7 @@ use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::bindings::bellwether::core::types::{self, Cbor};
 use super::cache::{CacheEntry, begin_get, deliver};
-use super::call::{Entry, lock};
+use super::call::{Burst, Entry, lock};
 use super::convert::Failure;
 use super::interface::{Caller, Interface, call, item};
 use super::view::{BellwetherCtxView, BellwetherView};
@@ -30,7 +30,12 @@ pub struct GetQueue {
     gets: Mutex<Gets>,
     /// Apart from the gets, because they wake it while they are polled.
     woken: Arc<Mutex<Woken>>,
+    /// The gets that have not begun.
+    burst: Burst,
 }
+
+/// So many gets begin without waiting for the guest to yield.
+const BURST_GETS: usize = 128;
 
 #[derive(Default)]
 struct Gets {
@@ -97,14 +102,24 @@ fn start(
     mut guest: BellwetherCtxView<'_>,
     (this, cache, key, content): (Resource<GetQueueEntry>, Resource<CacheEntry>, String, Option<Cbor>),
 ) -> Result<Started, Failure> {
-    let get = Box::pin(begin_get(&mut guest.caller(), &cache, key, content)?);
-    guest.native(&this).map_err(Failure::Trap)?.start(get)
+    let queue = guest.shared(&this).map_err(Failure::Trap)?;
+    let started = queue.start(Box::pin(begin_get(&mut guest.caller(), &cache, key, content, Some(&queue.burst))?));
+    queue.burst.begin(&guest.ctx.executor, BURST_GETS);
+    // A call that waits for answers begins the others, when the guest yields.
+    let waiter = lock(&queue.woken).waiter.take();
+    waiter.into_iter().for_each(Waker::wake);
+    started
 }
 
 async fn answers(mut guest: Caller<'_>, this: Resource<GetQueueEntry>) -> Result<Vec<Answer>, Failure> {
     let queue = guest.with(|view| view.shared(&this)).map_err(Failure::Trap)?;
     let waiter = Waiter::of(queue).ok_or(Invalid::QueueHasWaiter)?;
-    let values = std::future::poll_fn(|cx| waiter.0.poll_answers(cx)).await;
+    let executor = guest.with(|view| view.ctx.executor.clone());
+    let values = std::future::poll_fn(|cx| {
+        waiter.0.burst.begin(&executor, 1);
+        waiter.0.poll_answers(cx)
+    });
+    let values = values.await;
     values.into_iter().map(|(ticket, value)| Ok(Answer { ticket, value: item(&mut guest, value)? })).collect()
 }
 
