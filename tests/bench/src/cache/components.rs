@@ -67,7 +67,7 @@ async fn thousand_gets(url: &str, component: &Path, rounds: usize, report: &mut 
     let n = ours.len() * GETS as usize;
     runtime.wait_idle().await;
     let figure = Figure::new(CASE, "µs", (micros(median(&mut ours)), micros(median(&mut theirs))), n);
-    report.print(&figure.against("the same natively, a get").goal("≤ 2 ×"))
+    report.print(&figure.against("the same natively, a get").goal("≤ 1.8 ×"))
 }
 
 /// Measures 100 guests that make 10 gets each, by calls that suspend the whole guest, compared with asynchronous calls.
