@@ -69,10 +69,17 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
         );
         steps.step("building the program (the first time this compiles wasmtime, optimised)", || Ok(build.run()?))?;
     }
-    let mut command = cmd!(shell, "cargo run --quiet --release --package bellwether-bench --features peers");
+    let mut command = match (http, components) {
+        // On its own, cargo would give the library other features than the program has, and compile it again.
+        (true, _) => shell.cmd(steps.target().join("release").join("bellwether-bench")),
+        (false, true) => cmd!(shell, "cargo run --quiet --release --package bellwether-bench --features peers --"),
+        (false, false) => {
+            cmd!(shell, "cargo run --quiet --release --package bellwether-bench --features peers --no-default-features --")
+        }
+    };
     if components {
         let built = components::build(steps, &components::BENCH)?;
-        command = command.arg("--").arg("--stage").arg(built.of("bench-stage")).arg("--guest").arg(built.of("bench-guest"));
+        command = command.arg("--stage").arg(built.of("bench-stage")).arg("--guest").arg(built.of("bench-guest"));
         if what.is_empty() || what.contains(&What::Stage) {
             command = command.arg("--extism").arg(extism(steps)?);
         }
@@ -84,8 +91,6 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
             }
             command = command.arg("--wasmtime").arg(wasmtime(steps)?);
         }
-    } else {
-        command = command.args(["--no-default-features", "--"]);
     }
     let names = what.iter().filter_map(What::to_possible_value);
     command = command.args(names.map(|name| name.get_name().to_owned()));
