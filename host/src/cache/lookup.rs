@@ -115,6 +115,18 @@ impl Cache {
         self.inner.store.now()
     }
 
+    /// Counts a hit for a caller that has got the value of another one's lookup.
+    #[cfg(feature = "http-cache")]
+    pub(crate) fn count_shared_hit(&self) {
+        self.inner.metrics.hit(0);
+    }
+
+    /// Whether reads can be answered by copies in this process.
+    #[cfg(any(feature = "component", feature = "http-cache"))]
+    pub(crate) fn has_near_cache(&self) -> bool {
+        self.near_cache().is_some()
+    }
+
     /// [`Cache::lookup_cbor`] for a guest.
     #[cfg(any(test, feature = "component"))]
     pub(crate) async fn lookup_undelivered(

@@ -410,12 +410,6 @@ impl<T> UndeliveredRead<T> {
 
 #[cfg(any(test, feature = "component"))]
 impl Cache {
-    /// Whether reads can be answered by copies in this process.
-    #[cfg(feature = "component")]
-    pub(crate) fn has_near_cache(&self) -> bool {
-        self.near_cache().is_some()
-    }
-
     /// [`Cache::get_cbor`] for a guest.
     pub(crate) async fn get_undelivered(
         &self,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use http::HeaderName;
 use http::request::Parts;
@@ -12,6 +13,7 @@ use super::directives::RequestDirectives;
 use super::entry::{Entry, StoredResponse, write_pass, write_response, write_varies};
 use super::freshness::{Keep, MAX_KEPT, Reuse, StoredHead};
 use super::options::HttpCacheOptions;
+use super::shared_reads::SharedReads;
 use super::status::ForwardReason;
 use super::storage::tags;
 use super::vary::Place;
@@ -25,6 +27,7 @@ pub(super) struct ResponseStore {
     pub(super) cache: Cache,
     pub(super) options: HttpCacheOptions,
     pub(super) max_body: usize,
+    pub(super) reads: SharedReads,
 }
 
 /// The result of a search.
@@ -144,7 +147,15 @@ impl ResponseStore {
             let value = Box::pin(self.cache.get_cbor(&place.key, content)).await?;
             return Ok(Some(value.map_or(Found::Busy, Found::Hit)));
         }
-        timeout_at(deadline, self.cache.lookup_cbor(&place.key, content, Duration::MAX)).await.ok().transpose()
+        // Boxed, because most requests for a popular page make no lookup of their own.
+        let lookup = || {
+            let lookup = async move { timeout_at(deadline, self.cache.lookup_cbor(&place.key, content, Duration::MAX)).await };
+            Box::pin(lookup.map(|found| found.ok().transpose()))
+        };
+        if self.cache.has_near_cache() {
+            return lookup().await;
+        }
+        self.reads.read(place, lookup, || self.cache.count_shared_hit()).await
     }
 
     async fn begin(&self, vacancy: Vacancy, place: Place, miss: ForwardReason) -> Answer {

@@ -35,6 +35,7 @@ use tracing::Instrument as _;
 
 use self::exchange::Exchange;
 use self::lookup::ResponseStore;
+use self::shared_reads::SharedReads;
 use crate::cache::Caches;
 use crate::error::Error;
 
@@ -50,6 +51,7 @@ mod lookup;
 mod options;
 mod range;
 mod request;
+mod shared_reads;
 mod status;
 mod storage;
 #[cfg(test)]
@@ -88,7 +90,7 @@ impl HttpCacheLayer {
         // Without a version, an invalidation reaches the responses of all releases.
         let cache = caches.cache(name).version("").herd(None).serializer("cbor").compressor("none").near(options.near).open()?;
         let max_body = options.largest_body(caches.policy().limits);
-        Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body }) })
+        Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body, reads: SharedReads::default() }) })
     }
 
     /// Ends all stored responses that have this tag in their header `Cache-Tag` or `Surrogate-Key`, with one request to the store. Once this

@@ -141,9 +141,10 @@ async fn full_grant_is_not_announced_to_a_waiter_that_does_not_get_the_lock() {
     redis::cmd("MONITOR").exec(&mut monitor).unwrap();
     holder.release().await.unwrap();
     assert_eq!(time_left(&server, "lock"), -2);
+    server.command::<String>(&["ECHO", "after the release"]).unwrap();
     let commands = std::iter::repeat_with(|| format!("{:?}", monitor.recv_response().unwrap()));
     let published: Vec<_> = commands
-        .take_while(|command| !command.contains("PTTL") || command.contains("lua]"))
+        .take_while(|command| !command.contains("after the release"))
         .filter(|command| command.contains("uncounted+") && command.contains("PUBLISH"))
         .collect();
     assert!(!published.is_empty() && !published.iter().any(|message| message.contains(" full")), "{published:?}");
