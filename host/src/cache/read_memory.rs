@@ -8,6 +8,7 @@
 //! Instead it drops what it has read so far, and reads it again.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -63,6 +64,27 @@ const ENTRY_OVERHEAD: usize = 64 * 1024;
 
 /// The most bytes to which `zlib` unpacks one byte is 1,032. Its buffer doubles as it grows, so it can be twice as large.
 const ZLIB_EXPANSION: usize = 2 * 1032;
+
+/// From how many bytes a read that is cancelled keeps its memory, and for how long.
+const LARGE_READ: usize = 1 << 20;
+const CANCELLED_READ: Duration = Duration::from_millis(100);
+
+/// The memory of a large read that is under way. If the read is cancelled, the server still sends the entries, so the memory is not
+/// free at once. Otherwise each cancelled read of a guest that ends would start the next one, and the server would buffer them all.
+struct Unanswered<'a>(Option<&'a mut Reservation>);
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(permit) = self.0.as_mut().and_then(|reserved| reserved.permit.take())
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(async move {
+                tokio::time::sleep(CANCELLED_READ).await;
+                drop(permit);
+            });
+        }
+    }
+}
 
 impl ReadMemory {
     pub(super) fn new(bytes: u64) -> Arc<Self> {
@@ -226,7 +248,11 @@ impl Cache {
             }
             let requests = keys.chunks(CHUNK_ENTRIES).zip(sizes.chunks(CHUNK_ENTRIES));
             let requests = requests.map(|(keys, sizes)| self.fetch_some(keys, (!whole).then_some(sizes)));
-            let found: Vec<_> = try_join_all(requests).await?.into_iter().flatten().collect();
+            let mut unanswered = Unanswered((!whole && needed > LARGE_READ).then_some(&mut *reserved));
+            let found = try_join_all(requests).await;
+            unanswered.0 = None;
+            drop(unanswered);
+            let found: Vec<_> = found?.into_iter().flatten().collect();
             let (mut stored, mut complete) = (0_usize, true);
             values = 0;
             for (found, size) in found.iter().zip(&mut sizes) {
