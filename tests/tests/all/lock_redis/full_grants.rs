@@ -59,11 +59,15 @@ async fn take_turns(url: &str, server: &Server) {
 async fn hot_lock_is_handed_on_with_its_full_lease() {
     let server = Server::start().unwrap();
     take_turns(&server.url(), &server).await;
-    let cluster = Cluster::start().unwrap();
-    take_turns(&cluster.url(), cluster.primary_of("lock").unwrap()).await;
+    // Earlier clusters have no sharded channels, and always confirm.
+    if server.version().unwrap() >= (7, 0) {
+        let cluster = Cluster::start().unwrap();
+        take_turns(&cluster.url(), cluster.primary_of("lock").unwrap()).await;
+    }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// On one thread, the waiter cannot be called before its last poll has ended.
+#[tokio::test]
 async fn waiter_that_is_no_longer_polled_gets_only_a_short_grant() {
     let server = Server::start().unwrap();
     let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
@@ -74,7 +78,11 @@ async fn waiter_that_is_no_longer_polled_gets_only_a_short_grant() {
         assert!(waiter.as_mut().now_or_never().is_none());
         tokio::task::yield_now().await;
     }
-    somebody_waits(&server);
+    let mut counting = Counting::on(&server).unwrap();
+    while counting.so_far().unwrap().of("publish") == 0 {
+        tokio::time::sleep(MS).await;
+    }
+    tokio::time::sleep(2 * MS).await;
     forget_short_hold(&server);
     holder.release().await.unwrap();
     assert!((1..=SHORT_GRANT).contains(&time_left(&server, "lock")));
