@@ -2,8 +2,9 @@
 //!
 //! Thousands of callers at once would queue up in the driver, and run out of time there while the server answers at full speed.
 //! So they wait for a turn, and their time begins when they get it. That holds only while the server answers: once a request has
-//! run out of time, theirs counts from their arrival, and they fail as they would without a backlog.
+//! run out of time and no later one was answered, theirs counts from their arrival, and they fail as they would without a backlog.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -34,6 +35,9 @@ pub(crate) struct Backlog(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     turns: Semaphore,
+    /// The numbers of the last turn that was given, and of the last one whose requests were answered.
+    last_given: AtomicU64,
+    last_answered: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -43,7 +47,7 @@ struct State {
     is_watched: bool,
     /// Whether a waiter has left since the watchdog's last look.
     has_moved: bool,
-    /// When a request last ran out of time.
+    /// When a request last ran out of time, and no later one was answered.
     last_silence: Option<Instant>,
 }
 
@@ -51,6 +55,7 @@ struct State {
 pub(crate) struct Turn<'a> {
     backlog: &'a Shared,
     _permit: Option<SemaphorePermit<'a>>,
+    number: u64,
     /// From when the time of the requests counts.
     pub(crate) begun: Instant,
 }
@@ -64,7 +69,8 @@ struct Watchdog(Option<Arc<Shared>>);
 
 impl Default for Backlog {
     fn default() -> Self {
-        Self(Arc::new(Shared { turns: Semaphore::new(TURNS as usize), state: Mutex::default() }))
+        let (last_given, last_answered) = Default::default();
+        Self(Arc::new(Shared { turns: Semaphore::new(TURNS as usize), last_given, last_answered, state: Mutex::default() }))
     }
 }
 
@@ -73,7 +79,7 @@ impl Backlog {
     pub(crate) async fn turn(&self, requests: usize, timeout: Duration) -> Result<Turn<'_>, RequestError> {
         let turns = u32::try_from(requests).unwrap_or(u32::MAX).min(TURNS_OF_A_CALL);
         match self.0.turns.try_acquire_many(turns) {
-            Ok(permit) => Ok(Turn { backlog: &self.0, _permit: Some(permit), begun: Instant::now() }),
+            Ok(permit) => Ok(self.give(Some(permit), Instant::now())),
             // Boxed, because nearly all calls do not need it.
             Err(_) => Box::pin(self.wait(turns, timeout)).await,
         }
@@ -88,14 +94,20 @@ impl Backlog {
         if now + timeout / 10 > begun + timeout {
             return Err(RequestError::TimedOut(timeout));
         }
-        Ok(Turn { backlog: &self.0, _permit: permit, begun })
+        Ok(self.give(permit, begun))
+    }
+
+    fn give<'a>(&'a self, permit: Option<SemaphorePermit<'a>>, begun: Instant) -> Turn<'a> {
+        Turn { backlog: &self.0, _permit: permit, number: self.0.last_given.fetch_add(1, Relaxed) + 1, begun }
     }
 }
 
 impl Turn<'_> {
     /// Ends the turn. A request that has failed at once has kept nobody waiting.
     pub(crate) fn end(self, has_failed: bool, timeout: Duration) {
-        if has_failed && self.begun.elapsed() >= timeout / 2 {
+        if !has_failed {
+            self.backlog.last_answered.fetch_max(self.number, Relaxed);
+        } else if self.begun.elapsed() >= timeout / 2 && self.backlog.last_answered.load(Relaxed) < self.number {
             self.backlog.state().last_silence = Some(Instant::now());
         }
         // The turns that the watchdog has added are not needed any more.
@@ -182,6 +194,14 @@ mod tests {
         let answered = join_all((0..400).map(|_| call(&backlog, TIMEOUT / 4))).await;
         assert!(answered.iter().all(|answered| *answered));
         assert!(began.elapsed() > 5 * TIMEOUT);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn backlog_outlasts_one_request_without_an_answer() {
+        let backlog = Backlog::default();
+        let takes = |number| if number == 100 { 100 * TIMEOUT } else { TIMEOUT / 4 };
+        let answered = join_all((0..400).map(|number| call(&backlog, takes(number)))).await;
+        assert_eq!(answered.iter().filter(|answered| **answered).count(), 399);
     }
 
     #[tokio::test(start_paused = true)]
