@@ -21,7 +21,8 @@ const PATIENCE: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(super) struct SharedReads(Mutex<Unsent>);
 
-type Unsent = HashMap<EntryName, watch::Receiver<Option<Bytes>>>;
+type Unsent = HashMap<EntryName, SharedValue>;
+type SharedValue = watch::Receiver<Option<Bytes>>;
 type EntryName = (String, Option<Vec<u8>>);
 
 /// A read that others can join until this is dropped.
@@ -60,7 +61,7 @@ impl SharedReads {
     }
 
     /// Opens a read, or returns where the value of the open one will appear.
-    fn join(&self, name: EntryName) -> Result<(Open<'_>, watch::Sender<Option<Bytes>>), watch::Receiver<Option<Bytes>>> {
+    fn join(&self, name: EntryName) -> Result<(Open<'_>, watch::Sender<Option<Bytes>>), SharedValue> {
         let mut unsent = self.unsent();
         if let Some(shared) = unsent.get(&name) {
             return Err(shared.clone());
