@@ -7,6 +7,7 @@ use bellwether::store::{self, StoreOptions};
 use bellwether::{Cache, Caches};
 use bellwether_tests::{Cluster, Server};
 use futures_util::future::try_join_all;
+use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
@@ -14,6 +15,9 @@ const MISSES: usize = 20_000;
 
 /// Ends a test that hangs.
 const LIMIT: Duration = Duration::from_mins(3);
+
+/// Each of these tests keeps the cores of a small machine busy. Together they would starve their servers, which is a real outage.
+static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 async fn open(url: &str) -> Result<Cache> {
     Ok(Caches::new(store::open(url, &StoreOptions::default()).await?).open("pages", None)?)
@@ -40,18 +44,21 @@ async fn miss_in_tasks(cache: &Cache) -> Result<()> {
 
 #[tokio::test]
 async fn backlog_of_tasks_on_one_thread_is_stored() -> Result<()> {
+    let _alone = ONE_AT_A_TIME.lock().await;
     let server = spawn_blocking(Server::start).await??;
     miss_in_tasks(&open(&server.url()).await?).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backlog_with_tags_is_stored_on_a_cluster() -> Result<()> {
+    let _alone = ONE_AT_A_TIME.lock().await;
     let cluster = spawn_blocking(Cluster::start).await??;
     miss_in_tasks(&open(&cluster.url()).await?.with_tags(["all"])?).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backlog_of_one_task_is_stored() -> Result<()> {
+    let _alone = ONE_AT_A_TIME.lock().await;
     let server = spawn_blocking(Server::start).await??;
     let cache = open(&server.url()).await?;
     timeout(LIMIT, try_join_all((0..MISSES).map(|number| miss(cache.clone(), number)))).await??;
