@@ -47,6 +47,7 @@ const OTHERS: [Language; 3] = [
             .venv/bin/ruff check .
             .venv/bin/ruff format --check --line-length 150 .
             world=$(sed -n 's/.*--world \\([a-z-]*\\).*/\\1/p' build.sh)
+            rm -rf build/types
             .venv/bin/componentize-py --wit-path wit --world $world bindings build/types
             MYPYPATH=build/types .venv/bin/mypy --strict *.py",
         build: "sh build.sh",
