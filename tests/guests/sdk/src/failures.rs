@@ -96,7 +96,15 @@ pub(crate) async fn stale_value_replaces_a_failure() -> Result<()> {
 pub(crate) async fn failure_is_not_remembered() -> Result<()> {
     let cache = Cache::open("failures")?;
     // Two callers try, and the two that still wait learn of the second failure.
-    let (results, tried) = fail(&cache, 4).await;
+    // A caller that comes after the first failure has not waited for it. So each attempt takes a while, by a wait for a busy entry.
+    let (_busy, tried) = (cache.lookup::<u8>("pause", Duration::ZERO).await?, Cell::new(0));
+    let compute = async || {
+        tried.set(tried.get() + 1);
+        assert!(matches!(cache.lookup::<u8>("pause", Duration::from_millis(300)).await, Ok(Found::Busy)));
+        Err("no luck")
+    };
+    let results: Vec<Computed> = join_all((0..4).map(|_| cache.get_or_try_insert_with("key", &compute))).await;
+    let tried = tried.get();
     let count = |error| results.iter().filter(|result| result.as_ref().err() == Some(&error)).count();
     assert_eq!((tried, count(ComputeError::Compute("no luck")), count(ComputeError::Failed("no luck".to_owned()))), (2, 2, 2));
     assert_eq!(cache.get_or_try_insert_with("key", async || Ok::<u8, &str>(1)).await, Ok(1));
