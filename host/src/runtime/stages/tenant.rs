@@ -136,7 +136,7 @@ impl TenantStages {
 
     fn own_of(&self, stages: Vec<LoadedStage>) -> Result<Own, Error> {
         let (all, defaults) = register(self.platform.stages().clone(), &stages)?;
-        // Under the lock, so that whoever sees the new number gets the new caches.
+        // Under the lock, so that a caller that sees the new number gets the new caches.
         self.changes.fetch_add(1, SeqCst);
         Ok(Own { caches: (!stages.is_empty()).then(|| self.platform.with_own_stages(all, &defaults)), stages })
     }

@@ -265,7 +265,7 @@ impl Executor {
     }
 
     /// When the time of a request begins that is about to be sent. An earlier step of it can only have succeeded after the deadline
-    /// because this process was late itself. The server then gets its time anew.
+    /// because this process was late itself. The server then gets its full time again.
     fn renewed(&self, begun: Instant) -> Instant {
         if own_delay(begun + self.timeout).is_zero() { begun } else { Instant::now() }
     }
