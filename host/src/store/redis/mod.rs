@@ -105,12 +105,12 @@ impl RedisStore {
         };
         // The sign tells scripts that this client understands `call_next`.
         let client = format!("{}+", Token::random()?.as_str());
-        let subscriptions = Subscriptions::new(topology.clone(), options.response_timeout);
         let replicas = RedisReplicas::new(shown.clone(), topology.clone(), options.response_timeout);
         let tracker = Tracker::new(topology.clone(), options.response_timeout);
         let clock = ServerClock::new(topology.clone(), options.response_timeout);
         let executor = Executor::new(topology, options.response_timeout, options.connect_timeout);
         let executor = Arc::new(executor);
+        let subscriptions = Subscriptions::new(Arc::clone(&executor));
         let (batching, eviction_checked) = (Arc::new(Batching::new(Arc::clone(&executor))), Arc::default());
         Ok(Self {
             address: shown,

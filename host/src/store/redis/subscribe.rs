@@ -18,10 +18,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::request_error::{RequestError, unexpected_reply};
 use super::connection::{ClosedFlag, Connection, OpenConnection};
+use super::executor::Executor;
+use super::locks::messages;
 use super::topology::{RetryAction, Topology};
 use crate::fallback::Fallback;
 use crate::migrating_task::{self, MigratingTask};
-use crate::store::{Notification, Token, Watch, WatchEvent};
+use crate::store::{Notification, Watch, WatchEvent};
 
 /// How long a subscription outlives its last watch. A waiter that takes turns with others is back before that, and need not
 /// subscribe again.
@@ -40,6 +42,7 @@ const DOUBT: WatchEvent = WatchEvent::Notified(Notification::Doubt);
 pub(super) struct Subscriptions(Arc<Inner>);
 
 struct Inner {
+    executor: Arc<Executor>,
     topology: Topology,
     timeout: Duration,
     topics: Mutex<HashMap<String, Arc<Topic>>>,
@@ -74,9 +77,10 @@ enum State {
 }
 
 impl Subscriptions {
-    /// Without subscriptions at first. Subscribing may take `timeout`.
-    pub(super) fn new(topology: Topology, timeout: Duration) -> Self {
-        Self(Arc::new(Inner { topology, timeout, topics: Mutex::default(), feeds: Mutex::default() }))
+    /// Without subscriptions at first. Subscribing may take as long as a request.
+    pub(super) fn new(executor: Arc<Executor>) -> Self {
+        let (topology, timeout) = (executor.topology().clone(), executor.timeout());
+        Self(Arc::new(Inner { executor, topology, timeout, topics: Mutex::default(), feeds: Mutex::default() }))
     }
 
     /// Watches a channel. Returns after the server has confirmed the subscription.
@@ -369,25 +373,19 @@ fn on_push(subscriptions: &Weak<Inner>, push: &PushInfo, closed: &ClosedFlag) {
     let topic = subscriptions.topics().get(channel).cloned();
     let Some(topic) = topic else { return };
     match push.kind {
-        // A message that cannot be parsed may have been a grant.
-        PushKind::Message | PushKind::SMessage => topic.notify(&event(push.data.get(1)).unwrap_or(DOUBT)),
+        PushKind::Message | PushKind::SMessage => {
+            // A message that cannot be parsed may have been a grant.
+            let (event, next) = messages::parse(push.data.get(1)).unwrap_or((DOUBT, None));
+            if let Some(next) = next {
+                next.call(channel, &subscriptions.executor);
+            }
+            topic.notify(&event);
+        }
         // This was not requested, so the channel's slot has moved. The driver may have taken the message for the reply to another
         // request, so the connection cannot be used any longer.
         PushKind::Unsubscribe | PushKind::SUnsubscribe if matches!(*topic.state.borrow(), State::Subscribed) => closed.close(),
         _ => {}
     }
-}
-
-/// Parses a message of a script: `<token> <fence>`, `<token> <fence> full` or `<token> next`.
-fn event(payload: Option<&Value>) -> Option<WatchEvent> {
-    let Some(Value::BulkString(payload)) = payload else { return None };
-    let (token, rest) = std::str::from_utf8(payload).ok()?.split_once(' ')?;
-    let token = Token::parse(token).ok()?;
-    Some(match rest.strip_suffix(" full") {
-        Some(fence) => WatchEvent::GrantedInFull { token, fence: fence.parse().ok()? },
-        None if rest == "next" => WatchEvent::Called(token),
-        None => WatchEvent::Notified(Notification::Granted { token, fence: rest.parse().ok()? }),
-    })
 }
 
 impl fmt::Debug for Subscriptions {

@@ -137,6 +137,30 @@ async fn waiter_of_an_earlier_release_is_not_called() {
     panic!("no waiter was called");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_holder_calls_the_next_waiter_after_a_hold_that_leaves_time_for_it() {
+    const QUEUE: &str = "{lock}:bellwether:queue";
+    let server = Server::start().unwrap();
+    let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
+    forget_short_hold(&server);
+    let wanted = lock(&locks(&server).await, LEASE, true);
+    let waiter = tokio::spawn(async move { wanted.acquire(Wait::Forever).await });
+    let places = || server.command::<Vec<String>>(&["ZRANGE", QUEUE, "0", "0"]).unwrap();
+    while places().is_empty() || server.command::<Vec<String>>(&["PUBSUB", "CHANNELS"]).unwrap().is_empty() {
+        tokio::time::sleep(MS).await;
+    }
+    server.command::<u64>(&["ZADD", QUEUE, "8000000000000000", "token-of-the-second 600000 3000 second+ -"]).unwrap();
+    server.command::<()>(&["SET", "{lock}:bellwether:grant:", places()[0].split(' ').next().unwrap()]).unwrap();
+    let mut monitor = server.connection().unwrap();
+    monitor.set_read_timeout(Some(10 * SECOND)).unwrap();
+    redis::cmd("MONITOR").exec(&mut monitor).unwrap();
+    holder.release().await.unwrap();
+    let _guard = waiter.await.unwrap().unwrap().unwrap();
+    let mut commands = std::iter::repeat_with(|| format!("{:?}", monitor.recv_response().unwrap()));
+    let call = commands.find(|command| command.contains("token-of-the-second next")).unwrap();
+    assert!(call.contains("{lock}:bellwether:grant:second+") && !call.contains(" lua]"), "{call}");
+}
+
 /// After a failover, a waiter can still listen on another node, where the release does not count it.
 #[tokio::test]
 async fn full_grant_is_not_announced_to_a_waiter_that_does_not_get_the_lock() {

@@ -20,6 +20,7 @@ use crate::store::{
 pub(super) mod batching;
 mod eviction;
 mod inspect;
+pub(super) mod messages;
 
 impl LockStore for RedisStore {
     fn attempt<'a>(&'a self, lock: &'a LockKeys, request: &'a AcquireRequest, queueing: QueueMode) -> Reply<'a, Attempt> {

@@ -25,11 +25,15 @@ if not ARGV[3] and #ARGV[1] >= 16 then
     local time = redis.call('TIME')
     local fence = time[1] .. string.sub('00000' .. time[2], -6)
     local last, ready = string.sub(kept, 1, 16), found[3] == token and lease ~= '-'
-    -- As call_next. Redis writes to the client of the last message first, so this one does not delay the grant.
-    if token and (ready or fence - (tonumber(last) or 0) < 20000) then
+    local held, passed_on = fence - (tonumber(last) or 0), ''
+    if token and (ready or held < 20000) then
       local second = redis.pcall('ZRANGE', KEYS[3], '0', '0')[1]
       local its_token, its_client = string.match(second or '', '^(%S+) %S+ %S+ (%S+%+) %S+$')
-      if its_token then
+      if its_token and ready and held >= 2000 then
+        -- There is time for another round trip, so the new holder makes the call, and the hand-off has one message fewer.
+        passed_on = ' ' .. its_token .. ' ' .. its_client
+      elseif its_token then
+        -- As call_next. Redis writes to the client of the last message first, so this one does not delay the grant.
         redis.pcall(ARGV[2], KEYS[5] .. its_client, its_token .. ' next')
       end
     end
@@ -45,7 +49,7 @@ if not ARGV[3] and #ARGV[1] >= 16 then
         -- The fence outlasts the lease by five minutes. Most leases are below 100 s, and need no conversion for that.
         redis.call('SET', KEYS[2], fence .. notes, 'PX', #lease < 6 and '400000' or string.format('%.0f', 300000 + lease))
         redis.call('DEL', KEYS[5])
-        redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence .. ' full')
+        redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence .. ' full' .. passed_on)
         return 1
       end
       local heard = redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence)

@@ -45,6 +45,8 @@ pub(crate) enum Request<'a> {
     Batch(LockBatch<'a>),
     /// Reports that the waiter with this token is ready for its turn.
     Ready(&'a LockKeys, &'a Token),
+    /// Publishes a message to a channel. The last part is the command.
+    Publish(&'a str, &'a str, &'static str),
     /// Counts the holders of a shared lock.
     Count(&'a LockKeys),
     /// Who holds a lock.
@@ -120,6 +122,7 @@ impl<'a> Request<'a> {
             | Self::Start(key, _)
             | Self::Length(key)
             | Self::SetNew(key, ..)
+            | Self::Publish(key, ..)
             | Self::Exists(key) => key,
             Self::Entry(script) => script.key(),
             Self::Set(entry, _) => &entry.key,
@@ -216,6 +219,7 @@ impl<'a> Request<'a> {
             | Self::SetNew(..)
             | Self::Exists(_)
             | Self::Probe
+            | Self::Publish(..)
             | Self::Ready(..) => None,
         }
     }
@@ -248,6 +252,11 @@ impl<'a> Request<'a> {
             Self::Ready(lock, token) => {
                 let mut command = simple("SET", lock.channel());
                 command.arg(token.as_str()).arg("NX").arg("PX").arg(READY_FOR_MS);
+                command
+            }
+            Self::Publish(channel, message, publish) => {
+                let mut command = simple(publish, channel);
+                command.arg(message);
                 command
             }
             Self::Count(lock) => evaluate(&super::SHARED_HOLDERS, std::slice::from_ref(lock)),
