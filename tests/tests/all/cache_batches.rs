@@ -165,3 +165,29 @@ async fn batch_fill_concerns_each_entry_alone_and_wakes_its_waiters() -> Result<
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn computed_value_is_announced_in_a_cluster_only_if_a_caller_waits() -> Result<()> {
+    let cluster = spawn_blocking(Cluster::start).await??;
+    let (one, other) = (process(&cluster.url()).await?.open("pages", None)?, process(&cluster.url()).await?.open("pages", None)?);
+    let server = cluster.primary_of(&one.entry_key("key").await?)?;
+    let is_sharded = server.version()? >= (7, 0);
+    let mut counting = Counting::on(server)?;
+    let mut announcements = || counting.so_far().map(|counts| counts.of("spublish") + counts.of("publish"));
+    one.get_or_insert_with("key", || async { 1 }).await?;
+    assert_eq!(announcements()?, u64::from(!is_sharded));
+
+    server.command::<u32>(&["DEL", &one.entry_key("key").await?])?;
+    let Found::Vacant(vacancy) = one.lookup::<u8>("key", LIMIT).await? else { panic!("the entry exists") };
+    let fill = async {
+        let channels = if is_sharded { "SHARDCHANNELS" } else { "CHANNELS" };
+        while server.command::<Vec<String>>(&["PUBSUB", channels])?.is_empty() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        anyhow::Ok(vacancy.fill(&2, None).await?)
+    };
+    let (found, filled) = tokio::join!(other.lookup::<u8>("key", LIMIT), fill);
+    assert!(filled? && matches!(found?, Found::Hit(2)));
+    assert_eq!(announcements()?, u64::from(!is_sharded) + 1);
+    Ok(())
+}

@@ -17,7 +17,7 @@ const DOCUMENT: &str = include_str!("../../../docs/operating.md");
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Permissions for commands that servers before 7.0 do not have.
-const SHARDED: [&str; 3] = ["+spublish", "+ssubscribe", "+sunsubscribe"];
+const SHARDED: [&str; 4] = ["+pubsub|shardnumsub", "+spublish", "+ssubscribe", "+sunsubscribe"];
 
 /// Returns the ACL rule for this server, with a password.
 fn rule(server: &Server) -> Vec<String> {
