@@ -11787,7 +11787,7 @@ pub mod bellwether {
             }
             impl GetQueue {
                 #[allow(unused_unsafe, clippy::all)]
-                /// Cancels a get. Does nothing if its answer was taken.
+                /// Cancels a get. Does nothing if its answer was taken. One that is being read with others counts as in flight until they are read.
                 #[allow(async_fn_in_trait)]
                 pub fn cancel(&self, ticket: u64) -> () {
                     unsafe {

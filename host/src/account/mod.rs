@@ -118,6 +118,13 @@ impl Account {
         self.is_metered
     }
 
+    /// Whether its quotas set a rate or a number for its requests to the store.
+    #[cfg(feature = "component")]
+    pub(crate) fn limits_requests(&self) -> bool {
+        let TenantQuotas { requests, requests_at_once, cores, .. } = self.quotas();
+        requests.is_some() || requests_at_once.is_some() || cores.is_some()
+    }
+
     /// The field `tenant` of logs and spans.
     pub(crate) fn label(&self) -> Option<&str> {
         self.is_metered.then_some(&self.id)

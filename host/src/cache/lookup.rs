@@ -250,16 +250,21 @@ impl Cache {
     async fn lookup_in_store(&self, lookup: Lookup<'_>, reserved: &mut Reservation) -> Result<Found<Candidate>, Error> {
         let Lookup { key, name, wait, deadline } = lookup;
         let endless = is_endless(wait);
-        let (outcome, copy_lifetime) = match self.read_or_claim_once(key, !wait.is_zero(), reserved).await {
-            Ok((outcome, copy_lifetime)) => (Ok(outcome), copy_lifetime),
-            Err(error) => (Err(error), None),
+        let claims_first = self.expects_miss(wait) && self.refuse_recursion(key, name).is_ok();
+        // Boxed here and below, so that hits do not reserve room for these futures.
+        let lease = if claims_first { Box::pin(self.claim_unread(key)).await } else { None };
+        let (outcome, copy_lifetime) = match lease {
+            Some(lease) => (Ok(FlightOutcome::Claimed(lease)), None),
+            None => match self.read_or_claim_once(key, !wait.is_zero(), reserved).await {
+                Ok((outcome, copy_lifetime)) => (Ok(outcome), copy_lifetime),
+                Err(error) => (Err(error), None),
+            },
         };
         let outcome = match outcome {
             Ok(found @ (FlightOutcome::Busy | FlightOutcome::Missing)) if !wait.is_zero() => {
                 let expected = if matches!(found, FlightOutcome::Missing) { Expected::Nothing } else { Expected::Anything };
                 self.refuse_recursion(key, name)?;
                 reserved.shrink(0);
-                // Boxed here and below, so that hits do not reserve room for these futures.
                 Box::pin(self.wait_for_value(key, deadline, !endless, expected, reserved)).await
             }
             Err(error) if error.is_transient() && !wait.is_zero() && !endless => {
@@ -271,6 +276,7 @@ impl Cache {
             }
             outcome => outcome,
         };
+        self.inner.miss_streak.record(matches!(&outcome, Ok(FlightOutcome::Claimed(lease)) if !lease.has_stale()));
         let outcome = match outcome {
             Err(Error::Limit(full @ Limit::StoreFull { .. })) => {
                 Box::pin(self.read_from_full_store(key, reserved)).await?.ok_or(full)?

@@ -219,8 +219,13 @@ impl<T, R: Fn(&str, Bytes) -> Result<T, Error>> Batch<'_, T, R> {
     /// Settles all pending entries that need no waiting.
     async fn look_up(&mut self, reserved: &mut Reservation) -> Result<(), Error> {
         self.take_copies();
+        if self.cache.expects_miss(self.wait) {
+            self.claim_unread(reserved).await?;
+        }
         self.fetch(reserved).await;
         self.claim(reserved).await?;
+        let is_miss = |entry: &BatchEntry<'_, T>| matches!(&entry.state, State::Claimed(lease) if !lease.has_stale());
+        self.cache.inner.miss_streak.record(!self.entries.is_empty() && self.entries.iter().all(is_miss));
         self.decode().await?;
         reserved.shrink(self.bytes);
         self.replace_unreadable().await;
@@ -241,6 +246,21 @@ impl<T, R: Fn(&str, Bytes) -> Result<T, Error>> Batch<'_, T, R> {
                 entry.state = State::Settled(Found::Hit(value));
             }
         }
+    }
+
+    /// [`Cache::claim_unread`] for the pending entries. Those without a claim stay pending.
+    async fn claim_unread(&mut self, reserved: &Reservation) -> Result<(), Error> {
+        let pending: Vec<_> = self.entries.iter().map(BatchEntry::is_pending).collect();
+        for entry in self.entries.iter_mut().filter(|entry| entry.is_pending()) {
+            entry.state = State::Missing;
+        }
+        self.claim(reserved).await?;
+        for (entry, was_pending) in self.entries.iter_mut().zip(pending) {
+            if was_pending && matches!(entry.state, State::Unusable(_)) {
+                entry.state = State::Pending;
+            }
+        }
+        Ok(())
     }
 
     async fn fetch(&mut self, reserved: &mut Reservation) {

@@ -199,17 +199,17 @@ impl Metrics {
         call: impl Future<Output = Result<T, Error>> + 'a,
     ) -> impl Future<Output = Result<T, Error>> + 'a {
         let began = Instant::now();
-        one_build(call).map(move |outcome| {
-            if let Some(metric) = self.seconds.get(operation as usize) {
-                metric.record(began.elapsed());
-            }
-            if let Err(why) = &outcome
-                && let Some(metric) = self.errors.get(error_index(why))
-            {
-                metric.count(1);
-            }
-            outcome
-        })
+        one_build(call).inspect(move |outcome| self.record(operation, began.elapsed(), outcome.as_ref().err()))
+    }
+
+    /// Records a call that has ended.
+    pub(super) fn record(&self, operation: Operation, took: Duration, error: Option<&Error>) {
+        if let Some(metric) = self.seconds.get(operation as usize) {
+            metric.record(took);
+        }
+        if let Some(metric) = error.and_then(|error| self.errors.get(error_index(error))) {
+            metric.count(1);
+        }
     }
 
     /// Counts a read that found an entry of this size.

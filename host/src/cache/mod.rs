@@ -55,6 +55,7 @@ use self::in_process::InProcess;
 use self::key::KeyParts;
 use self::metered_store::MeteredStore;
 use self::metrics::{Metrics, Operation};
+use self::miss_streak::MissStreak;
 use self::named_keys::NamedKeys;
 use self::near::{LazyNearCache, NearCaches};
 use self::options::{Expiry, OwnPolicy};
@@ -92,6 +93,7 @@ mod lookup_many;
 mod memory_pool;
 mod metered_store;
 pub mod metrics;
+mod miss_streak;
 mod named_keys;
 mod near;
 mod options;
@@ -99,6 +101,8 @@ mod ordered_futures;
 mod outage;
 mod pipeline;
 mod read;
+#[cfg(feature = "component")]
+mod read_burst;
 mod read_memory;
 mod tags;
 #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
@@ -122,6 +126,8 @@ pub use options::{CacheLimits, CacheOptions, CachePolicy, Herd, Pins, Tuning};
 pub use outage::Resilience;
 #[cfg(feature = "component")]
 pub(crate) use read::UndeliveredRead;
+#[cfg(feature = "component")]
+pub(crate) use read_burst::BURST_GETS;
 pub use vacancy::Vacancy;
 
 #[doc(hidden)]
@@ -174,6 +180,7 @@ struct Inner {
     metrics: Arc<Metrics>,
     expiry: Expiry,
     pending_claims: PendingClaims,
+    miss_streak: MissStreak,
     flights: Flights,
     near: LazyNearCache,
     resilience: Resilience,
@@ -350,6 +357,7 @@ impl Caches {
             metrics: self.metrics.of(name),
             expiry: options.expiry,
             pending_claims,
+            miss_streak: MissStreak::default(),
             flights: self.flights.clone(),
             near: LazyNearCache::new(self.near.clone(), options.near, self.account.clone()),
             resilience: self.resilience,
@@ -435,8 +443,11 @@ impl Cache {
         operation: Operation,
         call: impl Future<Output = Result<T, Error>> + 'a,
     ) -> impl Future<Output = Result<T, Error>> + 'a {
-        let span = tracing::debug_span!("cache", cache = self.name(), operation = operation.name(), tenant = self.tenant());
-        self.inner.metrics.timed(operation, call).instrument(span)
+        self.inner.metrics.timed(operation, call).instrument(self.span(operation))
+    }
+
+    fn span(&self, operation: Operation) -> tracing::Span {
+        tracing::debug_span!("cache", cache = self.name(), operation = operation.name(), tenant = self.tenant())
     }
 
     /// A typed value as the CBOR that this cache's serializer gets.

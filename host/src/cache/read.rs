@@ -296,7 +296,7 @@ impl Cache {
     }
 
     /// [`Cache::freshness`] for a plain read, for which nothing is ever due without herd protection.
-    fn freshness_for_get(&self, stored: Option<&[u8]>) -> Freshness {
+    pub(super) fn freshness_for_get(&self, stored: Option<&[u8]>) -> Freshness {
         if self.inner.expiry.rules.has_herd() { self.freshness(stored) } else { freshness_at(stored, 0, |_| 0) }
     }
 

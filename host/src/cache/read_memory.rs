@@ -143,6 +143,13 @@ impl Reservation {
         true
     }
 
+    /// Reserves memory for the beginnings of this many entries, unless it is not free now. Returns the size of each.
+    #[cfg(feature = "component")]
+    pub(super) fn try_reserve_short(&mut self, entries: usize) -> Option<usize> {
+        let size = SHORT.min(self.limit() / entries.max(1));
+        self.try_reserve(size.saturating_mul(entries)).then_some(size)
+    }
+
     /// Waits until this many bytes are reserved. The caller must have dropped what it has read.
     pub(super) async fn reserve(&mut self, bytes: usize) {
         let Some(memory) = &self.memory else { return };

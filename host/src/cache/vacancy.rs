@@ -486,6 +486,10 @@ impl Vacancy {
 }
 
 impl ClaimLease {
+    pub(super) fn has_stale(&self) -> bool {
+        self.stale.is_some()
+    }
+
     /// Whether the store has got the value or the failure.
     fn is_answered(&self) -> bool {
         self.release.answered.load(Ordering::Acquire)

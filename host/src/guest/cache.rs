@@ -9,7 +9,7 @@ use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::bindings::bellwether::core::cache::{Options, TimeToLive};
 use super::bindings::bellwether::core::types::{self, Cbor, Milliseconds};
-use super::call::{Burst, Call, Entry, Reservation};
+use super::call::{Call, Entry, Reservation};
 use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call, item};
 use super::view::{BellwetherCtxView, BellwetherView};
@@ -95,24 +95,31 @@ async fn get(
     key: String,
     content: Option<Cbor>,
 ) -> Result<Option<Bytes>, Failure> {
-    begin_get(&mut guest, &this, key, content, None)?.await.map(deliver)
+    PendingGet::begin(&mut guest, &this, key, content)?.perform().await.map(deliver)
 }
 
-/// Begins a get, whose result [`deliver`] takes.
-pub(super) fn begin_get(
-    guest: &mut Caller<'_>,
-    this: &Resource<CacheEntry>,
-    key: String,
-    content: Option<Cbor>,
-    burst: Option<&Burst>,
-) -> Result<impl Future<Output = Result<UndeliveredRead<Option<Bytes>>, Failure>> + Send + use<>, Failure> {
-    let call = Call::begin(guest, this, key.len() + size(content.as_ref()))?;
-    let call = match burst {
-        // A copy in this process needs no other thread.
-        Some(burst) if !call.native.has_near_cache() => call.in_burst(burst),
-        _ => call,
-    };
-    Ok(call.perform(|cache| async move { cache.get_undelivered(&key, content.as_deref()).await }))
+/// A get within the quota that has not asked the store yet.
+pub(super) struct PendingGet {
+    pub(super) call: Call<Cache>,
+    pub(super) key: String,
+    pub(super) content: Option<Cbor>,
+}
+
+impl PendingGet {
+    pub(super) fn begin(
+        guest: &mut Caller<'_>,
+        this: &Resource<CacheEntry>,
+        key: String,
+        content: Option<Cbor>,
+    ) -> Result<Self, Failure> {
+        Ok(Self { call: Call::begin(guest, this, key.len() + size(content.as_ref()))?, key, content })
+    }
+
+    /// [`deliver`] takes its result.
+    pub(super) fn perform(self) -> impl Future<Output = Result<UndeliveredRead<Option<Bytes>>, Failure>> + Send {
+        let Self { call, key, content } = self;
+        call.perform(|cache| async move { cache.get_undelivered(&key, content.as_deref()).await })
+    }
 }
 
 /// The value for the guest. This comes last, because the guest may drop a call before there is an answer.

@@ -78,12 +78,6 @@ impl<N: Send + Sync + 'static> Call<N> {
         Ok(Self { native, share: guest.ctx.quota.call(bytes)?, executor: guest.ctx.executor.clone() })
     }
 
-    /// Lets the call begin only with the other calls of a burst.
-    pub(super) fn in_burst(mut self, burst: &Burst) -> Self {
-        self.executor.burst = Some(burst.clone());
-        self
-    }
-
     /// Charges renewals that the guest asks for to its tenant. Those of the host are free, but a guest could send these in a loop.
     pub(super) fn charge_renewals(&self, locks: usize) -> Result<(), Error> {
         self.executor.account.as_ref().map_or(Ok(()), |account| account.charge_requests(locks as u64))
@@ -97,14 +91,14 @@ impl<N: Send + Sync + 'static> Call<N> {
         F: Future<Output = Result<A, Error>> + Send + 'static,
     {
         let Self { native, share, executor } = self;
-        perform_boxed(executor, share, Box::pin(work(native)))
+        perform_boxed(executor, Some(share), Box::pin(work(native)))
     }
 }
 
 /// The part of [`Call::perform`] that is compiled once for each type of answer, and not for each function.
 async fn perform_boxed<A: Send + 'static>(
     executor: CallExecutor,
-    share: CallShare,
+    share: Option<CallShare>,
     work: BoxFuture<'static, Result<A, Error>>,
 ) -> Result<A, Failure> {
     let pause = || executor.account.iter().for_each(|account| account.pause_shortly());
@@ -188,9 +182,6 @@ where
 {
     // A call that sends nothing to a server completes in one poll, and a task would be most of its cost.
     let first = std::future::poll_fn(|cx| {
-        if executor.burst.is_some() {
-            return Poll::Ready(Poll::Pending);
-        }
         // Whatever the call starts, such as the renewal of a lock, belongs to that runtime.
         let _home = executor.home.as_ref().map(Handle::enter);
         Poll::Ready(Pin::new(&mut work).poll(cx))
@@ -203,10 +194,7 @@ where
         Some(runtime) => {
             let work = Arc::new(Mutex::new(CallState::Running { work, caller: None, executor: None }));
             let result = CallResult(Arc::clone(&work));
-            match &executor.burst {
-                Some(burst) => lock(&burst.0).push(Box::pin(CallWork(work))),
-                None => executor.spawn(CallWork(work), &runtime),
-            }
+            executor.spawn(CallWork(work), &runtime);
             result.await
         }
         None => Ok(work.await),
@@ -307,32 +295,6 @@ pub(super) struct CallExecutor {
     home: Option<Handle>,
     /// Pays for the processor time of the task. The task never pauses for it, because its calls would be late.
     pub(super) account: Option<Arc<Account>>,
-    /// Where calls wait before they begin; `None`: they begin at once.
-    burst: Option<Burst>,
-}
-
-/// Calls that begin together, on the executor's task. A busy guest runs on another thread than the connection. Each request that it sent
-/// itself would wake the connection, and be written to the socket alone.
-#[derive(Clone, Default)]
-pub(super) struct Burst(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
-
-impl Burst {
-    /// Begins the calls, if they are at least `least`.
-    pub(super) fn begin(&self, executor: &CallExecutor, least: usize) {
-        let mut calls = lock(&self.0);
-        if calls.len() >= least
-            && let Some(runtime) = executor.runtime()
-        {
-            let calls: FuturesUnordered<_> = std::mem::take(&mut *calls).into_iter().collect();
-            executor.spawn(calls.collect::<()>(), &runtime);
-        }
-    }
-}
-
-impl fmt::Debug for Burst {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Burst").finish_non_exhaustive()
-    }
 }
 
 /// A task that is running or has ended.
@@ -352,6 +314,14 @@ struct Inbox {
 }
 
 impl CallExecutor {
+    /// [`Call::perform`] for the common work of several calls. It has no share of the quota, so it has to own those calls.
+    pub(super) fn perform<A: Send + 'static>(
+        self,
+        work: impl Future<Output = A> + Send + 'static,
+    ) -> impl Future<Output = Result<A, Failure>> + Send {
+        perform_boxed(self, None, Box::pin(work.map(Ok)))
+    }
+
     /// Runs everything in the current tokio runtime, wherever the guest is polled. Without one, as [`CallExecutor::default`].
     pub(super) fn here() -> Self {
         Self { home: Handle::try_current().ok(), ..Self::default() }

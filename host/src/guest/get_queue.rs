@@ -2,8 +2,11 @@
 //!
 //! Wasmtime keeps a task for each asynchronous call, and enters the guest once for each result. A plain function needs neither. So only the
 //! wait for answers is asynchronous here. Each get is still a call of its own, with its own share of the quotas and its own result.
+//!
+//! Consecutive gets of one cache are read together, as a burst. One that the burst cannot answer goes on alone.
 
 use std::collections::VecDeque;
+use std::collections::hash_map::Entry as MapEntry;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -13,13 +16,13 @@ use futures_util::future::BoxFuture;
 use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::bindings::bellwether::core::types::{self, Cbor};
-use super::cache::{CacheEntry, begin_get, deliver};
-use super::call::{Burst, Entry, lock};
+use super::cache::{CacheEntry, PendingGet, deliver};
+use super::call::{Call, CallExecutor, Entry, lock};
 use super::convert::Failure;
 use super::interface::{Caller, Interface, call, item};
 use super::view::{BellwetherCtxView, BellwetherView};
-use crate::cache::UndeliveredRead;
-use crate::error::Invalid;
+use crate::cache::{BURST_GETS, Cache, UndeliveredRead};
+use crate::error::{Error, Invalid};
 
 /// A queue in the guest's table.
 pub type GetQueueEntry = Entry<GetQueue>;
@@ -30,20 +33,39 @@ pub struct GetQueue {
     gets: Mutex<Gets>,
     /// Apart from the gets, because they wake it while they are polled.
     woken: Arc<Mutex<Woken>>,
-    /// The gets that have not begun.
-    burst: Burst,
 }
-
-/// So many gets begin without waiting for the guest to yield.
-const BURST_GETS: usize = 128;
 
 #[derive(Default)]
 struct Gets {
-    by_ticket: HashMap<u64, (Get, Waker)>,
+    by_ticket: HashMap<u64, Get>,
+    /// By their numbers, which are never tickets too.
+    bursts: HashMap<u64, Burst>,
+    /// The gets of the next burst.
+    unsent: Vec<(u64, PendingGet)>,
     next_ticket: u64,
 }
 
-type Get = BoxFuture<'static, Result<UndeliveredRead<Option<Bytes>>, Failure>>;
+enum Get {
+    Unsent,
+    InBurst(u64),
+    Alone(BoxFuture<'static, Result<Read, Failure>>, Waker),
+    /// It counts as in flight until the guest has the answer.
+    Answered {
+        read: Result<Read, Error>,
+        _call: Call<Cache>,
+    },
+}
+
+/// Gets that are being read together. Those that are cancelled count as in flight until it ends.
+struct Burst {
+    reading: BoxFuture<'static, Result<BurstAnswers, Failure>>,
+    waker: Waker,
+    /// How many of its gets are not cancelled.
+    wanted: usize,
+}
+
+type Read = UndeliveredRead<Option<Bytes>>;
+type BurstAnswers = (Vec<(u64, PendingGet)>, Vec<Option<Result<Read, Error>>>);
 type Value = Result<Option<Bytes>, Failure>;
 
 /// A list of answers ends with the value that reaches this size. A guest that handles its values one by one then needs no memory for all.
@@ -57,7 +79,7 @@ struct Woken {
     has_waiter: bool,
 }
 
-/// Wakes the waiter of a queue for one get.
+/// Wakes the waiter of a queue for one get or burst.
 struct GetWaker {
     ticket: u64,
     woken: Arc<Mutex<Woken>>,
@@ -103,8 +125,8 @@ fn start(
     (this, cache, key, content): (Resource<GetQueueEntry>, Resource<CacheEntry>, String, Option<Cbor>),
 ) -> Result<Started, Failure> {
     let queue = guest.shared(&this).map_err(Failure::Trap)?;
-    let started = queue.start(Box::pin(begin_get(&mut guest.caller(), &cache, key, content, Some(&queue.burst))?));
-    queue.burst.begin(&guest.ctx.executor, BURST_GETS);
+    let get = PendingGet::begin(&mut guest.caller(), &cache, key, content)?;
+    let started = queue.start(get, &guest.ctx.executor);
     // A call that waits for answers begins the others, when the guest yields.
     let waiter = lock(&queue.woken).waiter.take();
     waiter.into_iter().for_each(Waker::wake);
@@ -115,34 +137,92 @@ async fn answers(mut guest: Caller<'_>, this: Resource<GetQueueEntry>) -> Result
     let queue = guest.with(|view| view.shared(&this)).map_err(Failure::Trap)?;
     let waiter = Waiter::of(queue).ok_or(Invalid::QueueHasWaiter)?;
     let executor = guest.with(|view| view.ctx.executor.clone());
-    let values = std::future::poll_fn(|cx| {
-        waiter.0.burst.begin(&executor, 1);
-        waiter.0.poll_answers(cx)
-    });
-    let values = values.await;
+    let values = std::future::poll_fn(|cx| waiter.0.poll_answers(&executor, cx)).await?;
     values.into_iter().map(|(ticket, value)| Ok(Answer { ticket, value: item(&mut guest, value)? })).collect()
 }
 
 impl GetQueue {
-    fn start(&self, mut get: Get) -> Result<Started, Failure> {
+    fn start(&self, get: PendingGet, executor: &CallExecutor) -> Result<Started, Failure> {
         let mut gets = lock(&self.gets);
-        let ticket = gets.next_ticket;
-        gets.next_ticket += 1;
-        let waker = Waker::from(Arc::new(GetWaker { ticket, woken: Arc::clone(&self.woken) }));
-        if let Poll::Ready(read) = get.as_mut().poll(&mut Context::from_waker(&waker)) {
-            return read.map(deliver).map(Started::Answered);
+        let ticket = gets.new_ticket();
+        if !get.call.native.reads_bursts() {
+            let (mut reading, waker) = (Box::pin(get.perform()), self.waker(ticket));
+            // A copy in this process is there at once.
+            if let Poll::Ready(read) = reading.as_mut().poll(&mut Context::from_waker(&waker)) {
+                return read.map(deliver).map(Started::Answered);
+            }
+            gets.by_ticket.insert(ticket, Get::Alone(reading, waker));
+            return Ok(Started::Waiting(ticket));
         }
-        gets.by_ticket.insert(ticket, (get, waker));
+        if gets.unsent.first().is_some_and(|(_, first)| !Arc::ptr_eq(&first.call.native, &get.call.native)) {
+            self.send_burst(&mut gets, executor)?;
+        }
+        gets.by_ticket.insert(ticket, Get::Unsent);
+        gets.unsent.push((ticket, get));
+        if gets.unsent.len() >= BURST_GETS {
+            self.send_burst(&mut gets, executor)?;
+        }
         Ok(Started::Waiting(ticket))
+    }
+
+    /// Begins the gets that have waited for others.
+    fn send_burst(&self, gets: &mut Gets, executor: &CallExecutor) -> Result<(), Failure> {
+        let Some((_, first)) = gets.unsent.first() else { return Ok(()) };
+        let (cache, members, number) = (Arc::clone(&first.call.native), std::mem::take(&mut gets.unsent), gets.new_ticket());
+        gets.by_ticket.extend(members.iter().map(|(ticket, _)| (*ticket, Get::InBurst(number))));
+        let wanted = members.len();
+        let reading = executor.clone().perform(async move {
+            let keys: Vec<_> = members.iter().map(|(_, get)| (get.key.as_str(), get.content.as_deref())).collect();
+            let reads = cache.get_burst_undelivered(&keys).await;
+            (members, reads)
+        });
+        gets.bursts.insert(number, Burst { reading: Box::pin(reading), waker: self.waker(number), wanted });
+        self.poll_burst(gets, number)
+    }
+
+    /// If the burst has ended, gives its gets their answers or begins them alone. An error is a trap.
+    fn poll_burst(&self, gets: &mut Gets, number: u64) -> Result<(), Failure> {
+        let Some(Burst { reading, waker, .. }) = gets.bursts.get_mut(&number) else { return Ok(()) };
+        let Poll::Ready(answers) = reading.as_mut().poll(&mut Context::from_waker(waker)) else { return Ok(()) };
+        gets.bursts.remove(&number);
+        let (members, reads) = answers?;
+        let mut tickets = Vec::with_capacity(members.len());
+        for ((ticket, get), read) in members.into_iter().zip(reads) {
+            let Some(state) = gets.by_ticket.get_mut(&ticket) else { continue };
+            *state = match read {
+                Some(read) => Get::Answered { read, _call: get.call },
+                None => Get::Alone(Box::pin(get.perform()), self.waker(ticket)),
+            };
+            tickets.push(ticket);
+        }
+        lock(&self.woken).tickets.extend(tickets);
+        Ok(())
+    }
+
+    /// Frees the room of former gets. The quotas count only those that it has now.
+    fn shrink(&self, gets: &mut Gets) {
+        if gets.by_ticket.capacity() > 4 * gets.by_ticket.len() {
+            gets.by_ticket.shrink_to_fit();
+            gets.bursts.shrink_to_fit();
+            gets.unsent.shrink_to_fit();
+            let tickets = &mut lock(&self.woken).tickets;
+            tickets.retain(|ticket| gets.by_ticket.contains_key(ticket) || gets.bursts.contains_key(ticket));
+            tickets.shrink_to_fit();
+        }
+    }
+
+    fn waker(&self, ticket: u64) -> Waker {
+        Waker::from(Arc::new(GetWaker { ticket, woken: Arc::clone(&self.woken) }))
     }
 
     fn cancel(&self, ticket: u64) {
         let mut gets = lock(&self.gets);
-        gets.by_ticket.remove(&ticket);
+        gets.remove(ticket);
+        self.shrink(&mut gets);
         let mut woken = lock(&self.woken);
         // A guest that cancels its gets and never waits must not make this list grow.
-        if woken.tickets.len() > 2 * gets.by_ticket.len() {
-            woken.tickets.retain(|ticket| gets.by_ticket.contains_key(ticket));
+        if woken.tickets.len() > 2 * (gets.by_ticket.len() + gets.bursts.len()) {
+            woken.tickets.retain(|ticket| gets.by_ticket.contains_key(ticket) || gets.bursts.contains_key(ticket));
         }
         let waiter = woken.waiter.take_if(|_| gets.by_ticket.is_empty());
         drop((woken, gets));
@@ -150,36 +230,68 @@ impl GetQueue {
     }
 
     /// Takes answers, up to [`ANSWER_BYTES`]. Pending while there are gets, and none of them has one.
-    fn poll_answers(&self, cx: &Context<'_>) -> Poll<Vec<(u64, Value)>> {
-        let mut woken = lock(&self.woken);
-        woken.waiter = Some(cx.waker().clone());
-        let mut tickets = std::mem::take(&mut woken.tickets);
-        drop(woken);
+    fn poll_answers(&self, executor: &CallExecutor, cx: &Context<'_>) -> Poll<Result<Vec<(u64, Value)>, Failure>> {
         let (mut gets, mut values, mut bytes) = (lock(&self.gets), Vec::new(), 0);
-        while bytes < ANSWER_BYTES
-            && let Some(ticket) = tickets.pop_front()
-        {
-            if let Some((get, waker)) = gets.by_ticket.get_mut(&ticket)
-                && let Poll::Ready(read) = get.as_mut().poll(&mut Context::from_waker(waker))
-            {
-                gets.by_ticket.remove(&ticket);
+        self.send_burst(&mut gets, executor)?;
+        lock(&self.woken).waiter = Some(cx.waker().clone());
+        let next_ticket = || lock(&self.woken).tickets.pop_front();
+        // Bounded, because a get that yields wakes itself at once.
+        for _ in 0..=gets.by_ticket.len() + gets.bursts.len() {
+            let Some(ticket) = (bytes < ANSWER_BYTES).then(next_ticket).flatten() else { break };
+            self.poll_burst(&mut gets, ticket)?;
+            if let Some(read) = gets.take_answer(ticket) {
                 let value = read.map(deliver);
                 bytes += value.iter().flatten().map(Bytes::len).sum::<usize>();
                 values.push((ticket, value));
             }
         }
-        if !tickets.is_empty() {
-            let mut woken = lock(&self.woken);
-            tickets.append(&mut woken.tickets);
-            woken.tickets = tickets;
-        }
-        if gets.by_ticket.is_empty() {
-            // An empty queue counts as one resource, whatever it held before.
-            gets.by_ticket.shrink_to_fit();
-        } else if values.is_empty() {
+        self.shrink(&mut gets);
+        if values.is_empty() && !gets.by_ticket.is_empty() {
+            if !lock(&self.woken).tickets.is_empty() {
+                cx.waker().wake_by_ref();
+            }
             return Poll::Pending;
         }
-        Poll::Ready(values)
+        Poll::Ready(Ok(values))
+    }
+}
+
+impl Gets {
+    fn new_ticket(&mut self) -> u64 {
+        self.next_ticket += 1;
+        self.next_ticket - 1
+    }
+
+    /// Removes a get if it has its answer.
+    fn take_answer(&mut self, ticket: u64) -> Option<Result<Read, Failure>> {
+        let MapEntry::Occupied(mut get) = self.by_ticket.entry(ticket) else { return None };
+        match get.get_mut() {
+            Get::Unsent | Get::InBurst(_) => None,
+            Get::Alone(reading, waker) => {
+                let Poll::Ready(read) = reading.as_mut().poll(&mut Context::from_waker(waker)) else { return None };
+                get.remove();
+                Some(read)
+            }
+            Get::Answered { .. } => {
+                let Get::Answered { read, .. } = get.remove() else { return None };
+                Some(read.map_err(Failure::from))
+            }
+        }
+    }
+
+    fn remove(&mut self, ticket: u64) {
+        match self.by_ticket.remove(&ticket) {
+            Some(Get::Unsent) => self.unsent.retain(|(other, _)| *other != ticket),
+            Some(Get::InBurst(number)) => {
+                if let MapEntry::Occupied(mut burst) = self.bursts.entry(number) {
+                    burst.get_mut().wanted -= 1;
+                    if burst.get().wanted == 0 {
+                        burst.remove();
+                    }
+                }
+            }
+            Some(Get::Alone(..) | Get::Answered { .. }) | None => {}
+        }
     }
 }
 

@@ -64,7 +64,7 @@ pub trait EntryStore: Send + Sync {
     /// [`EntryStore::claim`], or with a `size` those of [`EntryStore::claim_within`]. A store can be faster because it expects no
     /// entries: one round trip per node, and another one only for those that exist by now. No key may occur twice.
     ///
-    /// The default claims each entry by itself.
+    /// The default claims each entry by itself. With a `size` of 0 it reads the entry first, so that it claims none that exists.
     fn claim_missing<'a>(
         &'a self,
         keys: &'a [&'a str],
@@ -72,6 +72,15 @@ pub trait EntryStore: Send + Sync {
         size: Option<usize>,
     ) -> BoxFuture<'a, Vec<Result<Result<ClaimOutcome, usize>, Error>>> {
         let claim = move |key: &&'a str| match size {
+            Some(0) => {
+                let key = *key;
+                Box::pin(async move {
+                    match self.get(key).await? {
+                        Some(stored) => Ok(Err(stored.len())),
+                        None => self.claim_within(key, request, 0).await,
+                    }
+                })
+            }
             Some(size) => self.claim_within(key, request, size),
             None => self.claim(key, request).map(|outcome| outcome.map(Ok)).boxed(),
         };

@@ -5,6 +5,7 @@ mod attempts;
 mod cache_backlog;
 mod cache_batches;
 mod cache_format;
+mod cache_miss_streaks;
 mod cache_model;
 mod cache_near;
 mod cache_outages;

@@ -62,6 +62,13 @@ pub(crate) async fn failing() -> Result<()> {
     Ok(())
 }
 
+/// The store is full. It has a number for `pear` and a text for `fig`.
+pub(crate) async fn irreplaceable() -> Result<()> {
+    let values = Cache::open("full")?.get_or_insert_many_with(["pear", "fig"], async |words| lengths(&words)).await?;
+    assert_eq!(values, [40, 3]);
+    Ok(())
+}
+
 pub(crate) async fn vacancies() -> Result<()> {
     let cache = Cache::open("vacancies")?;
     cache.set("hit", &1).await?;

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::Poll;
+use std::time::Duration;
 
-use bellwether_guest::{Cache, CacheOptions, Error, Result, join_all, join_at_most};
+use bellwether_guest::{Cache, CacheOptions, Error, Herd, Result, StageChoice, join_all, join_at_most};
 
 /// The future's output, if one poll gives it.
 async fn poll_once<F: Future>(mut future: Pin<&mut F>) -> Option<F::Output> {
@@ -42,6 +43,36 @@ pub(crate) async fn own_results() -> Result<()> {
         assert_eq!((first, cache.get((row + 1).to_string()).await), (Ok(Some(row)), Ok(Some(row + 1))));
     };
     join_all((0..30).map(row)).await;
+    Ok(())
+}
+
+/// The host reads these gets in bursts. Each has the result that it has alone.
+pub(crate) async fn one_cache() -> Result<()> {
+    let options = || CacheOptions::default().compressor(StageChoice::None);
+    let herd = Herd { herd_timeout: Duration::from_hours(1), extend_timeout: Duration::from_hours(1) };
+    let cache = Cache::open_with("one", options().herd(herd))?;
+    let large = "x".repeat(50_000);
+    cache.set_many([("plain", "plain"), ("large", &large)]).await?;
+    cache.with_tags(["kept"]).set("tagged", "tagged").await?;
+    cache.with_tags(["gone"]).set("invalidated", "invalidated").await?;
+    cache.invalidate_tag("gone").await?;
+    Cache::open_with("one", options().serializer("json"))?.set("foreign", "foreign").await?;
+    cache.set_bytes("due", b"stale", Some(Duration::from_millis(1))).await?;
+    std::thread::sleep(Duration::from_millis(50));
+
+    let keys = ["plain", "large", "tagged", "invalidated", "missing", "foreign"];
+    let expected = [Some("plain"), Some(&large), Some("tagged"), None, None];
+    let values = join_all((0..600).map(|at| cache.get::<String>(if at == 299 { "due" } else { keys[at % 6] }))).await;
+    for (at, value) in values.iter().enumerate() {
+        match (expected.get(at % 6), value) {
+            (Some(expected), Ok(value)) => assert_eq!(value.as_deref(), *expected, "{at}"),
+            (None, Ok(None)) if at == 299 => {}
+            (None, Err(Error::Corrupt(_))) if at != 299 => {}
+            _ => panic!("{at}: {value:?}"),
+        }
+    }
+    let other = Cache::open_with("one", options().herd(herd))?;
+    assert_eq!(other.get_bytes("due").await?.as_deref(), Some(&b"stale"[..]), "the joined get has the claim");
     Ok(())
 }
 

@@ -32,7 +32,8 @@ async fn batches_and_joins_work_on_every_store() {
     let (server, cluster) = (Server::start().unwrap(), Cluster::start().unwrap());
     for store in ["memory:".to_owned(), server.url(), cluster.url()] {
         let (_runtime, guest) = load(builder().store(store)).await;
-        for subject in ["batches", "failing batches", "vacancies of batches", "joined gets", "joined gets that are given up"] {
+        let joins = ["joined gets", "joined gets of one cache", "joined gets that are given up"];
+        for subject in ["batches", "failing batches", "vacancies of batches"].into_iter().chain(joins) {
             printed(&guest, subject, GuestRun::default()).await;
         }
     }
@@ -117,4 +118,29 @@ async fn joined_gets_count_as_calls_and_wait_for_memory() {
     assert!((50..=58).any(|values| counts == format!("{values} {}\n", 300 - values)), "{counts}");
     let no_queue = within(Quotas { resources: 1, ..Quotas::default() });
     assert_eq!(printed(&guest, "joined gets of large values", no_queue).await, "300 0\n");
+}
+
+#[tokio::test]
+async fn joined_gets_share_requests_unless_their_tenant_has_a_quota_for_them() {
+    let server = Server::start().unwrap();
+    let runtime = builder().store(server.url()).build().await.unwrap();
+    // Of the 600 gets, 100 to 200 have a tag to read, and 100 have a large entry that takes one or two requests.
+    let limited = TenantQuotas::default().requests(2_000, Duration::from_hours(1));
+    for (id, quotas, requests) in [("default", TenantQuotas::default(), 100..300), ("limited", limited, 700..1_200)] {
+        let tenant = runtime.tenant(id, GuestPolicy::default().grant(Grant::all()).tenant_quotas(quotas)).unwrap();
+        let guest = tenant.load(component("test-sdk").unwrap()).await.unwrap();
+        printed(&guest, "joined gets of one cache", GuestRun::default()).await;
+        assert!(requests.contains(&tenant.usage().requests), "{id}: {:?}", tenant.usage());
+    }
+}
+
+#[tokio::test]
+async fn batch_computes_a_value_of_another_type_that_it_cannot_replace() {
+    let server = Server::start().unwrap();
+    let (runtime, guest) = load(builder().store(server.url())).await;
+    let cache = runtime.caches().open("full", None).unwrap();
+    cache.set("pear", &40, None).await.unwrap();
+    cache.set("fig", "another type", None).await.unwrap();
+    server.command::<()>(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
+    printed(&guest, "batch on a full store", GuestRun::default()).await;
 }

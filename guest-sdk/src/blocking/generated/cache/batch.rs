@@ -113,14 +113,22 @@ impl Cache {
     }
 
     /// Asks the host, and asks it again for the entries whose values have another type.
-    fn look_replacing<T: DeserializeOwned>(&self, keys: &[String], mut wait: Duration) -> Result<Vec<Result<Found<T>>>> {
+    fn look_replacing<T: DeserializeOwned>(&self, keys: &[String], given: Duration) -> Result<Vec<Result<Found<T>>>> {
+        let mut wait = given;
         let mut found: Vec<_> = keys.iter().map(|_| Ok(Found::Busy)).collect();
         let (mut open, mut unreadable): (Vec<_>, _) = (keys.iter().zip(&mut found).collect(), Vec::new());
         for _ in 0..MAX_LOOKUPS {
             let (asked, checksums) = (owned(open.iter().map(|(key, _)| key)), std::mem::take(&mut unreadable));
             let outcomes =
-                self.inner.lookup_many(list!(asked), self.content(), millis(wait), self.tags(), list!(checksums))?;
-            for ((key, place), outcome) in std::mem::take(&mut open).into_iter().zip(outcomes) {
+                self.inner.lookup_many(list!(asked), self.content(), millis(wait), self.tags(), list!(checksums));
+            if outcomes.is_err() && wait != given {
+                // The caller asks again with its own wait, which decides whether a value is computed without the store.
+                for (_, place) in open {
+                    *place = Ok(Found::Busy);
+                }
+                break;
+            }
+            for ((key, place), outcome) in std::mem::take(&mut open).into_iter().zip(outcomes?) {
                 *place = match self.found(outcome) {
                     Ok(Found::Busy) => Ok(Found::Busy),
                     Ok(found) => {

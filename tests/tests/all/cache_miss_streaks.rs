@@ -1,0 +1,119 @@
+//! A cache whose lookups all miss claims its entries without reading them. That changes no result.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use anyhow::Result;
+use bellwether::cache::{Found, Herd};
+use bellwether::store::{self, StoreOptions};
+use bellwether::{Cache, Caches};
+use bellwether_tests::commands::Counting;
+use bellwether_tests::{Cluster, Server};
+use futures_util::future::join_all;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+const HOUR: Duration = Duration::from_hours(1);
+
+/// A cache with connections of its own, like that of another process.
+async fn process(url: &str) -> Result<Cache> {
+    open(&Caches::new(store::open(url, &StoreOptions::default()).await?))
+}
+
+fn open(caches: &Caches) -> Result<Cache> {
+    Ok(caches.cache("pages").herd(Herd { herd_timeout: HOUR, extend_timeout: HOUR }).open()?)
+}
+
+fn new_key() -> String {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    format!("new-{}", NEXT.fetch_add(1, Relaxed))
+}
+
+/// Returns the cache after 20 misses in a row.
+async fn missing(cache: &Cache) -> Result<&Cache> {
+    for _ in 0..20 {
+        cache.get_or_insert_with(new_key(), || async { 0 }).await?;
+    }
+    Ok(cache)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn miss_streak_saves_the_reads_until_an_entry_is_found() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let cache = process(&server.url()).await?;
+    cache.set("hit", &1, None).await?;
+    missing(&cache).await?;
+    let mut counting = Counting::on(&server)?;
+    for _ in 0..50 {
+        missing(&cache).await?;
+    }
+    cache.get_or_insert_many_with([new_key(), new_key()], |_| async { vec![0, 0] }).await?;
+    assert_eq!(counting.so_far()?.of("get"), 0);
+    assert_eq!(cache.get_or_insert_with("hit", || async { 2 }).await?, 1);
+
+    let mut counting = Counting::on(&server)?;
+    assert_eq!(cache.get_or_insert_with("hit", || async { 2 }).await?, 1);
+    let counts = counting.so_far()?;
+    assert_eq!((counts.of("get"), counts.of("set"), counts.of("evalsha")), (1, 0, 0));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn miss_streak_finds_every_kind_of_entry() -> Result<()> {
+    let (server, cluster) = (spawn_blocking(Server::start).await??, spawn_blocking(Cluster::start).await??);
+    for url in ["memory:".to_owned(), server.url(), cluster.url()] {
+        let caches = Caches::new(store::open(&url, &StoreOptions::default()).await?);
+        let (cache, other) = (open(&caches)?, open(&caches)?);
+        other.set("hit", &1, None).await?;
+        other.set("due", &1, Some(Duration::from_millis(1))).await?;
+        other.with_tags(["gone"])?.set("invalidated", &1, None).await?;
+        other.invalidate_tag("gone").await?;
+        let _computing = other.lookup::<u8>("busy", HOUR).await?;
+        sleep(Duration::from_millis(50)).await;
+
+        let lookup = async |key| missing(&cache).await?.lookup::<u8>(key, Duration::ZERO).await.map_err(anyhow::Error::from);
+        assert!(matches!(lookup("hit").await?, Found::Hit(1)));
+        assert!(matches!(lookup("busy").await?, Found::Busy));
+        assert!(matches!(lookup("invalidated").await?, Found::Vacant(_)));
+        let refresh = lookup("due").await?;
+        assert!(matches!((&refresh, lookup("due").await?), (Found::Vacant(_), Found::Hit(1))));
+
+        let found =
+            missing(&cache).await?.lookup_many::<u8, _>(["hit", "missing", "busy", "due", "missing"], Duration::MAX).await?;
+        assert!(matches!(found[..], [Found::Hit(1), Found::Vacant(_), Found::Busy, Found::Hit(1), Found::Busy]), "{found:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn miss_streak_lets_a_herd_compute_once() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let (one, other) = (process(&server.url()).await?, process(&server.url()).await?);
+    for _ in 0..20 {
+        let (key, computed) = (new_key(), AtomicU32::new(0));
+        let compute = || async { computed.fetch_add(1, Relaxed) };
+        let readers = [missing(&one).await?, missing(&other).await?].into_iter().cycle().take(32);
+        let values = join_all(readers.map(|cache| cache.get_or_insert_with(&key, compute))).await;
+        assert_eq!((values, computed.into_inner()), (vec![Ok(0); 32], 1));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn miss_streak_gets_hits_from_a_store_that_takes_no_writes() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let mut refusals = vec![[&["CONFIG", "SET", "maxmemory", "1"][..], &["CONFIG", "SET", "maxmemory", "0"]]];
+    if server.version()? >= (6, 2) {
+        refusals.push([&["CLIENT", "PAUSE", "60000", "WRITE"], &["CLIENT", "UNPAUSE"]]);
+    }
+    for [refuse, accept] in refusals {
+        let (single, batch) = (process(&server.url()).await?, process(&server.url()).await?);
+        single.set("hit", &1, None).await?;
+        let (single, batch) = (missing(&single).await?, missing(&batch).await?);
+        server.command::<()>(refuse)?;
+        assert_eq!(single.get_or_insert_with("hit", || async { 2 }).await?, 1, "{refuse:?}");
+        assert_eq!(batch.get_or_insert_many_with(["hit", "missing"], |_| async { vec![2] }).await?, [1, 2], "{refuse:?}");
+        server.command::<()>(accept)?;
+    }
+    Ok(())
+}
