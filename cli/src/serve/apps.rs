@@ -123,7 +123,7 @@ impl Loaded {
         let policy = guest.policy().clone().reuse(options.reuse.unwrap_or(guest.policy().reuse));
         let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         let output = GuestRun { env: options.rights.env()?, ..GuestRun::default() }.stdout(stderr()).stderr(stderr());
-        let guest = guest.with_policy(options.rights.extend(policy))?.with_limits(limits.clone()).with_settings(output);
+        let guest = guest.with_policy(options.rights.extend(policy))?.with_limits(limits.clone()).with_settings(output).inline();
         Ok(Self { guest, file, configured, read: version })
     }
 

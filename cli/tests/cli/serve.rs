@@ -40,6 +40,15 @@ fn get_from(address: &str, host: &str, path: &str) -> String {
     answer
 }
 
+/// The body of a whole response that has a length or one chunk. Which of them depends on how soon its handler ends.
+fn body(response: &str) -> &str {
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    if head.contains(&format!("content-length: {}\r\n", body.len())) {
+        return body;
+    }
+    body.strip_suffix("\r\n0\r\n\r\n").and_then(|chunk| chunk.split_once("\r\n")).expect(response).1
+}
+
 fn terminate(child: &Child) {
     assert!(std::process::Command::new("kill").arg(child.id().to_string()).status().unwrap().success());
 }
@@ -62,7 +71,7 @@ fn serve_answers_requests_and_ends_without_losing_any() {
     let released =
         bellwether(&["release", "busy", "--store", &redis.url()]).env("BELLWETHER_TOKEN", held.trim()).status().unwrap();
     assert!(released.success());
-    assert!(waiting.join().unwrap().ends_with("waited\r\n0\r\n\r\n"));
+    assert_eq!(body(&waiting.join().unwrap()), "waited");
     terminate(&two);
     let log = finish(one).stdout;
     assert!(log.contains("\"GET /count/home HTTP/1.1\" 200 1 ") && log.contains(" 00-"), "{log}");
@@ -81,7 +90,7 @@ fn serve_uses_instances_again_as_the_flag_or_the_configuration_says() {
         (&["shop", "--config", file, "--reuse", "1"], 1),
     ] {
         let (child, address) = serve(args);
-        let served = |_| get(&address, "/served").lines().rev().nth(2).unwrap().parse::<u32>().unwrap();
+        let served = |_| body(&get(&address, "/served")).parse::<u32>().unwrap();
         assert_eq!((0..20).map(served).max(), Some(most), "{args:?}");
         terminate(&child);
         finish(child);
@@ -149,7 +158,7 @@ fn serve_gives_requests_to_the_guests_of_the_configuration() {
     std::fs::write(&config, text).unwrap();
     let (child, address) = serve(&["--config", config.to_str().unwrap()]);
     assert!(get_from(&address, "www.example.com", "/build").contains("build 1"));
-    assert!(get_from(&address, "other.org", "/count/home").ends_with("1\r\n0\r\n\r\n"));
+    assert_eq!(body(&get_from(&address, "other.org", "/count/home")), "1");
     let refused = get_from(&address, "www.example.com", "/count/home");
     assert!(refused.starts_with("HTTP/1.1 500"), "this guest may open no cache: {refused}");
     assert!(get_from(&address, "other.org", "/build").starts_with("HTTP/1.1 404"));

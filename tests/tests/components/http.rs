@@ -7,9 +7,10 @@ use std::time::Duration;
 use bellwether::Runtime;
 use bellwether::guest::Grant;
 use bellwether::lock::LockOptions;
-use bellwether::runtime::{CodeCache, GuestPolicy, HttpGuest, HttpLimits, ResponseBody};
+use bellwether::runtime::{CodeCache, GuestPolicy, GuestRun, HttpGuest, HttpLimits, ResponseBody};
 use bellwether_tests::Server;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full, StreamBody};
@@ -25,11 +26,11 @@ fn load(runtime: &Runtime, package: &str) -> HttpGuest {
     runtime.load_http(bellwether_tests::component(package).unwrap()).unwrap()
 }
 
-/// The handlers of WASI 0.3 and 0.2.
-async fn both() -> (Runtime, [HttpGuest; 2]) {
+/// The handlers of WASI 0.3 and 0.2, and then the same inline.
+async fn both() -> (Runtime, [HttpGuest; 4]) {
     let runtime = runtime("memory:").await;
-    let guests = ["test-http", "test-http-0-2"].map(|package| load(&runtime, package));
-    (runtime, guests)
+    let [new, old] = ["test-http", "test-http-0-2"].map(|package| load(&runtime, package));
+    (runtime, [new.clone(), old.clone(), new.inline(), old.inline()])
 }
 
 async fn send(guest: &HttpGuest, path: &str) -> Response<ResponseBody> {
@@ -59,6 +60,25 @@ async fn http_guest_knows_the_host_and_sends_large_responses() {
         assert_eq!(get(guest, "/big/3000000").await.1.unwrap().len(), 3_000_000);
         let without_host = guest.handle(Request::get("/hello").body(Full::<Bytes>::default()).unwrap()).await;
         assert_eq!(without_host.status(), 400);
+    }
+}
+
+#[tokio::test]
+async fn http_guest_that_is_inline_has_ended_with_a_short_response_of_known_length() {
+    use http_body::Body as _;
+    let (_runtime, [_, _, new, old]) = both().await;
+    for guest in [new, old] {
+        // On a busy machine, a guest can yield after its last byte.
+        let mut whole = 0;
+        for _ in 0..100 {
+            let response = send(&guest, "/hello").await;
+            let has_ended = guest.wait_idle().now_or_never().is_some();
+            whole += u32::from(has_ended && response.body().size_hint().exact() == Some(22));
+            assert_eq!(response.collect().await.unwrap().to_bytes(), "hello from example.com");
+        }
+        assert!(whole > 0);
+        let head = guest.handle(Request::head("http://example.com/hello").body(String::new()).unwrap()).await;
+        assert_eq!(head.body().size_hint().exact(), None);
     }
 }
 
@@ -113,10 +133,12 @@ async fn http_guest_that_does_not_respond_in_time_is_ended() {
     let runtime = runtime("memory:").await;
     let _guard = runtime.locks().lock("busy").try_acquire().await.unwrap().unwrap();
     let guest = load(&runtime, "test-http").with_limits(HttpLimits::default().response(Duration::from_millis(300)));
-    for path in ["/loop", "/wait/busy"] {
-        assert_eq!(get(&guest, path).await.0, 504, "{path}");
+    for guest in [guest.inline(), guest] {
+        for path in ["/loop", "/wait/busy"] {
+            assert_eq!(get(&guest, path).await.0, 504, "{path}");
+        }
+        tokio::time::timeout(Duration::from_secs(30), guest.wait_idle()).await.unwrap();
     }
-    tokio::time::timeout(Duration::from_secs(30), guest.wait_idle()).await.unwrap();
 }
 
 #[tokio::test]
@@ -145,11 +167,13 @@ async fn http_client_that_leaves_ends_its_guest() {
     let runtime = runtime("memory:").await;
     let guard = runtime.locks().lock("busy").try_acquire().await.unwrap().unwrap();
     let guest = load(&runtime, "test-http").with_limits(HttpLimits::default().concurrency(1));
-    assert!(tokio::time::timeout(Duration::from_millis(300), get(&guest, "/wait/busy")).await.is_err());
-    assert_eq!(get(&guest, "/hello").await.0, 200, "its turn is free");
-    let unread = send(&guest, "/big/100000000").await;
-    drop(unread);
-    assert_eq!(get(&guest, "/hello").await.0, 200, "its turn is free");
+    for guest in [guest.inline(), guest] {
+        assert!(tokio::time::timeout(Duration::from_millis(300), get(&guest, "/wait/busy")).await.is_err());
+        assert_eq!(get(&guest, "/hello").await.0, 200, "its turn is free");
+        let unread = send(&guest, "/big/100000000").await;
+        drop(unread);
+        assert_eq!(get(&guest, "/hello").await.0, 200, "its turn is free");
+    }
     guard.release().await.unwrap();
     runtime.wait_idle().await;
     assert!(!is_locked(&runtime, "busy").await);
@@ -168,7 +192,7 @@ async fn http_guest_releases_its_locks_after_each_request() {
 }
 
 /// The handlers of WASI 0.3 and 0.2, with reuse.
-async fn both_reused() -> (Runtime, [HttpGuest; 2]) {
+async fn both_reused() -> (Runtime, [HttpGuest; 4]) {
     let (runtime, guests) = both().await;
     (runtime, guests.map(|guest| guest.with_policy(guest.policy().clone().reuse(u32::MAX)).unwrap()))
 }
@@ -205,9 +229,10 @@ async fn http_guest_with_reuse_serves_a_thousand_requests_in_one_instance() {
 
 #[tokio::test]
 async fn http_guest_with_reuse_ends_an_instance_that_fails_or_keeps_a_part_of_its_request() {
-    let (runtime, [new, old]) = both_reused().await;
+    let (runtime, [new, old, new_inline, old_inline]) = both_reused().await;
     let of_both = ["/trap", "/trap-later", "/keep-request", "/keep-response"];
-    for (guest, own) in [(&new, &["/refuse", "/exit-later/10", "/hold/kept"][..]), (&old, &["/nothing"])] {
+    let (of_new, of_old) = (&["/refuse", "/exit-later/10", "/hold/kept"][..], &["/nothing"][..]);
+    for (guest, own) in [(&new, of_new), (&old, of_old), (&new_inline, of_new), (&old_inline, of_old)] {
         assert_eq!(served(guest).await, 1);
         for path in of_both.iter().chain(own) {
             let request = Request::post(format!("http://example.com{path}")).body("a body".to_owned()).unwrap();
@@ -224,19 +249,22 @@ async fn http_guest_with_reuse_ends_an_instance_that_fails_or_keeps_a_part_of_it
 
 #[tokio::test]
 async fn http_guest_with_reuse_keeps_an_instance_until_its_work_after_the_response_ends() {
-    let (runtime, [guest, _]) = both_reused().await;
-    let guard = runtime.locks().lock("busy").acquire().await.unwrap();
-    assert_eq!(served(&guest).await, 1);
-    let impatient = guest.with_limits(HttpLimits::default().response(Duration::from_secs(2)));
-    for path in ["/wait-later/busy", "/wait/busy"] {
-        get(&impatient, path).await;
-        impatient.wait_idle().await;
-        assert_eq!(served(&guest).await, 1, "{path} has timed out");
+    let (runtime, [guest, ..]) = both_reused().await;
+    // New settings mean new instances.
+    for guest in [guest.with_settings(GuestRun::default()).inline(), guest] {
+        let guard = runtime.locks().lock("busy").acquire().await.unwrap();
+        assert_eq!(served(&guest).await, 1);
+        let impatient = guest.with_limits(HttpLimits::default().response(Duration::from_secs(2)));
+        for path in ["/wait-later/busy", "/wait/busy"] {
+            get(&impatient, path).await;
+            impatient.wait_idle().await;
+            assert_eq!(served(&guest).await, 1, "{path} has timed out");
+        }
+        assert_eq!(get(&guest, "/wait-later/busy").await, ok("later"));
+        assert_eq!(get(&guest, "/served").await, ok("1"), "the first instance is still busy");
+        guard.release().await.unwrap();
+        assert_eq!(served(&guest).await, 2);
     }
-    assert_eq!(get(&guest, "/wait-later/busy").await, ok("later"));
-    assert_eq!(get(&guest, "/served").await, ok("1"), "the first instance is still busy");
-    guard.release().await.unwrap();
-    assert_eq!(served(&guest).await, 2);
 }
 
 /// A server that answers each request with its head. Returns its port and the number of connections that it has accepted.

@@ -1,20 +1,19 @@
 //! The bodies of requests and responses.
 
+use std::collections::VecDeque;
 use std::error::Error as StdError;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
-use tokio::task::JoinHandle;
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use super::handler::Handler;
 use crate::account::Account;
-use crate::runtime::GuestError;
 
 /// What the bodies of one request and its handler tell each other.
 #[derive(Default)]
@@ -86,68 +85,54 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>>> Body f
     }
 }
 
-/// A handler that runs. Dropping this ends it.
-pub(super) struct Handler {
-    task: Option<JoinHandle<Result<(), GuestError>>>,
-    /// How long it can go on after its response.
-    rest: Duration,
-    pub(super) progress: Arc<Progress>,
-    account: Arc<Account>,
-}
-
-impl Handler {
-    pub(super) fn new(
-        task: JoinHandle<Result<(), GuestError>>,
-        rest: Duration,
-        progress: Arc<Progress>,
-        account: Arc<Account>,
-    ) -> Self {
-        Self { task: Some(task), rest, progress, account }
-    }
-
-    /// Waits for its end. `None` if it was ended from outside.
-    pub(super) async fn end(&mut self) -> Option<Result<(), GuestError>> {
-        self.task.as_mut()?.await.ok()
-    }
-
-    /// Lets it finish what it does after its response.
-    fn finish(&mut self) {
-        let Some(mut task) = self.task.take() else { return };
-        let rest = self.rest;
-        if task.is_finished() {
-            return;
-        }
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
-                if tokio::time::timeout(rest, &mut task).await.is_err() {
-                    task.abort();
-                }
-            });
-        }
-    }
-}
-
-impl Drop for Handler {
-    fn drop(&mut self) {
-        if let Some(task) = &self.task {
-            task.abort();
-        }
-    }
-}
-
 /// The body of a response.
 pub struct ResponseBody(Source);
 
 enum Source {
     Host(Full<Bytes>),
-    Guest {
-        body: WasiBody,
-        handler: Handler,
-        /// The bytes that are still to come, if the response says how many there are. The server does not ask for the end of such a body.
-        left: Option<u64>,
-        /// Whether the client gets no body, as after `HEAD`.
-        is_head: bool,
-    },
+    Guest(GuestBody),
+}
+
+/// The body that a handler writes.
+struct GuestBody {
+    /// What was read ahead, which comes first.
+    ahead: VecDeque<Result<Frame<Bytes>, Error>>,
+    /// The rest; `None` after its end.
+    body: Option<WasiBody>,
+    handler: Handler,
+    progress: Arc<Progress>,
+    account: Arc<Account>,
+    /// The bytes that are still to come, if the response says how many there are. The server does not ask for the end of such a body.
+    left: Option<u64>,
+    /// Whether the client gets no body, as after `HEAD`.
+    is_head: bool,
+}
+
+/// After how many frames or bytes a body is no longer read ahead.
+const AHEAD_FRAMES: usize = 4;
+const AHEAD_BYTES: usize = 16 * 1024;
+
+/// Reads what a handler writes at once, and returns it with the rest of the body. A handler waits until its bytes are read, so even
+/// one with a short response could not end otherwise.
+fn read_ahead(mut body: WasiBody, handler: &mut Handler) -> (VecDeque<Result<Frame<Bytes>, Error>>, Option<WasiBody>) {
+    let (mut ahead, mut bytes) = (VecDeque::new(), 0);
+    while ahead.len() < AHEAD_FRAMES && bytes < AHEAD_BYTES {
+        // Whoever reads the rest leaves a waker then.
+        match Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())) {
+            Poll::Pending => break,
+            Poll::Ready(None) => return (ahead, None),
+            Poll::Ready(Some(Err(why))) => {
+                ahead.push_back(Err(why));
+                break;
+            }
+            Poll::Ready(Some(Ok(frame))) => {
+                bytes += frame.data_ref().map_or(0, Bytes::len);
+                ahead.push_back(Ok(frame));
+                handler.advance();
+            }
+        }
+    }
+    (ahead, Some(body))
 }
 
 impl ResponseBody {
@@ -155,9 +140,52 @@ impl ResponseBody {
         Self(Source::Host(text))
     }
 
-    pub(super) fn of_guest(body: WasiBody, handler: Handler, is_head: bool) -> Self {
+    pub(super) fn of_guest(
+        body: WasiBody,
+        mut handler: Handler,
+        progress: Arc<Progress>,
+        account: Arc<Account>,
+        is_head: bool,
+    ) -> Self {
         let left = body.size_hint().exact();
-        Self(Source::Guest { body, handler, left, is_head })
+        let (ahead, body) = read_ahead(body, &mut handler);
+        handler.detach();
+        // A length spares the server and the client the chunks. The response to `HEAD` would have that of another body.
+        let is_whole = body.is_none() && !ahead.is_empty() && !is_head && !progress.has_failed.load(Relaxed);
+        let size = |frame: &Result<Frame<Bytes>, Error>| Some(frame.as_ref().ok()?.data_ref()?.len() as u64);
+        let left = left.or_else(|| is_whole.then(|| ahead.iter().map(size).sum()).flatten());
+        Self(Source::Guest(GuestBody { ahead, body, handler, progress, account, left, is_head }))
+    }
+}
+
+impl GuestBody {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
+        let frame = match (self.ahead.pop_front(), &mut self.body) {
+            (None, Some(body)) => ready!(Pin::new(body).poll_frame(cx)),
+            (ahead, _) => ahead,
+        };
+        let frame = frame.or_else(|| self.progress.has_failed.load(Relaxed).then_some(Err(Error::HttpResponseIncomplete)));
+        match &frame {
+            None => self.handler.finish(),
+            Some(Ok(frame)) => {
+                let size = frame.data_ref().map_or(0, |data| data.len() as u64);
+                self.left = self.left.map(|left| left.saturating_sub(size));
+            }
+            Some(Err(why)) => tracing::warn!(tenant = self.account.label(), "the response of a guest broke off: {why}"),
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_read(&self) -> bool {
+        self.ahead.is_empty() && self.body.as_ref().is_none_or(Body::is_end_stream)
+    }
+}
+
+impl Drop for GuestBody {
+    fn drop(&mut self) {
+        if self.is_head || self.left == Some(0) || self.is_read() {
+            self.handler.finish();
+        }
     }
 }
 
@@ -168,47 +196,21 @@ impl Body for ResponseBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         match &mut self.0 {
             Source::Host(text) => Pin::new(text).poll_frame(cx).map_err(|never| match never {}),
-            Source::Guest { body, handler, left, .. } => {
-                let frame = match ready!(Pin::new(body).poll_frame(cx)) {
-                    None if handler.progress.has_failed.load(Relaxed) => Some(Err(Error::HttpResponseIncomplete)),
-                    frame => frame,
-                };
-                match &frame {
-                    None => handler.finish(),
-                    Some(Ok(frame)) => {
-                        let size = frame.data_ref().map_or(0, |data| data.len() as u64);
-                        *left = left.map(|left| left.saturating_sub(size));
-                    }
-                    Some(Err(why)) => {
-                        tracing::warn!(tenant = handler.account.label(), "the response of a guest broke off: {why}");
-                    }
-                }
-                Poll::Ready(frame)
-            }
+            Source::Guest(body) => body.poll_frame(cx),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Source::Host(text) => text.is_end_stream(),
-            Source::Guest { body, handler, .. } => body.is_end_stream() && !handler.progress.has_failed.load(Relaxed),
+            Source::Guest(body) => body.is_read() && !body.progress.has_failed.load(Relaxed),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Source::Host(text) => text.size_hint(),
-            Source::Guest { body, .. } => body.size_hint(),
-        }
-    }
-}
-
-impl Drop for ResponseBody {
-    fn drop(&mut self) {
-        if let Source::Guest { body, handler, left, is_head } = &mut self.0
-            && (*is_head || *left == Some(0) || body.is_end_stream())
-        {
-            handler.finish();
+            Source::Guest(body) => body.left.map(SizeHint::with_exact).unwrap_or_default(),
         }
     }
 }

@@ -74,7 +74,8 @@ impl Instance {
         let exports = match &mut self.exports {
             Some(exports) => &*exports,
             unstarted @ None => {
-                let exports = self.build.exports.instantiate_async(&mut self.prepared.store).await?;
+                // Boxed, so that requests to a running instance stay small.
+                let exports = Box::pin(self.build.exports.instantiate_async(&mut self.prepared.store)).await?;
                 self.prepared.started();
                 &*unstarted.insert(exports)
             }

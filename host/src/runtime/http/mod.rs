@@ -50,11 +50,13 @@ use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
 
 mod body;
+mod handler;
 mod instance;
 mod outgoing;
 
 pub use body::ResponseBody;
-use body::{Handler, LimitedBody, Progress};
+use body::{LimitedBody, Progress};
+use handler::Handler;
 use instance::{Exchange, Instance};
 pub(super) use outgoing::{HttpClient, Outgoing};
 
@@ -134,6 +136,7 @@ struct Shared {
     limits: HttpLimits,
     turns: Arc<Semaphore>,
     reuse: Reuse<Box<Instance>>,
+    is_inline: bool,
 }
 
 impl Runtime {
@@ -165,7 +168,7 @@ impl HttpGuest {
         let build = Held::new(loaded.account(), compile(loaded.code(), wasm)?);
         let (settings, limits) = (GuestRun::default(), HttpLimits::default());
         let turns = Arc::new(Semaphore::new(limits.concurrency));
-        Ok(Self(Arc::new(Shared { reuse: Reuse::new(&loaded), loaded, build, settings, limits, turns })))
+        Ok(Self(Arc::new(Shared { reuse: Reuse::new(&loaded), loaded, build, settings, limits, turns, is_inline: false })))
     }
 
     /// The same handler with a policy of its own, in place of the runtime's. Both share the code, also after `replace`.
@@ -189,6 +192,16 @@ impl HttpGuest {
     #[must_use]
     pub fn with_settings(&self, settings: GuestRun) -> Self {
         Self(Arc::new(Shared { settings, reuse: self.0.reuse.renewed(&self.0.loaded), ..Shared::clone(&self.0) }))
+    }
+
+    /// The same handler, run by the future of [`HttpGuest::handle`] until its response begins. That saves most requests a task of their
+    /// own, and suits servers such as axum and hyper.
+    ///
+    /// The handler stands still while that future is not polled. It fails if the future is polled inside a host function of another
+    /// component.
+    #[must_use]
+    pub fn inline(&self) -> Self {
+        Self(Arc::new(Shared { is_inline: true, ..Shared::clone(&self.0) }))
     }
 
     /// The guest's policy.
@@ -269,10 +282,11 @@ impl HttpGuest {
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
         let turn = self.turn().await?;
         let (head, response) = oneshot::channel();
-        let mut handler = self.spawn(Exchange { request, head, progress }, turn).await.map_err(|why| failed(&why))?;
-        let response = match timeout(self.0.limits.response, response).await {
+        let exchange = Exchange { request, head, progress: Arc::clone(&progress) };
+        let mut handler = self.start(exchange, turn).await.map_err(|why| failed(&why))?;
+        let response = match timeout(self.0.limits.response, handler.head(response)).await {
             // Whatever the handler made of a part of the body.
-            Ok(_) if handler.progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
+            Ok(_) if progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
             Ok(Ok(Ok(response))) => response,
             // Wasmtime also sends an error for a handler of WASI 0.2 that is ending. Its own error says more.
             Ok(Ok(Err(why))) => {
@@ -291,7 +305,8 @@ impl HttpGuest {
                 return Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, why));
             }
         };
-        Ok(response.map(|body| ResponseBody::of_guest(body, handler, is_head)))
+        let account = Arc::clone(self.0.loaded.account());
+        Ok(response.map(|body| ResponseBody::of_guest(body, handler, progress, account, is_head)))
     }
 
     async fn turn(&self) -> Result<OwnedSemaphorePermit, Refusal> {
@@ -307,22 +322,25 @@ impl HttpGuest {
         })
     }
 
-    /// Starts the handler on a task of its own, which goes on while the client reads.
-    async fn spawn(&self, exchange: Exchange, turn: OwnedSemaphorePermit) -> Result<Handler, GuestError> {
-        let Shared { loaded, settings, limits, reuse, .. } = &*self.0;
+    async fn start(&self, exchange: Exchange, turn: OwnedSemaphorePermit) -> Result<Handler, GuestError> {
+        let Shared { loaded, settings, limits, reuse, is_inline, .. } = &*self.0;
         let (tenant_turn, deadline) = (loaded.admit().await?, loaded.deadline(settings));
         let (instance, ticket) = match reuse.begin_call(loaded) {
             (Some(instance), ticket) => (instance, ticket),
             (None, ticket) => (Box::pin(self.new_instance()).await?, ticket),
         };
-        let (shared, progress) = (Arc::clone(&self.0), Arc::clone(&exchange.progress));
+        let shared = Arc::clone(&self.0);
         let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
         let shared = Arc::clone(&self.0);
-        let task = async move {
+        let work = async move {
             let _turn = turn;
             shared.loaded.run(tenant_turn, deadline, serving).await
         };
-        Ok(Handler::new(tokio::spawn(task.in_current_span()), limits.response, progress, Arc::clone(loaded.account())))
+        let mut handler = Handler::inline(work, limits.response);
+        if !is_inline {
+            handler.detach();
+        }
+        Ok(handler)
     }
 
     async fn new_instance(&self) -> Result<Box<Instance>, GuestError> {

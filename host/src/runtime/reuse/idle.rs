@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
@@ -15,19 +16,28 @@ const IDLE_TIME: Duration = Duration::from_secs(10);
 /// The most instances of one guest that wait.
 const MAX_IDLE: usize = 256;
 
-/// Instances that wait. The last one to come is the first to be used: its memory is still in the processor's caches, and those that
-/// only a peak needed get old and end.
+/// Among how many of the latest instances a thread looks for one that it has run.
+const RECENT: usize = 16;
+
+/// Instances that wait. A thread takes the last one that it has run, whose memory is still in the caches of its processor, or else the
+/// last one to come. Those that only a peak needed get old and end.
 ///
 /// They end under the lock, so that a call which finds none here finds their slots and their memory free.
 pub(super) struct Idle<I>(Mutex<State<I>>);
 
 struct State<I> {
-    /// With the time at which each ends, the earliest first.
-    instances: VecDeque<(Instant, I)>,
+    /// The earliest first.
+    instances: VecDeque<Waiting<I>>,
     /// The number of replacements so far.
     build: u64,
     is_closed: bool,
     has_timer: bool,
+}
+
+struct Waiting<I> {
+    instance: I,
+    ends: Instant,
+    last_thread: ThreadId,
 }
 
 impl<I> Idle<I> {
@@ -37,8 +47,10 @@ impl<I> Idle<I> {
 
     /// An instance if one waits, and the number of the present build.
     pub(super) fn take(&self) -> (Option<I>, u64) {
-        let mut state = self.lock();
-        (state.instances.pop_back().map(|(_, instance)| instance), state.build)
+        let (thread, mut state) = (thread::current().id(), self.lock());
+        let newer = state.instances.iter().rev().take(RECENT).position(|waiting| waiting.last_thread == thread).unwrap_or(0);
+        let waiting = state.instances.len().checked_sub(newer + 1).and_then(|at| state.instances.remove(at));
+        (waiting.map(|waiting| waiting.instance), state.build)
     }
 
     /// Lets an instance wait, or ends it. Has to be called inside a tokio runtime.
@@ -50,7 +62,7 @@ impl<I> Idle<I> {
         if state.is_closed || state.build != build || state.instances.len() >= MAX_IDLE {
             return;
         }
-        state.instances.push_back((Instant::now() + IDLE_TIME, instance));
+        state.instances.push_back(Waiting { instance, ends: Instant::now() + IDLE_TIME, last_thread: thread::current().id() });
         if !std::mem::replace(&mut state.has_timer, true) {
             // A tokio runtime that is ending drops the timer at once, which needs the lock.
             drop(state);
@@ -70,7 +82,7 @@ impl<I> Idle<I> {
         loop {
             // One at a time, so that calls need not wait for all of them.
             let mut state = self.lock();
-            let next = state.instances.front().map(|(end, _)| *end);
+            let next = state.instances.front().map(|waiting| waiting.ends);
             if next.is_none_or(|end| end > Instant::now()) {
                 state.has_timer = next.is_some();
                 return next;
@@ -160,6 +172,14 @@ mod tests {
         assert!(idle.give_way());
         assert!(std::iter::from_fn(|| idle.take().0).eq((1..MAX_IDLE).rev()));
         assert!(!idle.give_way());
+    }
+
+    #[tokio::test]
+    async fn idle_instance_goes_back_to_its_thread_unless_another_needs_it() {
+        let idle = Idle::new();
+        idle.put("of this thread", 0);
+        thread::scope(|scope| drop(scope.spawn(|| idle.put("of another", 0))));
+        assert_eq!([idle.take().0, idle.take().0], [Some("of this thread"), Some("of another")]);
     }
 
     #[tokio::test]

@@ -61,7 +61,7 @@ async fn tenant_load_lets_other_tasks_run() {
         match kind {
             Kind::Program => drop(tenant.load(&pipe).await.unwrap()),
             Kind::Plugin => drop(tenant.load_plugin::<Script>(&pipe).await.unwrap()),
-            Kind::Http => drop(tenant.load_http(&pipe).await.unwrap()),
+            Kind::Http | Kind::InlineHttp => drop(tenant.load_http(&pipe).await.unwrap()),
         }
         writer.join().unwrap();
     }

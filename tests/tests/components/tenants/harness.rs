@@ -27,13 +27,14 @@ pub(super) const DAY: Duration = Duration::from_hours(24);
 /// Guests that compute have a low priority, so they can take long on a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_mins(3);
 
-pub(crate) const KINDS: [Kind; 3] = [Kind::Program, Kind::Plugin, Kind::Http];
+pub(crate) const KINDS: [Kind; 4] = [Kind::Program, Kind::Plugin, Kind::Http, Kind::InlineHttp];
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
     Program,
     Plugin,
     Http,
+    InlineHttp,
 }
 
 #[derive(Clone)]
@@ -58,6 +59,7 @@ impl Kind {
             Self::Program => AnyGuest::Program(tenant.load(wasm()).await?),
             Self::Plugin => AnyGuest::Plugin(Box::new(tenant.load_plugin(wasm()).await?)),
             Self::Http => AnyGuest::patient(&tenant.load_http(wasm()).await?),
+            Self::InlineHttp => AnyGuest::patient(&tenant.load_http(wasm()).await?.inline()),
         })
     }
 
@@ -66,6 +68,7 @@ impl Kind {
             Self::Program => AnyGuest::Program(runtime.load(wasm()).unwrap()),
             Self::Plugin => AnyGuest::Plugin(Box::new(runtime.load_plugin(wasm()).unwrap())),
             Self::Http => AnyGuest::patient(&runtime.load_http(wasm()).unwrap()),
+            Self::InlineHttp => AnyGuest::patient(&runtime.load_http(wasm()).unwrap().inline()),
         }
     }
 }

@@ -203,7 +203,7 @@ async fn shutdown_ends_calls_after_the_grace_and_releases_their_locks() {
         until(name, async || is_locked(&runtime, name).await).await;
     }
     let done = runtime.shutdown_within(Duration::from_millis(20)).await;
-    assert_eq!((done.ended_calls, done.is_complete), (12, true));
+    assert_eq!((done.ended_calls, done.is_complete), (4 * KINDS.len(), true));
     for name in &locks {
         assert!(!is_locked(&runtime, name).await, "{name}");
     }

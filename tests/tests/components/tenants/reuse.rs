@@ -15,7 +15,7 @@ use super::harness::{
     with_quotas, within,
 };
 
-const KINDS: [Kind; 2] = [Kind::Plugin, Kind::Http];
+const KINDS: [Kind; 3] = [Kind::Plugin, Kind::Http, Kind::InlineHttp];
 
 const OFTEN: u32 = u32::MAX;
 
@@ -139,6 +139,19 @@ async fn reuse_never_takes_an_instance_that_failed_or_was_cancelled() {
         }
         assert_eq!(nth(&guest, "nothing").await, 1);
     }
+}
+
+#[tokio::test]
+async fn reuse_never_takes_an_instance_whose_failure_its_caller_ignored() {
+    let (_tenant, guest) = Kind::Plugin.add(&runtime().await, "shop", granted().reuse(OFTEN)).await;
+    let AnyGuest::Plugin(plugin) = &guest else { panic!("it is no plugin") };
+    for failure in ["panic now", "exit"] {
+        assert_eq!(nth(&guest, "nothing").await, 1, "before {failure}");
+        let call =
+            plugin.call(move |script, store| Box::pin(async move { Ok(script.call_perform(store, failure).await.is_err()) }));
+        assert!(call.await.unwrap());
+    }
+    assert_eq!(nth(&guest, "nothing").await, 1);
 }
 
 #[tokio::test]
