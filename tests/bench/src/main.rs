@@ -85,6 +85,10 @@ enum Part {
     #[cfg(feature = "components")]
     #[command(hide = true)]
     NativeHttp(http::native::Options),
+    /// Answers HTTP requests with the least host.
+    #[cfg(feature = "components")]
+    #[command(hide = true)]
+    BareHost(http::bare_host::Options),
     /// Measures the memory of tenants or guests.
     #[cfg(feature = "components")]
     #[command(hide = true)]
@@ -121,6 +125,10 @@ fn main() -> anyhow::Result<()> {
         #[cfg(feature = "components")]
         Some(Part::NativeHttp(options)) => {
             runtime::Builder::new_multi_thread().enable_all().build()?.block_on(http::native::run(options))
+        }
+        #[cfg(feature = "components")]
+        Some(Part::BareHost(options)) => {
+            runtime::Builder::new_multi_thread().enable_all().build()?.block_on(http::bare_host::run(options))
         }
         #[cfg(feature = "components")]
         Some(Part::Memory(options)) => tenants::memory::run_part(&options),

@@ -31,6 +31,8 @@ const CALLS: (usize, usize) = (100, 40);
 enum Call {
     Hit,
     Miss,
+    /// A miss of a handle that has not missed before, and so reads the entry before it claims it.
+    FirstMiss,
     /// The raw commands of a miss with zlib between them, and maybe a third one that claims the entry.
     MissFloor {
         claims: bool,
@@ -46,12 +48,13 @@ struct Case {
     goal: &'static str,
 }
 
-const CASES: [Case; 9] = [
+const CASES: [Case; 10] = [
     Case { name: "cache-compute-hit", call: Call::Hit, tasks: 1, compressor: None, goal: "≤ 1.25 ×" },
     Case { name: "cache-compute-hit-64", call: Call::Hit, tasks: TASKS, compressor: None, goal: "≤ 3 ×" },
     Case { name: "cache-compute-hit-64-lz4", call: Call::Hit, tasks: TASKS, compressor: Some("lz4"), goal: "≤ 1.5 ×" },
     Case { name: "cache-compute-hit-64-none", call: Call::Hit, tasks: TASKS, compressor: Some("none"), goal: "report" },
     Case { name: "cache-compute-miss", call: Call::Miss, tasks: 1, compressor: None, goal: "≤ 2 ×" },
+    Case { name: "cache-compute-miss-first", call: Call::FirstMiss, tasks: 1, compressor: None, goal: "report" },
     Case { name: "cache-compute-miss-floor", call: Call::MissFloor { claims: true }, tasks: 1, compressor: None, goal: "report" },
     Case { name: "cache-compute-miss-64", call: Call::Miss, tasks: TASKS, compressor: None, goal: "≤ 3.5 ×" },
     Case {
@@ -87,7 +90,8 @@ pub(super) async fn stored_bytes(raw: &mut MultiplexedConnection, key: &str, tex
 
 async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure> {
     let compressor = case.compressor.map_or(StageChoice::Default, StageChoice::from);
-    let cache = Caches::new(store::open(url, &StoreOptions::default()).await?).cache(case.name).compressor(compressor).open()?;
+    let caches = Caches::new(store::open(url, &StoreOptions::default()).await?);
+    let cache = caches.cache(case.name).compressor(compressor).open()?;
     let mut raw = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
     let text = text()?;
     cache.set("hit", &text, None).await?;
@@ -95,7 +99,7 @@ async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure
     // Keys of the same length, which `clear` deletes too.
     let raw_prefix = cache.entry_key("raw").await?;
     let _: () = raw.set(&raw_prefix, &text).await?;
-    let sides = Arc::new(Sides { call: case.call, cache, raw, raw_prefix, text, misses: AtomicU64::new(0) });
+    let sides = Arc::new(Sides { call: case.call, caches, cache, raw, raw_prefix, text, misses: AtomicU64::new(0) });
     let figure = if case.tasks == 1 {
         let times = in_turn_async(TURNS * rounds, CALLS.0, async || sides.ours().await, async || sides.raw().await).await?;
         Figure::of_times(case.name, times, TURNS * rounds * CALLS.0)
@@ -110,7 +114,7 @@ async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure
         let each = |times: &mut Vec<Duration>| micros(median(times)) / f64::from(calls);
         Figure::new(case.name, "µs", (each(&mut ours), each(&mut theirs)), TURNS * rounds * case.tasks * CALLS.1)
     };
-    if case.call == Call::Miss {
+    if matches!(case.call, Call::Miss | Call::FirstMiss) {
         ensure!(sides.cache.exists("0").await?, "a computed value was not stored");
     }
     sides.cache.clear().await?;
@@ -121,6 +125,7 @@ async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure
 /// The subject and the reference of a case.
 struct Sides {
     call: Call,
+    caches: Caches,
     cache: Cache,
     raw: MultiplexedConnection,
     raw_prefix: String,
@@ -134,6 +139,9 @@ impl Sides {
         let value = match self.call {
             Call::Hit => self.cache.get_or_insert_with("hit", compute).await?,
             Call::Miss => self.cache.get_or_insert_with(self.new_number().to_string(), compute).await?,
+            Call::FirstMiss => {
+                self.caches.open(self.cache.name(), None)?.get_or_insert_with(self.new_number().to_string(), compute).await?
+            }
             Call::MissFloor { .. } => return self.raw_miss(self.call).await,
         };
         ensure!(value.len() == self.text.len(), "the value has changed");

@@ -11,6 +11,7 @@ use self::server::{Server, compare};
 use crate::processes::this_program;
 use crate::report::Report;
 
+pub(crate) mod bare_host;
 mod load;
 pub(crate) mod native;
 mod server;
@@ -22,7 +23,7 @@ const TEXT: &str = "a page that is in the cache";
 const READ: &str = "/read/home";
 
 /// How many requests an instance serves. That is the default of `wasmtime serve` for WASI 0.3.
-const REUSE: &str = "128";
+const REUSE: u32 = 128;
 
 /// The programs and components.
 #[derive(Debug, Args)]
@@ -56,20 +57,21 @@ pub(crate) async fn run(url: &str, hello: &Path, parts: &Parts, rounds: usize, r
     };
     let mut bench = Bench { url, bellwether, rounds, report };
     let wasmtime = parts.wasmtime.as_deref();
-    bench.hello(&["http-hello", "http-hello-reuse"], hello, wasmtime).await?;
-    let cases = ["http-hello-0.3", "http-hello-0.3-reuse", "http-hello-0.3-defaults"];
-    bench.hello(&cases, &hello.with_file_name("bench_http_0_3.wasm"), wasmtime).await?;
+    bench.hello(&["http-hello", "http-hello-reuse", "http-hello-reuse-floor"], hello, wasmtime).await?;
+    let cases = ["http-hello-0.3", "http-hello-0.3-reuse", "http-hello-0.3-reuse-floor", "http-hello-0.3-defaults"];
+    let hello_0_3 = hello.with_file_name("bench_http_0_3.wasm");
+    bench.hello(&cases, &hello_0_3, wasmtime).await?;
     let runtime = Runtime::builder().store(url).build().await?;
     runtime.caches().open(CACHE, None)?.set(KEY, TEXT, None).await?;
     let handler = hello.with_file_name("test_http.wasm");
-    bench.cached(&handler).await?;
+    bench.cached(&handler, &hello_0_3).await?;
     bench.cache_hit(&handler).await?;
     bench.language("http-python", parts.http_python.as_deref()).await?;
     bench.language("http-typescript", parts.http_typescript.as_deref()).await
 }
 
 impl Bench<'_> {
-    /// The cases are: both hosts without reuse, both with it, and only `wasmtime serve` with it.
+    /// The cases are: both hosts without reuse, both with it, the least host with it, and only `wasmtime serve` with it.
     async fn hello(&mut self, cases: &[&str], component: &Path, wasmtime: Option<&Path>) -> anyhow::Result<()> {
         let Some(wasmtime) = wasmtime.filter(|_| cases.iter().any(|case| self.report.wants(case))) else {
             for case in cases {
@@ -78,22 +80,26 @@ impl Bench<'_> {
             return Ok(());
         };
         // With reuse and WASI 0.3, it also gives an instance up to 16 requests at once.
-        let peer = |reuse: &str| {
+        let peer = |reuse: u32| {
             let mut command = Command::new(wasmtime);
-            command.args(["serve", "-Scli", "--addr", "127.0.0.1:0", "--max-instance-reuse-count", reuse]).arg(component);
+            command
+                .args(["serve", "-Scli", "--addr", "127.0.0.1:0", &format!("--max-instance-reuse-count={reuse}")])
+                .arg(component);
             Server::start(command)
         };
         let servers = [
             self.serve(component, &[]).await?,
-            peer("1").await?,
-            self.serve(component, &["--reuse", REUSE]).await?,
+            peer(1).await?,
+            self.serve(component, &[&format!("--reuse={REUSE}")]).await?,
             peer(REUSE).await?,
+            self.bare_host(component).await?,
         ];
-        let [ours, theirs, ours_reused, theirs_reused] =
+        let [ours, theirs, ours_reused, theirs_reused, bare] =
             compare(servers.each_ref().map(|server| (server, "/", "hello")), self.rounds).await?;
         let figures = [
             (ours, theirs, "`wasmtime serve`, both without reuse", "≥ 1.5 ×"),
             (ours_reused, theirs_reused, "`wasmtime serve`, both with a reuse of 128", "≥ 1.2 ×"),
+            (bare, theirs_reused, "`wasmtime serve`, both with a reuse of 128", "none"),
             (ours, theirs_reused, "`wasmtime serve`, which has reuse by default", "none"),
         ];
         for (case, (ours, theirs, against, goal)) in cases.iter().zip(figures) {
@@ -102,14 +108,19 @@ impl Bench<'_> {
         Ok(())
     }
 
-    async fn cached(&mut self, handler: &Path) -> anyhow::Result<()> {
+    /// The floor is the least host, which reads the entry itself and calls a handler that only says hello.
+    async fn cached(&mut self, handler: &Path, hello: &Path) -> anyhow::Result<()> {
         const AGAINST: &str = "an axum service that reads the same entry";
-        let cases @ [with, without] = ["http-cached", "http-cached-no-reuse"];
+        let cases @ [with, without, floor] = ["http-cached", "http-cached-no-reuse", "http-cached-floor"];
         if !cases.iter().any(|case| self.report.wants(case)) {
             return Ok(());
         }
-        let servers = [self.serve(handler, &["--reuse", REUSE]).await?, self.serve(handler, &[]).await?, self.native().await?];
-        let [reused, new, native] = compare(servers.each_ref().map(|server| (server, READ, TEXT)), self.rounds).await?;
+        let servers =
+            [self.serve(handler, &[&format!("--reuse={REUSE}")]).await?, self.serve(handler, &[]).await?, self.native().await?];
+        let [reused, new, native] = servers.each_ref().map(|server| (server, READ, TEXT));
+        let hello = self.bare_host(hello).await?;
+        let [reused, new, native, hello] = compare([reused, new, native, (&hello, READ, "hello")], self.rounds).await?;
+        self.report.print(&hello.beside(native, floor).against(AGAINST).goal("none"))?;
         self.report.print(&reused.beside(native, with).against(AGAINST).goal("≥ 0.5 ×"))?;
         self.report.print(&new.beside(native, without).against(AGAINST).goal("none"))
     }
@@ -130,7 +141,7 @@ impl Bench<'_> {
             self.report.skip(case, &format!("its component is missing: give --{case}"));
             return Ok(());
         };
-        let servers = [self.serve(handler, &["--reuse", REUSE]).await?, self.serve(handler, &[]).await?];
+        let servers = [self.serve(handler, &[&format!("--reuse={REUSE}")]).await?, self.serve(handler, &[]).await?];
         let [reused, new] = compare(servers.each_ref().map(|server| (server, READ, TEXT)), self.rounds).await?;
         self.report.print(&reused.beside(new, case).against("the same handler without reuse").goal("≥ 4 ×"))
     }
@@ -139,6 +150,12 @@ impl Bench<'_> {
         let mut command = Command::new(self.bellwether);
         command.arg("serve").arg(component).args(["--listen", "127.0.0.1:0", "--store", self.url]).args(more);
         Server::start(command)
+    }
+
+    async fn bare_host(&self, component: &Path) -> anyhow::Result<Server> {
+        let mut command = this_program(&["bare-host", "--store", self.url])?;
+        command.arg(component).stdout(Stdio::null());
+        Server::start(command).await
     }
 
     async fn native(&self) -> anyhow::Result<Server> {
