@@ -48,6 +48,9 @@ struct Instance {
     requests: u32,
 }
 
+/// Tasks take their instances to other threads, so one thread could collect ever more.
+const MAX_IDLE: usize = 32;
+
 thread_local! {
     static IDLE: RefCell<Vec<Instance>> = const { RefCell::new(Vec::new()) };
 }
@@ -107,7 +110,7 @@ impl BareHost {
         });
         let ((), response) = handling.await??;
         instance.requests += 1;
-        if instance.requests < REUSE {
+        if instance.requests < REUSE && IDLE.with_borrow(Vec::len) < MAX_IDLE {
             IDLE.with_borrow_mut(|idle| idle.push(instance));
         }
         Ok(response)
