@@ -9,9 +9,9 @@ use bellwether::runtime::{ComponentInfo, ComponentKind};
 use clap::Args;
 use serde_json::json;
 
-use crate::check::load_stage;
+use crate::check::{StageInput, load_stage};
 use crate::failure::{Failure, status};
-use crate::stage_times::{CallTime, measure};
+use crate::stage_times::{CallTime, document, measure};
 use crate::{output, stages};
 
 /// Measures a stage with values of several sizes, each call next to that of the built-in stage.
@@ -30,6 +30,9 @@ pub(crate) struct Options {
     /// Prints JSON.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    input: StageInput,
 }
 
 /// The sizes of the values, in bytes.
@@ -41,11 +44,15 @@ pub(crate) async fn bench(options: &Options) -> Result<u8, Failure> {
     if ComponentInfo::read(&options.file)?.kind() != ComponentKind::Stage {
         return Err(Failure::usage(format!("{} is no stage: `bellwether inspect` tells what it is", options.file.display())));
     }
-    let (component, ..) = load_stage(&options.file).await?;
+    let (component, ..) = load_stage(&options.file, &options.input).await?;
     let mut times: Vec<CallTime> = Vec::new();
-    for size in SIZES {
+    let values = match options.input.values.as_slice() {
+        [] => SIZES.map(document).to_vec(),
+        given => given.to_vec(),
+    };
+    for (value, key_size) in values.iter().zip(SIZES.into_iter().cycle()) {
         // Keys are shorter than values, so the largest sizes can be the same.
-        let new = measure(&component, size).await?;
+        let new = measure(&component, value, key_size).await?;
         times.extend(
             new.into_iter()
                 .filter(|new| !times.iter().any(|old| (old.call, old.size) == (new.call, new.size)))
@@ -53,10 +60,13 @@ pub(crate) async fn bench(options: &Options) -> Result<u8, Failure> {
         );
     }
     if times.is_empty() {
-        return Err(Failure::new(status::STAGE, "the stage refuses all values: `bellwether check` shows why"));
+        return Err(Failure::new(
+            status::STAGE,
+            "the stage refuses all values: give one with --value, or let `bellwether check` show why",
+        ));
     }
     // All sizes of a call together.
-    times.sort_by_key(|time| CALLS.iter().position(|call| *call == time.call));
+    times.sort_by_key(|time| (CALLS.iter().position(|call| *call == time.call), time.size));
     if let Some(file) = &options.svg {
         let drawn = fs::write(file, draw(&times));
         drawn.map_err(|why| Failure::system(&format!("cannot write {}", file.display()), &why))?;

@@ -26,6 +26,7 @@ mod run;
 mod serve;
 mod settings;
 mod signals;
+mod stage_settings;
 mod stage_times;
 mod stages;
 mod time;

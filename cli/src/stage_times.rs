@@ -22,10 +22,10 @@ pub(crate) struct CallTime {
     pub(crate) builtin: Duration,
 }
 
-/// Measures all calls of a component with a value of about this size. Calls that fail are left out.
-pub(crate) async fn measure(component: &StageComponent, size: usize) -> Result<Vec<CallTime>, Failure> {
+/// Measures all calls of a component with this value, and a key of this size. Calls that fail are left out.
+pub(crate) async fn measure(component: &StageComponent, value: &Value, key_size: usize) -> Result<Vec<CallTime>, Failure> {
     let stages = Stages::builtin();
-    let value = to_cbor(&document(size)).map(Bytes::from).unwrap_or_default();
+    let value = to_cbor(value).map(Bytes::from).unwrap_or_default();
     let mut times = Times { size: value.len(), measured: Vec::new() };
     if let (Some(ours), Some(theirs)) = (component.serializer(), stages.serializer(&StageChoice::Default)?) {
         let theirs = theirs.stage();
@@ -66,7 +66,7 @@ pub(crate) async fn measure(component: &StageComponent, size: usize) -> Result<V
         }
     }
     if let (Some(ours), Some(theirs)) = (component.identity(), stages.identity(&StageChoice::Default)?) {
-        let (theirs, key) = (theirs.stage(), format!("k/{}", "k".repeat(size.min(MAX_KEY) - 2)));
+        let (theirs, key) = (theirs.stage(), format!("k/{}", "k".repeat(key_size.clamp(2, MAX_KEY) - 2)));
         times.size = key.len();
         times
             .add(
@@ -124,7 +124,7 @@ impl Times {
 }
 
 /// A list of records with about this size in CBOR.
-fn document(size: usize) -> Value {
+pub(crate) fn document(size: usize) -> Value {
     /// The size of one record.
     const RECORD: usize = 46;
     let record = |n: usize| {

@@ -4,16 +4,18 @@ use std::path::{Path, PathBuf};
 
 use bellwether::cache::{CacheOptions, EnvelopeChoice, StageChoice};
 use bellwether::error::StageKind;
+use bellwether::runtime::StageOptions;
 use bellwether::{Runtime, RuntimeBuilder};
 use clap::Args;
 
 use crate::failure::{Failure, status};
 use crate::settings::PROBE;
+use crate::stage_settings::SettingOptions;
 
 const KINDS: [StageKind; 3] = [StageKind::Identity, StageKind::Serializer, StageKind::Compressor];
 
 /// The default stages of caches.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Stages {
     /// Serializes values with this component, unless a cache chooses another. FILE can also be the name of a registered stage, or `none`. The
     /// stage has the file's name without `.wasm`.
@@ -27,6 +29,13 @@ pub(crate) struct Stages {
     /// Derives the keys of entries with this component; FILE as for --serializer.
     #[arg(long, value_name = "FILE", help_heading = "Stages")]
     identity: Option<String>,
+
+    #[command(flatten)]
+    settings: SettingOptions,
+
+    /// Further components, which no cache uses by default.
+    #[arg(skip)]
+    others: Vec<PathBuf>,
 
     /// With `none`, values are stored without an envelope, so that other programs can read and write them.
     #[arg(long, value_name = "standard|none", value_parser = envelope, help_heading = "Stages")]
@@ -61,7 +70,13 @@ impl Stages {
     }
 
     pub(crate) fn files(&self) -> impl Iterator<Item = (String, PathBuf)> {
-        KINDS.into_iter().filter_map(|kind| self.file_of(kind))
+        let others = self.others.iter().map(|path| (name_of(path), path.clone()));
+        KINDS.into_iter().filter_map(|kind| self.file_of(kind)).chain(others)
+    }
+
+    /// The same stages with further components.
+    pub(crate) fn with_components(&self, others: impl IntoIterator<Item = PathBuf>) -> Self {
+        Self { others: others.into_iter().collect(), ..self.clone() }
     }
 
     /// The failure of a component that is no stage of this kind. The message says which kinds it is.
@@ -99,44 +114,53 @@ impl Stages {
         if let Some(version) = &self.cache_version {
             builder = builder.cache_version(version);
         }
-        let mut registered: Vec<(String, PathBuf)> = Vec::new();
         for kind in KINDS {
             let Some(choice) = self.of(kind) else { continue };
             let default = match file(choice) {
                 None if choice == "none" => StageChoice::None,
                 None => StageChoice::Named(choice.to_owned()),
-                Some((name, file)) => {
-                    match registered.iter().find(|(known, _)| *known == name) {
-                        // One component can have several stages.
-                        Some((_, same)) if *same == file => {}
-                        Some((_, other)) => {
-                            return Err(Failure::usage(format!(
-                                "{} and {} are both named {name:?}: rename one",
-                                other.display(),
-                                file.display()
-                            )));
-                        }
-                        None => {
-                            check(&file)?;
-                            builder = builder.stage(&name, file.as_path());
-                            registered.push((name.clone(), file));
-                        }
-                    }
-                    StageChoice::Named(name)
-                }
+                Some((name, _)) => StageChoice::Named(name),
             };
             builder = builder.default_stage(kind, default);
         }
+        let components = self.components()?;
+        let settings = self.settings.of(&components.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>())?;
+        for ((name, file), settings) in components.into_iter().zip(settings) {
+            builder = builder.stage_with(name, file.as_path(), StageOptions::default().settings(settings));
+        }
         Ok(builder)
     }
+
+    /// Each of the files once, because one component can have several stages.
+    fn components(&self) -> Result<Vec<(String, PathBuf)>, Failure> {
+        let mut components: Vec<(String, PathBuf)> = Vec::new();
+        for (name, file) in self.files() {
+            match components.iter().find(|(known, _)| *known == name) {
+                Some((_, same)) if *same == file => {}
+                Some((_, other)) => {
+                    let why = format!("{} and {} are both named {name:?}: rename one", other.display(), file.display());
+                    return Err(Failure::usage(why));
+                }
+                None => {
+                    check(&file)?;
+                    components.push((name, file));
+                }
+            }
+        }
+        Ok(components)
+    }
+}
+
+/// The name of the stages of a component that is given as a file.
+pub(crate) fn name_of(file: &Path) -> String {
+    file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Name and path of a component, if this is a path and not the name of a registered stage.
 fn file(choice: &str) -> Option<(String, PathBuf)> {
     let path = Path::new(choice);
     let is_path = path.extension().is_some() || path.components().count() > 1 || path.is_file();
-    let name = path.file_stem()?.to_string_lossy().into_owned();
-    is_path.then(|| (name, path.to_owned()))
+    (is_path && path.file_stem().is_some()).then(|| (name_of(path), path.to_owned()))
 }
 
 /// Fails if the file cannot be read, so that this is not reported as an invalid component.

@@ -34,3 +34,8 @@ pub mod serializer {
 pub mod compressor {
     include!("bindings/compressor.rs");
 }
+
+/// The settings of a stage.
+pub mod settings {
+    include!("bindings/settings.rs");
+}

@@ -68,7 +68,8 @@
 //!
 //! # Stages
 //! A component can be a [`Serializer`], a [`Compressor`] or an [`Identity`] for the host's caches, or several of them: implement the trait
-//! and export it with [`export_serializer!`], [`export_compressor!`] or [`export_identity!`].
+//! and export it with [`export_serializer!`], [`export_compressor!`] or [`export_identity!`]. A stage that needs a dictionary or a schema
+//! also implements [`Configure`].
 //!
 //! # Tests
 //! On other targets than WebAssembly, locks and caches are in memory, so `cargo test` tests a guest without a host. Each test has its own.
@@ -94,6 +95,7 @@ mod lock_options;
 mod memory;
 mod run;
 mod stage;
+mod stage_settings;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
 mod time;
@@ -108,6 +110,7 @@ pub use lock::{Guard, Lock, MultiGuard, MultiLock, RwLock, Semaphore};
 pub use lock_options::{Kind, LockOptions};
 pub use run::{Termination, report};
 pub use stage::{Compressor, Identity, Serializer};
+pub use stage_settings::{Configure, Settings};
 pub use time::Ttl;
 pub use token::Token;
 

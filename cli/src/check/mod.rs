@@ -10,7 +10,7 @@ use crate::failure::{Failure, status};
 use crate::rights::Rights;
 use crate::{output, stages};
 
-pub(crate) use self::stage::load as load_stage;
+pub(crate) use self::stage::{StageInput, load as load_stage};
 
 mod compressor;
 mod guest;
@@ -39,9 +39,13 @@ pub(crate) struct Options {
     #[arg(long)]
     json: bool,
 
-    /// Lets a serializer refuse values, as a format without bytes has to. It must still not change any.
+    /// Lets a serializer refuse values and add fields to maps, as a format with a schema has to. It must not change anything else, or
+    /// refuse a --value.
     #[arg(long)]
     may_refuse: bool,
+
+    #[command(flatten)]
+    input: StageInput,
 
     /// The path that an HTTP handler is asked for.
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = path)]
@@ -62,6 +66,7 @@ fn path(given: &str) -> Result<String, &'static str> {
 const EXAMPLES: &str = "\
 Examples:
   bellwether check msgpack.wasm
+  bellwether check zstd.wasm --setting-file dictionary=pages.dict
   bellwether check app.wasm -- report.json     a guest with arguments
   bellwether check lz4.wasm --json | jq .problems";
 

@@ -26,14 +26,21 @@ struct Fault {
 
 const REFUSES: &str = "refuses a value";
 
-pub(super) async fn check(stage: &dyn Serializer, may_refuse: bool, report: &mut Report) {
+/// `given` are values that it must not refuse.
+pub(super) async fn check(stage: &dyn Serializer, given: &[Value], may_refuse: bool, report: &mut Report) {
+    for value in given {
+        report.tried += 1;
+        if let Some(fault) = fault(stage, value, may_refuse).await {
+            report.problem(fault.what, diagnostic(value), fault.result);
+        }
+    }
     let mut random = Random(0);
     let mut seen = BTreeSet::new();
     let values = at_the_limits().into_iter().chain((0..RANDOM).map(|_| random.value(4)));
     for value in values {
         report.tried += 1;
-        let Some(fault) = fault(stage, &value).await else { continue };
-        let (value, fault) = smallest(stage, value, fault).await;
+        let Some(fault) = fault(stage, &value, may_refuse).await else { continue };
+        let (value, fault) = smallest(stage, value, fault, may_refuse).await;
         // One example for each type is enough.
         if !(may_refuse && fault.what == REFUSES) && seen.insert((fault.what, type_of(&value))) {
             report.problem(fault.what, format!("{}: {}", type_of(&value), diagnostic(&value)), fault.result);
@@ -42,7 +49,7 @@ pub(super) async fn check(stage: &dyn Serializer, may_refuse: bool, report: &mut
     remembers(stage, report).await;
 }
 
-async fn fault(stage: &dyn Serializer, value: &Value) -> Option<Fault> {
+async fn fault(stage: &dyn Serializer, value: &Value, may_add: bool) -> Option<Fault> {
     let cbor = encoded(value)?;
     let fault = |what, why: &StageFault| Some(Fault { what, result: why.to_string() });
     let bytes = match stage.serialize(cbor.clone()).await {
@@ -57,10 +64,24 @@ async fn fault(stage: &dyn Serializer, value: &Value) -> Option<Fault> {
     match canonical(&read) {
         Err(why) => Some(Fault { what: "returns what is not CBOR", result: why.to_string() }),
         Ok(same) if *same == *cbor => None,
+        Ok(other) if may_add && from_cbor(&other).is_ok_and(|other| only_adds_fields(value, &other)) => None,
         Ok(other) => {
             let result = from_cbor(&other).map_or_else(|why| why, |other| diagnostic(&other));
             Some(Fault { what: "changes a value", result })
         }
+    }
+}
+
+/// Whether `read` is `written`, except for further fields in its maps.
+fn only_adds_fields(written: &Value, read: &Value) -> bool {
+    match (written, read) {
+        (Value::Map(written), Value::Map(read)) => {
+            written.iter().all(|(name, field)| read.iter().any(|(other, read)| other == name && only_adds_fields(field, read)))
+        }
+        (Value::Array(written), Value::Array(read)) => {
+            written.len() == read.len() && written.iter().zip(read).all(|(item, read)| only_adds_fields(item, read))
+        }
+        _ => encoded(written) == encoded(read),
     }
 }
 
@@ -70,7 +91,7 @@ fn encoded(value: &Value) -> Option<Bytes> {
 }
 
 /// Looks for a part of the value that has the same fault.
-async fn smallest(stage: &dyn Serializer, mut value: Value, mut found: Fault) -> (Value, Fault) {
+async fn smallest(stage: &dyn Serializer, mut value: Value, mut found: Fault, may_add: bool) -> (Value, Fault) {
     let mut steps = 0;
     'smaller: loop {
         for part in smaller(&value) {
@@ -78,7 +99,7 @@ async fn smallest(stage: &dyn Serializer, mut value: Value, mut found: Fault) ->
             if steps > STEPS {
                 return (value, found);
             }
-            if let Some(same) = fault(stage, &part).await.filter(|other| other.what == found.what) {
+            if let Some(same) = fault(stage, &part, may_add).await.filter(|other| other.what == found.what) {
                 (value, found) = (part, same);
                 continue 'smaller;
             }

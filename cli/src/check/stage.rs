@@ -4,17 +4,35 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptions, StageLimits};
+use ciborium::Value;
+use clap::Args;
 
 use super::report::Report;
 use super::{Options, compressor, identity, serializer};
 use crate::failure::Failure;
-use crate::stage_times;
+use crate::stage_settings::SettingOptions;
+use crate::{stage_times, stages, value};
+
+/// What a stage is tried with.
+#[derive(Debug, Args)]
+pub(crate) struct StageInput {
+    #[command(flatten)]
+    settings: SettingOptions,
+
+    /// A value of your own, for a serializer that has a schema. Can be repeated.
+    #[arg(long = "value", value_name = "JSON", value_parser = json, help_heading = "Stages")]
+    pub(crate) values: Vec<Value>,
+}
+
+fn json(text: &str) -> Result<Value, String> {
+    value::from_json(text.into())
+}
 
 pub(super) async fn check(options: &Options, report: &mut Report) -> Result<(), Failure> {
-    let (component, fresh, load) = load(&options.file).await?;
+    let (component, fresh, load) = load(&options.file, &options.input).await?;
     report.load = Some(load);
     if let Some(stage) = component.serializer() {
-        serializer::check(stage.as_ref(), options.may_refuse, report).await;
+        serializer::check(stage.as_ref(), &options.input.values, options.may_refuse, report).await;
     }
     if let Some(stage) = component.compressor() {
         compressor::check(stage.as_ref(), report).await;
@@ -22,20 +40,21 @@ pub(super) async fn check(options: &Options, report: &mut Report) -> Result<(), 
     if let (Some(stage), Some(fresh)) = (component.identity(), fresh.identity()) {
         identity::check(stage.as_ref(), fresh.as_ref(), report).await;
     }
-    report.calls = stage_times::measure(&component, 1024).await?;
+    let value = options.input.values.first().cloned().unwrap_or_else(|| stage_times::document(1024));
+    report.calls = stage_times::measure(&component, &value, 1024).await?;
     report.memory = Some(component.memory());
     Ok(())
 }
 
 /// Loads the stage twice, so that the second one has seen none of the calls of the first. The time is that with the code in the cache.
-pub(crate) async fn load(file: &Path) -> Result<(StageComponent, StageComponent, Duration), Failure> {
+pub(crate) async fn load(file: &Path, input: &StageInput) -> Result<(StageComponent, StageComponent, Duration), Failure> {
     let wasm = std::fs::read(file).map_err(|why| Failure::system("cannot read the component", &why))?;
-    let name = file.display().to_string();
+    let (name, settings) = (file.display().to_string(), input.settings.of_only(&stages::name_of(file))?);
     let loading = tokio::task::spawn_blocking(move || {
         let engine = StageEngine::new(&StageEngineOptions::default())?;
-        let component = engine.load(&name, &wasm, StageLimits::default())?;
+        let component = engine.load_with_settings(&name, &wasm, StageLimits::default(), &settings)?;
         let began = Instant::now();
-        let fresh = engine.load(&name, &wasm, StageLimits::default())?;
+        let fresh = engine.load_with_settings(&name, &wasm, StageLimits::default(), &settings)?;
         Ok::<_, bellwether::Error>((component, fresh, began.elapsed()))
     });
     Ok(loading.await.map_err(|why| Failure::system("cannot load the component", &why))??)

@@ -159,7 +159,7 @@ impl Kind {
             Self::Plugin => "plugin",
             Self::Http => "handler",
             Self::Serializer => "serializer-stage",
-            Self::Compressor => "compressor-stage",
+            Self::Compressor => "compressor-stage-with-settings",
             Self::Identity => "identity-stage",
         }
     }

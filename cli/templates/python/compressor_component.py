@@ -8,9 +8,22 @@ from wit_world import exports
 import stage
 
 
+class Settings(exports.Settings):
+    min_size = 0
+
+    def configure(self, settings: list[tuple[str, bytes]]) -> None:
+        """Runs once for each instance. `--setting min_size=64` leaves shorter values as they are."""
+        for name, value in settings:
+            if name != "min_size":
+                raise Err(f"there is no setting `{name}`: choose from `min_size`")
+            if not value.strip().isdigit():
+                raise Err("`min_size` is no number")
+            Settings.min_size = int(value)
+
+
 class Compressor(exports.Compressor):
     def compress(self, bytes: bytes) -> bytes | None:
-        return stage.compress(bytes)
+        return None if len(bytes) < Settings.min_size else stage.compress(bytes)
 
     def decompress(self, bytes: bytes, max_size: int) -> bytes:
         try:

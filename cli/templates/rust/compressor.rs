@@ -2,13 +2,28 @@
 //!
 //! This one replaces runs of the same byte by their length. Put your own algorithm in its place.
 
-use bellwether_guest::Compressor;
+use std::cell::Cell;
+
+use bellwether_guest::{Compressor, Configure, Settings};
 
 struct Stage;
+
+thread_local!(static MIN_SIZE: Cell<usize> = const { Cell::new(0) });
+
+impl Configure for Stage {
+    /// Runs once for each instance. `--setting min_size=64` leaves shorter values as they are.
+    fn configure(settings: &mut Settings) -> Result<(), String> {
+        MIN_SIZE.set(settings.parse("min_size")?.unwrap_or(0));
+        Ok(())
+    }
+}
 
 impl Compressor for Stage {
     /// `None` for bytes that do not get smaller: they are stored as they are.
     fn compress(bytes: Vec<u8>) -> Result<Option<Vec<u8>>, String> {
+        if bytes.len() < MIN_SIZE.get() {
+            return Ok(None);
+        }
         let mut packed = u64::try_from(bytes.len()).map_err(|why| why.to_string())?.to_le_bytes().to_vec();
         for run in bytes.chunk_by(|one, next| one == next) {
             for part in run.chunks(255) {
@@ -35,6 +50,7 @@ impl Compressor for Stage {
 }
 
 bellwether_guest::export_compressor!(Stage);
+bellwether_guest::export_settings!(Stage);
 
 #[cfg(test)]
 mod tests {
@@ -46,5 +62,11 @@ mod tests {
         assert_eq!(Stage::decompress(packed.clone(), 1000), Ok(vec![7; 1000]));
         assert!(Stage::decompress(packed[..10].to_vec(), 1000).is_err());
         assert!(Stage::decompress(packed, 999).is_err());
+    }
+
+    #[test]
+    fn short_values_are_left_as_they_are() {
+        Settings::from_iter([("min_size", "64")]).apply::<Stage>().unwrap();
+        assert_eq!(Stage::compress(vec![7; 63]), Ok(None));
     }
 }

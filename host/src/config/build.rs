@@ -17,7 +17,7 @@ use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names, Quotas};
 use crate::lock::Quorum;
 use crate::names::{Holder, Prefix};
-use crate::runtime::{CodeCache, GuestLimits, GuestPolicy, Runtime, StageLimits, StageOptions, TenantQuotas};
+use crate::runtime::{CodeCache, GuestLimits, GuestPolicy, Runtime, StageLimits, StageOptions, StageSettings, TenantQuotas};
 use crate::store::StoreOptions;
 
 /// Why a well-formed configuration cannot be used.
@@ -81,7 +81,8 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         }
     }
     for stage in stages {
-        let mut options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared);
+        let options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared);
+        let mut options = options.settings(stage_settings(stage.settings, resolve));
         if let Some(format) = stage.format {
             options = options.format(format);
         }
@@ -211,6 +212,16 @@ fn stage_limits(stage: &file::Stage) -> Result<StageLimits, Refused> {
         return Err(Refused::Field("stage.deadline", "is 0: give at least \"1ms\""));
     }
     Ok(limits)
+}
+
+fn stage_settings(given: BTreeMap<String, file::Setting>, resolve: &dyn Fn(&Path) -> PathBuf) -> StageSettings {
+    given.into_iter().fold(StageSettings::default(), |settings, (name, setting)| match setting {
+        file::Setting::Text(text) => settings.text(name, text),
+        file::Setting::Integer(number) => settings.text(name, number.to_string()),
+        file::Setting::Float(number) => settings.text(name, number.to_string()),
+        file::Setting::Boolean(truth) => settings.text(name, truth.to_string()),
+        file::Setting::File { file } => settings.file(name, resolve(&file)),
+    })
 }
 
 /// The policy of guests that have no table of their own.

@@ -47,9 +47,19 @@ impl Digest {
     /// new build of a stage can keep the format of an earlier one, even if that one had no name for it.
     #[must_use]
     pub fn of_format(name: &str) -> Self {
-        let known = name.strip_prefix(BUILD).filter(|digits| digits.len() == 16);
-        let known = known.and_then(|digits| u64::from_str_radix(digits, 16).ok()).and_then(NonZeroU64::new);
-        known.map_or_else(|| Self::of([b"format", name.as_bytes()]), Self)
+        Self::from_text(name).unwrap_or_else(|| Self::of([b"format", name.as_bytes()]))
+    }
+
+    /// The digest that errors show as this text.
+    pub(crate) fn from_text(text: &str) -> Option<Self> {
+        let digits = text.strip_prefix(BUILD).filter(|digits| digits.len() == 16)?;
+        NonZeroU64::new(u64::from_str_radix(digits, 16).ok()?).map(Self)
+    }
+
+    /// The digest of this format with one more setting.
+    #[cfg(feature = "component")]
+    pub(crate) fn with_setting(self, name: &str, value: &[u8]) -> Self {
+        Self::of([b"setting", &self.0.get().to_be_bytes()[..], name.as_bytes(), value])
     }
 
     /// The length of each part is included, so that the same bytes in other parts differ.

@@ -86,7 +86,7 @@ impl Compiler {
         let (began, hits) = (Instant::now(), self.stages.code_cache_hits());
         // A fresh stage has the same code. It would load it twice, and the second time from the cache.
         limits.fresh = false;
-        self.stages.load(name, &bytes, limits)?;
+        self.stages.load_for(None, name, &bytes, limits, None)?;
         let was_cached = !is_new && self.stages.code_cache_hits() > hits;
         Ok(Compiled { kind: ComponentKind::Stage, was_cached, took: began.elapsed() })
     }

@@ -63,7 +63,7 @@ mod warm;
 
 pub use crate::account::{Budget, TenantQuotas, Usage};
 pub use crate::component_info::{ComponentInfo, ComponentKind, Language, Need};
-pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits};
+pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
 pub use builder::RuntimeBuilder;
 pub use code::{Wasm, compiler_process};
 pub use compile::{Compiled, Compiler};

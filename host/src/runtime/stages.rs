@@ -76,10 +76,13 @@ impl LoadedStages {
         &self,
         name: &str,
         wasm: &Wasm,
-        options: StageOptions,
+        mut options: StageOptions,
         owner: Option<&Arc<Account>>,
     ) -> Result<LoadedStage, Error> {
-        let mut component = self.engine()?.load_for(owner, name, &wasm.read()?, options.limits.clone())?;
+        let settings = options.settings.load().map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
+        // A later build gets the same bytes, even if a file has changed.
+        options.settings = settings.clone().into();
+        let mut component = self.engine()?.load_for(owner, name, &wasm.read()?, options.limits.clone(), Some(settings))?;
         if let Some(format) = &options.format {
             component = component.format(format);
         }
@@ -141,7 +144,7 @@ impl Runtime {
     /// or lacks a stage that the old one has.
     ///
     /// Each operation of a cache uses one build: those that have begun the old one, and later ones the new one. The old build is dropped with the
-    /// last operation that uses it. The stage keeps its limits and [the name of its format](super::RuntimeBuilder::stage_format), by which the new build
+    /// last operation that uses it. The stage keeps its limits, its settings and [the name of its format](super::RuntimeBuilder::stage_format), by which the new build
     /// reads the entries of the old one. Without such a name, it reports them as `corrupt`.
     ///
     /// ```no_run

@@ -17,12 +17,13 @@ struct Module {
     export: Option<&'static str>,
 }
 
-const MODULES: [Module; 5] = [
+const MODULES: [Module; 6] = [
     Module { name: "guest", package: "wit", world: "guest", export: Some("export_guest") },
     Module { name: "blocking", package: "wit/sync", world: "imports", export: None },
     Module { name: "identity", package: "wit", world: "identity-stage", export: Some("export_identity_stage") },
     Module { name: "serializer", package: "wit", world: "serializer-stage", export: Some("export_serializer_stage") },
     Module { name: "compressor", package: "wit", world: "compressor-stage", export: Some("export_compressor_stage") },
+    Module { name: "settings", package: "wit", world: "stage-settings", export: Some("export_stage_settings") },
 ];
 
 pub(crate) fn generate(root: &Path) -> Result<crate::Files> {

@@ -1,6 +1,6 @@
 //! The options with which a stage is registered.
 
-use crate::runtime::StageLimits;
+use crate::runtime::{StageLimits, StageSettings};
 
 /// The options of a stage that is a component.
 ///
@@ -23,12 +23,19 @@ pub struct StageOptions {
     pub shared: bool,
     /// Whether caches that choose no stage use this one, for each kind that it exports. Of several, the one added last counts.
     pub by_default: bool,
+    /// What it needs besides values, such as a dictionary or a schema.
+    pub settings: StageSettings,
 }
 
 impl StageOptions {
     /// Sets the limits.
     pub fn limits(self, limits: StageLimits) -> Self {
         Self { limits, ..self }
+    }
+
+    /// Gives it settings.
+    pub fn settings(self, settings: StageSettings) -> Self {
+        Self { settings, ..self }
     }
 
     /// Names the format. Builds with the same name read each other's entries.

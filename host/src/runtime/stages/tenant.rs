@@ -36,7 +36,7 @@ impl Tenant {
 
     /// Replaces one of its own stages by another build, as [`Runtime::replace_stage`](crate::Runtime::replace_stage) does. The
     /// options replace all former ones, so name the [format](StageOptions::format) again to keep the entries. Caches that are open
-    /// get the new build, limits and format, and keep their choice of stages.
+    /// get the new build, limits, settings and format, and keep their choice of stages.
     ///
     /// # Errors
     /// [`Invalid::Component`] if it has no such stage, or the new build lacks a kind of stage that the old one has. Otherwise as

@@ -14,7 +14,7 @@ use super::instance::Blueprint;
 use super::kept::Kept;
 use super::threads::Threads;
 use super::trial::{CompileLimits, Target, compile_within};
-use super::{SharedCode, StageComponent, StageLimits, accepted};
+use super::{LoadedSettings, SharedCode, StageComponent, StageLimits, StageSettings, accepted};
 use crate::account::Account;
 use crate::clock::MAX_TIME;
 use crate::component_info::ComponentInfo;
@@ -93,7 +93,23 @@ impl StageEngine {
     /// [`Invalid::Component`] if the bytes are not a component, or if it imports what stages cannot import, exports no stage, or does not
     /// start. [`Invalid::Config`] for limits under which no call can succeed.
     pub fn load(&self, name: &str, wasm: &[u8], limits: StageLimits) -> Result<StageComponent, Error> {
-        self.load_for(None, name, wasm, limits)
+        self.load_with_settings(name, wasm, limits, &StageSettings::default())
+    }
+
+    /// [`StageEngine::load`] for a stage that has settings. Each instance prepares them when it starts, within the deadline.
+    ///
+    /// # Errors
+    /// As [`StageEngine::load`]. [`Invalid::Component`] also for settings that cannot be read or are too large, and with the stage's own
+    /// message for those that it refuses.
+    pub fn load_with_settings(
+        &self,
+        name: &str,
+        wasm: &[u8],
+        limits: StageLimits,
+        settings: &StageSettings,
+    ) -> Result<StageComponent, Error> {
+        let settings = settings.load().map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
+        self.load_for(None, name, wasm, limits, Some(settings))
     }
 
     /// The number of components whose code was found in the code cache since this engine was created.
@@ -102,13 +118,14 @@ impl StageEngine {
         self.shared.cache.as_ref().map_or(0, Cache::cache_hits)
     }
 
-    /// [`StageEngine::load`] for a stage that can belong to one tenant.
+    /// [`StageEngine::load`] for a stage that can belong to one tenant. Without `settings`, its instances are not configured, and must not be called.
     pub(crate) fn load_for(
         &self,
         owner: Option<&Arc<Account>>,
         name: &str,
         wasm: &[u8],
         limits: StageLimits,
+        settings: Option<LoadedSettings>,
     ) -> Result<StageComponent, Error> {
         let unusable = |why: String| Error::from(Invalid::Component { name: name.to_owned(), why });
         check(name, &limits)?;
@@ -116,8 +133,11 @@ impl StageEngine {
         let shared = &self.shared;
         let engine = if owner.is_none() || shared.images.load(Relaxed) < MAX_IMAGES { &shared.mapping } else { &shared.copying };
         let code = shared.code.get_or_compile(wasm, || self.compile(engine, name, wasm)).map_err(unusable)?;
+        if let (None, Some((setting, _))) = (&code.exports.configure, settings.as_ref().and_then(|settings| settings.0.first())) {
+            return Err(unusable(format!("takes no settings: leave out `{setting}`, or build it with the interface `settings`")));
+        }
         let pooled = (limits.fresh && code.has_images()).then(|| self.pooled_code(name, wasm)).flatten();
-        let blueprint = Blueprint::new(name, code, pooled, limits, shared);
+        let blueprint = Blueprint::new(name, code, pooled, limits, settings, shared);
         let _measured = owner.and_then(|owner| owner.measure());
         blueprint.start(owner, false).map(drop).map_err(|fault| match fault {
             StageFault::Quota(quota) => quota.into(),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use wasmtime::Store;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, TypedFunc};
 
+use super::settings::LoadedSettings;
 use super::state::InstanceState;
 
 /// The versions whose stages have the functions below, the newest first.
@@ -23,6 +24,8 @@ pub(super) struct Exports {
     pub(super) identity: Option<[ComponentExportIndex; 1]>,
     pub(super) serializer: Option<[ComponentExportIndex; 2]>,
     pub(super) compressor: Option<[ComponentExportIndex; 2]>,
+    /// The function that takes the settings.
+    pub(super) configure: Option<ComponentExportIndex>,
 }
 
 /// The stages of an instance, as functions that can be called.
@@ -59,7 +62,20 @@ impl Exports {
         if identity.is_none() && serializer.is_none() && compressor.is_none() {
             return Err(no_stage());
         }
-        Ok(Self { identity, serializer, compressor })
+        let configure = find("settings").map(|it| it.function("configure")).transpose()?;
+        Ok(Self { identity, serializer, compressor, configure })
+    }
+
+    /// Gives an instance its settings, if it takes any.
+    pub(super) fn configure(
+        &self,
+        store: &mut Store<InstanceState>,
+        instance: &Instance,
+        settings: &LoadedSettings,
+    ) -> wasmtime::Result<Answer<()>> {
+        let Some(configure) = &self.configure else { return Ok(Ok(())) };
+        let configure: Function<(&[(String, Bytes)],), ()> = instance.get_typed_func(&mut *store, configure)?;
+        Ok(configure.call(store, (&settings.0,))?.0)
     }
 
     /// Loads the functions of an instance, and checks their types.

@@ -13,6 +13,7 @@ use super::engine::Shared;
 use super::epoch_ticker::{EpochTicker, KeepTicking};
 use super::exports::{Answer, Functions};
 use super::kept::Ticket;
+use super::settings::LoadedSettings;
 use super::state::InstanceState;
 use super::threads::SLOW_TICKS;
 use crate::account::Account;
@@ -44,6 +45,8 @@ pub(super) struct Blueprint {
     /// The same code for reserved slots.
     pooled: Option<Arc<Code>>,
     pub(super) limits: StageLimits,
+    /// `None` for a stage that is only compiled, and never called.
+    pub(super) settings: Option<LoadedSettings>,
     /// The deadline in epochs.
     ticks: u64,
     pub(super) shared: Arc<Shared>,
@@ -94,10 +97,27 @@ impl Watch {
 }
 
 impl Blueprint {
-    pub(super) fn new(name: &str, code: Arc<Code>, pooled: Option<Arc<Code>>, limits: StageLimits, shared: &Arc<Shared>) -> Self {
+    pub(super) fn new(
+        name: &str,
+        code: Arc<Code>,
+        pooled: Option<Arc<Code>>,
+        limits: StageLimits,
+        settings: Option<LoadedSettings>,
+        shared: &Arc<Shared>,
+    ) -> Self {
         static IDS: AtomicU64 = AtomicU64::new(0);
         let (id, ticks) = (IDS.fetch_add(1, Relaxed), shared.ticker.ticks(limits.deadline));
-        Self { id, name: name.to_owned(), code, pooled, limits, ticks, shared: Arc::clone(shared), peak: AtomicUsize::default() }
+        Self {
+            id,
+            name: name.to_owned(),
+            code,
+            pooled,
+            limits,
+            settings,
+            ticks,
+            shared: Arc::clone(shared),
+            peak: AtomicUsize::default(),
+        }
     }
 
     /// Starts an instance, in a reserved slot if it can have one. It is boxed, because it moves between the pool and calls.
@@ -133,7 +153,13 @@ impl Blueprint {
         store.epoch_deadline_callback(move |mut store| Ok(store.data_mut().watch.at_epoch(&shared.ticker, owner.as_deref())?));
         store.data_mut().watch.may_move = may_move;
         self.arm(&mut store, self.limits.output);
-        let functions = code.pre.instantiate(&mut store).and_then(|instance| code.exports.load(&mut store, &instance));
+        let functions = code.pre.instantiate(&mut store).and_then(|instance| {
+            if let Some(settings) = &self.settings {
+                let refused = |why| StageFault::Start(format!("it refuses its settings: {}", bounded(why, MAX_ERROR_TEXT)));
+                code.exports.configure(&mut store, &instance, settings)?.map_err(refused)?;
+            }
+            code.exports.load(&mut store, &instance)
+        });
         (store, functions)
     }
 

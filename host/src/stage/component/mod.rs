@@ -7,7 +7,8 @@
 //! Nothing, because a stage has to be pure. The standard libraries of most languages import WASI 0.2 all the same, so a stage gets an
 //! implementation without files, network, arguments or environment, and with an empty standard input. Its clocks always show zero, and all
 //! instances get the same random numbers, so that the same input has the same output on every machine. (Hostile input can therefore slow
-//! down a stage that uses hash tables; its deadline limits that.) Output to stdout and stderr is discarded, but its end is included in the
+//! down a stage that uses hash tables; its deadline limits that.) So a stage must not make nonces or keys from them.
+//! Output to stdout and stderr is discarded, but its end is included in the
 //! error of a trap. A component with any other import is not loaded.
 //!
 //! # Where a stage runs
@@ -44,6 +45,7 @@ mod instance;
 mod kept;
 mod pool;
 mod sandbox;
+mod settings;
 mod shared_code;
 mod stage_component;
 mod state;
@@ -59,6 +61,8 @@ pub(crate) use engine::compile_only;
 pub use engine::{StageEngine, StageEngineOptions};
 pub(crate) use epoch_ticker::EpochTicker;
 pub(crate) use instance::out_of_hostcall_fuel;
+pub(crate) use settings::LoadedSettings;
+pub use settings::StageSettings;
 pub(crate) use shared_code::SharedCode;
 pub use stage_component::StageComponent;
 pub use trial::CompileLimits;

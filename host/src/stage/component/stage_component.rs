@@ -38,7 +38,7 @@ impl std::panic::RefUnwindSafe for StageComponent {}
 impl StageComponent {
     pub(super) fn new(stage: Blueprint, wasm: &[u8], owner: Option<&Arc<Account>>) -> Self {
         let name = stage.name.as_str().into();
-        let build = Arc::new(Build { stage: Arc::new(stage), format: Digest::of_code(wasm) });
+        let build = Arc::new(Build { format: with_settings(Digest::of_code(wasm), &stage), stage: Arc::new(stage) });
         Self { name, builds: Builds::new(Some(build)), pools: TenantPools::new(owner), shared: false }
     }
 
@@ -55,9 +55,15 @@ impl StageComponent {
     /// entries. Without one, every build has a format of its own, and reports the entries of another as
     /// [`Corrupt::OtherFormat`](crate::error::Corrupt::OtherFormat). That error shows a name by which a new build can keep the format. It
     /// applies to stages that are taken from this value afterwards.
+    ///
+    /// [Settings](super::StageSettings) are part of the format, also of one with a name. Only the name from the error stands for
+    /// the settings too.
     #[must_use]
     pub fn format(mut self, name: &str) -> Self {
-        let named = |build: Arc<Build>| Arc::new(Build { stage: Arc::clone(&build.stage), format: Digest::of_format(name) });
+        let named = |build: Arc<Build>| {
+            let format = Digest::from_text(name).unwrap_or_else(|| with_settings(Digest::of_format(name), &build.stage));
+            Arc::new(Build { stage: Arc::clone(&build.stage), format })
+        };
         self.builds = Builds::new(self.builds.present().map(named));
         self
     }
@@ -134,6 +140,10 @@ impl StageComponent {
             StageKind::Compressor => build.stage.code.exports.compressor.is_some(),
         })
     }
+}
+
+fn with_settings(format: Digest, stage: &Blueprint) -> Digest {
+    stage.settings.iter().flat_map(|settings| &settings.0).fold(format, |format, (name, value)| format.with_setting(name, value))
 }
 
 /// A component as the implementation of a trait. Only created for traits whose interface the component exports.

@@ -1,0 +1,76 @@
+//! The options that give settings to stages.
+
+use bellwether::runtime::StageSettings;
+use clap::Args;
+
+use crate::failure::Failure;
+use crate::stages;
+
+/// The settings of the stages that are given as files.
+#[derive(Clone, Default, Args)]
+pub(crate) struct SettingOptions {
+    /// Gives a stage a setting. If several components are given, NAME begins with the name of one, as in `zstd.level=3`. Other users of this
+    /// machine can see a command line, so give a secret as a file.
+    #[arg(long = "setting", value_name = "NAME=TEXT", help_heading = "Stages")]
+    texts: Vec<String>,
+
+    /// Gives a stage the bytes of a file as a setting; NAME as for --setting.
+    #[arg(long = "setting-file", value_name = "NAME=FILE", help_heading = "Stages")]
+    files: Vec<String>,
+}
+
+impl SettingOptions {
+    /// The settings of each of these components, in their order.
+    ///
+    /// # Errors
+    /// For an option that belongs to none of them, and a file that cannot be read. No message contains a value.
+    pub(crate) fn of(&self, components: &[&str]) -> Result<Vec<StageSettings>, Failure> {
+        let mut all = vec![StageSettings::default(); components.len()];
+        let given = self.texts.iter().map(|text| (text, false)).chain(self.files.iter().map(|file| (file, true)));
+        for (option, is_file) in given {
+            let form = if is_file { "--setting-file NAME=FILE" } else { "--setting NAME=TEXT" };
+            let (name, value) =
+                option.split_once('=').ok_or_else(|| Failure::usage(format!("a setting has no `=`: write {form}")))?;
+            let (at, name) = owner(name, components)?;
+            let settings = std::mem::take(&mut all[at]);
+            all[at] = if is_file {
+                stages::check(value.as_ref())?;
+                settings.file(name, value)
+            } else {
+                settings.text(name, value)
+            };
+        }
+        Ok(all)
+    }
+
+    /// The settings of the only component.
+    ///
+    /// # Errors
+    /// As [`SettingOptions::of`].
+    pub(crate) fn of_only(&self, component: &str) -> Result<StageSettings, Failure> {
+        Ok(self.of(&[component])?.pop().unwrap_or_default())
+    }
+}
+
+/// The place of the component that a setting belongs to, and the setting's own name.
+fn owner<'a>(name: &'a str, components: &[&str]) -> Result<(usize, &'a str), Failure> {
+    let why = match (name.rsplit_once('.'), components) {
+        (_, []) => {
+            format!("the setting `{name}` has no stage: give a component as a file, or write `settings` in its `[[stage]]`")
+        }
+        (None, [_]) => return Ok((0, name)),
+        (None, [first, ..]) => format!("the setting `{name}` can be for several stages: write `{first}.{name}`, for example"),
+        (Some((stage, own)), _) => match components.iter().position(|known| *known == stage) {
+            Some(at) => return Ok((at, own)),
+            None => format!("the setting `{name}` is for no stage that is given: choose from `{}`", components.join("`, `")),
+        },
+    };
+    Err(Failure::usage(why))
+}
+
+/// Shows nothing, because a setting can be secret.
+impl std::fmt::Debug for SettingOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SettingOptions").finish_non_exhaustive()
+    }
+}
