@@ -9,6 +9,7 @@
 //!   under one prefix have the same key.
 //! - In version `v` of a cache, `:{}v:v` follows the identity.
 //! - The tag `t` of the cache `c` has the key `Pcache:c:{}tag:t`. No identity contains braces, so no entry has such a key.
+//! - An entry of a cache with [`KeyPrefixes`] has the key `P` + its identity, which begins with one of them. No lock's name can.
 //!
 //! Two prefixes keep their names apart only if neither is the start of the other. For example, the lock `b:x` under `a` has the same key as
 //! the lock `x` under `ab:`, and the lock `b:cache:c:x` that of an entry. The empty prefix is the start of every other. Prefixes that end
@@ -21,6 +22,7 @@ use crate::error::{Error, Invalid, Limit};
 
 mod escape;
 mod holder;
+mod key_prefixes;
 mod lock_type;
 mod tags;
 
@@ -28,6 +30,7 @@ mod tags;
 pub use crate::former_names::names::*;
 pub use escape::{escape, escape_char, escape_last, escape_last_char, unescape};
 pub use holder::{Holder, MAX_HOLDER};
+pub use key_prefixes::KeyPrefixes;
 pub use lock_type::{LockMode, LockType};
 pub use tags::{MAX_TAG, MAX_TAGS, check_tag, check_tags, is_tag, tag_key};
 

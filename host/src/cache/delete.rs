@@ -69,7 +69,8 @@ impl Cache {
     /// # Errors
     /// [`Error::Unavailable`]. Some of the entries may then be deleted: repeat the call.
     pub async fn clear(&self) -> Result<u64, Error> {
-        self.count_deleted(Operation::Clear, self.delete_matching(&Glob::any(), &|_| true)).await
+        let owns = |rest: &str| self.inner.pipeline.owns(rest);
+        self.count_deleted(Operation::Clear, self.delete_matching(&Glob::any(), &owns)).await
     }
 
     /// Deletes the entries that match by their keys without the cache's prefix.

@@ -146,18 +146,32 @@ impl Cache {
     /// As [`Cache::get_cbor`].
     pub async fn peek_cbor(&self, key: &str, content: Option<&[u8]>) -> Result<Option<Peeked>, Error> {
         let key = Key::new(key, self.parse_content(content)?);
-        let peek = async {
-            let key = self.stored_key(key.parts()).await?;
-            let stored = self.inner.store.get(&key).await?.filter(|stored| !has_no_value(stored));
-            let valid = match stored {
-                Some(stored) if self.is_invalidated(&stored).await? => None,
-                stored => stored,
-            };
-            let Some(stored) = self.count_read(valid) else { return Ok(None) };
-            let due = self.is_due(&stored);
-            Ok(Some(Peeked { value: self.inner.pipeline.decode(&key, stored).await?, due }))
-        };
+        let peek = async { self.peek_stored(&self.stored_key(key.parts()).await?).await };
         self.timed(Operation::Get, peek).await
+    }
+
+    /// [`Cache::peek_cbor`] for an entry from [`Cache::list`], whose key and content need not be known. `None` also for an entry of
+    /// another cache.
+    ///
+    /// # Errors
+    /// As [`Cache::get_cbor`].
+    pub async fn peek_entry(&self, entry: &FoundEntry) -> Result<Option<Peeked>, Error> {
+        let pipeline = &self.inner.pipeline;
+        if !entry.stored.strip_prefix(&pipeline.key_prefix).is_some_and(|rest| !is_tag(rest) && pipeline.owns(rest)) {
+            return Ok(None);
+        }
+        self.timed(Operation::Get, self.peek_stored(&entry.stored)).await
+    }
+
+    async fn peek_stored(&self, key: &str) -> Result<Option<Peeked>, Error> {
+        let stored = self.inner.store.get(key).await?.filter(|stored| !has_no_value(stored));
+        let valid = match stored {
+            Some(stored) if self.is_invalidated(&stored).await? => None,
+            stored => stored,
+        };
+        let Some(stored) = self.count_read(valid) else { return Ok(None) };
+        let due = self.is_due(&stored);
+        Ok(Some(Peeked { value: self.inner.pipeline.decode(key, stored).await?, due }))
     }
 
     fn is_due(&self, stored: &[u8]) -> bool {
@@ -232,7 +246,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Unavailable`].
     pub async fn stats(&self, sample: u64) -> Result<Stats, Error> {
-        let matches = |rest: &str| !is_tag(rest);
+        let matches = |rest: &str| !is_tag(rest) && self.inner.pipeline.owns(rest);
         let which = Browse { prefix: &self.inner.pipeline.key_prefix, hint: &Glob::any(), chosen: &matches, closely: sample };
         let mut stats = Stats::default();
         let mut counted = HashSet::new();

@@ -32,6 +32,7 @@
 //! | delete related entries together | [`Cache::with_tags`], [`Cache::invalidate_tag`] |
 //! | tell values apart that one key has for different inputs | [`Key::with_content`] |
 //! | keep the entries of two releases apart | [`CacheBuilder::version`] |
+//! | share entries with another program | [`EnvelopeChoice::None`], [`ForeignLayout`] |
 //! | decide what happens while the store is away | [`Resilience`] |
 //!
 //! A value passes through three stages: the identity names the entry, the serializer turns the value into bytes, and the
@@ -82,6 +83,7 @@ mod delete;
 mod failure_notice;
 mod fallbacks;
 mod flights;
+mod foreign_layout;
 mod format;
 mod freshness;
 mod guest_arguments;
@@ -117,6 +119,7 @@ mod write_quota;
 pub(crate) use bucket::KeyPage;
 pub use builder::CacheBuilder;
 pub use compute::ComputeError;
+pub use foreign_layout::ForeignLayout;
 pub use format::EnvelopeChoice;
 pub use inspect::{EntryDetails, EntryForm, FoundEntry, Lifetime, Listing, Peeked, Stats};
 pub use key::{Content, Key};
@@ -159,6 +162,8 @@ pub struct Caches {
     in_process: InProcess,
     warnings: Arc<Warnings>,
     versions: Arc<Versions>,
+    /// By the names of caches.
+    layouts: Arc<BTreeMap<String, ForeignLayout>>,
     read_memory: Option<Arc<ReadMemory>>,
     write_quota: Option<Arc<WriteQuota>>,
 }
@@ -229,6 +234,7 @@ impl Caches {
             in_process,
             warnings: Arc::default(),
             versions: Arc::default(),
+            layouts: Arc::default(),
             read_memory: None,
             write_quota: None,
         }
@@ -335,7 +341,9 @@ impl Caches {
 
     /// [`Caches::open`], where `adjust` changes the tuning that the options and the policy result in.
     fn open_tuned(&self, name: &str, options: Option<CacheOptions>, adjust: impl FnOnce(&mut Tuning)) -> Result<Cache, Error> {
-        let key_prefix = entry_prefix(&self.prefix, name)?;
+        let own_prefix = entry_prefix(&self.prefix, name)?;
+        let layout = self.layouts.get(name).cloned().unwrap_or_default();
+        let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
         let options = self.policy_of(name).resolve(options, adjust)?;
         let pipeline = Pipeline {
             cache: name.to_owned(),
@@ -349,7 +357,9 @@ impl Caches {
             limits: self.policy.limits,
             key_prefix,
             key_suffix: self.versions.key_suffix(name)?,
+            layout,
         };
+        pipeline.check_layout(options.near)?;
         let pending_claims = PendingClaims::new(pipeline.limits.batch_entries);
         let inner = Inner {
             store: self.store.clone(),
@@ -379,12 +389,13 @@ impl Caches {
     /// Finds caches whose own options cannot be used. What is wrong with the options of all caches is not reported here.
     #[cfg(any(test, feature = "component"))]
     pub(crate) fn check_own_policies(&self) -> Result<(), Error> {
-        let others = Self { own_policies: Arc::default(), versions: Arc::default(), ..self.clone() };
-        for name in self.own_policies.keys() {
+        let others = Self { own_policies: Arc::default(), versions: Arc::default(), layouts: Arc::default(), ..self.clone() };
+        for name in self.own_policies.keys().chain(self.layouts.keys()) {
             if let Err(why) = self.open(name, None)
                 && others.open(name, None).err().as_ref() != Some(&why)
             {
                 return Err(match why {
+                    Error::Invalid(why @ Invalid::Config { .. }) => why.into(),
                     Error::Invalid(why) => Invalid::CacheSettings { cache: name.clone(), why: Box::new(why) }.into(),
                     why => why,
                 });

@@ -7,11 +7,11 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Either, Ready, ready};
 use tokio::runtime::Handle;
 
-use super::CacheLimits;
 use super::format::{EntryFormat, Formats};
 use super::named_keys::NamedKeys;
 use super::outage::is_refusal;
 use super::version::split_version;
+use super::{CacheLimits, ForeignLayout};
 use crate::cbor::{self, ValueFormat};
 use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
 use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind, limited};
@@ -30,6 +30,7 @@ pub(super) struct Pipeline {
     pub(super) key_prefix: String,
     /// The end of these keys, which has the version of the cache.
     pub(super) key_suffix: String,
+    pub(super) layout: ForeignLayout,
     pub(super) identity: Option<Registered<dyn Identity>>,
     pub(super) serializer: Option<Registered<dyn Serializer>>,
     pub(super) compressor: Option<Registered<dyn Compressor>>,
@@ -94,7 +95,7 @@ impl Pipeline {
         if let Err(why) = self.check_key(key, content) {
             return immediate(Err(why));
         }
-        let Some(stage) = &self.identity else { return immediate(Ok(self.full_key(&escape(key)))) };
+        let Some(stage) = &self.identity else { return immediate(self.key_of_name(key, escape)) };
         let named = move |identity| {
             let name = self.key_from_identity(stage, identity)?;
             if !stage.stage().must_separate_keys() || self.named_keys.record(&name, Digest::of_key(&self.cache, key, content)) {
@@ -130,7 +131,19 @@ impl Pipeline {
             return Err(failed(StageFault::Refused("it gave an empty text".to_owned())));
         }
         check_output(identity.len(), self.limits.key_bytes.saturating_add(IDENTITY_ROOM)).map_err(failed)?;
-        Ok(self.full_key(&escape_last(&identity)))
+        self.key_of_name(&identity, escape_last)
+    }
+
+    /// The store's key for a text that is not escaped yet.
+    fn key_of_name(&self, name: &str, escape: fn(&str) -> Cow<'_, str>) -> Result<String, Error> {
+        if !self.has_foreign_keys() {
+            Ok(self.full_key(&escape(name)))
+        } else if self.owns(name) {
+            Ok(self.full_key(name))
+        } else {
+            let prefixes = self.layout.key_prefixes.to_string();
+            Err(Invalid::OutsideKeyPrefixes { cache: self.cache.clone(), key: name.to_owned(), prefixes }.into())
+        }
     }
 
     fn full_key(&self, identity: &str) -> String {
@@ -145,12 +158,14 @@ impl Pipeline {
     /// other keys.
     pub(super) fn key_filter(&self, pattern: Glob) -> (Glob, impl Fn(&str) -> bool + Send + Sync) {
         let hint = match &self.identity {
+            None if self.has_foreign_keys() => pattern.clone(),
             None => pattern.hint(escape_char),
             // The second hint allows for a version after the identity.
             Some(stage) => stage.stage().hint(&pattern).hint(|c, stored| stored.push(c)),
         };
         let matches = move |rest: &str| match &self.identity {
             _ if is_tag(rest) => false,
+            _ if self.has_foreign_keys() => self.owns(rest) && pattern.matches(&self.original_key(rest).0),
             Some(stage) if stage.stage().escapes() => pattern.matches(&stage.stage().matched(split_version(rest).0)),
             // A key that cannot be unescaped is not an entry of this library.
             identity => unescape(split_version(rest).0).is_some_and(|text| {
@@ -163,6 +178,9 @@ impl Pipeline {
 
     /// The caller's key for a store's key without its prefix, and the digest of its content if the identity shows it.
     pub(super) fn original_key(&self, rest: &str) -> (String, Option<String>) {
+        if self.has_foreign_keys() {
+            return (self.identity.as_ref().map_or(rest.into(), |stage| stage.stage().matched(rest)).into_owned(), None);
+        }
         let (rest, _) = split_version(rest);
         match &self.identity {
             Some(stage) if stage.stage().escapes() => {
@@ -211,7 +229,7 @@ impl Pipeline {
         };
         let failed = stage_error(stage, StageKind::Compressor, "compress a value");
         if self.formats.bare {
-            let bytes = stage.stage().compress_always(serialized).await.map_err(failed)?;
+            let bytes = self.compress_bare(stage.stage(), serialized).await.map_err(failed)?;
             return Ok(EncodedValue { bytes, compressed: false, formats: [None; 2] });
         }
         let smaller = stage.stage().compress(serialized.clone()).await.map_err(failed)?;
@@ -219,6 +237,20 @@ impl Pipeline {
         let compressed = smaller.is_some();
         let formats = [format, stage.stage().format().filter(|_| compressed)];
         Ok(EncodedValue { bytes: smaller.unwrap_or(serialized), compressed, formats })
+    }
+
+    /// The payload of an entry that does not record whether it is compressed.
+    async fn compress_bare(&self, stage: &dyn Compressor, bytes: Bytes) -> Result<Bytes, StageFault> {
+        if self.layout.optional_compression {
+            if let Some(smaller) = stage.compress(bytes.clone()).await?.filter(|compressed| compressed.len() < bytes.len()) {
+                return Ok(smaller);
+            }
+            // A reader would decompress a value that only looks compressed, so such a value is compressed after all.
+            if let Err(StageFault::Refused(_)) = stage.decompress(bytes.clone(), self.limits.value_bytes as u64).await {
+                return Ok(bytes);
+            }
+        }
+        stage.compress_always(bytes).await
     }
 
     /// Puts the envelope around a value, if the cache has envelopes. `key` is the store's.
@@ -316,7 +348,10 @@ impl Pipeline {
     async fn decode_payload(&self, stored: Bytes) -> Result<Bytes, Error> {
         let bytes = match &self.compressor {
             None => stored,
-            Some(stage) => self.decompress(stage, stored).await?,
+            Some(stage) => match self.decompress(stage, stored.clone()).await {
+                Err(Error::Stage(StageError { why: StageFault::Refused(_), .. })) if self.layout.optional_compression => stored,
+                decompressed => decompressed?,
+            },
         };
         self.deserialize(self.serializer.as_ref(), bytes, Origin::Unknown).await
     }

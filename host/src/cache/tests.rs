@@ -20,6 +20,7 @@ mod compute;
 mod custom_stages;
 mod failing_source;
 mod fallbacks;
+mod foreign_layout;
 mod formats;
 mod herd;
 mod inspect;

@@ -5,7 +5,7 @@ use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 
 use super::Config;
-use super::caches::{own_policy, policy};
+use super::caches::{layout, own_policy, policy};
 use super::explain::most_similar;
 use super::file;
 use super::guests::{ConfiguredGuest, Digest, mark_shared_prefixes};
@@ -74,8 +74,12 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         runtime = runtime.holder(Holder::new(&holder)?);
     }
     for (name, own) in &caches {
-        let (defaults, pins) = own_policy(own, &cache).map_err(|why| why.within(format!("caches.{name}")))?;
+        let within = |why: Refused| why.within(format!("caches.{name}"));
+        let (defaults, pins) = own_policy(own, &cache).map_err(within)?;
         runtime = runtime.cache_policy_of(name, defaults, pins);
+        if let Some(layout) = layout(own).map_err(within)? {
+            runtime = runtime.cache_layout_of(name, layout);
+        }
         if let Some(version) = &own.version {
             runtime = runtime.cache_version_of(name, version);
         }

@@ -5,7 +5,10 @@ use std::time::Duration;
 use super::build::{Refused, set_size, set_time, set_usize};
 use super::file::{self, Envelope, OwnCache, Part};
 use super::units::{OrNone, Time};
-use crate::cache::{CacheLimits, CacheOptions, CachePolicy, EnvelopeChoice, Herd, NearLimits, Pins, StageChoice, Tuning};
+use crate::cache::{
+    CacheLimits, CacheOptions, CachePolicy, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Pins, StageChoice, Tuning,
+};
+use crate::names::KeyPrefixes;
 
 /// The policy of all caches.
 pub(super) fn policy(cache: &file::Cache) -> Result<CachePolicy, Refused> {
@@ -60,6 +63,12 @@ pub(super) fn own_policy(own: &OwnCache, cache: &file::Cache) -> Result<(CacheOp
     Ok((CacheOptions { tuning: Some(tuning(&own)), ..options(&own) }, pins))
 }
 
+/// The layout of one cache, if it is another program's.
+pub(super) fn layout(own: &OwnCache) -> Result<Option<ForeignLayout>, Refused> {
+    let layout = ForeignLayout::default().key_prefixes(KeyPrefixes::new(&own.key_prefixes)?);
+    Ok(Some(layout.optional_compression(own.optional_compression)).filter(|layout| *layout != ForeignLayout::default()))
+}
+
 /// Those settings of `[cache]` that each cache can have for itself.
 fn settings(cache: &file::Cache) -> OwnCache {
     OwnCache {
@@ -78,6 +87,7 @@ fn settings(cache: &file::Cache) -> OwnCache {
         reads_compressors: Some(cache.reads_compressors.clone()),
         envelope: Some(cache.envelope.unwrap_or(Envelope::Standard)),
         pin: Some(cache.pin.clone()),
+        ..OwnCache::default()
     }
 }
 

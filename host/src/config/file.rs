@@ -203,6 +203,13 @@ pub(super) struct OwnCache {
     pub(super) reads_compressors: Option<Vec<String>>,
     pub(super) envelope: Option<Envelope>,
     pub(super) pin: Option<Vec<Part>>,
+    /// The starts of the keys that this cache shares with another program. Its keys are then only the prefix of the store and the text
+    /// of the identity. No lock's name can begin with one of them. Needs `envelope = "none"`.
+    #[serde(default)]
+    pub(super) key_prefixes: Vec<String>,
+    /// Whether payloads without an envelope are compressed only sometimes. One that cannot be decompressed is read as it is.
+    #[serde(default)]
+    pub(super) optional_compression: bool,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]

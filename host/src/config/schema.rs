@@ -27,10 +27,10 @@ pub(super) fn schema() -> Value {
         guest.retain(|name, _| !OF_NAMED_GUESTS.contains(&name.as_str()));
     }
 
-    // The settings of one cache mean what they mean in `[cache]`.
+    // Most settings of one cache mean what they mean in `[cache]`.
     let of_all_caches = tables["cache"]["properties"].clone();
     if let Some(of_one_cache) = tables["caches"]["additionalProperties"]["properties"].as_object_mut() {
-        for (name, setting) in of_one_cache {
+        for (name, setting) in of_one_cache.iter_mut().filter(|(_, setting)| setting.get("description").is_none()) {
             setting["description"] = of_all_caches[name.as_str()]["description"].clone();
         }
     }

@@ -47,6 +47,26 @@ pub enum Invalid {
         /// The reserved part.
         reserved: &'static str,
     },
+    /// An entry whose key is not among those that its cache shares with another program.
+    #[error(
+        "the key {key:?} is not one of the cache {cache:?}: begin it with one of its `key_prefixes`, {prefixes}, and leave out `:bellwether:`"
+    )]
+    OutsideKeyPrefixes {
+        /// The cache's name.
+        cache: String,
+        /// The text that the identity returned.
+        key: String,
+        /// The prefixes of the cache, as a list.
+        prefixes: String,
+    },
+    /// A lock whose key can be that of an entry.
+    #[error("the lock name {name:?} begins with {prefix:?}, which is one of the `key_prefixes` of a cache: choose another")]
+    WithinKeyPrefixes {
+        /// The lock's name.
+        name: String,
+        /// The prefix.
+        prefix: String,
+    },
     /// A holder's label that is not one printable word.
     #[error("the holder label {label:?} contains {character:?}: use printable ASCII without spaces and `@`")]
     Holder {

@@ -85,6 +85,7 @@ impl Locks {
     /// # Errors
     /// As of [`Locks::inspect`].
     pub async fn inspect_type(&self, name: &str, lock_type: LockType) -> Result<Option<HeldLock>, Error> {
+        self.check_apart_from_caches(name)?;
         let keys = LockKeys::for_type(&self.prefix, name, lock_type)?;
         self.owner.charge(1)?;
         Ok(self.shared.queues.store().sight(&keys).await?.map(HeldLock::new))

@@ -50,7 +50,7 @@ use self::wait_queue::WaitQueues;
 use self::wait_reason::RetryError;
 use crate::clock::Wait;
 use crate::error::{Error, Invalid};
-use crate::names::{Holder, LockKeys, LockMode, Prefix};
+use crate::names::{Holder, KeyPrefixes, LockKeys, LockMode, Prefix};
 use crate::store::{Store, Token};
 
 pub use crate::names::LockType;
@@ -94,6 +94,8 @@ pub use wait_reason::WaitReason;
 pub struct Locks {
     shared: Arc<Shared>,
     prefix: Arc<Prefix>,
+    /// The starts of names that belong to caches.
+    cache_keys: KeyPrefixes,
     quorum: Quorum,
     holder: Holder,
     owner: Owner,
@@ -119,6 +121,7 @@ impl Locks {
         Self {
             shared: Arc::new(shared),
             prefix: Arc::default(),
+            cache_keys: KeyPrefixes::default(),
             quorum: Quorum::default(),
             holder: Holder::default(),
             owner: Owner::default(),
@@ -131,6 +134,13 @@ impl Locks {
     #[must_use]
     pub fn with_prefix(&self, prefix: Prefix) -> Self {
         Self { prefix: Arc::new(prefix), ..self.clone() }
+    }
+
+    /// The same locks, of which none can have a name with one of these starts. Pass those of each
+    /// [`ForeignLayout`](crate::cache::ForeignLayout), so that no lock has the key of an entry. A `Runtime` does that by itself.
+    #[must_use]
+    pub fn apart_from(&self, key_prefixes: &KeyPrefixes) -> Self {
+        Self { cache_keys: self.cache_keys.and(key_prefixes), ..self.clone() }
     }
 
     /// Sets how many replicas have to hold a lock of [`Kind::Quorum`]. Default: a majority.
@@ -230,10 +240,16 @@ impl Locks {
     }
 
     fn open_mode(&self, name: &str, mode: LockMode, options: ValidatedOptions) -> Result<Lock, Error> {
+        self.check_apart_from_caches(name)?;
         let keys = Arc::new(LockKeys::with_mode(&self.prefix, name, mode)?);
         let (shared, retry_error) = (Arc::clone(&self.shared), Arc::default());
         let options = ValidatedOptions { handoff_lease: self.handoff_lease, ..options };
         Ok(Lock { shared, keys, options, holder: self.holder.clone(), owner: self.owner.clone(), member: None, retry_error })
+    }
+
+    fn check_apart_from_caches(&self, name: &str) -> Result<(), Invalid> {
+        let within = |prefix: &str| Err(Invalid::WithinKeyPrefixes { name: name.to_owned(), prefix: prefix.to_owned() });
+        self.cache_keys.start_of(name).map_or(Ok(()), within)
     }
 
     /// Waits until the background has finished: the releases of guards that were dropped and of acquires that were cancelled, and

@@ -1,5 +1,6 @@
 //! Configures and opens a runtime.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio_util::task::TaskTracker;
@@ -9,7 +10,7 @@ use super::limits::GuestLimits;
 use super::policy::DefaultPolicy;
 use super::stages::{LoadedStages, Stage, StageOptions};
 use super::{CodeCache, CompileLimits, GuestPolicy, Inner, Runtime, StageLimits};
-use crate::cache::{CacheOptions, CachePolicy, Caches, EnvelopeChoice, Pins, Resilience, StageChoice};
+use crate::cache::{CacheOptions, CachePolicy, Caches, EnvelopeChoice, ForeignLayout, Pins, Resilience, StageChoice};
 use crate::error::{Error, StageKind};
 use crate::guest::Grant;
 use crate::lock::{LockClass, Locks, Quorum};
@@ -38,6 +39,7 @@ pub struct RuntimeBuilder {
     own_cache_policies: Vec<(String, CacheOptions, Pins)>,
     cache_version: String,
     own_cache_versions: Vec<(String, String)>,
+    cache_layouts: BTreeMap<String, ForeignLayout>,
     resilience: Resilience,
     defaults: DefaultPolicy,
     code_cache: CodeCache,
@@ -98,6 +100,7 @@ impl Default for RuntimeBuilder {
             own_cache_policies: Vec::new(),
             cache_version: String::new(),
             own_cache_versions: Vec::new(),
+            cache_layouts: BTreeMap::new(),
             resilience: Resilience::default(),
             defaults: DefaultPolicy::default(),
             code_cache: CodeCache::default(),
@@ -249,6 +252,12 @@ impl RuntimeBuilder {
         self
     }
 
+    /// Gives the cache with this name another program's layout, and keeps locks apart from its keys: see [`Caches::with_layout_of`].
+    pub fn cache_layout_of(mut self, name: impl Into<String>, layout: ForeignLayout) -> Self {
+        self.cache_layouts.insert(name.into(), layout);
+        self
+    }
+
     /// Sets what caches do while the store cannot be reached. It applies to the caches of guests too.
     pub fn cache_resilience(mut self, resilience: Resilience) -> Self {
         self.resilience = resilience;
@@ -355,6 +364,10 @@ impl RuntimeBuilder {
         }
         for (name, defaults, pins) in self.own_cache_policies {
             caches = caches.with_policy_of(&name, defaults, pins);
+        }
+        for (name, layout) in self.cache_layouts {
+            locks = locks.apart_from(&layout.key_prefixes);
+            caches = caches.with_layout_of(&name, layout)?;
         }
         caches.check_own_policies()?;
         super::metrics::describe();

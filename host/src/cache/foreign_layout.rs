@@ -1,0 +1,98 @@
+//! Caches whose entries another program names and stores in its own way.
+
+use std::sync::Arc;
+
+use super::Caches;
+use super::pipeline::Pipeline;
+use crate::error::{Error, Invalid};
+use crate::names::KeyPrefixes;
+
+/// How another program stores the entries that a cache shares with it. The cache needs [`EnvelopeChoice::None`](super::EnvelopeChoice::None).
+///
+/// ```
+/// # use bellwether::cache::{Caches, EnvelopeChoice, ForeignLayout};
+/// # use bellwether::names::KeyPrefixes;
+/// # async fn example(caches: Caches) -> Result<(), bellwether::Error> {
+/// let layout = ForeignLayout::default().key_prefixes(KeyPrefixes::new(["user:"])?).optional_compression(true);
+/// let caches = caches.with_layout_of("users", layout)?;
+/// let users = caches.cache("users").identity("none").serializer("json").envelope(EnvelopeChoice::None).open()?;
+/// assert_eq!(users.entry_key("user:7").await?, "user:7");
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[must_use = "a layout does nothing until a cache is given it"]
+#[non_exhaustive]
+pub struct ForeignLayout {
+    /// If there are any, the key of an entry is the platform's prefix and the identity's text, unescaped and without the cache's name. That
+    /// text has to begin with one of these. Every such key counts as an entry, so [`Cache::clear`](super::Cache::clear) deletes it.
+    pub key_prefixes: KeyPrefixes,
+    /// Whether a payload is compressed only if that makes it smaller. One that the compressor refuses is then read as it is.
+    pub optional_compression: bool,
+}
+
+impl ForeignLayout {
+    /// Sets the starts of the keys.
+    pub fn key_prefixes(self, key_prefixes: KeyPrefixes) -> Self {
+        Self { key_prefixes, ..self }
+    }
+
+    /// Sets whether payloads are compressed only sometimes.
+    pub fn optional_compression(self, optional_compression: bool) -> Self {
+        Self { optional_compression, ..self }
+    }
+}
+
+impl Caches {
+    /// The same caches, of which the one with this name has another program's layout, wherever it is opened. Keep locks apart from its keys
+    /// with [`Locks::apart_from`](crate::lock::Locks::apart_from). Options that do not fit the layout are reported when the cache is opened.
+    ///
+    /// # Errors
+    /// [`Invalid::Config`] if it can have a key of another cache.
+    pub fn with_layout_of(&self, name: &str, layout: ForeignLayout) -> Result<Self, Error> {
+        for (other, its) in self.layouts.iter().filter(|(other, _)| *other != name) {
+            if let Some(prefix) = layout.key_prefixes.shared_with(&its.key_prefixes) {
+                let why =
+                    format!("keys that begin with {prefix:?} also belong to the cache {other:?}: give them to one of the two");
+                return Err(unusable(name, why));
+            }
+        }
+        let mut caches = self.clone();
+        Arc::make_mut(&mut caches.layouts).insert(name.to_owned(), layout);
+        Ok(caches)
+    }
+}
+
+impl Pipeline {
+    /// Whether keys are in another program's layout.
+    pub(super) fn has_foreign_keys(&self) -> bool {
+        !self.layout.key_prefixes.is_empty()
+    }
+
+    /// Whether a key of the store, without [`Pipeline::key_prefix`], belongs to this cache.
+    pub(super) fn owns(&self, rest: &str) -> bool {
+        !self.has_foreign_keys() || self.layout.key_prefixes.contains(rest)
+    }
+
+    /// Refuses options that the layout excludes.
+    pub(super) fn check_layout(&self, near: bool) -> Result<(), Error> {
+        let why = if self.layout != ForeignLayout::default() && !self.formats.bare {
+            "another program cannot read the envelope: set `envelope` to \"none\""
+        } else if !self.has_foreign_keys() {
+            return Ok(());
+        } else if self.identity.as_ref().is_some_and(|identity| identity.stage().escapes()) {
+            "the identity `default` escapes keys: set `identity` to \"none\", or to a stage that names entries as the other program does"
+        } else if !self.key_suffix.is_empty() {
+            "the other program's keys have no version: set `version` to \"\" for this cache"
+        } else if near {
+            "changes of the other program's keys are not tracked: set `near` to false for this cache"
+        } else {
+            return Ok(());
+        };
+        Err(unusable(&self.cache, why.to_owned()))
+    }
+}
+
+fn unusable(cache: &str, why: String) -> Error {
+    Invalid::Config { what: format!("the layout of the cache {cache:?}"), why }.into()
+}
