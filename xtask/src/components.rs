@@ -12,8 +12,8 @@ use crate::toolchain::{self, WASM};
 pub(crate) const EXAMPLES: [&str; 6] =
     ["example-crowd", "example-licences", "example-backup", "example-msgpack", "example-lz4", "example-tenant"];
 
-/// The packages under `tests/bench/components`, and those that the bench shares with tests and examples.
-pub(crate) const BENCH: [&str; 9] = [
+/// The packages under `tests/bench/components`, and those that the bench shares with tests, examples and users.
+pub(crate) const BENCH: [&str; 10] = [
     "bench-stage",
     "bench-guest",
     "bench-blocking",
@@ -23,6 +23,7 @@ pub(crate) const BENCH: [&str; 9] = [
     "test-http",
     "example-loyalty",
     "example-msgpack",
+    "stage-zstd",
 ];
 
 /// How they are built; see the workspace's `Cargo.toml`.

@@ -22,6 +22,7 @@ mod release_check;
 mod report;
 mod servers;
 mod soak;
+mod stages;
 mod steps;
 mod system_packages;
 mod systems;
@@ -71,6 +72,8 @@ enum Chore {
     Package,
     /// Builds the example guests and stages as WebAssembly components.
     Components,
+    /// Builds the stages that come with the project: Zstandard, Protobuf, and the identity for aredis.
+    Stages,
     Templates(templates::Options),
     /// Writes the generated files, after a change in `wit/` or in the SDK's locks and caches.
     Wit,
@@ -94,6 +97,7 @@ fn main() -> anyhow::Result<()> {
         Chore::Redis(options) => redis::run(&steps, &options),
         Chore::Package => package::run(&steps),
         Chore::Templates(options) => steps.finish(templates::run(&steps, &options), false),
+        Chore::Stages => stages::run(&steps),
         Chore::Wit => Ok(xshell::cmd!(steps.shell(), "cargo run --quiet --package xtask-generate").run()?),
         Chore::Components => components::build(&steps, &components::EXAMPLES).map(|built| {
             for (_, file) in built.all() {

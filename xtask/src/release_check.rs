@@ -6,7 +6,8 @@ use xshell::cmd;
 
 use crate::steps::Steps;
 use crate::{
-    background, chaos, compatibility, dependencies, package, servers, soak, system_packages, systems, templates, toolchain,
+    background, chaos, compatibility, dependencies, package, servers, soak, stages, system_packages, systems, templates,
+    toolchain,
 };
 
 /// Runs the checks that `test` leaves out.
@@ -53,6 +54,7 @@ fn run_all(steps: &Steps) -> Result<()> {
         compatibility::run(steps)?;
         systems::run(steps, &systems::Options::default())?;
         templates::run(steps, &templates::Options::default())?;
+        steps.step("the stage in Python", || stages::check_python(steps))?;
         package::run(steps)
     })
 }

@@ -15,12 +15,16 @@ use crate::toolchain::{self, WASM};
 /// A language without them is skipped.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Options {
-    /// Builds all kinds in all languages. By default all in Rust, and a serializer in the others, whose other kinds are only tested.
+    /// Builds all kinds in all languages. By default all in Rust, and a compressor in the others, whose other kinds are only tested.
     #[arg(long)]
     all: bool,
 }
 
-const KINDS: [&str; 6] = ["serializer", "compressor", "identity", "guest", "http", "plugin"];
+/// The linter and the type checker of all Python sources.
+pub(crate) const PYTHON_CHECKERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.8"];
+
+/// The first is built in all languages: it has settings.
+const KINDS: [&str; 6] = ["compressor", "serializer", "identity", "guest", "http", "plugin"];
 
 /// A language other than Rust. The commands are for a shell in a component's folder.
 struct Language {
@@ -42,7 +46,7 @@ const OTHERS: [Language; 3] = [
         name: "python",
         tools: &["python3"],
         installed: ".venv",
-        install: "python3 -m venv .venv && .venv/bin/pip install --quiet --requirement requirements.txt mypy==2.5.0 ruff==0.17.8",
+        install: "python3 -m venv .venv && .venv/bin/pip install --quiet --requirement requirements.txt $CHECKERS",
         test: "python3 -m unittest
             .venv/bin/ruff check .
             .venv/bin/ruff format --check --line-length 150 .
@@ -79,6 +83,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     toolchain::ensure_wasm(steps)?;
     let folder = steps.target().join("templates");
     let shell = steps.shell();
+    let _checkers = shell.push_env("CHECKERS", PYTHON_CHECKERS.join(" "));
     shell.remove_path(&folder)?;
     shell.create_dir(&folder)?;
     let program = steps.target().join("debug/bellwether");

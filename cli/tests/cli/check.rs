@@ -24,7 +24,7 @@ fn check_finds_each_fault_of_a_stage() {
 
 #[test]
 fn check_accepts_the_example_stages() {
-    for package in ["example-lz4", "example-msgpack", "example-tenant"] {
+    for package in ["example-lz4", "example-msgpack", "example-tenant", "stage-zstd"] {
         let file = component::component(package).unwrap();
         let checked = run(&["check", file.to_str().unwrap(), "--json"]).ok();
         let report: serde_json::Value = serde_json::from_str(&checked).unwrap();

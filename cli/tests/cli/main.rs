@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod application;
+mod aredis;
 mod bad_input;
 mod cache;
 mod check;
@@ -17,7 +18,9 @@ mod lock_signals;
 mod lock_terminal;
 mod lock_waits;
 mod metrics;
+mod protobuf;
 mod run;
 mod serve;
+mod stage_settings;
 mod support;
 mod tokens;

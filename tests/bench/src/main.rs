@@ -4,6 +4,8 @@
 mod bare_stage;
 mod cache;
 mod cached;
+#[cfg(feature = "components")]
+mod dictionary;
 mod document;
 mod herd;
 #[cfg(feature = "components")]

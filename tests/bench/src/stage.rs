@@ -1,20 +1,19 @@
 //! `stage-*`: the cost of stages that are components.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow};
 use bellwether::runtime::ComponentInfo;
 use bellwether::stage::component::{CodeCache, StageEngine, StageEngineOptions, StageLimits};
-use bellwether::stage::{Compressor, MaybeReady, Serializer};
+use bellwether::stage::{MaybeReady, Serializer};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use wasmparser::{Parser, Payload};
 
 use crate::bare_stage::{BareSerializer, Extism};
-use crate::document::document;
+use crate::dictionary;
 use crate::measure::{Figure, in_turn, median, micros};
 use crate::report::Report;
 
@@ -27,7 +26,6 @@ pub(crate) fn run(component: &Path, extism: Option<&Path>, rounds: usize, report
     let engine = StageEngine::new(&options)?;
     let stage = engine.load("bench", &wasm, StageLimits::default())?;
     let echo = stage.serializer().context("the component has no serializer")?;
-    let zlib = stage.compressor().context("the component has no compressor")?;
 
     if report.wants("stage-warm-16b") {
         report.print(&warm_small(echo.as_ref(), BareSerializer::load(&wasm)?, rounds)?)?;
@@ -57,10 +55,8 @@ pub(crate) fn run(component: &Path, extism: Option<&Path>, rounds: usize, report
     if report.wants("stage-swap") {
         report.print(&swap(&engine, &wasm, rounds)?)?;
     }
-    if report.wants("stage-compress") || report.wants("stage-decompress") {
-        for figure in deflate(&zlib, rounds)? {
-            report.print(&figure)?;
-        }
+    if dictionary::CASES.iter().any(|case| report.wants(case)) {
+        dictionary::run(&engine, &component.with_file_name("stage_zstd.wasm"), rounds, report)?;
     }
     Ok(())
 }
@@ -202,45 +198,8 @@ fn swap(engine: &StageEngine, wasm: &[u8], rounds: usize) -> anyhow::Result<Figu
     Ok(figure.against("the longest call for as long without a replacement").goal("report").of(detail))
 }
 
-fn deflate(zlib: &Arc<dyn Compressor>, rounds: usize) -> anyhow::Result<[Figure; 2]> {
-    let plain = Bytes::from(document(16 << 10));
-    let native = miniz_oxide::deflate::compress_to_vec_zlib(&plain, 6);
-    let Some(packed) = answer(zlib.compress(plain.clone()))? else { bail!("the document was not compressed") };
-    if answer(zlib.decompress(packed.clone(), 1 << 20))? != plain {
-        bail!("the decompressed document differs from the original");
-    }
-    let compress = in_turn(
-        rounds * 5,
-        40,
-        || answer(zlib.compress(plain.clone())).map(drop),
-        || {
-            std::hint::black_box(miniz_oxide::deflate::compress_to_vec_zlib(&plain, 6));
-            Ok(())
-        },
-    )?;
-    let decompress = in_turn(
-        rounds * 5,
-        200,
-        || answer(zlib.decompress(packed.clone(), 1 << 20)).map(drop),
-        || match miniz_oxide::inflate::decompress_to_vec_zlib_with_limit(&native, 1 << 20) {
-            Ok(bytes) => {
-                std::hint::black_box(bytes);
-                Ok(())
-            }
-            Err(why) => bail!("miniz_oxide: {why}"),
-        },
-    )?;
-    let figure = |case, (stage, native): (Duration, Duration), n| {
-        Figure::new(case, "µs", (micros(stage), micros(native)), n).against("the same crate, native")
-    };
-    Ok([
-        figure("stage-compress", compress, rounds * 200).goal("≤ 1.5 ×"),
-        figure("stage-decompress", decompress, rounds * 1_000).goal("≤ 1.5 ×"),
-    ])
-}
-
 /// Returns the result of a call that finishes at once, as calls with small inputs do.
-fn answer<T>(work: MaybeReady<'_, T>) -> anyhow::Result<T> {
+pub(crate) fn answer<T>(work: MaybeReady<'_, T>) -> anyhow::Result<T> {
     Ok(work.now_or_never().context("the call did not finish at once")??)
 }
 

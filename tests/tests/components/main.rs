@@ -9,4 +9,5 @@ mod plugins;
 mod stage_component;
 mod stage_entries;
 mod stage_replacement;
+mod stage_settings;
 mod tenants;

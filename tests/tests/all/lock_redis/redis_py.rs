@@ -1,17 +1,16 @@
 //! Our locks and those of redis-py exclude each other. The tests install redis-py from the package index.
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::OnceLock;
+use std::process::Stdio;
 
 use bellwether::clock::Wait;
+use bellwether_tests::python_with;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 
 use super::*;
 
 /// The tested version. Other versions are installed next to it.
-const VERSION: &str = "8.1.0";
+const PACKAGE: &str = "redis==8.1.0";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redis_py_lock_excludes_our_clients() {
@@ -99,7 +98,7 @@ struct Python {
 
 impl Python {
     async fn start(server: &Server) -> Self {
-        let interpreter = tokio::task::spawn_blocking(|| interpreter().to_owned()).await.unwrap();
+        let interpreter = tokio::task::spawn_blocking(|| python_with(&[PACKAGE]).unwrap()).await.unwrap();
         let mut process = tokio::process::Command::new(interpreter)
             .args(["-c", SCRIPT, &server.port().to_string()])
             .stdin(Stdio::piped())
@@ -119,30 +118,4 @@ impl Python {
     async fn read(&mut self) -> String {
         tokio::time::timeout(20 * SECOND, self.from.next_line()).await.unwrap().unwrap().unwrap()
     }
-}
-
-/// Returns a Python interpreter with redis-py, which is installed only once.
-fn interpreter() -> &'static Path {
-    static INTERPRETER: OnceLock<PathBuf> = OnceLock::new();
-    INTERPRETER.get_or_init(|| {
-        let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
-        let ready = target.join(format!("redis-py-{VERSION}"));
-        let python = |environment: &Path| environment.join("bin/python");
-        if !python(&ready).exists() {
-            // It is installed elsewhere and then moved, because another test run may install it at the same time.
-            let making = target.join(format!("redis-py-{VERSION}.{}", std::process::id()));
-            run(Command::new("python3").args(["-m", "venv"]).arg(&making));
-            run(Command::new(python(&making)).args(["-m", "pip", "install", "--quiet", &format!("redis=={VERSION}")]));
-            if std::fs::rename(&making, &ready).is_err() {
-                std::fs::remove_dir_all(&making).unwrap();
-            }
-        }
-        python(&ready)
-    })
-}
-
-fn run(command: &mut Command) {
-    let hint = "install Python 3 with venv, as by `apt-get install python3-venv`";
-    let status = command.status().unwrap_or_else(|why| panic!("{command:?}: {why}: {hint}"));
-    assert!(status.success(), "{command:?}: {status}: {hint}");
 }

@@ -1,0 +1,121 @@
+//! The Protobuf serializer beside Python's `protobuf`.
+
+use std::process::Command;
+
+use bellwether::Runtime;
+use bellwether::cache::{Cache, EnvelopeChoice};
+use bellwether::runtime::{StageOptions, StageSettings};
+use bellwether_tests::{component, python_with};
+use ciborium::{Value, cbor};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::support::{redis, run};
+
+const SCHEMA: &str = r#"
+syntax = "proto3";
+package shop;
+import "google/protobuf/timestamp.proto";
+enum State { OPEN = 0; PAID = 1; }
+message Line { string item = 1; uint32 count = 2; float weight = 3; }
+message Order {
+  uint64 id = 1;
+  sint64 balance = 2;
+  repeated Line lines = 3;
+  map<int32, State> states = 4;
+  optional string note = 5;
+  bytes signature = 6;
+  oneof payment { string card = 7; bool cash = 8; }
+  google.protobuf.Timestamp placed = 9;
+  Order replaces = 10;
+}
+"#;
+
+/// Compares the entries that we wrote with its own messages, and writes those.
+const SCRIPT: &str = r#"
+import sys, redis, shop_pb2 as shop
+server = redis.Redis(port=int(sys.argv[1]))
+for number in range(1000):
+    order = shop.Order(id=2**64 - 1 - number, balance=-2**63, lines=[shop.Line(item="tea ☕", count=number, weight=0.5)],
+                       states={-1: shop.PAID, 2: shop.OPEN}, signature=b"\x00\xff", cash=False, placed={"seconds": 7})
+    assert shop.Order.FromString(server.get(f"cache:orders:ours{number}")) == order
+    server.set(f"cache:orders:theirs{number}", order.SerializeToString())
+"#;
+
+fn order(number: u64) -> Value {
+    let order = cbor!({
+        "id" => u64::MAX - number, "balance" => i64::MIN, "lines" => [{ "item" => "tea ☕", "count" => number, "weight" => 0.5 }],
+        "states" => { -1 => "PAID", 2 => "OPEN" }, "note" => null, "signature" => Value::Bytes(vec![0, 255]), "card" => null, "cash" => false,
+        "placed" => { "seconds" => 7, "nanos" => 0 }, "replaces" => null,
+    });
+    order.unwrap()
+}
+
+/// Runs Python in the folder of the schema.
+fn python(folder: &TempDir, args: &[&str]) {
+    let python = python_with(&["grpcio-tools==1.86.0", "protobuf==7.37.1", "redis==8.1.0"]).unwrap();
+    let output = Command::new(python).args(args).current_dir(folder).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn compiled_schema() -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("shop.proto"), SCHEMA).unwrap();
+    python(
+        &folder,
+        &["-m", "grpc_tools.protoc", "-I.", "--include_imports", "--descriptor_set_out=shop.pb", "--python_out=.", "shop.proto"],
+    );
+    folder
+}
+
+async fn orders(store: &str, folder: &TempDir) -> Cache {
+    let settings = StageSettings::default().file("descriptor_set", folder.path().join("shop.pb")).text("message", "shop.Order");
+    let options = StageOptions::default().settings(settings).by_default(true);
+    let runtime = Runtime::builder().store(store).stage_with("orders", component("stage-protobuf").unwrap(), options);
+    runtime.build().await.unwrap().caches().cache("orders").compressor("none").envelope(EnvelopeChoice::None).open().unwrap()
+}
+
+#[tokio::test]
+async fn protobuf_entries_are_shared_with_python() {
+    let (server, folder) = (redis(), compiled_schema());
+    let orders = orders(&server.url(), &folder).await;
+    orders.set_many((0..1000).map(|number| (format!("ours{number}"), order(number))), None).await.unwrap();
+    python(&folder, &["-c", SCRIPT, &server.port().to_string()]);
+    for number in 0..1000 {
+        assert_eq!(orders.get(format!("theirs{number}")).await, Ok(Some(order(number))));
+    }
+    server.command::<()>(&["SET", "cache:orders:damaged", "\u{8}"]).unwrap();
+    assert!(orders.get::<Value>("damaged").await.unwrap_err().to_string().contains("the stored bytes are no shop.Order"));
+}
+
+#[tokio::test]
+async fn protobuf_value_that_does_not_fit_names_its_field() {
+    let orders = orders("memory:", &compiled_schema()).await;
+    for (value, expected) in [
+        (json!("order"), "the value is a text, and the schema needs a map for shop.Order"),
+        (json!({ "lines": [{}, { "count": "2" }] }), "the field `lines[1].count` is a text, and the schema needs uint32"),
+        (json!({ "lines": [{ "count": -1 }] }), "the field `lines[0].count` is out of the range of uint32"),
+        (json!({ "lines": [{ "weight": 1e300 }] }), "the field `lines[0].weight` is out of the range of float"),
+        (json!({ "states": { "1": "PAID" } }), "the field `states[0].key` is a text"),
+        (json!({ "colour": 1 }), "the field `colour` is not in shop.Order"),
+        (json!({ "id": null }), "the field `id` is null, and not `optional`"),
+        (json!({ "card": "1", "cash": true }), "the field `cash` is in one `oneof` with `card`"),
+        ((0..60).fold(json!({}), |inner, _| json!({ "replaces": inner })), "is nested in more than 48 messages"),
+    ] {
+        let why = orders.set("a", &value, None).await.unwrap_err().to_string();
+        assert!(why.contains(expected), "{why}");
+    }
+}
+
+#[test]
+fn protobuf_passes_check_and_is_measured_with_a_value() {
+    let (folder, stage) = (compiled_schema(), component("stage-protobuf").unwrap());
+    let descriptors = format!("descriptor_set={}", folder.path().join("shop.pb").display());
+    let with = |args: &[&str]| run(&[args, &[stage.to_str().unwrap(), "--setting-file", &descriptors]].concat());
+    let (message, value) = ("--setting=message=shop.Order", r#"--value={"id": 7, "lines": [{"item": "tea"}]}"#);
+    with(&["check", message, value, "--may-refuse"]).ok();
+    assert!(with(&["bench", message, value]).ok().contains("deserialize"));
+    let checked = with(&["check", message, r#"--value={"id": "7"}"#, "--may-refuse"]);
+    assert!(checked.status == 1 && checked.stdout.contains("the field `id` is a text"), "{checked:?}");
+    assert!(with(&["check", "--setting=message=Order"]).failed(126).contains("shop.Order"));
+}
