@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
 use crate::stages::Stages;
-use crate::{entry, output, prompt, time};
+use crate::{entry, output, prompt, time, tune};
 
 /// Shows and changes the entries of a cache.
 ///
@@ -32,6 +32,7 @@ enum Action {
     Ttl(entry::Ttl),
     Keys(Keys),
     Stats(ShowStats),
+    Tune(tune::Options),
     Invalidate(Invalidate),
     Clear(Clear),
 }
@@ -163,6 +164,7 @@ pub(crate) async fn cache(settings: &Settings, options: &Options) -> Result<u8, 
         Action::Ttl(command) => entry::ttl(settings, command).await,
         Action::Keys(command) => keys(settings, command).await,
         Action::Stats(command) => stats(settings, command).await,
+        Action::Tune(command) => tune::tune(settings, command).await,
         Action::Invalidate(command) => invalidate(settings, command).await,
         Action::Clear(command) => clear(settings, command).await,
     }

@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, stdin, stdout};
 use std::time::Duration;
 
+use bellwether::Runtime;
 use bellwether::cache::{Cache, Key, Lifetime, Peeked};
 use bellwether::clock::millis;
 use clap::Args;
@@ -260,7 +261,12 @@ fn describe(lifetime: &Lifetime) -> String {
 }
 
 pub(crate) async fn open(settings: &Settings, name: &str, stages: &Stages) -> Result<Cache, Failure> {
-    let mut cache = settings.shared_store(stages).await?.caches().cache(name);
+    open_in(&settings.shared_store(stages).await?, name, stages)
+}
+
+/// The same in a runtime that has these stages.
+pub(crate) fn open_in(runtime: &Runtime, name: &str, stages: &Stages) -> Result<Cache, Failure> {
+    let mut cache = runtime.caches().cache(name);
     // The option also takes the place of a version that the configuration gives to this cache.
     if let Some(version) = &stages.cache_version {
         cache = cache.version(version);

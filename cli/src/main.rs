@@ -31,6 +31,7 @@ mod stage_times;
 mod stages;
 mod time;
 mod tokens;
+mod tune;
 mod value;
 mod wit;
 

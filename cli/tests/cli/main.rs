@@ -24,3 +24,4 @@ mod serve;
 mod stage_settings;
 mod support;
 mod tokens;
+mod tune;

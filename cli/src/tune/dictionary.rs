@@ -1,0 +1,135 @@
+//! Trains a dictionary for Zstandard, and makes a stage of it.
+
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bellwether::cache::Cache;
+use bellwether::envelope::Digest;
+use bellwether::error::{StageFault, StageKind};
+use bellwether::stage::component::{StageEngine, StageEngineOptions, StageLimits, StageSettings};
+use bellwether::stage::{Compressor, MaybeReady, Stages};
+use bytes::Bytes;
+
+use super::progress;
+use super::sample::Entry;
+use crate::failure::{Failure, status};
+
+/// A larger dictionary gains little, and each instance of the stage has a copy.
+const MAX_BYTES: usize = 64 << 10;
+
+/// Only the start of a long value is trained on, because a dictionary does not help the rest.
+const MAX_SAMPLE: usize = 16 << 10;
+
+/// The level that the component has by default.
+const LEVEL: i32 = 3;
+
+pub(super) struct Dictionary {
+    /// The name of its stage, and of its file. It comes from the content, so that two dictionaries can be used side by side.
+    pub(super) name: String,
+    bytes: Bytes,
+}
+
+impl Dictionary {
+    /// Trains on the values as the cache's serializer writes them. The inner error says why there is nothing to learn from them.
+    pub(super) async fn train(stages: &Stages, cache: &Cache, entries: &[Entry]) -> Result<Result<Self, String>, Failure> {
+        let _bar = progress("training", 1);
+        let serializer = stages.serializer(&cache.stage(StageKind::Serializer).into())?;
+        let mut samples = Vec::new();
+        for Entry { value, .. } in entries {
+            // Without a serializer, the payload is the byte string without its short header.
+            let payload = match &serializer {
+                Some(serializer) => serializer.stage().serialize(value.clone()).await.ok(),
+                None => Some(value.clone()),
+            };
+            samples.extend(payload.map(|payload| payload.slice(..payload.len().min(MAX_SAMPLE))));
+        }
+        // The trainer needs several times as many bytes as it selects.
+        let size = (samples.iter().map(Bytes::len).sum::<usize>() / 8).clamp(1024, MAX_BYTES);
+        let trained = tokio::task::spawn_blocking(move || zstd::dict::from_samples(&samples, size)).await;
+        let trained = trained.map_err(|why| Failure::system("cannot train a dictionary", &why))?;
+        Ok(trained.map_err(|why| why.to_string()).map(|bytes| {
+            let id = zstd::zstd_safe::get_dict_id_from_dict(&bytes).map_or(0, u32::from);
+            Self { name: format!("zstd-{id:08x}"), bytes: bytes.into() }
+        }))
+    }
+
+    /// Adds a compressor with this dictionary: the component, or else the native library.
+    pub(super) async fn register(&self, stages: Stages, component: Option<&Path>) -> Result<Stages, Failure> {
+        // The cache has this dictionary already.
+        if stages.names(StageKind::Compressor).contains(&self.name.as_str()) {
+            return Ok(stages);
+        }
+        let compressor = match component {
+            Some(file) => self.load(file).await?,
+            None => Arc::new(Native::new(&self.bytes).map_err(|why| Failure::system("cannot use the dictionary", &why))?),
+        };
+        Ok(stages.with_compressor(&self.name, compressor)?)
+    }
+
+    async fn load(&self, file: &Path) -> Result<Arc<dyn Compressor>, Failure> {
+        let wasm = std::fs::read(file).map_err(|why| Failure::system("cannot read the component", &why))?;
+        let (name, settings) = (file.display().to_string(), StageSettings::default().bytes("dictionary", self.bytes.clone()));
+        let loading = tokio::task::spawn_blocking(move || {
+            StageEngine::new(&StageEngineOptions::default())?.load_with_settings(&name, &wasm, StageLimits::default(), &settings)
+        });
+        let component = loading.await.map_err(|why| Failure::system("cannot load the component", &why))??;
+        let no_compressor = || Failure::new(status::UNUSABLE, format!("{} does not export a compressor", file.display()));
+        component.compressor().ok_or_else(no_compressor)
+    }
+
+    pub(super) fn file(&self, folder: &Path) -> PathBuf {
+        folder.join(&self.name).with_extension("dict").components().skip_while(|part| part.as_os_str() == ".").collect()
+    }
+
+    /// Only the owner can read the file, because it contains pieces of the values. Another file is never replaced.
+    pub(super) fn write(&self, folder: &Path) -> Result<(), Failure> {
+        let file = self.file(folder);
+        if std::fs::read(&file).is_ok_and(|there| there == self.bytes) {
+            return Ok(());
+        }
+        let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file);
+        let written = created.and_then(|mut created| created.write_all(&self.bytes));
+        written.map_err(|why| Failure::system(&format!("cannot write {}", file.display()), &why))
+    }
+}
+
+/// Stands in for the component. It writes frames with a checksum, and has a format, so that entries have about the same size.
+struct Native {
+    compressor: Mutex<zstd::bulk::Compressor<'static>>,
+    decompressor: Mutex<zstd::bulk::Decompressor<'static>>,
+}
+
+impl Native {
+    fn new(dictionary: &[u8]) -> std::io::Result<Self> {
+        let mut compressor = zstd::bulk::Compressor::with_dictionary(LEVEL, dictionary)?;
+        compressor.include_checksum(true)?;
+        Ok(Self { compressor: compressor.into(), decompressor: zstd::bulk::Decompressor::with_dictionary(dictionary)?.into() })
+    }
+}
+
+impl Compressor for Native {
+    fn compress(&self, bytes: Bytes) -> MaybeReady<'_, Option<Bytes>> {
+        let packed = self.compressor.lock().unwrap_or_else(PoisonError::into_inner).compress(&bytes);
+        MaybeReady::done(packed.map(|packed| Some(packed.into())).map_err(|why| StageFault::Refused(why.to_string())))
+    }
+
+    fn decompress(&self, bytes: Bytes, max_size: u64) -> MaybeReady<'_, Bytes> {
+        let size = zstd::zstd_safe::get_frame_content_size(&bytes).ok().flatten().unwrap_or(max_size).min(max_size);
+        let mut decompressor = self.decompressor.lock().unwrap_or_else(PoisonError::into_inner);
+        let plain = decompressor.decompress(&bytes, usize::try_from(size).unwrap_or_default());
+        MaybeReady::done(plain.map(Bytes::from).map_err(|why| StageFault::Refused(why.to_string())))
+    }
+
+    fn format(&self) -> Option<Digest> {
+        Some(Digest::of_format("zstd"))
+    }
+}
+
+impl std::fmt::Debug for Native {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Native").finish_non_exhaustive()
+    }
+}

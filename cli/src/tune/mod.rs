@@ -1,0 +1,149 @@
+//! `bellwether cache tune`: finds the stages that store a cache's entries in the least memory.
+
+use std::path::PathBuf;
+
+use bellwether::cache::Cache;
+use bellwether::error::StageKind;
+use bellwether::stage::Stages as Registry;
+use clap::Args;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+
+use self::dictionary::Dictionary;
+use self::report::Report;
+use self::sample::Sample;
+use self::trial::{Candidate, Trial};
+use crate::failure::{Failure, status};
+use crate::settings::Settings;
+use crate::stages::{self, Stages};
+use crate::{entry, output};
+
+mod dictionary;
+mod report;
+mod sample;
+mod server_memory;
+mod steps;
+mod trial;
+
+/// Compares stages on a sample of a cache's entries, and trains a dictionary for Zstandard.
+///
+/// It changes no entry. Half of the sample trains the dictionary, and all figures come from the other half. It tries each serializer with
+/// the present compressor, and each compressor with the present serializer: those that are built in, configured, or given with --try.
+/// Then it prints how to switch to the stage that needs the least memory.
+///
+/// A dictionary contains pieces of the values. Protect its file as you protect the cache.
+///
+/// The exit status is 1 if the cache has too few entries.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  bellwether cache tune pages --zstd zstd.wasm\n  bellwether cache tune pages --try msgpack.wasm --json"
+)]
+pub(crate) struct Options {
+    /// The cache's name.
+    cache: String,
+
+    /// Reads about N entries, but at most 128 MiB of values.
+    #[arg(long, value_name = "N", default_value_t = 6_000, value_parser = clap::value_parser!(u32).range(i64::from(MIN_ENTRIES)..))]
+    sample: u32,
+
+    /// The Zstandard component, which gets the dictionary. Without it, the native library stands in, whose times differ.
+    #[arg(long, value_name = "FILE")]
+    zstd: Option<PathBuf>,
+
+    /// Also tries the serializer or compressor of this component. Can be repeated.
+    #[arg(long = "try", value_name = "FILE")]
+    tried: Vec<PathBuf>,
+
+    /// The folder for the dictionary. It is written only if it needs the least memory.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    output: PathBuf,
+
+    /// Prints an object with `entries`, `trained_on`, `measured_on`, `candidates`, `best`, `dictionary` and `steps`.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    stages: Stages,
+}
+
+/// With fewer entries, neither a dictionary nor a mean says much.
+const MIN_ENTRIES: u32 = 100;
+
+/// Performs [`Options`].
+pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, Failure> {
+    options.zstd.iter().try_for_each(|file| stages::check(file))?;
+    if !options.output.is_dir() {
+        return Err(Failure::usage(format!("{} is no folder: create it, or give another --output", options.output.display())));
+    }
+    let given = options.stages.with_components(options.tried.iter().cloned());
+    let runtime = settings.shared_store(&given).await?;
+    let cache = entry::open_in(&runtime, &options.cache, &given)?;
+    let sample = Sample::take(&cache, options.sample as usize).await?;
+    check_size(&cache, &sample)?;
+
+    let mut registry = runtime.caches().stages().clone();
+    let dictionary = match Dictionary::train(&registry, &cache, &sample.training).await? {
+        Ok(dictionary) => {
+            registry = dictionary.register(registry, options.zstd.as_deref()).await?;
+            Some(dictionary)
+        }
+        Err(why) => {
+            output::note(&format!("no dictionary could be trained on these values: {why}"));
+            None
+        }
+    };
+    let candidates = candidates(&cache, &registry);
+    let bar = progress("trying stages", candidates.len());
+    let mut trials = Vec::new();
+    for candidate in candidates {
+        trials.push(Trial::run(candidate, &registry, runtime.caches().policy().limits, &cache, &sample).await);
+        bar.inc(1);
+    }
+    drop(bar);
+
+    let report = Report::new(options, &cache, &sample, trials, dictionary);
+    if let Some(dictionary) = report.chosen_dictionary() {
+        dictionary.write(&options.output)?;
+    }
+    report.print().map(|()| 0)
+}
+
+fn check_size(cache: &Cache, sample: &Sample) -> Result<(), Failure> {
+    let (name, read) = (cache.name(), sample.training.len() + sample.measured.len());
+    if let Some((count, first)) = &sample.unreadable {
+        output::note(&format!("{count} entries cannot be read, and are left out. The first: {first}"));
+    }
+    let why = match read {
+        _ if sample.entries == 0 => {
+            format!("the cache {name:?} is empty: check its name and the prefix, or tune it when it has {MIN_ENTRIES} entries")
+        }
+        read if read < MIN_ENTRIES as usize => {
+            format!("only {read} entries of the cache {name:?} could be sampled, and tuning needs {MIN_ENTRIES}: keep its stages")
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::new(status::ABSENT, why))
+}
+
+/// The present stages, and then all that differ from them in one stage.
+fn candidates(cache: &Cache, registry: &Registry) -> Vec<Candidate> {
+    let present = Candidate::of(cache);
+    let mut all = vec![present.clone()];
+    // A cache without a serializer has byte strings, which every serializer makes longer.
+    let serializers = registry.names(StageKind::Serializer).into_iter().filter(|_| present.serializer != "none");
+    let serializers = serializers.map(|name| Candidate { serializer: name.to_owned(), ..present.clone() });
+    let compressors = ["none"].into_iter().chain(registry.names(StageKind::Compressor));
+    for candidate in serializers.chain(compressors.map(|name| Candidate { compressor: name.to_owned(), ..present.clone() })) {
+        if !all.contains(&candidate) {
+            all.push(candidate);
+        }
+    }
+    all
+}
+
+/// A bar on stderr, if that is a terminal. It disappears when it is dropped.
+fn progress(doing: &'static str, steps: usize) -> ProgressBar {
+    let style = ProgressStyle::with_template("{msg:20} {bar:40} {pos}/{len}").unwrap_or_else(|_| ProgressStyle::default_bar());
+    let bar = ProgressBar::new(steps as u64).with_style(style).with_message(doing).with_finish(ProgressFinish::AndClear);
+    bar.tick();
+    bar
+}

@@ -1,0 +1,159 @@
+//! Chooses among the trials, and prints them with the steps to switch.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bellwether::cache::Cache;
+use bellwether::error::StageKind;
+use serde_json::json;
+
+use super::Options;
+use super::dictionary::Dictionary;
+use super::sample::Sample;
+use super::steps::{Change, Component, Step};
+use super::trial::{Candidate, Figures, Trial};
+use crate::failure::Failure;
+use crate::{output, stages};
+
+/// How much memory a change has to save, in percent. Less is within the error of a sample.
+const MIN_SAVING: u64 = 5;
+
+pub(super) struct Report<'a> {
+    options: &'a Options,
+    cache: &'a Cache,
+    sample: &'a Sample,
+    /// The first has the present stages.
+    trials: Vec<Trial>,
+    dictionary: Option<Dictionary>,
+    /// `None`: the present stages are about as good as any.
+    best: Option<Candidate>,
+}
+
+impl<'a> Report<'a> {
+    pub(super) fn new(
+        options: &'a Options,
+        cache: &'a Cache,
+        sample: &'a Sample,
+        trials: Vec<Trial>,
+        dictionary: Option<Dictionary>,
+    ) -> Self {
+        let memory = |trial: &Trial| trial.figures.as_ref().map_or(u64::MAX, |figures| figures.memory);
+        let most = trials.first().map_or(0, |present| memory(present) / 100 * (100 - MIN_SAVING));
+        let best = trials.iter().min_by_key(|trial| memory(trial)).filter(|trial| memory(trial) <= most);
+        let best = best.map(|trial| trial.candidate.clone());
+        Self { options, cache, sample, trials, dictionary, best }
+    }
+
+    pub(super) fn chosen_dictionary(&self) -> Option<&Dictionary> {
+        self.dictionary.as_ref().filter(|dictionary| self.best.as_ref().is_some_and(|best| best.compressor == dictionary.name))
+    }
+
+    fn dictionary_file(&self) -> Option<PathBuf> {
+        Some(self.chosen_dictionary()?.file(&self.options.output))
+    }
+
+    fn steps(&self) -> Vec<Step> {
+        let Some(best) = &self.best else { return Vec::new() };
+        let (kind, to) = if best.serializer == self.cache.stage(StageKind::Serializer) {
+            (StageKind::Compressor, &best.compressor)
+        } else {
+            (StageKind::Serializer, &best.serializer)
+        };
+        let dictionary = self.dictionary_file();
+        let file = match &dictionary {
+            Some(_) => Some(self.options.zstd.clone().unwrap_or_else(|| "zstd.wasm".into())),
+            None => self.options.tried.iter().find(|file| stages::name_of(file) == *to).cloned(),
+        };
+        let change = Change {
+            cache: self.cache.name(),
+            kind,
+            from: self.cache.stage(kind),
+            to,
+            writers: self.sample.writers(kind),
+            component: file.map(|file| Component { file, dictionary }),
+            has_envelope: self.cache.has_envelope(),
+        };
+        change.steps()
+    }
+
+    pub(super) fn print(&self) -> Result<(), Failure> {
+        if self.options.json {
+            return output::json(&self.to_json());
+        }
+        let (entries, trained, measured) = (self.sample.entries, self.sample.training.len(), self.sample.measured.len());
+        output::line(&format!("Of {entries} entries, {trained} were trained on, and {measured} others were measured.\n"))?;
+        let titles = ["SERIALIZER", "COMPRESSOR", "BYTES", "WRITE", "READ", "SERVER MEMORY", ""].map(str::to_owned);
+        let rows = self.trials.iter().enumerate().map(|(at, trial)| self.row(trial, at == 0));
+        output::table(&std::iter::once(titles).chain(rows).collect::<Vec<_>>())?;
+        output::line(
+            "\nBytes and times are means for one entry, with its envelope and without the network. The memory is an estimate for all.\n",
+        )?;
+        if self.best.is_none() {
+            return output::line(&format!("No other stage saves {MIN_SAVING} % of the memory: keep the present ones."));
+        }
+        if let Some(file) = self.dictionary_file() {
+            output::line(&format!(
+                "The dictionary is {}. It contains pieces of the values: protect it as the cache.",
+                file.display()
+            ))?;
+        }
+        output::line(
+            "Add these lines to bellwether.toml, step by step. Its paths are relative to it. A stage needs the same settings there as here.",
+        )?;
+        for (number, Step { text, configuration }) in (1..).zip(self.steps()) {
+            let lines: Vec<_> = configuration.lines().map(|line| format!("   {line}").trim_end().to_owned()).collect();
+            output::line(&format!("\n{number}. {text}\n\n{}", lines.join("\n")))?;
+        }
+        Ok(())
+    }
+
+    fn row(&self, Trial { candidate, figures }: &Trial, is_present: bool) -> [String; 7] {
+        let (serializer, compressor) = (candidate.serializer.clone(), candidate.compressor.clone());
+        let Figures { bytes, write, read, memory } = match figures {
+            Ok(figures) => *figures,
+            Err(why) => return [serializer, compressor, "-".into(), "-".into(), "-".into(), "-".into(), why.clone()],
+        };
+        let is_trained = self.dictionary.as_ref().is_some_and(|dictionary| dictionary.name == compressor);
+        let remarks = [
+            (is_present, "present"),
+            (self.best.as_ref() == Some(candidate), "best"),
+            (is_trained, "new dictionary"),
+            (is_trained && self.options.zstd.is_none(), "times of the native library: give --zstd"),
+        ];
+        let remarks: Vec<_> = remarks.into_iter().filter_map(|(applies, remark)| applies.then_some(remark)).collect();
+        let time = |time| format!("{:.1} µs", micros(time));
+        let memory = format!("{:.1}", indicatif::BinaryBytes(memory));
+        [serializer, compressor, bytes.to_string(), time(write), time(read), memory, remarks.join(", ")]
+    }
+
+    fn to_json(&self) -> serde_json::Value {
+        let names = |candidate: &Candidate| json!({ "serializer": candidate.serializer, "compressor": candidate.compressor });
+        let trial = |Trial { candidate, figures }: &Trial| {
+            let mut object = names(candidate);
+            match figures {
+                Ok(Figures { bytes, write, read, memory }) => {
+                    object["bytes"] = (*bytes).into();
+                    object["write_microseconds"] = micros(*write).into();
+                    object["read_microseconds"] = micros(*read).into();
+                    object["server_memory"] = (*memory).into();
+                }
+                Err(why) => object["error"] = why.as_str().into(),
+            }
+            object
+        };
+        let step = |Step { text, configuration }| json!({ "text": text, "configuration": configuration });
+        json!({
+            "entries": self.sample.entries,
+            "trained_on": self.sample.training.len(),
+            "measured_on": self.sample.measured.len(),
+            "candidates": self.trials.iter().map(trial).collect::<Vec<_>>(),
+            "best": self.best.as_ref().map(names),
+            "dictionary": self.dictionary_file().map(|file| file.display().to_string()),
+            "steps": self.steps().into_iter().map(step).collect::<Vec<_>>(),
+        })
+    }
+}
+
+fn micros(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e6
+}

@@ -1,0 +1,92 @@
+//! Reads a sample of a cache's entries.
+
+use std::collections::BTreeSet;
+
+use bellwether::Error;
+use bellwether::cache::{Cache, EntryForm, FoundEntry};
+use bellwether::error::StageKind;
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+
+use super::progress;
+use crate::failure::Failure;
+
+/// The most bytes of values that are kept.
+const MAX_BYTES: usize = 128 << 20;
+
+/// How many entries are read at once: few, because the server has other clients.
+const AT_ONCE: usize = 16;
+
+pub(super) struct Sample {
+    /// How many entries the cache has.
+    pub(super) entries: u64,
+    pub(super) training: Vec<Entry>,
+    /// As many others.
+    pub(super) measured: Vec<Entry>,
+    /// How many could not be read, and the error of the first.
+    pub(super) unreadable: Option<(usize, Error)>,
+}
+
+pub(super) struct Entry {
+    pub(super) found: FoundEntry,
+    /// As CBOR.
+    pub(super) value: Bytes,
+}
+
+impl Sample {
+    pub(super) async fn take(cache: &Cache, size: usize) -> Result<Self, Failure> {
+        let bar = progress("counting entries", size);
+        let entries = cache.stats(0).await?.entries;
+        let mut listed = cache.list("*", size).await?.entries;
+        listed.retain(FoundEntry::has_value);
+        // The list is sorted by key. In another order, every start of it is a fair sample.
+        let order = std::hash::BuildHasherDefault::<std::hash::DefaultHasher>::default();
+        listed.sort_by_cached_key(|entry| std::hash::BuildHasher::hash_one(&order, &entry.stored));
+        bar.set_message("reading entries");
+        bar.set_length(listed.len() as u64);
+
+        let mut reads = stream::iter(listed).map(async |found| (cache.peek_entry(&found).await, found)).buffered(AT_ONCE);
+        let (mut all, mut bytes, mut unreadable) = (Vec::new(), 0, None);
+        while bytes < MAX_BYTES
+            && let Some((read, found)) = reads.next().await
+        {
+            bar.inc(1);
+            match read {
+                Ok(Some(peeked)) => {
+                    bytes += peeked.value.len();
+                    all.push(Entry { found, value: peeked.value });
+                }
+                // It has expired meanwhile.
+                Ok(None) => {}
+                Err(why @ (Error::Unavailable(_) | Error::Denied(_))) => return Err(why.into()),
+                Err(why) => unreadable.get_or_insert((0, why)).0 += 1,
+            }
+        }
+        let measured = all.split_off(all.len() / 2);
+        Ok(Self { entries, training: all, measured, unreadable })
+    }
+
+    /// The stages of a kind that have written these entries.
+    pub(super) fn writers(&self, kind: StageKind) -> BTreeSet<&str> {
+        let forms = self.training.iter().chain(&self.measured).filter_map(|entry| Some(&entry.found.about.as_ref()?.form));
+        let writers = forms.filter_map(|form| match form {
+            EntryForm::Enveloped { serializer, .. } if kind == StageKind::Serializer => serializer.as_deref(),
+            EntryForm::Enveloped { compressor, .. } => compressor.as_deref(),
+            _ => None,
+        });
+        writers.collect()
+    }
+}
+
+impl Entry {
+    pub(super) fn tags(&self) -> &[String] {
+        match self.found.about.as_ref().map(|about| &about.form) {
+            Some(EntryForm::Enveloped { tags, .. }) => tags,
+            _ => &[],
+        }
+    }
+
+    pub(super) fn expires(&self) -> bool {
+        self.found.about.as_ref().is_some_and(|about| about.expires.is_some())
+    }
+}

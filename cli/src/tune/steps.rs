@@ -1,0 +1,76 @@
+//! The steps by which a fleet changes a stage without a failed read.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use bellwether::error::StageKind;
+
+/// A change of one stage.
+pub(super) struct Change<'a> {
+    pub(super) cache: &'a str,
+    pub(super) kind: StageKind,
+    pub(super) from: &'a str,
+    pub(super) to: &'a str,
+    /// The stages that wrote the present entries.
+    pub(super) writers: BTreeSet<&'a str>,
+    /// The new stage, if the configuration does not have it yet.
+    pub(super) component: Option<Component>,
+    pub(super) has_envelope: bool,
+}
+
+pub(super) struct Component {
+    pub(super) file: PathBuf,
+    pub(super) dictionary: Option<PathBuf>,
+}
+
+pub(super) struct Step {
+    pub(super) text: &'static str,
+    /// What `bellwether.toml` has after this step.
+    pub(super) configuration: String,
+}
+
+impl Change<'_> {
+    pub(super) fn steps(&self) -> Vec<Step> {
+        let step = |text, writes: &str, reads: &[&str]| Step { text, configuration: self.configuration(writes, reads) };
+        if !self.has_envelope {
+            let text =
+                "Entries without an envelope do not record their stages. So stop all that use the cache, clear it, and set:";
+            return vec![step(text, self.to, &[])];
+        }
+        let all: BTreeSet<&str> = self.writers.iter().copied().chain([self.from, self.to]).collect();
+        let except = |writes: &str| all.iter().copied().filter(|name| *name != writes).collect::<Vec<_>>();
+        vec![
+            step("Let every process read the new entries:", self.from, &except(self.from)),
+            step("When all processes have that, let them write the new entries:", self.to, &except(self.to)),
+            step("When the old entries have expired or were written again, stop reading them:", self.to, &[]),
+        ]
+    }
+
+    fn configuration(&self, writes: &str, reads: &[&str]) -> String {
+        let mut lines = Vec::new();
+        if let Some(Component { file, dictionary }) = &self.component {
+            let path = |file: &PathBuf| quoted(&file.to_string_lossy());
+            lines.extend(["[[stage]]".to_owned(), format!("name = {}", quoted(self.to)), format!("file = {}", path(file))]);
+            // With a name, a later build of the component reads the entries of this one.
+            lines.push("format = \"1\"".to_owned());
+            lines.extend(dictionary.iter().map(|file| format!("settings = {{ dictionary = {{ file = {} }} }}", path(file))));
+            lines.push(String::new());
+        }
+        let is_bare_key = self.cache.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
+        lines.push(format!("[caches.{}]", if is_bare_key { self.cache.to_owned() } else { quoted(self.cache) }));
+        lines.push(format!("{} = {}", self.kind, quoted(writes)));
+        if self.has_envelope {
+            lines.push(format!(
+                "reads_{}s = [{}]",
+                self.kind,
+                reads.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
+            ));
+        }
+        lines.join("\n")
+    }
+}
+
+/// A string of JSON is one of TOML too.
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}

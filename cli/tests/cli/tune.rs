@@ -1,0 +1,102 @@
+//! `bellwether cache tune`.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use bellwether::Runtime;
+use bellwether::cache::Cache;
+use bellwether::config::Config;
+use bellwether_tests::{Cluster, component};
+use serde_json::{Value, json};
+
+use crate::support::{on, redis};
+
+fn record(number: u32) -> Value {
+    let pick = |words: &[&'static str], step: u32| words[(number / step) as usize % words.len()];
+    json!({
+        "number": number,
+        "address": format!("https://shop.example.com/catalogue/{}/items/{}", pick(&["garden", "kitchen", "office"], 1), number * 7919),
+        "delivery": pick(&["Ships within two working days from the central warehouse", "Made to order, and delivered by a carrier"], 3),
+        "returns": "Can be returned within thirty days, in its original packaging, at no charge for the customer",
+    })
+}
+
+async fn filled(url: &str, entries: u32) -> Cache {
+    let cache = Runtime::builder().store(url).build().await.unwrap().caches().open("items", None).unwrap();
+    cache.set_many((0..entries).map(|number| (number.to_string(), record(number))), None).await.unwrap();
+    cache
+}
+
+/// The cache of a process that has the configuration of a step.
+async fn configured(url: &str, step: &Value) -> Cache {
+    let config = Config::parse(&format!("version = 1\n{}", step["configuration"].as_str().unwrap())).unwrap();
+    config.with_store(url).into_builder().unwrap().build().await.unwrap().caches().open("items", None).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tune_gives_steps_by_which_no_read_fails() {
+    let (cluster, folder, zstd) = (Cluster::start().unwrap(), tempfile::tempdir().unwrap(), component("stage-zstd").unwrap());
+    let (url, zstd) = (cluster.url(), zstd.to_str().unwrap());
+    let mut older = filled(&url, 1000).await;
+    let changes =
+        || cluster.primaries().unwrap().iter().map(|node| node.info("rdb_changes_since_last_save").unwrap()).sum::<u64>();
+    let before = changes();
+    let tuned = on(&url, &["cache", "tune", "items", "--zstd", zstd, "--output", folder.path().to_str().unwrap(), "--json"]).ok();
+    assert_eq!(changes(), before);
+
+    let report: Value = serde_json::from_str(&tuned).unwrap();
+    assert_eq!([&report["entries"], &report["trained_on"], &report["measured_on"]], [1000, 500, 500]);
+    let dictionary = Path::new(report["dictionary"].as_str().unwrap());
+    assert_eq!(dictionary.metadata().unwrap().permissions().mode() & 0o077, 0);
+    let check = ["check", zstd, "--setting-file", &format!("dictionary={}", dictionary.display())];
+    on(&url, &check).ok();
+
+    let [_, _, last] = report["steps"].as_array().unwrap().as_slice() else { panic!("{tuned}") };
+    for step in report["steps"].as_array().unwrap() {
+        let newer = configured(&url, step).await;
+        for number in 0..1000 {
+            let (key, [writer, reader]) = (number.to_string(), if number % 2 == 0 { [&older, &newer] } else { [&newer, &older] });
+            if step != last {
+                assert_eq!(writer.get(&key).await, Ok(Some(record(number))));
+            }
+            writer.set(&key, &record(number), None).await.unwrap();
+            assert_eq!(reader.get(&key).await, Ok(Some(record(number))));
+        }
+        older = newer;
+    }
+    let candidates = report["candidates"].as_array().unwrap();
+    let best = candidates.iter().find(|candidate| candidate["compressor"] == report["best"]["compressor"]).unwrap();
+    let stored = older.stats(1000).await.unwrap().bytes / 1000;
+    assert!(stored.abs_diff(best["bytes"].as_u64().unwrap()) <= 3, "{stored} bytes: {tuned}");
+    assert!(stored * 3 < candidates[0]["bytes"].as_u64().unwrap() * 2, "{stored} bytes: {tuned}");
+}
+
+#[tokio::test]
+async fn tune_tries_components_and_names_those_that_do_not_fit() {
+    let (server, folder) = (redis(), tempfile::tempdir().unwrap());
+    filled(&server.url(), 200).await;
+    server.command::<()>(&["SET", "cache:items:damaged", "?"]).unwrap();
+    let (lz4, wrong) = (component("example-lz4").unwrap(), component("test-misbehaving").unwrap());
+    let tried = ["--try", lz4.to_str().unwrap(), "--try", wrong.to_str().unwrap(), "--output", folder.path().to_str().unwrap()];
+    let tuned = on(&server.url(), &[&["cache", "tune", "items"], &tried[..]].concat());
+    assert!(tuned.status == 0 && tuned.stderr.contains("1 entries cannot be read"), "{tuned:?}");
+    for expected in [
+        "example_lz4",
+        "postcard",
+        "present",
+        "times of the native library",
+        "contains pieces of the values",
+        "reads_compressors",
+    ] {
+        assert!(tuned.stdout.contains(expected), "{expected} in {}", tuned.stdout);
+    }
+    assert!(tuned.stdout.lines().any(|line| line.starts_with("test_misbehaving") && line.contains("  -  ")), "{}", tuned.stdout);
+}
+
+#[tokio::test]
+async fn tune_explains_an_empty_or_tiny_cache() {
+    let server = redis();
+    assert!(on(&server.url(), &["cache", "tune", "items"]).failed(1).contains("the cache \"items\" is empty"));
+    filled(&server.url(), 7).await;
+    assert!(on(&server.url(), &["cache", "tune", "items"]).failed(1).contains("only 7 entries"));
+}
