@@ -54,15 +54,14 @@ impl SettingOptions {
 
 /// The place of the component that a setting belongs to, and the setting's own name.
 fn owner<'a>(name: &'a str, components: &[&str]) -> Result<(usize, &'a str), Failure> {
+    // No message shows the name, because it can be the start of a value that was given without one.
     let why = match (name.rsplit_once('.'), components) {
-        (_, []) => {
-            format!("the setting `{name}` has no stage: give a component as a file, or write `settings` in its `[[stage]]`")
-        }
+        (_, []) => "a setting has no stage: give a component as a file, or write `settings` in its `[[stage]]`".to_owned(),
         (None, [_]) => return Ok((0, name)),
-        (None, [first, ..]) => format!("the setting `{name}` can be for several stages: write `{first}.{name}`, for example"),
+        (None, [first, ..]) => format!("a setting can be for several stages: write `{first}.NAME`, for example"),
         (Some((stage, own)), _) => match components.iter().position(|known| *known == stage) {
             Some(at) => return Ok((at, own)),
-            None => format!("the setting `{name}` is for no stage that is given: choose from `{}`", components.join("`, `")),
+            None => format!("a setting is for no stage that is given: choose from `{}`", components.join("`, `")),
         },
     };
     Err(Failure::usage(why))

@@ -58,7 +58,7 @@ impl Settings {
     /// A text that names the setting, if it cannot be parsed.
     pub fn parse<T: FromStr<Err: fmt::Display>>(&mut self, name: &'static str) -> Result<Option<T>, String> {
         let Some(bytes) = self.bytes(name) else { return Ok(None) };
-        let text = String::from_utf8(bytes).map_err(|_| format!("`{name}` is no text: save it as UTF-8"))?;
+        let text = String::from_utf8(bytes).map_err(|_| format!("`{name}` is not text: save it as UTF-8"))?;
         let parsed = text.trim_start_matches('\u{feff}').trim().parse();
         parsed.map(Some).map_err(|why| format!("`{name}` is invalid: {why}"))
     }
@@ -139,7 +139,7 @@ mod tests {
     fn setting_that_is_wrong_is_named_without_its_value() {
         let refusal = |name: &str, value: &[u8]| Settings::from_iter([(name, value)]).apply::<Level>().unwrap_err();
         assert_eq!(refusal("level", b"secret"), "`level` is invalid: invalid digit found in string");
-        assert_eq!(refusal("level", b"\xff\xfe9\0"), "`level` is no text: save it as UTF-8");
+        assert_eq!(refusal("level", b"\xff\xfe9\0"), "`level` is not text: save it as UTF-8");
         assert_eq!(refusal("levle", b"9"), "there is no setting `levle`: choose from `dictionary`, `level`");
     }
 }

@@ -31,7 +31,7 @@ class Settings(exports.Settings):
             try:
                 text = value.decode().removeprefix("\ufeff").strip()
             except UnicodeDecodeError:
-                raise Err(f"`{name}` is no text: save it as UTF-8") from None
+                raise Err(f"`{name}` is not text: save it as UTF-8") from None
             if name == "app":
                 Settings.app = text
             else:

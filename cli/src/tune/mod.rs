@@ -72,11 +72,16 @@ const MIN_ENTRIES: u32 = 100;
 pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     options.zstd.iter().try_for_each(|file| stages::check(file))?;
     if !options.output.is_dir() {
-        return Err(Failure::usage(format!("{} is no folder: create it, or give another --output", options.output.display())));
+        return Err(Failure::usage(format!("{} is not a folder: create it, or give another --output", options.output.display())));
     }
     let given = options.stages.with_components(options.tried.iter().cloned());
     let runtime = settings.shared_store(&given).await?;
     let cache = entry::open_in(&runtime, &options.cache, &given)?;
+    if !cache.has_envelope() {
+        let why =
+            "has no envelope, so its entries do not record their stages, and these cannot change: tune a cache that has one";
+        return Err(Failure::usage(format!("the cache {:?} {why}", cache.name())));
+    }
     let sample = Sample::take(&cache, options.sample as usize).await?;
     check_size(&cache, &sample)?;
 
@@ -95,7 +100,7 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
     let bar = progress("trying stages", candidates.len());
     let mut trials = Vec::new();
     for candidate in candidates {
-        trials.push(Trial::run(candidate, &registry, runtime.caches().policy().limits, &cache, &sample).await);
+        trials.push(Trial::run(candidate, &registry, runtime.caches().policy().limits, &sample).await);
         bar.inc(1);
     }
     drop(bar);
@@ -110,7 +115,7 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
 fn check_size(cache: &Cache, sample: &Sample) -> Result<(), Failure> {
     let (name, read) = (cache.name(), sample.training.len() + sample.measured.len());
     if let Some((count, first)) = &sample.unreadable {
-        output::note(&format!("{count} entries cannot be read, and are left out. The first: {first}"));
+        output::note(&format!("entries that cannot be read are left out: {count}. The first: {first}"));
     }
     let why = match read {
         _ if sample.entries == 0 => {

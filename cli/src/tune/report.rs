@@ -18,6 +18,10 @@ use crate::{output, stages};
 /// How much memory a change has to save, in percent. Less is within the error of a sample.
 const MIN_SAVING: u64 = 5;
 
+const NOTES: &str = "\
+In each step, set these keys in bellwether.toml, and keep all others. Its paths are relative to it. Give a stage the settings that it had here.
+The steps concern every tenant of that configuration, and each can use the new stage. For one tenant alone, use `Tenant::add_stage`.";
+
 pub(super) struct Report<'a> {
     options: &'a Options,
     cache: &'a Cache,
@@ -39,7 +43,11 @@ impl<'a> Report<'a> {
     ) -> Self {
         let memory = |trial: &Trial| trial.figures.as_ref().map_or(u64::MAX, |figures| figures.memory);
         let most = trials.first().map_or(0, |present| memory(present) / 100 * (100 - MIN_SAVING));
-        let best = trials.iter().min_by_key(|trial| memory(trial)).filter(|trial| memory(trial) <= most);
+        // Rust types have other forms under `json`, so the sample cannot show that they would still be read.
+        let is_json = |name: &str| name == "json";
+        let safe =
+            trials.iter().filter(|trial| is_json(&trial.candidate.serializer) == is_json(cache.stage(StageKind::Serializer)));
+        let best = safe.min_by_key(|trial| memory(trial)).filter(|trial| memory(trial) <= most);
         let best = best.map(|trial| trial.candidate.clone());
         Self { options, cache, sample, trials, dictionary, best }
     }
@@ -69,9 +77,8 @@ impl<'a> Report<'a> {
             kind,
             from: self.cache.stage(kind),
             to,
-            writers: self.sample.writers(kind),
+            reads: self.cache.read_stages(kind),
             component: file.map(|file| Component { file, dictionary }),
-            has_envelope: self.cache.has_envelope(),
         };
         change.steps()
     }
@@ -89,7 +96,7 @@ impl<'a> Report<'a> {
             "\nBytes and times are means for one entry, with its envelope and without the network. The memory is an estimate for all.\n",
         )?;
         if self.best.is_none() {
-            return output::line(&format!("No other stage saves {MIN_SAVING} % of the memory: keep the present ones."));
+            return output::line(&format!("No safe change saves {MIN_SAVING} % of the memory: keep the present stages."));
         }
         if let Some(file) = self.dictionary_file() {
             output::line(&format!(
@@ -97,9 +104,7 @@ impl<'a> Report<'a> {
                 file.display()
             ))?;
         }
-        output::line(
-            "Add these lines to bellwether.toml, step by step. Its paths are relative to it. A stage needs the same settings there as here.",
-        )?;
+        output::line(NOTES)?;
         for (number, Step { text, configuration }) in (1..).zip(self.steps()) {
             let lines: Vec<_> = configuration.lines().map(|line| format!("   {line}").trim_end().to_owned()).collect();
             output::line(&format!("\n{number}. {text}\n\n{}", lines.join("\n")))?;

@@ -1,10 +1,9 @@
 //! Reads a sample of a cache's entries.
 
-use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use bellwether::Error;
 use bellwether::cache::{Cache, EntryForm, FoundEntry};
-use bellwether::error::StageKind;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 
@@ -40,8 +39,8 @@ impl Sample {
         let mut listed = cache.list("*", size).await?.entries;
         listed.retain(FoundEntry::has_value);
         // The list is sorted by key. In another order, every start of it is a fair sample.
-        let order = std::hash::BuildHasherDefault::<std::hash::DefaultHasher>::default();
-        listed.sort_by_cached_key(|entry| std::hash::BuildHasher::hash_one(&order, &entry.stored));
+        let order = BuildHasherDefault::<DefaultHasher>::default();
+        listed.sort_by_cached_key(|entry| order.hash_one(&entry.stored));
         bar.set_message("reading entries");
         bar.set_length(listed.len() as u64);
 
@@ -64,17 +63,6 @@ impl Sample {
         }
         let measured = all.split_off(all.len() / 2);
         Ok(Self { entries, training: all, measured, unreadable })
-    }
-
-    /// The stages of a kind that have written these entries.
-    pub(super) fn writers(&self, kind: StageKind) -> BTreeSet<&str> {
-        let forms = self.training.iter().chain(&self.measured).filter_map(|entry| Some(&entry.found.about.as_ref()?.form));
-        let writers = forms.filter_map(|form| match form {
-            EntryForm::Enveloped { serializer, .. } if kind == StageKind::Serializer => serializer.as_deref(),
-            EntryForm::Enveloped { compressor, .. } => compressor.as_deref(),
-            _ => None,
-        });
-        writers.collect()
     }
 }
 

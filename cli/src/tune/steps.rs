@@ -11,11 +11,10 @@ pub(super) struct Change<'a> {
     pub(super) kind: StageKind,
     pub(super) from: &'a str,
     pub(super) to: &'a str,
-    /// The stages that wrote the present entries.
-    pub(super) writers: BTreeSet<&'a str>,
+    /// The further stages whose entries the cache reads at present.
+    pub(super) reads: Vec<&'a str>,
     /// The new stage, if the configuration does not have it yet.
     pub(super) component: Option<Component>,
-    pub(super) has_envelope: bool,
 }
 
 pub(super) struct Component {
@@ -32,17 +31,13 @@ pub(super) struct Step {
 impl Change<'_> {
     pub(super) fn steps(&self) -> Vec<Step> {
         let step = |text, writes: &str, reads: &[&str]| Step { text, configuration: self.configuration(writes, reads) };
-        if !self.has_envelope {
-            let text =
-                "Entries without an envelope do not record their stages. So stop all that use the cache, clear it, and set:";
-            return vec![step(text, self.to, &[])];
-        }
-        let all: BTreeSet<&str> = self.writers.iter().copied().chain([self.from, self.to]).collect();
-        let except = |writes: &str| all.iter().copied().filter(|name| *name != writes).collect::<Vec<_>>();
+        // Both new and old are listed throughout, for programs that name their own stage.
+        let all: BTreeSet<&str> = self.reads.iter().copied().chain([self.from, self.to]).collect();
+        let all = Vec::from_iter(all);
         vec![
-            step("Let every process read the new entries:", self.from, &except(self.from)),
-            step("When all processes have that, let them write the new entries:", self.to, &except(self.to)),
-            step("When the old entries have expired or were written again, stop reading them:", self.to, &[]),
+            step("Let every process read the new entries:", self.from, &all),
+            step("When all processes have that, let them write the new entries:", self.to, &all),
+            step("When no entry and no program has another stage any more, stop reading those:", self.to, &[]),
         ]
     }
 
@@ -59,13 +54,8 @@ impl Change<'_> {
         let is_bare_key = self.cache.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
         lines.push(format!("[caches.{}]", if is_bare_key { self.cache.to_owned() } else { quoted(self.cache) }));
         lines.push(format!("{} = {}", self.kind, quoted(writes)));
-        if self.has_envelope {
-            lines.push(format!(
-                "reads_{}s = [{}]",
-                self.kind,
-                reads.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
-            ));
-        }
+        let reads: Vec<_> = reads.iter().map(|name| quoted(name)).collect();
+        lines.push(format!("reads_{}s = [{}]", self.kind, reads.join(", ")));
         lines.join("\n")
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bellwether::cache::{Cache, CacheLimits, CachePolicy, Caches, EnvelopeChoice};
+use bellwether::cache::{Cache, CacheLimits, CachePolicy, Caches};
 use bellwether::cbor::canonical;
 use bellwether::error::StageKind;
 use bellwether::stage::Stages;
@@ -45,19 +45,11 @@ pub(super) struct Figures {
 }
 
 impl Trial {
-    /// `original` is the cache that the sample comes from.
-    pub(super) async fn run(
-        candidate: Candidate,
-        stages: &Stages,
-        limits: CacheLimits,
-        original: &Cache,
-        sample: &Sample,
-    ) -> Self {
+    pub(super) async fn run(candidate: Candidate, stages: &Stages, limits: CacheLimits, sample: &Sample) -> Self {
         let caches = Caches::new(Arc::new(MemoryStore::new())).with_stages(stages.clone());
         let caches = caches.with_policy(CachePolicy { limits, ..CachePolicy::default() });
         let cache = caches.cache("trial").serializer(&*candidate.serializer).compressor(&*candidate.compressor);
-        let cache = cache.envelope(if original.has_envelope() { EnvelopeChoice::Standard } else { EnvelopeChoice::None }).open();
-        let figures = async { measure(&cache?, sample).await }.await.map_err(|why| why.to_string());
+        let figures = async { measure(&cache.open()?, sample).await }.await.map_err(|why| why.to_string());
         Self { candidate, figures }
     }
 }

@@ -15,7 +15,7 @@ static const char *set(const WIT(string_t) *name, const WIT(list_u8_t) *value) {
     if (name->len != strlen("min_size") || memcmp(name->ptr, "min_size", name->len)) return "the only setting is `min_size`";
     min_size = 0;
     for (size_t at = 0; at < value->len; at++) {
-        if (at == 9 || value->ptr[at] < '0' || value->ptr[at] > '9') return "`min_size` is no number of up to 9 digits";
+        if (at == 9 || value->ptr[at] < '0' || value->ptr[at] > '9') return "`min_size` is not a number of up to 9 digits";
         min_size = min_size * 10 + (value->ptr[at] - '0');
     }
     return NULL;

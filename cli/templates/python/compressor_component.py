@@ -17,7 +17,7 @@ class Settings(exports.Settings):
             if name != "min_size":
                 raise Err(f"there is no setting `{name}`: choose from `min_size`")
             if not value.strip().isdigit():
-                raise Err("`min_size` is no number")
+                raise Err("`min_size` is not a number")
             Settings.min_size = int(value)
 
 

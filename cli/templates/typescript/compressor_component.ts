@@ -10,7 +10,7 @@ export const settings = {
     for (const [name, value] of given) {
       if (name !== "min_size") throw `there is no setting \`${name}\`: choose from \`min_size\``;
       minSize = Number(new TextDecoder().decode(value));
-      if (!Number.isInteger(minSize)) throw "`min_size` is no number";
+      if (!Number.isInteger(minSize)) throw "`min_size` is not a number";
     }
   },
 };

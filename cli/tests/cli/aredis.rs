@@ -111,7 +111,7 @@ async fn aredis_and_bellwether_read_each_others_entries_and_share_locks() {
     for (name, content, value) in &entries {
         assert_eq!(shop.get(key(name, content)).await, Ok(Some(json!([value]))), "{name}");
     }
-    assert!(matches!(shop.ttl("user:0").await, Ok(Ttl::Remaining(left)) if left <= Duration::from_secs(600)));
+    assert!(matches!(shop.ttl("user:0").await, Ok(Ttl::Remaining(left)) if left <= Duration::from_mins(10)));
     let as_text = Key::with_content("user:3", &ciborium::Value::Bytes(br#"{"query": "green tea", "page": 0}"#.into())).unwrap();
     assert_eq!(self::runtime(&server.url()).await.caches().open("shop", None).unwrap().exists(as_text).await, Ok(true));
 
@@ -133,6 +133,11 @@ async fn aredis_layout_keeps_tenants_and_locks_apart_on_a_cluster() {
     let locked = tenants[0].locks().lock("user:1").try_acquire().await;
     assert!(matches!(locked, Err(Error::Invalid(Invalid::WithinKeyPrefixes { .. }))), "{locked:?}");
     assert_eq!((one.clear().await, other.stats(0).await.unwrap().entries), (Ok(100), 100));
+    assert_eq!(tenants[1].delete_data().await, Ok(100));
+    for prefix in ["shop:", "user:7:", "u"] {
+        let why = runtime.tenant("c", GuestPolicy::default().prefix(prefix)).unwrap_err().to_string();
+        assert!(why.contains("where the runtime's own caches are"), "{why}");
+    }
 }
 
 #[test]

@@ -85,7 +85,7 @@ async fn protobuf_entries_are_shared_with_python() {
         assert_eq!(orders.get(format!("theirs{number}")).await, Ok(Some(order(number))));
     }
     server.command::<()>(&["SET", "cache:orders:damaged", "\u{8}"]).unwrap();
-    assert!(orders.get::<Value>("damaged").await.unwrap_err().to_string().contains("the stored bytes are no shop.Order"));
+    assert!(orders.get::<Value>("damaged").await.unwrap_err().to_string().contains("the stored bytes are not a shop.Order"));
 }
 
 #[tokio::test]

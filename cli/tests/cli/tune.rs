@@ -79,7 +79,7 @@ async fn tune_tries_components_and_names_those_that_do_not_fit() {
     let (lz4, wrong) = (component("example-lz4").unwrap(), component("test-misbehaving").unwrap());
     let tried = ["--try", lz4.to_str().unwrap(), "--try", wrong.to_str().unwrap(), "--output", folder.path().to_str().unwrap()];
     let tuned = on(&server.url(), &[&["cache", "tune", "items"], &tried[..]].concat());
-    assert!(tuned.status == 0 && tuned.stderr.contains("1 entries cannot be read"), "{tuned:?}");
+    assert!(tuned.status == 0 && tuned.stderr.contains("are left out: 1."), "{tuned:?}");
     for expected in [
         "example_lz4",
         "postcard",
@@ -99,4 +99,15 @@ async fn tune_explains_an_empty_or_tiny_cache() {
     assert!(on(&server.url(), &["cache", "tune", "items"]).failed(1).contains("the cache \"items\" is empty"));
     filled(&server.url(), 7).await;
     assert!(on(&server.url(), &["cache", "tune", "items"]).failed(1).contains("only 7 entries"));
+    assert!(on(&server.url(), &["cache", "tune", "items", "--envelope", "none"]).failed(2).contains("has no envelope"));
+}
+
+#[tokio::test]
+async fn tune_keeps_the_stages_that_the_cache_reads() {
+    let (server, folder) = (redis(), tempfile::tempdir().unwrap());
+    filled(&server.url(), 200).await;
+    let (config, folder) = (folder.path().join("bellwether.toml"), folder.path().to_str().unwrap());
+    std::fs::write(&config, "version = 1\n[cache]\nreads_compressors = [\"lz4\", \"none\"]").unwrap();
+    let tuned = on(&server.url(), &["cache", "tune", "items", "--config", config.to_str().unwrap(), "--output", folder]).ok();
+    assert_eq!(tuned.matches(r#"reads_compressors = ["lz4", "none", "zlib", "zstd-"#).count(), 2, "{tuned}");
 }

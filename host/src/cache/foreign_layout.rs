@@ -61,6 +61,12 @@ impl Caches {
         Arc::make_mut(&mut caches.layouts).insert(name.to_owned(), layout);
         Ok(caches)
     }
+
+    /// The key prefixes of all caches.
+    #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
+    pub(crate) fn foreign_keys(&self) -> KeyPrefixes {
+        self.layouts.values().fold(KeyPrefixes::default(), |all, layout| all.and(&layout.key_prefixes))
+    }
 }
 
 impl Pipeline {

@@ -423,6 +423,13 @@ impl Cache {
         self.inner.pipeline.stage(kind)
     }
 
+    /// The names of the further stages of a kind whose entries it reads: see [`CacheOptions::reads_serializers`].
+    #[must_use]
+    pub fn read_stages(&self, kind: StageKind) -> Vec<&str> {
+        let Pipeline { formats, stages, .. } = &self.inner.pipeline;
+        formats.ids(kind).into_iter().filter_map(|id| stages.name_of(kind, id)).collect()
+    }
+
     /// How long entries live that are set without an expiry of their own; `None`: until they are deleted.
     #[must_use]
     pub fn expire(&self) -> Option<Duration> {

@@ -68,7 +68,11 @@ impl Caches {
             has_tags.fetch_or(tags(rest), Relaxed);
             !tags(rest)
         };
-        let deleted = self.store.delete_matching(&prefix, &any, &entries).await?;
+        let mut deleted = self.store.delete_matching(&prefix, &any, &entries).await?;
+        let foreign = self.foreign_keys();
+        if !foreign.is_empty() {
+            deleted += self.store.delete_matching(self.prefix.as_str(), &any, &|rest: &str| foreign.contains(rest)).await?;
+        }
         if has_tags.load(Relaxed) {
             self.store.delete_matching(&prefix, &any, &tags).await?;
         }

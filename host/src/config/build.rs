@@ -222,7 +222,6 @@ fn stage_settings(given: BTreeMap<String, file::Setting>, resolve: &dyn Fn(&Path
     given.into_iter().fold(StageSettings::default(), |settings, (name, setting)| match setting {
         file::Setting::Text(text) => settings.text(name, text),
         file::Setting::Integer(number) => settings.text(name, number.to_string()),
-        file::Setting::Float(number) => settings.text(name, number.to_string()),
         file::Setting::Boolean(truth) => settings.text(name, truth.to_string()),
         file::Setting::File { file } => settings.file(name, resolve(&file)),
     })

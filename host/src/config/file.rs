@@ -268,18 +268,17 @@ pub(super) struct Stage {
     /// The name of the format that it writes. Builds with the same name read each other's entries. By default each build has its
     /// own.
     pub(super) format: Option<String>,
-    /// What it needs besides values, by name: texts, numbers, or `{ file = "…" }` for the bytes of a file. They are part of its format.
+    /// What it needs besides values, by name: texts, whole numbers, or `{ file = "…" }` for the bytes of a file. They are part of its format.
     #[serde(default)]
     pub(super) settings: BTreeMap<String, Setting>,
 }
 
 /// A setting of a stage. The stage gets a number or a truth value as text.
 #[derive(Deserialize, JsonSchema)]
-#[serde(untagged, deny_unknown_fields, expecting = "a setting is a text, a number, true, false, or `{ file = \"…\" }`")]
+#[serde(untagged, deny_unknown_fields, expecting = "a setting is a text, a whole number, true, false, or `{ file = \"…\" }`")]
 pub(super) enum Setting {
     Text(String),
     Integer(i64),
-    Float(f64),
     Boolean(bool),
     File { file: PathBuf },
 }

@@ -89,10 +89,10 @@ pub enum Corrupt {
         /// The name of the identity.
         identity: String,
     },
-    /// Another build of the same stage wrote the entry, possibly in another format.
+    /// The same stage wrote the entry in another build or with other settings, possibly in another format.
     #[error(
-        "the entry {key:?} was written by another build of the {kind} {name:?}, whose format can differ: delete the entry, or set the stage's \
-         `format` to {format:?} if it has not changed"
+        "the entry {key:?} was written by another build of the {kind} {name:?}, or with other settings, so its format can differ: \
+         delete the entry, or set the stage's `format` to {format:?} if it has not changed"
     )]
     OtherFormat {
         /// The store's key.

@@ -41,7 +41,11 @@ impl KeyPrefixes {
 
     /// The one that a name begins with.
     pub(crate) fn start_of(&self, name: &str) -> Option<&str> {
-        self.0.iter().map(String::as_str).find(|prefix| name.starts_with(prefix))
+        self.iter().find(|prefix| name.starts_with(prefix))
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
     }
 
     /// A prefix with which keys of both can begin.

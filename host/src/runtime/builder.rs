@@ -366,10 +366,10 @@ impl RuntimeBuilder {
             caches = caches.with_policy_of(&name, defaults, pins);
         }
         for (name, layout) in self.cache_layouts {
-            locks = locks.apart_from(&layout.key_prefixes);
             caches = caches.with_layout_of(&name, layout)?;
         }
         caches.check_own_policies()?;
+        let foreign_keys = caches.foreign_keys();
         super::metrics::describe();
         let ending_guests = TaskTracker::new();
         // A closed tracker still accepts tasks. It only means that `wait` returns when there are none.
@@ -377,7 +377,7 @@ impl RuntimeBuilder {
         Ok(Runtime {
             inner: Arc::new(Inner {
                 store,
-                locks,
+                locks: locks.apart_from(&foreign_keys),
                 caches,
                 stages: loaded_stages,
                 prefix,
@@ -385,7 +385,7 @@ impl RuntimeBuilder {
                 #[cfg(feature = "http")]
                 http: Arc::default(),
                 defaults: self.defaults.build(),
-                tenants: super::tenant::Registry::new(self.tenants_in_metrics),
+                tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,
             }),
         })

@@ -45,7 +45,7 @@ impl Serializer for Protobuf {
     fn deserialize(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
         let schema = schema()?;
         let message = DynamicMessage::decode(schema.clone(), bytes.as_slice())
-            .map_err(|why| format!("the stored bytes are no {}: {why}", schema.full_name()))?;
+            .map_err(|why| format!("the stored bytes are not a {}: {why}", schema.full_name()))?;
         cbor::encode(&read::message(&message)).map_err(|why| why.to_string())
     }
 }

@@ -24,7 +24,7 @@ impl Configure for Zstd {
             None => (CompressContext::new(level), DecompressContext::new()),
             Some(bytes) => {
                 let dictionary = Dictionary::from_bytes(&bytes).map_err(
-                    |_| "`dictionary` is no Zstandard dictionary: give a file from `bellwether cache tune` or `zstd --train`",
+                    |_| "`dictionary` is not a Zstandard dictionary: give a file from `bellwether cache tune` or `zstd --train`",
                 )?;
                 (
                     CompressContext::with_dict_for_size(level, dictionary.clone(), USUAL_SIZE),

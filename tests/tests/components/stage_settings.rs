@@ -48,7 +48,7 @@ fn with_dictionary(subject: &str) -> StageOptions {
 fn stage_settings_that_are_invalid_fail_the_load_without_their_value() {
     let secret = |name: &str| StageSettings::default().text(name, "secret");
     for (file, settings, expected) in [
-        (zstd(), secret("dictionary"), "it refuses its settings: `dictionary` is no Zstandard dictionary"),
+        (zstd(), secret("dictionary"), "it refuses its settings: `dictionary` is not a Zstandard dictionary"),
         (zstd(), secret("level"), "`level` is invalid"),
         (zstd(), StageSettings::default().text("level", "99"), "`level` is out of range"),
         (zstd(), secret("levle"), "there is no setting `levle`: choose from `level`, `dictionary`"),

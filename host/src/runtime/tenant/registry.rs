@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::{TenantState, invalid_prefix};
 use crate::account::metrics::TenantMetrics;
 use crate::error::{Error, Invalid, TenantClosed};
-use crate::names::CACHES;
+use crate::names::{CACHES, KeyPrefixes};
 use crate::runtime::GuestPolicy;
 use crate::weak_set::WeakSet;
 
@@ -40,8 +40,9 @@ pub(super) struct PrefixClaim {
 }
 
 impl Registry {
-    pub(in crate::runtime) fn new(max_labels: usize) -> Self {
-        Self { max_labels, ..Self::default() }
+    pub(in crate::runtime) fn new(max_labels: usize, foreign_keys: KeyPrefixes) -> Self {
+        let prefixes = Arc::new(Mutex::new(Prefixes { foreign_keys, ..Prefixes::default() }));
+        Self { prefixes, max_labels, ..Self::default() }
     }
 
     /// Claims the prefix of a tenant that is being added.
@@ -134,13 +135,15 @@ impl Drop for PrefixClaim {
 struct Prefixes {
     exclusive: BTreeMap<String, String>,
     shared: Vec<(String, String)>,
+    /// Where the runtime's own caches have keys besides [`CACHES`].
+    foreign_keys: KeyPrefixes,
 }
 
 impl Prefixes {
     fn insert(&mut self, prefix: &str, id: &str, is_shared: bool) -> Result<(), Error> {
         let overlaps = |other: &str| other.starts_with(prefix) || prefix.starts_with(other);
-        if !is_shared && overlaps(CACHES) {
-            let why = format!("{prefix:?} overlaps {CACHES:?}, where the runtime's own caches are: choose another one");
+        if let Some(own) = self.foreign_keys.iter().chain([CACHES]).find(|own| !is_shared && overlaps(own)) {
+            let why = format!("{prefix:?} overlaps {own:?}, where the runtime's own caches are: choose another one");
             return Err(invalid_prefix(id, why));
         }
         // Exclusive prefixes do not overlap each other, so only the two neighbours in their order can overlap this one.
