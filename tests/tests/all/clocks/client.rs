@@ -75,6 +75,7 @@ fn client_process() {
 
 struct Commands {
     cache: Cache,
+    locks: Locks,
     lock: Lock,
     unrenewed: Lock,
     guard: Option<Guard>,
@@ -93,7 +94,7 @@ impl Commands {
             let options = LockOptions { lease: Some(lease), renew, retry: lease / 5, ..LockOptions::default() };
             locks.open("clocks", options).unwrap()
         });
-        Self { cache, lock, unrenewed, guard: None, vacancies: HashMap::new() }
+        Self { cache, locks, lock, unrenewed, guard: None, vacancies: HashMap::new() }
     }
 
     async fn run(&mut self, command: &str) -> String {
@@ -145,6 +146,9 @@ impl Commands {
         let fence = guard.as_ref().map_or("busy".to_owned(), |guard| guard.fence().to_string());
         if guard.is_some() {
             self.guard = guard;
+        } else {
+            // A waiter that gives up leaves the queue in the background, and until then a release would hand the lock to it.
+            self.locks.wait_idle().await;
         }
         fence
     }
