@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
 use crate::stages::Stages;
-use crate::{entry, output, prompt, time, tune};
+use crate::{entry, http_cache, output, prompt, time, tune};
 
 /// Shows and changes the entries of a cache.
 ///
@@ -34,6 +34,7 @@ enum Action {
     Stats(ShowStats),
     Tune(tune::Options),
     Invalidate(Invalidate),
+    Purge(http_cache::Purge),
     Clear(Clear),
 }
 
@@ -166,6 +167,7 @@ pub(crate) async fn cache(settings: &Settings, options: &Options) -> Result<u8, 
         Action::Stats(command) => stats(settings, command).await,
         Action::Tune(command) => tune::tune(settings, command).await,
         Action::Invalidate(command) => invalidate(settings, command).await,
+        Action::Purge(command) => http_cache::purge(settings, command).await,
         Action::Clear(command) => clear(settings, command).await,
     }
 }

@@ -14,6 +14,7 @@ mod config;
 mod entry;
 mod failure;
 mod held_locks;
+mod http_cache;
 mod inspect;
 mod install;
 mod lock;

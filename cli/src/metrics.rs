@@ -23,6 +23,10 @@ const BUCKETS: [f64; 20] = [
 ];
 
 impl Metrics {
+    pub(crate) fn is_served(&self) -> bool {
+        self.metrics.is_some()
+    }
+
     /// Starts the server, if the option is given. Events before this call are not counted.
     ///
     /// # Errors

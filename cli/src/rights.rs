@@ -22,6 +22,10 @@ pub(crate) struct Rights {
     #[arg(long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
 
+    /// Sets a value that the guest reads through `wasi:config`. Without a value, it is that of this program's environment variable.
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = |given: &str| variable("--config-value", given).map_err(|why| why.to_string()))]
+    config_value: Vec<(String, String)>,
+
     /// Lets the guest connect to a host by TCP or HTTP, and look up its name. PORT can be `*`.
     #[arg(long, value_name = "HOST:PORT", value_parser = allowed_host)]
     allow: Vec<AllowedHost>,
@@ -37,7 +41,7 @@ impl Rights {
     /// # Errors
     /// If a variable is to be copied that this program does not have.
     pub(crate) fn env(&self) -> Result<Vec<(String, String)>, Failure> {
-        self.env.iter().map(|given| variable(given)).collect()
+        self.env.iter().map(|given| variable("--env", given)).collect()
     }
 
     /// The policy of the configuration, extended by the options.
@@ -50,7 +54,7 @@ impl Rights {
         }));
         grant.network |= self.network;
         policy.hosts.extend(self.allow.iter().cloned());
-        policy
+        self.config_value.iter().fold(policy, |policy, (name, value)| policy.config(name, value))
     }
 }
 
@@ -63,13 +67,13 @@ fn allowed_host(given: &str) -> Result<AllowedHost, String> {
     })
 }
 
-/// Reads a variable of `--env`.
-fn variable(given: &str) -> Result<(String, String), Failure> {
+/// Reads a name and its value.
+fn variable(option: &str, given: &str) -> Result<(String, String), Failure> {
     if let Some((name, value)) = given.split_once('=') {
         return Ok((name.to_owned(), value.to_owned()));
     }
     match std::env::var(given) {
         Ok(value) => Ok((given.to_owned(), value)),
-        Err(why) => Err(Failure::usage(format!("--env {given}: {why}; give {given}=VALUE"))),
+        Err(why) => Err(Failure::usage(format!("{option} {given}: {why}; give {given}=VALUE"))),
     }
 }

@@ -50,6 +50,10 @@ pub(crate) struct Settings {
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE", env = "BELLWETHER_CONFIG")]
     config: Option<PathBuf>,
 
+    /// Loads guests even if they import what this program does not have. They trap if they call it.
+    #[arg(long, global = true, help_heading = EVERYWHERE, hide_short_help = true)]
+    trap_unknown_imports: bool,
+
     /// Logs more to stderr; -vv logs details, -vvv everything.
     #[arg(short, long, global = true, help_heading = EVERYWHERE, action = ArgAction::Count)]
     pub(crate) verbose: u8,
@@ -123,10 +127,10 @@ impl Settings {
     /// # Errors
     /// For an invalid configuration.
     pub(crate) fn components(&self) -> Result<(RuntimeBuilder, Vec<ConfiguredGuest>), Failure> {
-        let Some(file) = &self.config else { return Ok((Runtime::builder(), Vec::new())) };
+        let Some(file) = &self.config else { return Ok((self.with_imports(Runtime::builder()), Vec::new())) };
         let config = load(file)?;
         let guests = config.guests().cloned().collect();
-        Ok((config.with_store("memory:").into_builder()?, guests))
+        Ok((self.with_imports(config.with_store("memory:").into_builder()?), guests))
     }
 
     /// Checks a configuration with its stages and guests, but without its store and its passwords.
@@ -142,7 +146,8 @@ impl Settings {
         }
         config.guests().try_for_each(|guest| guest.read().map(drop)).map_err(invalid)?;
         let builder = config.with_store("memory:").into_builder()?;
-        let settings = Self { store: None, password_file: None, prefix: None, config: Some(file), verbose: 0 };
+        let settings =
+            Self { store: None, password_file: None, prefix: None, config: Some(file), trap_unknown_imports: false, verbose: 0 };
         settings.build(builder, &Stages::default()).await.map(drop)
     }
 
@@ -213,7 +218,11 @@ impl Settings {
         if let Some(prefix) = &self.prefix {
             builder = builder.prefix(prefix);
         }
-        stages.choose(builder)
+        stages.choose(self.with_imports(builder).proxies_from_env(true))
+    }
+
+    fn with_imports(&self, builder: RuntimeBuilder) -> RuntimeBuilder {
+        if self.trap_unknown_imports { builder.trap_unknown_imports(true) } else { builder }
     }
 
     /// The source of the store's password, if it is not in the URL.

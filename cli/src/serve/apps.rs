@@ -1,20 +1,21 @@
 //! The guests that answer requests, and which of them answers which.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bellwether::Runtime;
 use bellwether::config::{ConfiguredGuest, HttpConfig, HttpRoute};
-use bellwether::http_cache::{HttpCache, HttpCacheLayer, HttpCacheOptions};
+use bellwether::http_cache::HttpCache;
 use bellwether::runtime::{Capture, GuestRun, HttpGuest, HttpLimits, Output, Wasm};
 use futures_util::future::{join_all, select_all};
 use http::{Request, header};
 use tower_layer::Layer as _;
 
-use super::Options;
+use super::{Options, capacity};
 use crate::failure::Failure;
 use crate::settings::Settings;
 use crate::{output, run};
@@ -31,6 +32,8 @@ pub(super) struct Apps {
 /// A guest that answers the requests of a route.
 pub(super) struct App {
     route: HttpRoute,
+    /// The guest's name in metrics.
+    pub(super) name: Arc<str>,
     pub(super) guest: HttpGuest,
     /// The same behind a cache of responses.
     pub(super) cached: Option<HttpCache<HttpGuest>>,
@@ -64,6 +67,12 @@ impl Apps {
             None => config.routes.clone(),
         };
         let limits = limits(config, options);
+        if limits.concurrency < concurrency(config, options) {
+            let most = limits.concurrency;
+            output::note(&format!(
+                "a guest handles only {most} requests at once, because each needs 4 GiB of address space: raise `ulimit -v`"
+            ));
+        }
         let mut loaded: BTreeMap<String, Loaded> = BTreeMap::new();
         let mut apps = Vec::new();
         for route in routes {
@@ -73,9 +82,9 @@ impl Apps {
                 loaded.insert(route.guest().to_owned(), new);
             }
             let Some(Loaded { guest, .. }) = loaded.get(route.guest()) else { continue };
-            let open = |name| HttpCacheLayer::open(&runtime.caches(), name, HttpCacheOptions::default());
+            let open = |name| options.cache.open(runtime, config, name);
             let cached = route.cache().map(open).transpose()?.map(|cache| cache.layer(guest.clone()));
-            apps.push(App { guest: guest.clone(), cached, route });
+            apps.push(App { name: route.guest().into(), guest: guest.clone(), cached, route });
         }
         Ok(Self { loaded: loaded.into_values().collect(), apps })
     }
@@ -160,21 +169,28 @@ fn read(file: &Path, configured: Option<&ConfiguredGuest>) -> Result<Wasm, bellw
 
 /// How many requests all guests together can handle at once.
 pub(super) fn instances(config: &HttpConfig, options: &Options) -> u32 {
-    let mut guests: Vec<_> = config.routes.iter().map(HttpRoute::guest).collect();
-    guests.sort_unstable();
-    guests.dedup();
-    let guests = if options.component.is_some() { 1 } else { guests.len() };
-    u32::try_from(limits(config, options).concurrency.saturating_mul(guests)).unwrap_or(u32::MAX)
+    u32::try_from(limits(config, options).concurrency.saturating_mul(guests(config, options))).unwrap_or(u32::MAX)
+}
+
+fn guests(config: &HttpConfig, options: &Options) -> usize {
+    let guests: BTreeSet<_> = config.routes.iter().map(HttpRoute::guest).collect();
+    if options.component.is_some() { 1 } else { guests.len().max(1) }
 }
 
 /// The limits of the command line, then those of the configuration, then the defaults.
 fn limits(config: &HttpConfig, options: &Options) -> HttpLimits {
     let default = HttpLimits::default();
-    let concurrency = options.concurrency.map(|requests| usize::try_from(requests).unwrap_or(usize::MAX));
+    let fitting = capacity::instances().map_or(usize::MAX, |instances| (instances / guests(config, options)).max(1));
     HttpLimits::default()
         .response(options.timeout.or(config.timeout).unwrap_or(default.response))
         .request_body(options.max_body.or(config.max_body).unwrap_or(default.request_body))
-        .concurrency(concurrency.or(config.concurrency).unwrap_or(default.concurrency))
+        .concurrency(concurrency(config, options).min(fitting))
+}
+
+/// How many requests a guest is to handle at once.
+fn concurrency(config: &HttpConfig, options: &Options) -> usize {
+    let given = options.concurrency.map(|requests| usize::try_from(requests).unwrap_or(usize::MAX));
+    given.or(config.concurrency).unwrap_or(HttpLimits::default().concurrency)
 }
 
 fn version(file: &Path) -> Version {

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bellwether::config::TrustedProxy;
 use clap::Args;
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
@@ -11,6 +12,7 @@ use tokio::net::TcpListener;
 use self::apps::Apps;
 use self::server::Server;
 use crate::failure::Failure;
+use crate::http_cache::CacheOptions;
 use crate::metrics::Metrics;
 use crate::rights::Rights;
 use crate::settings::Settings;
@@ -19,7 +21,11 @@ use crate::stages::Stages;
 use crate::{output, time};
 
 mod access_log;
+mod activity;
 mod apps;
+mod capacity;
+mod forwarded;
+mod request_metrics;
 mod server;
 
 /// Serves HTTP with guests: WebAssembly components that handle requests and use locks and caches.
@@ -54,7 +60,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "CACHE", requires = "component")]
     http_cache: Option<String>,
 
-    /// How long a handler can take until its response begins. By default 30s.
+    /// How long a handler can take until its response begins, from the last part of the request that it has read. By default 30s.
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero)]
     timeout: Option<Duration>,
 
@@ -71,8 +77,20 @@ pub(crate) struct Options {
     #[arg(long, value_name = "SIZE", value_parser = bellwether::units::size)]
     max_body: Option<u64>,
 
+    /// How long a client can stand still before its connection is closed. By default 60s.
+    #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero)]
+    idle_timeout: Option<Duration>,
+
+    /// Believes the headers X-Forwarded-For and X-Forwarded-Proto of a proxy, such as 10.0.0.7 or 10.0.0.0/8. Can be repeated. For other
+    /// clients, handlers get these headers from this program.
+    #[arg(long, value_name = "ADDRESS")]
+    trusted_proxy: Vec<TrustedProxy>,
+
     #[command(flatten)]
     rights: Rights,
+
+    #[command(flatten)]
+    cache: CacheOptions,
 
     #[command(flatten)]
     stages: Stages,
@@ -103,6 +121,7 @@ const GRACE: Duration = Duration::from_secs(30);
 /// Serves until a signal asks to end.
 pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     let mut signals = Signals::listen()?;
+    let connections = capacity::connections();
     options.metrics.serve()?;
     let config = settings.http()?;
     let prepare = async {
@@ -121,10 +140,10 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     let listener = TcpListener::bind(listen).await.map_err(cannot)?;
     let address = listener.local_addr().map_err(cannot)?;
     output::note(&format!("listening on http://{address}"));
-    let server = Server::new(apps, options.access_log);
+    let server = Server::new(apps, &config, options);
     let graceful = GracefulShutdown::new();
     tokio::select! {
-        never = server.accept(&listener, &graceful) => match never {},
+        never = server.accept(&listener, connections, &graceful) => match never {},
         never = server.apps().watch(options.watch) => match never {},
         _ = signals.next() => {}
     }

@@ -1,10 +1,10 @@
 //! The connections of clients.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use bellwether::config::{HttpConfig, TrustedProxy};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -12,34 +12,63 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tower_service::Service as _;
 
-use super::GRACE;
 use super::access_log::{AccessLog, AnyBody, LoggedBody, trace};
+use super::activity::{Activity, Watched, WatchedStream};
 use super::apps::Apps;
+use super::forwarded::Peer;
+use super::{Options, request_metrics};
 
-/// The server. Clones share the guests.
-#[derive(Clone)]
+/// How long a client can stand still, if nothing else is said.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
+
 pub(super) struct Server {
-    apps: Arc<Apps>,
+    apps: Apps,
     access_log: Option<AccessLog>,
+    trusted_proxies: Vec<TrustedProxy>,
+    idle_timeout: Duration,
+    has_metrics: bool,
+}
+
+/// What the requests of one connection share.
+struct Connection {
+    server: Arc<Server>,
+    peer: Peer,
+    activity: Arc<Activity>,
 }
 
 impl Server {
-    pub(super) fn new(apps: Apps, access_log: bool) -> Self {
-        Self { apps: Arc::new(apps), access_log: access_log.then(AccessLog::start) }
+    pub(super) fn new(apps: Apps, config: &HttpConfig, options: &Options) -> Arc<Self> {
+        request_metrics::describe();
+        Arc::new(Self {
+            apps,
+            access_log: options.access_log.then(AccessLog::start),
+            trusted_proxies: [&config.trusted_proxies[..], &options.trusted_proxy].concat(),
+            idle_timeout: options.idle_timeout.or(config.idle_timeout).unwrap_or(IDLE_TIMEOUT),
+            has_metrics: options.metrics.is_served(),
+        })
     }
 
     pub(super) fn apps(&self) -> &Apps {
         &self.apps
     }
 
-    pub(super) async fn accept(&self, listener: &TcpListener, graceful: &GracefulShutdown) -> Infallible {
-        let mut connection = auto::Builder::new(TokioExecutor::new());
-        // A client that connects and sends nothing must not keep its connection for ever.
-        connection.http1().timer(TokioTimer::new()).header_read_timeout(GRACE);
-        connection.http2().timer(TokioTimer::new());
+    /// Has at most this many connections at once. Further clients wait in the system's queue.
+    pub(super) async fn accept(
+        self: &Arc<Self>,
+        listener: &TcpListener,
+        connections: usize,
+        graceful: &GracefulShutdown,
+    ) -> Infallible {
+        let mut builder = auto::Builder::new(TokioExecutor::new());
+        // The activity of a connection also ends a head that does not arrive, and costs no timer for each request.
+        builder.http1().header_read_timeout(None);
+        builder.http2().timer(TokioTimer::new());
+        let places = Arc::new(Semaphore::new(connections));
         loop {
+            let place = Arc::clone(&places).acquire_owned().await;
             let (stream, client) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(why) => {
@@ -51,39 +80,47 @@ impl Server {
             };
             // Responses are written whole, so there is nothing to wait for.
             let _ = stream.set_nodelay(true);
-            let server = self.clone();
-            let service = hyper::service::service_fn(move |request| {
-                let server = server.clone();
-                async move { Ok::<_, Infallible>(server.answer(client, request).await) }
-            });
-            let serving = connection.serve_connection(TokioIo::new(stream), service).into_owned();
-            let serving = graceful.watch(serving);
+            let (activity, idle_timeout) = (Arc::<Activity>::default(), self.idle_timeout);
+            let peer = Peer::new(client, &self.trusted_proxies);
+            let connection = Arc::new(Connection { server: Arc::clone(self), peer, activity: Arc::clone(&activity) });
+            let service = hyper::service::service_fn(move |request| Arc::clone(&connection).answer(request));
+            let stream = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
+            let serving = graceful.watch(builder.serve_connection(stream, service).into_owned());
             tokio::spawn(async move {
-                if let Err(why) = serving.await {
-                    tracing::debug!(%client, "a connection ended: {why}");
+                tokio::select! {
+                    biased;
+                    served = serving => drop(served.inspect_err(|why| tracing::debug!(%client, "a connection ended: {why}"))),
+                    () = activity.stalled(idle_timeout) => tracing::debug!(%client, "a client stood still for {idle_timeout:?}"),
                 }
+                drop(place);
             });
         }
     }
+}
 
-    async fn answer(&self, client: SocketAddr, mut request: Request<Incoming>) -> Response<LoggedBody> {
-        let trace = trace(&mut request);
-        let mut log = self.access_log.as_ref().map(|log| log.entry(client, &request, trace));
-        let response = match self.apps.find(&request) {
+impl Connection {
+    async fn answer(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Watched<LoggedBody>>, Infallible> {
+        let Server { apps, access_log, trusted_proxies, has_metrics, .. } = &*self.server;
+        let began = has_metrics.then(Instant::now);
+        let (client, trace) = (self.peer.mark(&mut request, trusted_proxies), trace(&mut request));
+        let mut log = access_log.as_ref().map(|log| log.entry(client, &request, trace));
+        let (request, watch) = self.activity.begin(request);
+        let app = apps.find(&request);
+        let response = match app {
             None => no_route(),
             Some(app) => match &app.cached {
                 // Boxed, because it is large, and each hit of a cache would copy it too.
                 None => Box::pin(app.guest.handle(request)).await.map(|body| body.map_err(Into::into).boxed_unsync()),
-                Some(cached) => match cached.clone().call(request).await {
-                    Ok(response) => response.map(http_body_util::BodyExt::boxed_unsync),
-                    Err(never) => match never {},
-                },
+                Some(cached) => cached.clone().call(request).await?.map(http_body_util::BodyExt::boxed_unsync),
             },
         };
         if let Some(log) = &mut log {
             log.status = response.status().as_u16();
         }
-        response.map(|body| LoggedBody { body, log })
+        if let Some(began) = began {
+            request_metrics::count(app.map(|app| &app.name), response.status(), began.elapsed());
+        }
+        Ok(response.map(|body| watch.over(LoggedBody { body, log })))
     }
 }
 

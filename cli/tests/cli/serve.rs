@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::Child;
+use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -12,6 +12,60 @@ use bellwether_tests::component;
 use crate::metrics::{free_port, scrape};
 use crate::support::{bellwether, finish, redis, run, until};
 
+mod clients;
+mod handlers;
+mod http_cache;
+mod outgoing;
+
+/// A program that serves, until this is dropped.
+struct Serving {
+    child: Child,
+    address: String,
+    notes: Option<JoinHandle<Vec<String>>>,
+}
+
+impl Serving {
+    /// Serves the handler of WASI 0.2.
+    fn start(args: &[&str]) -> Self {
+        Self::of(&mut Self::command(args))
+    }
+
+    fn command(args: &[&str]) -> Command {
+        let guest = component::component("test-http-0-2").unwrap();
+        bellwether(&[&["serve", guest.to_str().unwrap(), "--listen", "127.0.0.1:0"], args].concat())
+    }
+
+    fn of(command: &mut Command) -> Self {
+        let (child, address, notes) = listening(command);
+        Self { child, address, notes: Some(notes) }
+    }
+
+    /// Begins a request that has these further lines in its head.
+    fn send(&self, method: &str, path: &str, lines: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        stream.set_read_timeout(Some(Duration::from_mins(1))).unwrap();
+        write!(stream, "{method} {path} HTTP/1.1\r\nHost: example.com\r\nConnection: close\r\n{lines}\r\n").unwrap();
+        stream
+    }
+
+    fn get(&self, path: &str, lines: &str) -> String {
+        std::io::read_to_string(self.send("GET", path, lines)).unwrap()
+    }
+
+    /// Ends it, and returns its standard error.
+    fn notes(mut self) -> String {
+        terminate(&self.child);
+        self.notes.take().unwrap().join().unwrap().join("\n")
+    }
+}
+
+impl Drop for Serving {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
 /// The program, and the address that it listens on.
 fn serve(args: &[&str]) -> (Child, String) {
     let (child, address, _) = serve_with_notes(args);
@@ -20,7 +74,11 @@ fn serve(args: &[&str]) -> (Child, String) {
 
 /// The same, and the further lines of its standard error.
 fn serve_with_notes(args: &[&str]) -> (Child, String, JoinHandle<Vec<String>>) {
-    let mut child = bellwether(&[&["serve", "--listen", "127.0.0.1:0"], args].concat()).spawn().unwrap();
+    listening(&mut bellwether(&[&["serve", "--listen", "127.0.0.1:0"], args].concat()))
+}
+
+fn listening(command: &mut Command) -> (Child, String, JoinHandle<Vec<String>>) {
+    let mut child = command.spawn().unwrap();
     let mut notes = BufReader::new(child.stderr.take().unwrap()).lines();
     let address = notes.find_map(|line| line.unwrap().strip_prefix("bellwether: listening on http://").map(str::to_owned));
     let address = address.expect("it listens");
@@ -50,7 +108,7 @@ fn body(response: &str) -> &str {
 }
 
 fn terminate(child: &Child) {
-    assert!(std::process::Command::new("kill").arg(child.id().to_string()).status().unwrap().success());
+    assert!(Command::new("kill").arg(child.id().to_string()).status().unwrap().success());
 }
 
 #[test]

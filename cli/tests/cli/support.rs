@@ -36,6 +36,9 @@ pub(crate) fn bellwether(args: &[&str]) -> Command {
     ] {
         command.env_remove(variable);
     }
+    for variable in ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"] {
+        command.env_remove(variable).env_remove(variable.to_lowercase());
+    }
     command
 }
 

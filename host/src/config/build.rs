@@ -9,7 +9,7 @@ use super::caches::{layout, own_policy, policy};
 use super::explain::most_similar;
 use super::file;
 use super::guests::{ConfiguredGuest, Digest, mark_shared_prefixes};
-use super::http::{HttpConfig, HttpRoute};
+use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::secret::{Secret, Secrets};
 use super::units::{Size, Time};
 use crate::cache::Resilience;
@@ -17,7 +17,9 @@ use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names, Quotas};
 use crate::lock::Quorum;
 use crate::names::{Holder, Prefix};
-use crate::runtime::{CodeCache, GuestLimits, GuestPolicy, Runtime, StageLimits, StageOptions, StageSettings, TenantQuotas};
+use crate::runtime::{
+    CodeCache, CompileLimits, GuestLimits, GuestPolicy, Runtime, StageLimits, StageOptions, StageSettings, TenantQuotas,
+};
 use crate::store::StoreOptions;
 
 /// Why a well-formed configuration cannot be used.
@@ -55,6 +57,8 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         .cache_resilience(resilience(&cache))
         .guest_policy(default_policy(&guest, resolve)?)
         .tenants_in_metrics(metrics.tenants)
+        .compile_limits(compile_limits(&code)?)
+        .trap_unknown_imports(code.trap_unknown_imports)
         .code_cache(code_cache(code, resolve)?);
     let names_store = store.url.is_some() || store.url_env.is_some();
     let secrets = secrets(&store, names_store, resolve)?;
@@ -103,7 +107,7 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
 }
 
 fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> Result<HttpConfig, Refused> {
-    let file::Http { listen, timeout, max_body, concurrency, routes } = http;
+    let file::Http { listen, timeout, max_body, concurrency, idle_timeout, trusted_proxies, caches, routes } = http;
     let address = |text: String| text.to_socket_addrs().ok().and_then(|mut found| found.next());
     let listen = listen.map(|text| address(text).ok_or(Refused::Field("http.listen", "is no address: write \"127.0.0.1:8080\"")));
     if timeout.is_some_and(|time| time.0.is_zero()) {
@@ -112,6 +116,11 @@ fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> 
     if concurrency == Some(0) {
         return Err(Refused::Field("http.concurrency", "is 0, so no request could be answered: give at least 1"));
     }
+    if idle_timeout.is_some_and(|time| time.0.is_zero()) {
+        return Err(Refused::Field("http.idle_timeout", "is 0, so no client could be served: give a time such as \"60s\""));
+    }
+    let trusted_proxies = trusted_proxies.iter().map(|text| text.parse()).collect::<Result<Vec<TrustedProxy>, _>>();
+    let trusted_proxies = trusted_proxies.map_err(|why| Refused::from(why).within("http.trusted_proxies"))?;
     let mut known: Vec<HttpRoute> = Vec::new();
     for file::Route { host, path, guest, cache } in routes {
         let within = |why: Refused| why.within("http.route");
@@ -136,8 +145,17 @@ fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> 
         timeout: timeout.map(|time| time.0),
         max_body: max_body.map(|size| size.0),
         concurrency,
+        idle_timeout: idle_timeout.map(|time| time.0),
+        trusted_proxies,
+        caches: caches.into_iter().map(|(name, cache)| (name, http_cache(cache))).collect(),
         routes: known,
     })
+}
+
+fn http_cache(cache: file::HttpCache) -> HttpCacheConfig {
+    let file::HttpCache { max_body, max_wait, near, client_refresh, cache_status, ignore_parameters } = cache;
+    let (max_body, max_wait) = (max_body.map(|size| size.0), max_wait.map(|time| time.0));
+    HttpCacheConfig { max_body, max_wait, near, client_refresh, cache_status, ignore_parameters }
 }
 
 fn secrets(store: &file::Store, names_store: bool, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Secrets, Refused> {
@@ -265,6 +283,9 @@ fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<
     for (name, value) in &guest.env {
         policy = policy.env(name, value);
     }
+    for (name, value) in &guest.config {
+        policy = policy.config(name, value);
+    }
     set_size(&mut policy.output, guest.output);
     policy.write_bytes = guest.write_bytes.map(|size| size.0);
     policy.lock_names = guest.lock_names.unwrap_or(policy.lock_names);
@@ -318,6 +339,17 @@ fn limits(guest: &file::Guest) -> GuestLimits {
         bytes: guest.bytes.map_or(quotas.bytes, |size| size.0),
     };
     limits
+}
+
+fn compile_limits(code: &file::Code) -> Result<CompileLimits, Refused> {
+    let mut limits = CompileLimits::default();
+    set_size(&mut limits.size, code.max_size);
+    set_time(&mut limits.time, code.compile_time);
+    set_size(&mut limits.memory, code.compile_memory);
+    if limits.time.is_zero() {
+        return Err(Refused::Field("code.compile_time", "is 0, so nothing could be compiled: give a time such as \"2m\""));
+    }
+    Ok(limits)
 }
 
 fn code_cache(code: file::Code, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<CodeCache, Refused> {

@@ -47,7 +47,7 @@ pub(super) struct File {
     /// The settings of `bellwether serve`.
     #[serde(default)]
     pub(super) http: Http,
-    /// The cache of compiled code.
+    /// How components are compiled, and where their code is kept.
     #[serde(default)]
     pub(super) code: Code,
     /// What appears in metrics.
@@ -320,6 +320,9 @@ pub(super) struct Guest {
     /// The environment variables of a guest.
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
+    /// The values that a guest reads through `wasi:config`.
+    #[serde(default)]
+    pub(super) config: BTreeMap<String, String>,
     /// The directories that a guest can access. By default there are none.
     #[serde(default, rename = "directory")]
     pub(super) directories: Vec<Directory>,
@@ -400,9 +403,35 @@ pub(super) struct Http {
     pub(super) max_body: Option<Size>,
     /// How many requests one guest handles at once. Others wait for a second, and then get the status 503.
     pub(super) concurrency: Option<usize>,
+    /// How long a client can stand still before its connection is closed.
+    pub(super) idle_timeout: Option<Time>,
+    /// The addresses or networks of the proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed. By default none.
+    #[serde(default)]
+    pub(super) trusted_proxies: Vec<String>,
+    /// The settings of HTTP caches, by name.
+    #[serde(default)]
+    pub(super) caches: BTreeMap<String, HttpCache>,
     /// Which guest answers which requests. The most specific host wins, then the longest path.
     #[serde(default, rename = "route")]
     pub(super) routes: Vec<Route>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table")]
+pub(super) struct HttpCache {
+    /// The largest body that is stored.
+    pub(super) max_body: Option<Size>,
+    /// How long a request waits for the response to another one, and how long that goes on without its client.
+    pub(super) max_wait: Option<Time>,
+    /// Whether this process keeps copies of the responses that it serves.
+    pub(super) near: Option<bool>,
+    /// Whether a client's reload reaches the handler while a response is fresh.
+    pub(super) client_refresh: Option<bool>,
+    /// Whether responses have the header `Cache-Status`.
+    pub(super) cache_status: Option<bool>,
+    /// The query parameters that do not change a response. A name that ends in `*` stands for all that begin so.
+    #[serde(default)]
+    pub(super) ignore_parameters: Vec<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -425,6 +454,15 @@ pub(super) struct Code {
     pub(super) cache: Option<bool>,
     /// Where to keep compiled code. The default is the user's cache directory.
     pub(super) directory: Option<PathBuf>,
+    /// The largest component.
+    pub(super) max_size: Option<Size>,
+    /// The processor time that compiling one component can take, on all cores together.
+    pub(super) compile_time: Option<Time>,
+    /// The memory that compiling one component can take.
+    pub(super) compile_memory: Option<Size>,
+    /// Whether guests are loaded even if they import what this host does not have. They trap if they call it.
+    #[serde(default)]
+    pub(super) trap_unknown_imports: bool,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]

@@ -1,7 +1,13 @@
 //! `[http]`: which guest answers which HTTP requests.
 
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
 use std::time::Duration;
+
+use ipnet::IpNet;
+
+use crate::error::{Error, Invalid};
 
 /// The table `[http]`: the settings of `bellwether serve`.
 #[derive(Debug, Clone, Default)]
@@ -17,6 +23,53 @@ pub struct HttpConfig {
     pub concurrency: Option<usize>,
     /// Which guest answers which requests.
     pub routes: Vec<HttpRoute>,
+    /// How long a client can stand still before its connection is closed.
+    pub idle_timeout: Option<Duration>,
+    /// The proxies whose forwarded headers are believed.
+    pub trusted_proxies: Vec<TrustedProxy>,
+    /// The settings of HTTP caches, by name.
+    pub caches: BTreeMap<String, HttpCacheConfig>,
+}
+
+/// A table `[http.caches.NAME]`: the options of an HTTP cache. `None` is the default.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct HttpCacheConfig {
+    /// The largest body that is stored, in bytes.
+    pub max_body: Option<u64>,
+    /// How long a request waits for the response to another one.
+    pub max_wait: Option<Duration>,
+    /// Whether this process keeps copies of responses.
+    pub near: Option<bool>,
+    /// Whether a client's reload reaches the handler while a response is fresh.
+    pub client_refresh: Option<bool>,
+    /// Whether responses have the header `Cache-Status`.
+    pub cache_status: Option<bool>,
+    /// The query parameters that do not change a response.
+    pub ignore_parameters: Vec<String>,
+}
+
+/// The address of a proxy, such as `10.0.0.7`, or a network of proxies, such as `10.0.0.0/8`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TrustedProxy(IpNet);
+
+impl TrustedProxy {
+    /// Whether it has this address. One of IPv4 can be written as one of IPv6.
+    #[must_use]
+    pub fn contains(&self, address: IpAddr) -> bool {
+        self.0.contains(&address.to_canonical())
+    }
+}
+
+impl FromStr for TrustedProxy {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        text.parse().or_else(|_| text.parse::<IpAddr>().map(|address| address.to_canonical().into())).map(Self).map_err(|_| {
+            let why = "is neither an address nor a network: write 10.0.0.7 or 10.0.0.0/8, without a port".to_owned();
+            Invalid::Config { what: format!("the proxy {text:?}"), why }.into()
+        })
+    }
 }
 
 /// An entry `[[http.route]]`: the requests that a guest answers.

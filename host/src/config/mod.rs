@@ -21,7 +21,7 @@ mod secret;
 mod units;
 
 pub use guests::ConfiguredGuest;
-pub use http::{HttpConfig, HttpRoute, RouteMatch};
+pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, RouteMatch, TrustedProxy};
 
 /// The configuration version that this program supports.
 pub const VERSION: u32 = 1;

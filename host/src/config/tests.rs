@@ -22,7 +22,6 @@ fn config_sample_shows_the_defaults() {
     trimmed.remove("caches");
     trimmed.remove("stage");
     trimmed.remove("guests");
-    trimmed.get_mut("http").unwrap().as_table_mut().unwrap().remove("route");
     let remove = |table: &mut toml::Table, section: &str, fields: &[&str]| {
         let section = table.get_mut(section).unwrap().as_table_mut().unwrap();
         for field in fields {
@@ -30,6 +29,7 @@ fn config_sample_shows_the_defaults() {
         }
     };
     remove(&mut trimmed, "store", &["holder"]);
+    remove(&mut trimmed, "http", &["route", "caches"]);
     let cache = ["herd", "expire", "stale_if_error", "failures", "identity", "serializer", "compressor", "near", "in_metrics"];
     remove(&mut trimmed, "cache", &cache);
     remove(&mut trimmed, "guest", &["locks", "lock_classes", "caches", "deadline", "write_bytes", "directory"]);
@@ -380,6 +380,9 @@ fn config_sample_and_schema_have_the_same_settings() {
     let sample = toml::Value::Table(lines.join("\n").parse().unwrap());
     let schema = schema::schema();
     assert_same_settings("", &sample, &schema);
+
+    let http_caches = &schema["properties"]["http"]["properties"]["caches"]["additionalProperties"];
+    assert_same_settings("http.caches", &sample["http"]["caches"]["pages"], http_caches);
 
     // The guest with a name shows only what `[guest]` cannot have.
     let mut named = sample["guests"]["reports"].as_table().unwrap().clone();

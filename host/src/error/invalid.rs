@@ -273,6 +273,16 @@ pub enum Invalid {
         /// What is wrong with it.
         why: String,
     },
+    /// A purge of the HTTP cache that no response can match.
+    #[error("nothing is purged, because the {what} {text:?} {why}")]
+    Purge {
+        /// `URI` or `tag`.
+        what: &'static str,
+        /// The text that was given.
+        text: String,
+        /// What is wrong, and what to do.
+        why: &'static str,
+    },
     /// A place in a list of keys that the list did not return.
     #[error("the cursor does not come from a list of keys: pass it on unchanged")]
     Cursor,

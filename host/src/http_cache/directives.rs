@@ -1,8 +1,9 @@
-//! Reads lists, times and the directives of `Cache-Control` (RFC 9111, section 5.2). Any bytes are allowed: what cannot be understood never
+//! Reads lists, times and the directives of `Cache-Control` (RFC 9111, section 5.2) and `CDN-Cache-Control` (RFC 9213). Any bytes are allowed: what cannot be understood never
 //! makes a response fresh.
 
 use http::HeaderMap;
-use http::header::{CACHE_CONTROL, HeaderName};
+use http::header::{CACHE_CONTROL, CDN_CACHE_CONTROL, HeaderName, HeaderValue};
+use sfv::{BareItem, Dictionary, Item, ListEntry};
 
 /// The longest time in seconds. A longer one counts as this one (RFC 9111, section 1.2.2).
 pub(super) const MAX_SECONDS: u64 = 1 << 31;
@@ -11,7 +12,10 @@ pub(super) const MAX_SECONDS: u64 = 1 << 31;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "any combination of the directives is possible")]
 pub(super) struct ResponseDirectives {
+    /// Whether they come from `CDN-Cache-Control`, which also overrules `Expires`.
+    pub(super) is_targeted: bool,
     pub(super) public: bool,
+    pub(super) must_understand: bool,
     pub(super) private: bool,
     pub(super) no_store: bool,
     pub(super) no_cache: bool,
@@ -45,33 +49,58 @@ pub(super) enum Seconds {
 
 impl ResponseDirectives {
     pub(super) fn of(headers: &HeaderMap) -> Self {
-        let mut all = Self::default();
-        for (name, value) in directives(headers) {
-            let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
-            // `no-cache` and `private` can name headers. Without support for that, they apply to the whole response.
-            if is("no-store") {
-                all.no_store = true;
-            } else if is("private") {
-                all.private = true;
-            } else if is("no-cache") {
-                all.no_cache = true;
-            } else if is("public") {
-                all.public = true;
-            } else if is("must-revalidate") {
-                all.must_revalidate = true;
-            } else if is("proxy-revalidate") {
-                all.proxy_revalidate = true;
-            } else if is("s-maxage") {
-                all.s_maxage = Some(Seconds::shortest(all.s_maxage, value));
-            } else if is("max-age") {
-                all.max_age = Some(Seconds::shortest(all.max_age, value));
-            } else if is("stale-while-revalidate") {
-                all.stale_while_revalidate = value.and_then(seconds).unwrap_or(0);
-            } else if is("stale-if-error") {
-                all.stale_if_error = value.and_then(seconds).unwrap_or(0);
+        Self::targeted(headers).unwrap_or_else(|| {
+            let mut all = Self::default();
+            for (name, value) in directives(headers) {
+                all.add(name, value.and_then(seconds));
             }
+            all
+        })
+    }
+
+    /// Those of `CDN-Cache-Control`; `None` if that is missing, empty or malformed.
+    fn targeted(headers: &HeaderMap) -> Option<Self> {
+        headers.get(CDN_CACHE_CONTROL)?;
+        let lines: Vec<_> = headers.get_all(CDN_CACHE_CONTROL).iter().map(HeaderValue::as_bytes).collect();
+        let listed: Dictionary = sfv::Parser::new(&lines.join(&b',')).parse().ok()?;
+        let mut all = Self { is_targeted: true, ..Self::default() };
+        for (name, value) in &listed {
+            let time = match value {
+                ListEntry::Item(Item { bare_item: BareItem::Boolean(false), .. }) => continue,
+                ListEntry::Item(Item { bare_item: BareItem::Integer(time), .. }) => u64::try_from(i64::from(*time)).ok(),
+                _ => None,
+            };
+            all.add(name.as_str().as_bytes(), time.map(|time| time.min(MAX_SECONDS)));
         }
-        all
+        (!listed.is_empty()).then_some(all)
+    }
+
+    fn add(&mut self, name: &[u8], time: Option<u64>) {
+        let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
+        // `no-cache` and `private` can name headers. Without support for that, they apply to the whole response.
+        if is("no-store") {
+            self.no_store = true;
+        } else if is("private") {
+            self.private = true;
+        } else if is("no-cache") {
+            self.no_cache = true;
+        } else if is("public") {
+            self.public = true;
+        } else if is("must-revalidate") {
+            self.must_revalidate = true;
+        } else if is("proxy-revalidate") {
+            self.proxy_revalidate = true;
+        } else if is("must-understand") {
+            self.must_understand = true;
+        } else if is("s-maxage") {
+            self.s_maxage = Some(Seconds::shortest(self.s_maxage, time));
+        } else if is("max-age") {
+            self.max_age = Some(Seconds::shortest(self.max_age, time));
+        } else if is("stale-while-revalidate") {
+            self.stale_while_revalidate = time.unwrap_or(0);
+        } else if is("stale-if-error") {
+            self.stale_if_error = time.unwrap_or(0);
+        }
     }
 
     /// Whether the response must not be served after its freshness, whatever the client accepts.
@@ -109,8 +138,8 @@ impl RequestDirectives {
 }
 
 impl Seconds {
-    fn shortest(known: Option<Self>, value: Option<&[u8]>) -> Self {
-        let time = value.and_then(seconds).map_or(Self::Malformed, Self::Valid);
+    fn shortest(known: Option<Self>, time: Option<u64>) -> Self {
+        let time = time.map_or(Self::Malformed, Self::Valid);
         known.map_or(time, |known| known.min(time))
     }
 
@@ -129,7 +158,7 @@ pub(super) fn members(headers: &HeaderMap, name: HeaderName) -> impl Iterator<It
 }
 
 /// The members of one line.
-pub(super) fn split(line: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn split(line: &[u8]) -> impl Iterator<Item = &[u8]> {
     let (mut quoted, mut escaped) = (false, false);
     let members = line.split(move |byte| {
         match byte {

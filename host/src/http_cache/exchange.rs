@@ -2,34 +2,32 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH};
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode, response};
+use http::{HeaderMap, Method, Request, Response, StatusCode, response};
 use http_body::Body;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tower_service::Service;
-use tracing::Instrument as _;
 
 use super::answer::answer;
-use super::body::{BoxError, Collected, HttpCacheBody, copy};
+use super::body::{BoxError, HttpCacheBody, copy};
 use super::conditional::{confirmed, is_unmodified, revalidate, without_body};
 use super::directives::RequestDirectives;
 use super::entry::StoredResponse;
-use super::freshness::{Keep, Reuse, StoredHead};
+use super::fill::Shareable;
+use super::freshness::{Reuse, StoredHead, is_failure};
+use super::invalidation::PendingChange;
 use super::lookup::{Answer, Computation, ResponseStore};
-use super::request::{Plan, changed, key};
+use super::outliving::Outliving;
+use super::request::Plan;
 use super::status::{CacheStatus, ForwardReason};
-use super::storage::{Storable, check, prepare};
-use super::vary::Place;
-use crate::backoff::{back_off, random};
-use crate::cache::Vacancy;
+use super::storage::{check, prepare};
+use super::uri::Target;
+use super::vary::{Place, Vary};
 use crate::clock::after;
-use crate::envelope::Claim;
-use crate::error::Error;
 
 /// The cache and the service behind it, for one request.
 pub(super) struct Exchange<S> {
@@ -45,10 +43,26 @@ struct Asked {
     /// When the handler was asked, by the store's clock and by this machine's.
     time: u64,
     began: Instant,
+    /// False for a refresh in the background.
+    has_client: bool,
 }
 
-/// How often an invalidation is tried again.
-const INVALIDATION_ATTEMPTS: u32 = 60;
+impl Asked {
+    fn new(request: &Parts, why: ForwardReason, time: u64) -> Self {
+        Self {
+            method: request.method.clone(),
+            headers: request.headers.clone(),
+            why,
+            time,
+            began: Instant::now(),
+            has_client: true,
+        }
+    }
+
+    fn status(&self, status: Option<StatusCode>, stored: Result<(), &'static str>) -> CacheStatus {
+        CacheStatus::Forwarded { why: self.why, status: status.map(u16::from), stored: stored.is_ok(), detail: stored.err() }
+    }
+}
 
 /// A response with a body that may be stored.
 type Cached<B> = Response<HttpCacheBody<B>>;
@@ -73,32 +87,33 @@ impl<S> Exchange<S> {
         let has_body = !body.is_end_stream() && body.size_hint().exact() != Some(0);
         let plan = Plan::of(&parts, has_body, &directives);
         let bypass = |why| CacheStatus::forwarded(ForwardReason::Bypass, Some(why));
-        let (key, shares) = match (plan, key(&parts.uri, &parts.headers)) {
+        let longest = self.store.options.max_wait;
+        let (target, shares) = match (plan, Target::of(&parts, &self.store.ignored)) {
             (Plan::Bypass(why), _) => return Box::pin(self.forward(Request::from_parts(parts, body), bypass(why))).await,
             (_, None) => return Box::pin(self.forward(Request::from_parts(parts, body), bypass("host"))).await,
-            (Plan::Invalidate, Some(key)) => return Box::pin(self.change(Request::from_parts(parts, body), &key)).await,
-            (Plan::Read, Some(key)) => (key, false),
-            (Plan::Share, Some(key)) => (key, true),
+            (Plan::Invalidate, Some(target)) => {
+                return Outliving::new(longest, self.change(Request::from_parts(parts, body), target)).await;
+            }
+            (Plan::Read, Some(target)) => (target, false),
+            (Plan::Share, Some(target)) => (target, true),
         };
         // Without a runtime, nobody could wait for a response or store it.
-        let Ok(runtime) = Handle::try_current() else {
+        if Handle::try_current().is_err() {
             return Box::pin(self.forward(Request::from_parts(parts, body), bypass("runtime"))).await;
-        };
-        let place = Place::first(key, parts.headers.contains_key(AUTHORIZATION));
+        }
+        let place = Place::first(target, parts.headers.contains_key(AUTHORIZATION));
         match self.store.find(&parts, &directives, place, shares).await {
             Answer::Stored(stored) => Ok(self.store.respond(&parts.method, &parts.headers, stored)),
-            Answer::Compute(computation) => {
-                let stale = computation.stale.as_ref().filter(|stale| self.store.serves_meanwhile(stale, &directives));
-                let Some(stale) = stale.cloned() else {
-                    return Box::pin(self.compute(parts, body, directives, *computation)).await;
-                };
-                let response = self.store.respond(&parts.method, &parts.headers, stale);
-                let longest = self.store.options.max_wait;
-                // The response of the handler is stored, and this client already has an answer.
-                let refresh = async move { drop(timeout(longest, self.compute(parts, body, directives, *computation)).await) };
-                runtime.spawn(refresh.in_current_span());
-                Ok(response)
+            Answer::Compute(claim) => {
+                let stale = claim.stale.as_ref().filter(|stale| self.store.serves_meanwhile(stale, &directives));
+                let response = stale.map(|stale| self.store.respond(&parts.method, &parts.headers, stale.clone()));
+                let asked = Asked { has_client: response.is_none(), ..Asked::new(&parts, claim.why, self.store.now()) };
+                let computing =
+                    Outliving::new(longest, self.compute(asked, Request::from_parts(parts, body), directives, *claim));
+                // If this client has an answer already, the handler goes on without it.
+                if let Some(response) = response { Ok(response) } else { computing.await }
             }
+            Answer::Confirm(stored) => Box::pin(self.confirm(parts, body, stored)).await,
             Answer::Forward { .. } if directives.only_if_cached => {
                 let mut response = Response::new(HttpCacheBody::stored(Bytes::new()));
                 *response.status_mut() = StatusCode::GATEWAY_TIMEOUT;
@@ -117,32 +132,49 @@ impl<S> Exchange<S> {
     where
         S: Service<Request<A>, Response = Response<B>>,
     {
+        self.store.metrics.count(status);
         let mut response = call(self.handler, request).await?.map(HttpCacheBody::of_handler);
-        self.store.label(&mut response, status);
+        self.store.show(&mut response, status);
         Ok(response)
     }
 
     /// Has the handler answer an unsafe request, and ends the stored responses that it may have changed.
-    async fn change<A, B>(self, request: Request<A>, key: &str) -> Result<Cached<B>, S::Error>
+    async fn change<A, B>(self, request: Request<A>, target: Target) -> Result<Cached<B>, S::Error>
     where
         S: Service<Request<A>, Response = Response<B>>,
     {
         let store = Arc::clone(&self.store);
+        let change = PendingChange::begin(Arc::clone(&store), target.key.clone());
         let response = self.forward(request, CacheStatus::forwarded(ForwardReason::Method, None)).await?;
-        if response.status().is_success() || response.status().is_redirection() {
-            // Before the client has the response, so that it never reads what it has replaced.
-            store.invalidate_or_retry(changed(key, response.headers())).await;
-        }
+        let has_succeeded = response.status().is_success() || response.status().is_redirection();
+        // Before the client has the response, so that it never reads what it has replaced.
+        change.end(if has_succeeded { target.changed(response.headers(), &store.ignored) } else { Vec::new() }).await;
         Ok(response)
+    }
+
+    /// Asks the handler whether this client may have a stored response. Changes nothing.
+    async fn confirm<A, B>(self, mut request: Parts, body: A, stored: StoredResponse) -> Result<Cached<B>, S::Error>
+    where
+        S: Service<Request<A>, Response = Response<B>>,
+    {
+        let Self { store, handler } = self;
+        let asked = Asked::new(&request, ForwardReason::Stale, store.now());
+        revalidate(&mut request.headers, Some(&stored.head.headers));
+        let (head, body) = call(handler, Request::from_parts(request, body)).await?.into_parts();
+        if head.status != StatusCode::NOT_MODIFIED {
+            return Ok(store.pass_on(&asked, head, HttpCacheBody::of_handler(body), Err("no-cache")));
+        }
+        let stored = StoredResponse { head: confirmed(&stored.head, head.headers, asked.time, store.now()), ..stored };
+        Ok(store.respond_to(&asked, stored, asked.status(Some(head.status), Err("no-cache"))))
     }
 
     /// Has the handler answer for all requests that wait for this response.
     async fn compute<A, B>(
         self,
-        mut request: Parts,
-        body: A,
+        asked: Asked,
+        mut request: Request<A>,
         directives: RequestDirectives,
-        computation: Computation,
+        mut claim: Computation,
     ) -> Result<Cached<B>, S::Error>
     where
         S: Service<Request<A>, Response = Response<B>>,
@@ -150,56 +182,35 @@ impl<S> Exchange<S> {
         B::Data: Send,
         B::Error: Into<BoxError>,
     {
-        let Computation { mut vacancy, place, stale, why } = computation;
         let Self { store, handler } = self;
-        let asked = Asked {
-            method: request.method.clone(),
-            headers: request.headers.clone(),
-            why,
-            time: store.now(),
-            began: Instant::now(),
-        };
-        if let Some(stale) = &stale {
-            let usable = stale.head.keep(asked.time).map_or(0, |Keep { fresh, stale, .. }| fresh.saturating_add(stale));
-            vacancy.limit_stale(Duration::from_millis(usable));
+        if claim.stale.is_some() {
+            claim.vacancy.limit_stale(claim.serves_for(asked.time));
         }
-        revalidate(&mut request.headers, stale.as_ref().map(|stale| &stale.head.headers));
-        let response = call(handler, Request::from_parts(request, body)).await;
-        let received = store.now();
-        let response = match response {
-            Ok(response) if !response.status().is_server_error() => response,
-            failed => {
-                let status = failed.as_ref().ok().map(|response| response.status().as_u16());
-                let Some(stale) = stale.filter(|stale| stale.head.replaces_error(&directives, received)) else {
-                    store.in_background(async move |store| store.pass(&vacancy, true).await);
-                    let status = CacheStatus::forwarded(asked.why, Some("error"));
-                    let mut response = failed?.map(HttpCacheBody::of_handler);
-                    store.label(&mut response, status);
-                    return Ok(response);
-                };
-                let kept = stale.clone();
-                store.in_background(async move |store| store.keep_stale(&vacancy, &kept).await);
-                let status = CacheStatus::Forwarded { why: asked.why, status, stored: false, detail: Some("stale-if-error") };
-                return Ok(store.respond_with(&asked.method, &asked.headers, stale, status));
+        revalidate(request.headers_mut(), claim.stale.as_ref().map(|stale| &stale.head.headers));
+        store.ignored.hide(request.uri_mut());
+        let response = call(handler, request).await;
+        let (status, received) = (response.as_ref().ok().map(Response::status), store.now());
+        if status.is_none_or(|status| status.is_server_error())
+            && let Some(stale) = claim.stale.clone().filter(|stale| stale.head.replaces_error(&directives, received))
+        {
+            store.give_up(claim, &asked, Vary::Anything, true);
+            return Ok(store.respond_to(&asked, stale, asked.status(status, Err("stale-if-error"))));
+        }
+        let (head, body) = match response {
+            Ok(response) => response.into_parts(),
+            Err(why) => {
+                store.give_up(claim, &asked, Vary::On(Vec::new()), true);
+                return Err(why);
             }
         };
-        let (head, body) = response.into_parts();
         if head.status == StatusCode::NOT_MODIFIED
-            && let Some(StoredResponse { head: stale, body }) = stale
+            && let Some(stale) = &claim.stale
         {
-            let head = confirmed(&stale, head.headers, asked.time, received);
-            let stored = StoredResponse { head, body };
-            let storable = check(&asked.headers, stored.head.status, &stored.head.headers, received);
-            let storable = storable.ok().filter(|storable| place.is_selected_by(&storable.varies_on));
-            let status = CacheStatus::Forwarded { why: asked.why, status: Some(304), stored: storable.is_some(), detail: None };
-            let kept = stored.clone();
-            store.in_background(async move |store| match storable {
-                Some(Storable { tags, .. }) => store.write(&vacancy, &kept.head, std::slice::from_ref(&kept.body), &tags).await,
-                None => store.pass(&vacancy, false).await,
-            });
-            return Ok(store.respond_with(&asked.method, &asked.headers, stored, status));
+            let stored =
+                StoredResponse { head: confirmed(&stale.head, head.headers, asked.time, received), body: stale.body.clone() };
+            return Ok(store.keep_confirmed(&asked, claim, stored).await);
         }
-        Ok(store.keep(asked, vacancy, place, head, body, received).await)
+        Ok(store.keep(&asked, claim, head, body, received).await)
     }
 }
 
@@ -213,10 +224,9 @@ impl ResponseStore {
     /// Passes a response of the handler on, and stores it if it can be shared.
     async fn keep<B>(
         self: &Arc<Self>,
-        asked: Asked,
-        vacancy: Vacancy,
-        place: Place,
-        mut head: response::Parts,
+        asked: &Asked,
+        claim: Computation,
+        head: response::Parts,
         body: B,
         received: u64,
     ) -> Cached<B>
@@ -227,38 +237,65 @@ impl ResponseStore {
     {
         let announced = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         let size = announced.unwrap_or_else(|| body.size_hint().lower());
+        let has_failed = head.status.is_server_error() || head.status == StatusCode::TOO_MANY_REQUESTS;
+        let has_page =
+            || claim.stale.as_ref().is_some_and(|stale| !is_failure(stale.head.status)) && !claim.serves_for(received).is_zero();
         let storable = match check(&asked.headers, head.status, &head.headers, received) {
+            Err(_) if head.status.is_server_error() => Err("error"),
+            // The request of one client may have caused it.
+            Ok(_) if is_failure(head.status) && has_page() => Err("error"),
             Ok(_) if size > self.max_body as u64 => Err("size"),
             storable => storable,
         };
-        let stored = match storable {
-            Ok(Storable { varies_on, tags }) if place.is_selected_by(&varies_on) => Ok((vacancy, tags)),
-            Ok(Storable { varies_on, tags }) => {
-                self.claim_variant(&asked, vacancy, &place, &varies_on).await.map(|vacancy| (vacancy, tags)).ok_or("vary")
+        let storable = match storable {
+            Ok(storable) => storable,
+            Err(why) => {
+                self.give_up(claim, asked, Vary::of(&head.headers), has_failed);
+                return self.pass_on(asked, head, HttpCacheBody::of_handler(body), Err(why));
+            }
+        };
+        let mut kept = StoredHead::new(head.status, head.headers.clone(), asked.time, received);
+        prepare(&mut kept.headers, received);
+        let response = Shareable { head: kept, storable, began: asked.began };
+        let Some(claim) = self.place_of(claim, &asked.headers, &response).await else {
+            return self.pass_on(asked, head, HttpCacheBody::of_handler(body), Err("vary"));
+        };
+        let (body, collected) = copy(body, announced, self.max_body, after(Instant::now(), self.options.max_wait));
+        self.in_background(async move |store| store.write_when_whole(claim, response, collected).await);
+        self.pass_on(asked, head, body, Ok(()))
+    }
+
+    /// Answers with a stored response that the handler has confirmed, and stores it with its new headers if it can still be shared.
+    async fn keep_confirmed<B>(self: &Arc<Self>, asked: &Asked, claim: Computation, stored: StoredResponse) -> Cached<B> {
+        let StoredResponse { head, body } = stored.clone();
+        let kept = match check(&asked.headers, head.status, &head.headers, head.received) {
+            Ok(storable) => {
+                let response = Shareable { head, storable, began: asked.began };
+                let claim = self.place_of(claim, &asked.headers, &response).await.ok_or("vary");
+                claim.map(|claim| self.in_background(async move |store| store.write(&claim, &response, &[body]).await))
             }
             Err(why) => {
-                self.in_background(async move |store| store.pass(&vacancy, false).await);
+                self.give_up(claim, asked, Vary::of(&head.headers), false);
                 Err(why)
             }
         };
-        let (stored, body) = match stored {
-            Ok((vacancy, tags)) => {
-                let mut kept = StoredHead::new(head.status, head.headers.clone(), asked.time, received);
-                prepare(&mut kept.headers, received);
-                let deadline = after(Instant::now(), self.options.max_wait);
-                let (body, collected) = copy(body, announced, self.max_body, deadline);
-                self.in_background(async move |store| match collected.await {
-                    Collected::Whole(parts) => store.write(&vacancy, &kept, &parts, &tags).await,
-                    Collected::Unsuitable => store.pass(&vacancy, false).await,
-                    // The next request tries again.
-                    Collected::CutOff => drop(vacancy),
-                });
-                (Ok(()), body)
-            }
-            Err(why) => (Err(why), HttpCacheBody::of_handler(body)),
-        };
-        let status = CacheStatus::Forwarded { why: asked.why, status: None, stored: stored.is_ok(), detail: stored.err() };
-        // The handler did not see the client's conditions.
+        self.respond_to(asked, stored, asked.status(Some(StatusCode::NOT_MODIFIED), kept))
+    }
+
+    /// Ends a claim without a response for all.
+    fn give_up(self: &Arc<Self>, claim: Computation, asked: &Asked, vary: Vary, has_failed: bool) {
+        let request = asked.headers.clone();
+        self.in_background(async move |store| store.not_shared(claim, &request, vary, has_failed).await);
+    }
+
+    /// Gives the client a response of the handler, which did not see the client's conditions.
+    fn pass_on<B>(
+        &self,
+        asked: &Asked,
+        mut head: response::Parts,
+        body: HttpCacheBody<B>,
+        stored: Result<(), &'static str>,
+    ) -> Cached<B> {
         let mut response = if head.status == StatusCode::OK && is_unmodified(&asked.headers, &head.headers) {
             head.status = StatusCode::NOT_MODIFIED;
             without_body(&mut head.headers);
@@ -266,27 +303,10 @@ impl ResponseStore {
         } else {
             Response::from_parts(head, body)
         };
-        self.label(&mut response, status);
+        if asked.has_client {
+            self.label(&mut response, asked.status(None, stored));
+        }
         response
-    }
-
-    /// Claims the entry for the headers of this request, and tells those that wait for the entry before it on which headers the response
-    /// depends.
-    async fn claim_variant(
-        self: &Arc<Self>,
-        asked: &Asked,
-        vacancy: Vacancy,
-        place: &Place,
-        names: &[HeaderName],
-    ) -> Option<Vacancy> {
-        let random = Claim::random().ok()?.to_bytes();
-        let Some(next) = place.next(names, &random, &asked.headers) else {
-            self.in_background(async move |store| store.pass(&vacancy, false).await);
-            return None;
-        };
-        let claimed = self.claim(&next, asked.began).await.ok().flatten();
-        self.vary(&vacancy, &random, names).await;
-        claimed
     }
 
     /// Whether a stale response is served at once while the handler makes a new one.
@@ -296,41 +316,30 @@ impl ResponseStore {
     }
 
     fn respond<B>(&self, method: &Method, request: &HeaderMap, stored: StoredResponse) -> Cached<B> {
-        let ttl = stored.head.ttl(self.now());
-        self.respond_with(method, request, stored, CacheStatus::Hit { ttl })
-    }
-
-    fn respond_with<B>(&self, method: &Method, request: &HeaderMap, stored: StoredResponse, status: CacheStatus) -> Cached<B> {
-        let mut response = answer(method, request, stored, self.now()).map(HttpCacheBody::stored);
-        self.label(&mut response, status);
+        let (now, ttl) = (self.now(), stored.head.ttl(self.now()));
+        let mut response = answer(method, request, stored, now).map(HttpCacheBody::stored);
+        self.label(&mut response, CacheStatus::Hit { ttl });
         response
     }
 
+    /// Answers with a stored response after the handler was asked.
+    fn respond_to<B>(&self, asked: &Asked, stored: StoredResponse, status: CacheStatus) -> Cached<B> {
+        let mut response = answer(&asked.method, &asked.headers, stored, self.now()).map(HttpCacheBody::stored);
+        if asked.has_client {
+            self.label(&mut response, status);
+        }
+        response
+    }
+
+    /// Tells the metrics and the client how a response came about.
     fn label<B>(&self, response: &mut Response<B>, status: CacheStatus) {
+        self.metrics.count(status);
+        self.show(response, status);
+    }
+
+    fn show<B>(&self, response: &mut Response<B>, status: CacheStatus) {
         if self.options.cache_status {
             status.append_to(response.headers_mut());
         }
-    }
-
-    /// Does something that the client does not wait for.
-    fn in_background<F: Future<Output = ()> + Send + 'static>(self: &Arc<Self>, work: impl FnOnce(Arc<Self>) -> F) {
-        tokio::spawn(work(Arc::clone(self)).in_current_span());
-    }
-
-    /// Ends stored responses. If the store is away, that is repeated in the background.
-    async fn invalidate_or_retry(self: &Arc<Self>, keys: Vec<String>) {
-        let Err(error) = self.invalidate(&keys).await else { return };
-        self.warn(&error, "outdated responses are still stored: trying again");
-        self.in_background(async move |store| {
-            for failures in 1..=INVALIDATION_ATTEMPTS {
-                sleep(back_off(failures, random())).await;
-                // A tenant that is closed stays closed.
-                if matches!(store.invalidate(&keys).await, Ok(()) | Err(Error::Denied(_))) {
-                    return;
-                }
-            }
-            let (tenant, cache) = (store.cache.tenant(), store.cache.name());
-            tracing::warn!(tenant, cache, ?keys, "outdated responses remain stored until they expire");
-        });
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct StoredHead {
     pub(super) received: u64,
     /// Its age at that time, in milliseconds.
     pub(super) initial_age: u64,
-    /// If the handler failed to replace the response: when it is asked again, in milliseconds since 1970. Otherwise 0.
+    /// If the handler's last response could not replace this one: when it is asked again for all, in milliseconds since 1970. Otherwise 0.
     pub(super) retry_at: u64,
 }
 
@@ -32,6 +32,8 @@ pub(super) enum Reuse {
     Unwanted,
     /// The handler has to be asked.
     Expired,
+    /// The handler has to confirm it for each request.
+    Unconfirmed,
 }
 
 /// For how long the store keeps a response, in milliseconds from now.
@@ -48,6 +50,14 @@ pub(super) struct Keep {
 /// The longest time for which a response is kept: 30 days.
 pub(super) const MAX_KEPT: u64 = 30 * 24 * 3_600_000;
 
+/// For how long a failure is served at most. It often has the `Cache-Control` of the page that failed.
+const MAX_FAILURE: u64 = 10_000;
+
+/// Whether a status says that the request has failed, and not that there is no such page.
+pub(super) fn is_failure(status: StatusCode) -> bool {
+    status.as_u16() >= 400 && !matches!(status.as_u16(), 404 | 405 | 410 | 414)
+}
+
 impl StoredHead {
     /// A response that was requested and received at these times.
     pub(super) fn new(status: StatusCode, headers: HeaderMap, requested: u64, received: u64) -> Self {
@@ -62,22 +72,29 @@ impl StoredHead {
 
     /// For how much longer the response is fresh, in seconds; negative if it is stale.
     pub(super) fn ttl(&self, now: u64) -> i64 {
-        let lifetime = lifetime(&self.headers, &ResponseDirectives::of(&self.headers), self.received).unwrap_or(0);
+        let lifetime = self.lifetime(&self.directives()) / 1000;
         let signed = |seconds: u64| i64::try_from(seconds).unwrap_or(i64::MAX);
         signed(lifetime).saturating_sub(signed(self.age(now) / 1000))
     }
 
     /// Whether the response can answer a request that came at `asked`. One that was received since is as new as a client can want.
     pub(super) fn reuse(&self, request: &RequestDirectives, asked: u64, now: u64) -> Reuse {
-        let directives = ResponseDirectives::of(&self.headers);
+        let directives = self.directives();
+        if directives.no_cache {
+            return Reuse::Unconfirmed;
+        }
         let (age, lifetime) = (self.age(now), self.lifetime(&directives));
         let left = lifetime.saturating_sub(age);
         let too_old = request.no_cache
             || request.max_age.is_some_and(|max| age >= millis(max))
             || request.min_fresh > 0 && left < millis(request.min_fresh);
         let unwanted = too_old && self.received < asked;
-        if age < lifetime && !directives.no_cache {
+        if age < lifetime {
             return if unwanted { Reuse::Unwanted } else { Reuse::Fresh };
+        }
+        // The request has waited for it. A response of its own would be as old by the time it arrives.
+        if asked < self.received && lifetime > 0 {
+            return Reuse::Stale;
         }
         let staleness = age.saturating_sub(lifetime);
         let revalidating = staleness < stale_time(&directives);
@@ -92,7 +109,7 @@ impl StoredHead {
 
     /// Whether the response can stand in for an error of the handler.
     pub(super) fn replaces_error(&self, request: &RequestDirectives, now: u64) -> bool {
-        let directives = ResponseDirectives::of(&self.headers);
+        let directives = self.directives();
         let staleness = self.age(now).saturating_sub(self.lifetime(&directives));
         let accepted = if directives.s_maxage.is_none() { millis(request.stale_if_error) } else { 0 };
         !directives.forbids_stale() && staleness < error_time(&directives).max(accepted)
@@ -100,7 +117,7 @@ impl StoredHead {
 
     /// For how long to keep the response; `None` if it can never be served.
     pub(super) fn keep(&self, now: u64) -> Option<Keep> {
-        let directives = ResponseDirectives::of(&self.headers);
+        let directives = self.directives();
         let (age, lifetime) = (self.age(now), self.lifetime(&directives));
         let fresh = lifetime.saturating_sub(age).min(MAX_KEPT);
         let staleness = age.saturating_sub(lifetime);
@@ -114,15 +131,33 @@ impl StoredHead {
         Some(Keep { fresh, stale, total })
     }
 
+    /// Whether the handler has to confirm it for each request.
+    pub(super) fn needs_confirmation(&self) -> bool {
+        self.directives().no_cache
+    }
+
+    /// Whether the response would have been fresh, had it not taken this many milliseconds to make. Its date has whole seconds only.
+    pub(super) fn was_fresh_before(&self, took: u64) -> bool {
+        let lifetime = self.lifetime(&self.directives());
+        lifetime > 0 && self.initial_age.saturating_sub(took) < lifetime + 1000
+    }
+
     /// For how much longer the response can stand in for errors after its freshness, in milliseconds.
     pub(super) fn error_time_left(&self, now: u64) -> u64 {
-        let directives = ResponseDirectives::of(&self.headers);
+        let directives = self.directives();
         let staleness = self.age(now).saturating_sub(self.lifetime(&directives));
         if directives.forbids_stale() { 0 } else { error_time(&directives).saturating_sub(staleness).min(MAX_KEPT) }
     }
 
     fn lifetime(&self, directives: &ResponseDirectives) -> u64 {
-        millis(lifetime(&self.headers, directives, self.received).unwrap_or(0))
+        let stated = millis(lifetime(&self.headers, directives, self.received).unwrap_or(0));
+        if is_failure(self.status) { stated.min(self.initial_age.saturating_add(MAX_FAILURE)) } else { stated }
+    }
+
+    /// A failure is never served stale.
+    fn directives(&self) -> ResponseDirectives {
+        let directives = ResponseDirectives::of(&self.headers);
+        ResponseDirectives { must_revalidate: directives.must_revalidate || is_failure(self.status), ..directives }
     }
 }
 
@@ -134,7 +169,7 @@ fn error_time(directives: &ResponseDirectives) -> u64 {
     millis(directives.stale_if_error)
 }
 
-fn has_validator(headers: &HeaderMap) -> bool {
+pub(super) fn has_validator(headers: &HeaderMap) -> bool {
     headers.contains_key(ETAG) || headers.contains_key(LAST_MODIFIED)
 }
 
@@ -144,7 +179,7 @@ pub(super) fn lifetime(headers: &HeaderMap, directives: &ResponseDirectives, rec
     if let Some(time) = directives.s_maxage.or(directives.max_age) {
         return Some(time.or_stale());
     }
-    headers.get(EXPIRES)?;
+    headers.get(EXPIRES).filter(|_| !directives.is_targeted)?;
     // An invalid date, such as 0, is in the past.
     let expires = date::read(headers, EXPIRES).unwrap_or(0);
     Some(expires.saturating_sub(date::read(headers, DATE).unwrap_or(received / 1000)).min(MAX_SECONDS))

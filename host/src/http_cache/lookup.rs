@@ -1,24 +1,25 @@
 //! Finds the stored response for a request, or has this request get it for all.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use futures_util::future::try_join_all;
-use http::HeaderName;
 use http::request::Parts;
 use tokio::time::{Instant, sleep, timeout_at};
+use tracing::Instrument as _;
 
 use super::directives::RequestDirectives;
-use super::entry::{Entry, StoredResponse, write_pass, write_response, write_varies};
-use super::freshness::{Keep, MAX_KEPT, Reuse, StoredHead};
+use super::entry::{Entry, StoredResponse};
+use super::freshness::Reuse;
+use super::metrics::Metrics;
 use super::options::HttpCacheOptions;
 use super::shared_reads::SharedReads;
 use super::status::ForwardReason;
-use super::storage::tags;
+use super::uri::IgnoredParameters;
 use super::vary::Place;
-use crate::cache::{Cache, Content, Found, Key, Vacancy};
-use crate::clock::{after, millis};
+use crate::cache::{Cache, Found, Vacancy};
+use crate::clock::after;
 use crate::error::Error;
 
 /// The cache of a layer, which all its services share.
@@ -28,6 +29,8 @@ pub(super) struct ResponseStore {
     pub(super) options: HttpCacheOptions,
     pub(super) max_body: usize,
     pub(super) reads: SharedReads,
+    pub(super) ignored: IgnoredParameters,
+    pub(super) metrics: Arc<Metrics>,
 }
 
 /// The result of a search.
@@ -36,6 +39,8 @@ pub(super) enum Answer {
     Stored(StoredResponse),
     /// This request is to ask the handler, and others wait for the response.
     Compute(Box<Computation>),
+    /// The handler has to confirm this response, for this request alone.
+    Confirm(StoredResponse),
     /// The handler answers this request alone.
     Forward {
         why: ForwardReason,
@@ -59,21 +64,6 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 /// The longest of these pauses.
 const LONGEST_PAUSE: Duration = Duration::from_millis(160);
 
-/// How long requests go to the handler at once after a response that cannot be shared.
-const PASS_TIME: Duration = Duration::from_secs(10);
-
-/// The same after an error of the handler.
-const ERROR_PASS_TIME: Duration = Duration::from_secs(1);
-
-/// How long others go to the handler at once in any case, while one request finds out whether its response can be shared by now.
-const PASS_KEPT: Duration = Duration::from_mins(2);
-
-/// How long the handler is not asked again after it failed to replace a response.
-const RETRY_TIME: Duration = Duration::from_secs(5);
-
-/// How long it is known on which headers the responses to a URI depend.
-const VARIES_KEPT: Duration = Duration::from_millis(MAX_KEPT);
-
 impl ResponseStore {
     pub(super) fn warn(&self, error: &Error, what: &str) {
         if self.cache.is_warning_due(error) {
@@ -85,6 +75,11 @@ impl ResponseStore {
         self.cache.store_now()
     }
 
+    /// Does something that the client does not wait for.
+    pub(super) fn in_background<F: Future<Output = ()> + Send + 'static>(self: &Arc<Self>, work: impl FnOnce(Arc<Self>) -> F) {
+        tokio::spawn(work(Arc::clone(self)).in_current_span());
+    }
+
     /// Finds the response for a request. If there is none and the response is to be shared, one request gets it for all.
     pub(super) async fn find(&self, request: &Parts, directives: &RequestDirectives, mut place: Place, shares: bool) -> Answer {
         let (asked, deadline) = (self.now(), after(Instant::now(), self.options.max_wait));
@@ -94,7 +89,7 @@ impl ResponseStore {
             let forward = |why, detail| Answer::Forward { why, detail };
             let value = match self.read(&place, shares, deadline).await {
                 Ok(Some(Found::Hit(value))) => value,
-                Ok(Some(Found::Vacant(vacancy))) => return Box::pin(self.begin(vacancy, place, miss)).await,
+                Ok(Some(Found::Vacant(vacancy))) => return Box::pin(self.begin(vacancy, place, miss, asked)).await,
                 Ok(Some(Found::Failed(_) | Found::Busy)) => return forward(miss, None),
                 Ok(None) => return forward(miss, Some("timeout")),
                 Err(error) => {
@@ -116,17 +111,27 @@ impl ResponseStore {
             };
             let why = match stored.head.reuse(directives, asked, self.now()) {
                 Reuse::Fresh | Reuse::Stale => return Answer::Stored(stored),
+                Reuse::Unconfirmed if shares => return Answer::Confirm(stored),
                 Reuse::Unwanted => ForwardReason::Request,
-                Reuse::Expired => ForwardReason::Stale,
+                Reuse::Expired | Reuse::Unconfirmed => ForwardReason::Stale,
             };
             if !shares {
                 return forward(why, None);
+            }
+            // Another client's reload has just failed to replace it. Reloads that wait for each other would take turns.
+            if why == ForwardReason::Request && asked <= stored.head.retry_at {
+                return forward(why, Some("not-shared"));
             }
             // Another request is replacing an expired response, and is about to hide it. If not, the clocks disagree.
             if why == ForwardReason::Request || pause >= LONGEST_PAUSE {
                 match Box::pin(self.claim(&place, Instant::now())).await {
                     Ok(Some(vacancy)) => {
-                        return Answer::Compute(Box::new(Computation { vacancy, place, stale: Some(stored), why }));
+                        // A purge may have come since the read, and then that response must not be put back.
+                        let stale = match Box::pin(vacancy.stale_cbor()).await.ok().flatten().as_ref().map(Entry::read) {
+                            Some(Entry::Response(stale)) => Some(stale),
+                            _ => None,
+                        };
+                        return Answer::Compute(Box::new(Computation { vacancy, place, stale, why }));
                     }
                     Ok(None) => {}
                     Err(_) => return forward(why, Some("store")),
@@ -158,12 +163,16 @@ impl ResponseStore {
         self.reads.read(place, lookup, || self.cache.count_shared_hit()).await
     }
 
-    async fn begin(&self, vacancy: Vacancy, place: Place, miss: ForwardReason) -> Answer {
+    async fn begin(&self, vacancy: Vacancy, place: Place, miss: ForwardReason, asked: u64) -> Answer {
         let stale = vacancy.stale_cbor().await.unwrap_or_else(|error| {
             self.warn(&error, "a stale response cannot be read: the handler sends a new one");
             None
         });
         let (stale, why) = match stale.as_ref().map(Entry::read) {
+            // The request has waited for this very response.
+            Some(Entry::Response(stale)) if asked < stale.head.received && !stale.head.needs_confirmation() => {
+                return Answer::Stored(stale);
+            }
             Some(Entry::Response(stale)) => (Some(stale), ForwardReason::Stale),
             // Another version of this program is in use too, and can still read it.
             Some(Entry::Unknown) => return Answer::Forward { why: miss, detail: Some("format") },
@@ -175,56 +184,5 @@ impl ResponseStore {
     /// Claims an entry, whatever it has, for a response that was requested at `began`. `None` if another request has the claim.
     pub(super) async fn claim(&self, place: &Place, began: Instant) -> Result<Option<Vacancy>, Error> {
         self.cache.claim_anew(&place.key, place.content.as_deref(), began).await
-    }
-
-    /// Ends all responses that are stored for these URIs.
-    pub(super) async fn invalidate(&self, keys: &[String]) -> Result<(), Error> {
-        let places = keys.iter().flat_map(|key| [false, true].map(|authorized| Place::first(key.clone(), authorized)));
-        try_join_all(places.map(async |place| {
-            let content = place.content.as_deref().map(Content::from_cbor).transpose()?;
-            self.cache.delete_without_charge(Key::new(place.key, content)).await
-        }))
-        .await?;
-        Ok(())
-    }
-
-    /// Stores a response.
-    pub(super) async fn write(&self, vacancy: &Vacancy, head: &StoredHead, body: &[Bytes], tags: &[String]) {
-        let Some(Keep { fresh, total, .. }) = head.keep(self.now()) else {
-            return self.pass(vacancy, false).await;
-        };
-        let due = Duration::from_millis(fresh.max(1));
-        self.fill(vacancy, write_response(head, body), Some(due), Duration::from_millis(total), tags).await;
-    }
-
-    /// Keeps a stale response that stands in for an error of the handler, and does not ask it again for a while.
-    pub(super) async fn keep_stale(&self, vacancy: &Vacancy, stale: &StoredResponse) {
-        let now = self.now();
-        let retry_at = now.saturating_add(millis(RETRY_TIME));
-        let head = StoredHead { retry_at, ..stale.head.clone() };
-        let kept = Duration::from_millis(head.error_time_left(now));
-        if kept.is_zero() {
-            return self.pass(vacancy, true).await;
-        }
-        let value = write_response(&head, std::slice::from_ref(&stale.body));
-        let tags = tags(&head.headers).unwrap_or_default();
-        self.fill(vacancy, value, Some(RETRY_TIME.min(kept)), kept, &tags).await;
-    }
-
-    /// Has requests go to the handler without waiting for each other.
-    pub(super) async fn pass(&self, vacancy: &Vacancy, after_error: bool) {
-        let (time, kept) = if after_error { (ERROR_PASS_TIME, ERROR_PASS_TIME) } else { (PASS_TIME, PASS_KEPT) };
-        self.fill(vacancy, write_pass(), Some(time), kept, &[]).await;
-    }
-
-    /// Notes on which request headers the responses to a URI depend.
-    pub(super) async fn vary(&self, vacancy: &Vacancy, random: &[u8], names: &[HeaderName]) {
-        self.fill(vacancy, write_varies(random, names), None, VARIES_KEPT, &[]).await;
-    }
-
-    async fn fill(&self, vacancy: &Vacancy, value: Bytes, due: Option<Duration>, kept: Duration, tags: &[String]) {
-        if let Err(error) = vacancy.fill_kept(value, due, kept, tags).await {
-            self.warn(&error, "a response is not stored");
-        }
     }
 }

@@ -35,7 +35,9 @@ use tracing::Instrument as _;
 
 use self::exchange::Exchange;
 use self::lookup::ResponseStore;
+use self::metrics::Metrics;
 use self::shared_reads::SharedReads;
+use self::uri::IgnoredParameters;
 use crate::cache::Caches;
 use crate::error::Error;
 
@@ -46,9 +48,13 @@ mod date;
 mod directives;
 mod entry;
 mod exchange;
+mod fill;
 mod freshness;
+mod invalidation;
 mod lookup;
+mod metrics;
 mod options;
+mod outliving;
 mod range;
 mod request;
 mod shared_reads;
@@ -56,6 +62,7 @@ mod status;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod uri;
 mod vary;
 
 pub use body::{BoxError, HttpCacheBody};
@@ -80,7 +87,7 @@ pub struct HttpCache<S> {
 impl HttpCacheLayer {
     /// Opens the cache `name`, in which the responses are stored. Does not access the store.
     ///
-    /// Give each service a name of its own: an entry is found by host, path and query.
+    /// Give each service a name of its own: an entry is found by scheme, host, path and query.
     ///
     /// # Errors
     /// Those of [`Caches::open`]. The cache has neither a compressor nor herd protection, and stores CBOR in an envelope; a policy must not
@@ -90,25 +97,40 @@ impl HttpCacheLayer {
         // Without a version, an invalidation reaches the responses of all releases.
         let cache = caches.cache(name).version("").herd(None).serializer("cbor").compressor("none").near(options.near).open()?;
         let max_body = options.largest_body(caches.policy().limits);
-        Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body, reads: SharedReads::default() }) })
+        let metrics =
+            Arc::new(Metrics::new(if caches.policy().in_metrics.iter().any(|listed| listed == name) { name } else { "other" }));
+        let (reads, ignored) = (SharedReads::default(), IgnoredParameters::default());
+        Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body, reads, ignored, metrics }) })
+    }
+
+    /// The same cache, in which these query parameters do not tell responses apart, such as `fbclid`. A name that ends in `*` stands for
+    /// all that begin so. The handler does not get them with a request whose response may be for all.
+    #[must_use]
+    pub fn ignore_parameters(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let ResponseStore { cache, options, max_body, metrics, .. } = &*self.store;
+        let (reads, ignored) = (SharedReads::default(), IgnoredParameters(names.into_iter().map(Into::into).collect()));
+        let (cache, metrics) = (cache.clone(), Arc::clone(metrics));
+        Self { store: Arc::new(ResponseStore { cache, options: *options, max_body: *max_body, reads, ignored, metrics }) }
     }
 
     /// Ends all stored responses that have this tag in their header `Cache-Tag` or `Surrogate-Key`, with one request to the store. Once this
     /// returns, no process serves them. Returns false if there can be none.
     ///
     /// # Errors
-    /// Those of [`Cache::invalidate_tag`](crate::Cache::invalidate_tag). After an error, the responses may still be served.
+    /// [`Invalid::Purge`](crate::error::Invalid::Purge) for a text that cannot be a tag in those headers, and those of
+    /// [`Cache::invalidate_tag`](crate::Cache::invalidate_tag). After an error, the responses may still be served.
     pub async fn purge_tag(&self, tag: &str) -> Result<bool, Error> {
-        self.store.cache.invalidate_tag(tag).await
+        self.store.purge_tag(tag).await
     }
 
-    /// Ends all stored responses to a URI, such as `https://example.com/books?page=2`. The host is the one that clients use, with the port if
-    /// they send one.
+    /// Ends all stored responses to a URI, such as `https://example.com/books?page=2`, in both schemes and all its spellings. The host is
+    /// the one that clients use, with the port unless that is the default.
     ///
     /// # Errors
-    /// Those of [`Cache::delete`](crate::Cache::delete). After an error, the responses may still be served.
+    /// [`Invalid::Purge`](crate::error::Invalid::Purge) for a URI that can match nothing, such as a path without a host, and those of
+    /// [`Cache::delete`](crate::Cache::delete). After an error, the responses may still be served.
     pub async fn purge(&self, uri: &str) -> Result<(), Error> {
-        self.store.invalidate(&[request::key_of_text(uri)]).await
+        self.store.purge(uri).await
     }
 }
 

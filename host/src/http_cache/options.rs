@@ -35,8 +35,8 @@ impl HttpCacheOptions {
         self
     }
 
-    /// How long a request waits for the response to another one, before the handler answers it too; and how long a body can take that is
-    /// stored. Default: 30 s.
+    /// How long a request waits for the response to another one, before the handler answers it too; how long a body can take that is
+    /// stored; and how long the handler goes on with a shared or unsafe request whose client has left. Default: 30 s.
     pub fn max_wait(mut self, wait: Duration) -> Self {
         self.max_wait = wait;
         self

@@ -91,6 +91,7 @@ mod tests {
     use tokio::join;
 
     use super::*;
+    use crate::http_cache::uri::Target;
 
     /// Reads a page, of which this request would find `own` itself.
     async fn read(reads: &SharedReads, (key, authorized): (&str, bool), own: Option<&'static str>) -> Option<Bytes> {
@@ -98,7 +99,11 @@ mod tests {
             tokio::task::yield_now().await;
             Ok(own.map(|own| Found::Hit(own.into())))
         };
-        match reads.read(&Place::first(key.to_owned(), authorized), lookup, || ()).await.unwrap() {
+        match reads
+            .read(&Place::first(Target { key: key.to_owned(), is_https: false, spelling: None }, authorized), lookup, || ())
+            .await
+            .unwrap()
+        {
             Some(Found::Hit(value)) => Some(value),
             _ => None,
         }

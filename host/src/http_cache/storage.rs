@@ -8,7 +8,7 @@ use http::{HeaderMap, StatusCode};
 
 use super::date;
 use super::directives::{RequestDirectives, ResponseDirectives, members};
-use super::freshness::{has_valid_s_maxage, lifetime};
+use super::freshness::{has_valid_s_maxage, has_validator, is_failure, lifetime};
 use super::vary::Vary;
 use crate::names::check_tags;
 
@@ -20,22 +20,18 @@ pub(super) struct Storable {
     pub(super) tags: Vec<String>,
 }
 
-/// The status codes that this cache understands. Among the others are those that must not be stored (RFC 6585), and errors of the server,
-/// which often have the `Cache-Control` of the page that failed.
-const STATUSES: [StatusCode; 13] = [
-    StatusCode::OK,
-    StatusCode::NON_AUTHORITATIVE_INFORMATION,
-    StatusCode::NO_CONTENT,
-    StatusCode::MULTIPLE_CHOICES,
-    StatusCode::MOVED_PERMANENTLY,
-    StatusCode::FOUND,
-    StatusCode::SEE_OTHER,
-    StatusCode::TEMPORARY_REDIRECT,
-    StatusCode::PERMANENT_REDIRECT,
-    StatusCode::NOT_FOUND,
-    StatusCode::METHOD_NOT_ALLOWED,
-    StatusCode::GONE,
-    StatusCode::URI_TOO_LONG,
+/// The status codes that answer one request or concern one client, whatever their headers say (RFC 9110; RFC 6585).
+const NEVER_STORED: [StatusCode; 10] = [
+    StatusCode::PARTIAL_CONTENT,
+    StatusCode::NOT_MODIFIED,
+    StatusCode::REQUEST_TIMEOUT,
+    StatusCode::PRECONDITION_FAILED,
+    StatusCode::RANGE_NOT_SATISFIABLE,
+    StatusCode::MISDIRECTED_REQUEST,
+    StatusCode::PRECONDITION_REQUIRED,
+    StatusCode::TOO_MANY_REQUESTS,
+    StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+    StatusCode::NETWORK_AUTHENTICATION_REQUIRED,
 ];
 
 /// Headers that concern only one connection, in addition to those that `Connection` names.
@@ -63,17 +59,23 @@ pub(super) fn check(
     received: u64,
 ) -> Result<Storable, &'static str> {
     let directives = ResponseDirectives::of(headers);
-    if !STATUSES.contains(&status) {
+    let is_unknown = status.canonical_reason().is_none();
+    if status.is_informational() || NEVER_STORED.contains(&status) || directives.must_understand && is_unknown {
         return Err("status");
     }
-    if directives.no_store || RequestDirectives::of(request).no_store {
+    // Beside `must-understand`, `no-store` is for caches that do not know that directive.
+    if directives.no_store && !directives.must_understand || RequestDirectives::of(request).no_store {
         return Err("no-store");
     }
     if directives.private {
         return Err("private");
     }
-    // It has to be confirmed for each request, which costs as much as asking the handler.
-    if directives.no_cache {
+    // It has to be confirmed for each request.
+    if directives.no_cache && (!has_validator(headers) || is_failure(status)) {
+        return Err("no-cache");
+    }
+    // A date alone does not tell one user's page from another's.
+    if directives.no_cache && !directives.public && request.contains_key(http::header::COOKIE) {
         return Err("no-cache");
     }
     // The RFC allows it, and one forgotten `private` would hand out sessions.
@@ -84,7 +86,7 @@ pub(super) fn check(
     if request.contains_key(AUTHORIZATION) && !shares {
         return Err("authorization");
     }
-    if lifetime(headers, &directives, received).is_none() && directives.stale_while_revalidate == 0 {
+    if lifetime(headers, &directives, received).is_none() && directives.stale_while_revalidate == 0 && !directives.no_cache {
         return Err("no-lifetime");
     }
     let Vary::On(varies_on) = Vary::of(headers) else { return Err("vary") };

@@ -3,11 +3,14 @@
 //! The first entry of a URI has the URI as its key. It is a response, or it names the headers that select one. Then the values of these headers
 //! are part of the key of the next entry, which can again name further headers. So requests that need different responses never wait for the
 //! same computation. The key also has random bits from the entry before: when that is deleted, nothing finds the others.
+//!
+//! A URI has four first entries, which an invalidation deletes: see [`ROOTS`].
 
 use http::HeaderMap;
-use http::header::{ACCEPT_ENCODING, ACCEPT_LANGUAGE, HeaderName, VARY};
+use http::header::{ACCEPT_ENCODING, ACCEPT_LANGUAGE, COOKIE, HeaderName, VARY};
 
-use super::directives::{members, split};
+use super::directives::members;
+use super::uri::Target;
 use crate::cbor;
 
 /// The content of `Vary`.
@@ -23,7 +26,7 @@ pub(super) enum Vary {
 const MAX_NAMES: usize = 32;
 
 /// How many entries lead to a response. More than two are needed only if responses to one URI name different headers.
-const MAX_DEPTH: u8 = 4;
+const MAX_DEPTH: usize = 4;
 
 impl Vary {
     pub(super) fn of(headers: &HeaderMap) -> Self {
@@ -41,6 +44,10 @@ impl Vary {
     }
 }
 
+/// What tells the first entries of a URI apart. Requests with credentials have one of their own, so that nobody else waits to find out
+/// whether their responses can be shared. The last is for all that are rare, and leads to an entry for each of their kinds.
+const ROOTS: [Option<&[u8]>; 4] = [None, Some(b"authorized"), Some(b"https"), Some(b"other")];
+
 /// Where the response to a request is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Place {
@@ -50,59 +57,104 @@ pub(super) struct Place {
     pub(super) content: Option<Vec<u8>>,
     /// The headers whose values are in the content.
     selected_by: Vec<HeaderName>,
-    depth: u8,
+    /// What has to select the response too, because the first entry does not.
+    kind: Option<String>,
+    /// The entries that lead here.
+    parents: Vec<Parent>,
+}
+
+/// An entry that names headers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Parent {
+    pub(super) content: Option<Vec<u8>>,
+    pub(super) random: Vec<u8>,
+    pub(super) names: Vec<HeaderName>,
 }
 
 impl Place {
-    /// The first entry of a URI. Requests with credentials have one of their own, so that nobody else waits to find out whether their
-    /// responses can be shared.
-    pub(super) fn first(key: String, authorized: bool) -> Self {
-        Self { key, content: authorized.then(|| cbor::wrap_bytes(b"authorized")), selected_by: Vec::new(), depth: 1 }
+    /// The first entry for a request.
+    pub(super) fn first(Target { key, is_https, spelling }: Target, authorized: bool) -> Self {
+        let [plain, with_credentials, secure, other] = ROOTS;
+        let (root, kind) = match (is_https, authorized, spelling) {
+            (false, false, None) => (plain, None),
+            (false, true, None) => (with_credentials, None),
+            (true, false, None) => (secure, None),
+            (_, _, spelling) => (other, Some(format!("{is_https} {authorized} {}", spelling.unwrap_or_default()))),
+        };
+        Self { key, content: root.map(cbor::wrap_bytes), selected_by: Vec::new(), kind, parents: Vec::new() }
+    }
+
+    /// The contents of all first entries.
+    pub(super) fn roots() -> [Option<Vec<u8>>; 4] {
+        ROOTS.map(|root| root.map(cbor::wrap_bytes))
     }
 
     pub(super) fn is_first(&self) -> bool {
-        self.depth == 1
+        self.parents.is_empty()
     }
 
-    /// Whether all requests that lead here have the same values of these headers.
+    /// Whether all requests that lead here have the same spelling, and the same values of these headers.
     pub(super) fn is_selected_by(&self, names: &[HeaderName]) -> bool {
-        names.iter().all(|name| self.selected_by.contains(name))
+        !(self.is_first() && self.kind.is_some()) && names.iter().all(|name| self.selected_by.contains(name))
+    }
+
+    /// The entries that have to last as long as a response here that depends on these headers. The others may end before, so that a page
+    /// which has stopped to vary is shared again.
+    pub(super) fn parents_for(&self, varies_on: &[HeaderName]) -> impl Iterator<Item = &Parent> {
+        self.parents.iter().filter(|parent| parent.names.iter().all(|name| varies_on.contains(name)))
     }
 
     /// The entry for a request after one that names further headers; `None` if there are too many.
     pub(super) fn next(&self, names: &[HeaderName], random: &[u8], request: &HeaderMap) -> Option<Self> {
         let mut selected_by = self.selected_by.clone();
         selected_by.extend(names.iter().filter(|name| !self.selected_by.contains(name)).cloned());
-        if selected_by.len() > MAX_NAMES || self.depth >= MAX_DEPTH {
+        if selected_by.len() > MAX_NAMES || self.parents.len() + 1 >= MAX_DEPTH {
             return None;
         }
         selected_by.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
         let mut content = random.to_vec();
+        content.extend(self.kind.iter().flat_map(|kind| kind.bytes()));
         for name in &selected_by {
             select(name, request, &mut content);
         }
-        Some(Self { key: self.key.clone(), content: Some(cbor::wrap_bytes(&content)), selected_by, depth: self.depth + 1 })
+        let mut parents = self.parents.clone();
+        parents.push(Parent { content: self.content.clone(), random: random.to_vec(), names: names.to_vec() });
+        Some(Self {
+            key: self.key.clone(),
+            content: Some(cbor::wrap_bytes(&content)),
+            selected_by,
+            kind: self.kind.clone(),
+            parents,
+        })
     }
 }
 
-/// Appends all lines of a header. No name or value has a line feed, so different headers never give the same bytes.
+/// Appends a header in a form in which equal values have equal bytes. No name or value has a line feed, so different ones never do.
 fn select(name: &HeaderName, request: &HeaderMap, content: &mut Vec<u8>) {
     content.push(b'\n');
     content.extend_from_slice(name.as_str().as_bytes());
+    if !request.contains_key(name) {
+        return;
+    }
+    content.extend_from_slice(b"\n:");
+    if *name != ACCEPT_ENCODING && *name != ACCEPT_LANGUAGE {
+        let lines: Vec<_> = request.get_all(name).iter().map(http::HeaderValue::as_bytes).collect();
+        // Many handlers read only the first line of cookies, so these lines are not the same as one.
+        content.extend(lines.join(if *name == COOKIE { b"\n:" } else { b", " }.as_slice()));
+        return;
+    }
     // In these two, neither case nor spaces around separators matter, and clients differ in both.
-    let normalized = *name == ACCEPT_ENCODING || *name == ACCEPT_LANGUAGE;
-    for line in request.get_all(name) {
-        content.extend_from_slice(b"\n:");
-        if normalized {
-            for member in split(line.as_bytes()) {
-                for (at, part) in member.split(|byte| *byte == b';').enumerate() {
-                    content.extend((at > 0).then_some(b';'));
-                    content.extend(part.trim_ascii().iter().map(u8::to_ascii_lowercase));
-                }
-                content.push(b',');
-            }
-        } else {
-            content.extend_from_slice(line.as_bytes());
-        }
+    let normalized = |member: &[u8]| {
+        let parts: Vec<_> = member.split(|byte| *byte == b';').map(|part| part.trim_ascii().to_ascii_lowercase()).collect();
+        parts.join(&b';')
+    };
+    let mut all: Vec<_> = members(request, name.clone()).map(normalized).collect();
+    // The order of languages does matter: handlers take the first of equal weight.
+    if *name == ACCEPT_ENCODING {
+        all.sort_unstable();
+    }
+    for member in all {
+        content.extend(member);
+        content.push(b',');
     }
 }

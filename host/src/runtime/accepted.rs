@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 
 use super::code::Wasm;
+use super::unknown_imports::UnknownImports;
+use super::{wasi_config, wasi_logging};
 use crate::component_info::{ComponentInfo, ComponentKind, Import, Language, is_stage};
 use crate::error::{Error, Invalid};
 use crate::guest::{Calls, PACKAGES, Package};
@@ -64,17 +66,21 @@ impl ComponentInfo {
     /// compiling shows whether its code and its types are valid, and only its platform knows the exports and imports of a plugin.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
+        self.refusal_with(UnknownImports::Refuse)
+    }
+
+    pub(super) fn refusal_with(&self, unknown: UnknownImports) -> Option<String> {
         match self.kind() {
             ComponentKind::Stage => component::refusal(self),
             ComponentKind::Plugin => None,
-            ComponentKind::HttpHandler { .. } if cfg!(feature = "http") => unknown_imports(self),
-            _ => of_program(self),
+            ComponentKind::HttpHandler { .. } if cfg!(feature = "http") => unknown_imports(self, unknown),
+            _ => of_program(self, unknown),
         }
     }
 }
 
 /// Why a component cannot be run as a program.
-pub(super) fn of_program(info: &ComponentInfo) -> Option<String> {
+pub(super) fn of_program(info: &ComponentInfo, unknown: UnknownImports) -> Option<String> {
     let synchronous = match info.kind() {
         ComponentKind::CoreModule => return info.is_no_component(),
         ComponentKind::Guest { asynchronous } => !asynchronous,
@@ -85,11 +91,11 @@ pub(super) fn of_program(info: &ComponentInfo) -> Option<String> {
         let function = import.content.as_ref()?.asynchronous.as_deref()?;
         Some(cannot_wait(&import.name, function, &format!("its synchronous `{}`", run?)))
     };
-    unknown_imports(info).or_else(|| info.all_imports().iter().find_map(waits))
+    unknown_imports(info, unknown).or_else(|| info.all_imports().iter().find_map(waits))
 }
 
 /// The text for a component with imports that the linker does not have.
-pub(super) fn unknown_imports(info: &ComponentInfo) -> Option<String> {
+pub(super) fn unknown_imports(info: &ComponentInfo, treatment: UnknownImports) -> Option<String> {
     // What consists only of types need not be in the linker.
     let needed = info.all_imports().iter().filter(|import| import.content.as_ref().is_some_and(|content| content.needs_host));
     let unknown: Vec<_> = needed.map(|import| import.name.as_str()).filter(|name| !is_accepted(name)).collect();
@@ -99,15 +105,18 @@ pub(super) fn unknown_imports(info: &ComponentInfo) -> Option<String> {
     let listed = unknown.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
     let text = format!("imports {listed}, which guests cannot import. They can import {}", can_import());
     match info.language() {
-        _ if unknown.is_empty() => None,
+        _ if unknown.is_empty() || treatment == UnknownImports::Trap => None,
         Some(Language::JavaScript) if unknown.iter().all(|name| name.starts_with("wasi:http/")) => {
             Some(format!("{text}. Build it with `jco componentize --disable http --disable fetch-event`"))
         }
-        _ => Some(text),
+        _ => Some(format!("{text}. If it never calls them, set `trap_unknown_imports` or give --trap-unknown-imports")),
     }
 }
 
-fn is_accepted(name: &str) -> bool {
+pub(super) fn is_accepted(name: &str) -> bool {
+    if wasi_config::INTERFACES.contains(&name) || wasi_logging::INTERFACES.contains(&name) {
+        return true;
+    }
     let Some((path, version)) = name.split_once('@') else { return false };
     let Some((package, interface)) = path.split_once('/') else { return false };
     let is_own = |own: &Package| own.name == package && own.version == version && own.interfaces.contains(&interface);
@@ -152,7 +161,7 @@ pub(super) fn cannot_wait(import: &str, function: &str, exports: &str) -> String
 /// What guests can import, as a part of a sentence.
 pub(super) fn can_import() -> String {
     format!(
-        "{}, `wasi:keyvalue`, and WASI 0.2 and 0.3{}",
+        "{}, `wasi:keyvalue`, `wasi:config`, `wasi:logging`, and WASI 0.2 and 0.3{}",
         interfaces(" and "),
         if cfg!(feature = "http") { "" } else { " without HTTP" }
     )

@@ -9,6 +9,7 @@ use super::code::{Code, Wasm};
 use super::limits::GuestLimits;
 use super::policy::DefaultPolicy;
 use super::stages::{LoadedStages, Stage, StageOptions};
+use super::unknown_imports::UnknownImports;
 use super::{CodeCache, CompileLimits, GuestPolicy, Inner, Runtime, StageLimits};
 use crate::cache::{CacheOptions, CachePolicy, Caches, EnvelopeChoice, ForeignLayout, Pins, Resilience, StageChoice};
 use crate::error::{Error, StageKind};
@@ -45,6 +46,9 @@ pub struct RuntimeBuilder {
     code_cache: CodeCache,
     compile_limits: CompileLimits,
     reserved_instances: u32,
+    unknown_imports: UnknownImports,
+    #[cfg(feature = "http")]
+    uses_proxies: bool,
     tenants_in_metrics: usize,
 }
 
@@ -106,6 +110,9 @@ impl Default for RuntimeBuilder {
             code_cache: CodeCache::default(),
             compile_limits: CompileLimits::default(),
             reserved_instances: 0,
+            unknown_imports: UnknownImports::Refuse,
+            #[cfg(feature = "http")]
+            uses_proxies: false,
             tenants_in_metrics: 0,
         }
     }
@@ -309,6 +316,21 @@ impl RuntimeBuilder {
         self
     }
 
+    /// Sets whether programs and HTTP handlers are loaded even if they import what this host does not have. They trap if they call it. By
+    /// default they are refused.
+    pub fn trap_unknown_imports(mut self, traps: bool) -> Self {
+        self.unknown_imports = if traps { UnknownImports::Trap } else { UnknownImports::Refuse };
+        self
+    }
+
+    /// Sets whether the HTTP requests of guests use the proxies that `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` name. By
+    /// default they do not. A guest's policy has to allow the host of a request, and need not allow the proxy.
+    #[cfg(feature = "http")]
+    pub fn proxies_from_env(mut self, uses_proxies: bool) -> Self {
+        self.uses_proxies = uses_proxies;
+        self
+    }
+
     /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` ids get a label of their own, and all
     /// later ones share `other`. With 0, the default, there are no such metrics.
     pub fn tenants_in_metrics(mut self, max: usize) -> Self {
@@ -327,8 +349,8 @@ impl RuntimeBuilder {
         self.stages.iter().map(|stage| (stage.name.as_str(), &stage.wasm, &stage.options.limits))
     }
 
-    pub(super) fn compiler_settings(&self) -> (&CodeCache, &CompileLimits) {
-        (&self.code_cache, &self.compile_limits)
+    pub(super) fn compiler_settings(&self) -> (&CodeCache, &CompileLimits, UnknownImports) {
+        (&self.code_cache, &self.compile_limits, self.unknown_imports)
     }
 
     /// Opens the store and loads the stages.
@@ -343,7 +365,7 @@ impl RuntimeBuilder {
         for (kind, name) in defaults {
             self.cache_defaults.stage(kind).get_or_insert(StageChoice::Named(name));
         }
-        let code = Code::new(self.code_cache, self.compile_limits, self.reserved_instances)?;
+        let code = Code::new(self.code_cache, self.compile_limits, self.reserved_instances, self.unknown_imports)?;
         let store = match self.opened_store {
             None => self.store.open().await?,
             Some(store) => store,
@@ -383,7 +405,7 @@ impl RuntimeBuilder {
                 prefix,
                 code,
                 #[cfg(feature = "http")]
-                http: Arc::default(),
+                http: Arc::new(super::http::HttpClient::new(self.uses_proxies)),
                 defaults: self.defaults.build(),
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,

@@ -6,6 +6,7 @@ use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime_wasi::{p2, p3};
 
 use super::accepted;
+use super::code::Code;
 use super::state::Host;
 
 /// A component that can be run, by its entry point.
@@ -17,13 +18,13 @@ pub(super) enum Command {
 }
 
 /// Finds the entry point of a component. An error says why it cannot be run, and what to do.
-pub(super) fn command(component: &Component, linker: &Linker<Host>) -> Result<Command, String> {
+pub(super) fn command(component: &Component, code: &Code) -> Result<Command, String> {
     let engine = component.engine();
     let run = Run::of(component, engine)?;
     if let Run::P2(name) = &run {
         refuse_async_imports(component, engine, &format!("its synchronous `{name}`"))?;
     }
-    run.command(linked(component, linker)?)
+    run.command(code.link(component)?)
 }
 
 /// Links a component. An error says which import is missing, and what to do.

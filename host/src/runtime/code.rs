@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
-use wasmtime::component::{Component, Linker};
+use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime::{Cache, Config, Enabled, Engine, PoolingAllocationConfig};
 
 use super::footprint::Footprint;
 use super::slots::Slots;
 use super::state::Host;
-use super::{accepted, check};
+use super::unknown_imports::{UnknownImports, define_as_traps};
+use super::{accepted, check, wasi_config, wasi_logging};
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
 use crate::stage::component::{CodeCache, CompileLimits, EpochTicker, Order, SharedCode, Target, compile_only, compile_within};
@@ -120,6 +121,9 @@ pub(super) struct Code {
     compile_limits: CompileLimits,
     engine: Engine,
     linker: Arc<Linker<Host>>,
+    /// The same without the interfaces that a platform may define itself.
+    base_linker: Linker<Host>,
+    pub(super) unknown_imports: UnknownImports,
     shared: SharedCode<(Component, Footprint)>,
     pub(super) ticker: EpochTicker,
     pub(super) slots: Slots,
@@ -142,16 +146,34 @@ impl<E> Build<E> {
 
 impl Code {
     /// With address space for `reserved` instances, if it is not 0 and the system has it.
-    pub(super) fn new(code_cache: CodeCache, compile_limits: CompileLimits, reserved: u32) -> Result<Self, Error> {
+    pub(super) fn new(
+        code_cache: CodeCache,
+        compile_limits: CompileLimits,
+        reserved: u32,
+        unknown_imports: UnknownImports,
+    ) -> Result<Self, Error> {
         let cannot = |why: String| Error::from(Invalid::Config { what: "the engine for guests".to_owned(), why });
         let opened_cache = code_cache.open()?;
         let (engine, reserved) = engine(opened_cache.clone(), reserved)?;
-        let linker = linker(&engine).map(Arc::new).map_err(|why| cannot(format!("{why:#}")))?;
+        let base_linker = linker(&engine).map_err(|why| cannot(format!("{why:#}")))?;
+        let linker = completed(base_linker.clone());
         let ticker = EpochTicker::start("bellwether-guests", vec![engine.clone()])
             .map_err(|why| cannot(format!("no thread could be started: {why}")))?;
         let compilers = Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(4)));
         let (shared, slots) = (SharedCode::default(), Slots::new(reserved));
-        Ok(Self { cache: code_cache, opened_cache, compile_limits, engine, linker, shared, ticker, slots, compilers })
+        Ok(Self {
+            cache: code_cache,
+            opened_cache,
+            compile_limits,
+            engine,
+            linker,
+            base_linker,
+            unknown_imports,
+            shared,
+            ticker,
+            slots,
+            compilers,
+        })
     }
 
     pub(super) fn engine(&self) -> &Engine {
@@ -163,6 +185,27 @@ impl Code {
         &self.linker
     }
 
+    /// The same with the imports of a platform.
+    pub(super) fn linker_with(
+        &self,
+        add: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>,
+    ) -> wasmtime::Result<Arc<Linker<Host>>> {
+        let mut linker = self.base_linker.clone();
+        add(&mut linker)?;
+        linker.allow_shadowing(false);
+        Ok(completed(linker))
+    }
+
+    /// Links a program or an HTTP handler. An error says which import is missing, and what to do.
+    pub(super) fn link(&self, component: &Component) -> Result<InstancePre<Host>, String> {
+        if self.unknown_imports == UnknownImports::Refuse {
+            return check::linked(component, &self.linker);
+        }
+        let mut linker = Linker::clone(&self.linker);
+        define_as_traps(&mut linker, component).map_err(|why| format!("has imports that cannot be linked to traps: {why:#}"))?;
+        check::linked(component, &linker)
+    }
+
     /// The number of components whose code was found in the code cache.
     pub(super) fn cache_hits(&self) -> usize {
         self.opened_cache.as_ref().map_or(0, Cache::cache_hits)
@@ -171,9 +214,9 @@ impl Code {
     /// Compiles a program and finds its entry point.
     pub(super) fn command(&self, wasm: &Wasm) -> Result<Arc<Build<check::Command>>, Error> {
         let wasm = Wasm::named(wasm.name(), wasm.read()?);
-        let refusal = accepted::of_program(&ComponentInfo::read(wasm.clone())?);
+        let refusal = accepted::of_program(&ComponentInfo::read(wasm.clone())?, self.unknown_imports);
         refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
-        self.compile(&wasm, |component| check::command(component, &self.linker))
+        self.compile(&wasm, |component| check::command(component, self))
     }
 
     /// Compiles a component, and checks it. The check's error says why it cannot be used, and what to do.
@@ -283,11 +326,25 @@ pub fn compiler_process() -> Option<ExitCode> {
     })
 }
 
-/// A linker with everything that this host provides.
+/// Adds the interfaces that a platform may define itself, where it has not.
+fn completed(mut linker: Linker<Host>) -> Arc<Linker<Host>> {
+    // Each fails only if the linker has it already.
+    for name in wasi_config::INTERFACES {
+        let _ = wasi_config::add_to_linker(&mut linker, name);
+    }
+    for name in wasi_logging::INTERFACES {
+        let _ = wasi_logging::add_to_linker(&mut linker, name);
+    }
+    Arc::new(linker)
+}
+
+/// A linker with all other interfaces of this host.
 fn linker(engine: &Engine) -> wasmtime::Result<Linker<Host>> {
     let mut linker = Linker::new(engine);
     bellwether_wasi::add_to_linker(&mut linker)?;
     super::network::add_to_linker(&mut linker)?;
+    #[cfg(feature = "http")]
+    super::http::add_to_linker(&mut linker)?;
     crate::guest::add_to_linker(&mut linker)?;
     Ok(linker)
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::code::{Code, Wasm};
+use super::unknown_imports::UnknownImports;
 use super::{CodeCache, CompileLimits, RuntimeBuilder};
 use crate::component_info::{ComponentInfo, ComponentKind};
 use crate::error::{Error, Invalid};
@@ -35,20 +36,20 @@ impl RuntimeBuilder {
     /// # Errors
     /// [`Invalid::Config`] without a code cache that can be used.
     pub fn compiler(&self) -> Result<Compiler, Error> {
-        let (code_cache, limits) = self.compiler_settings();
-        Compiler::new(code_cache.clone(), limits.clone())
+        let (code_cache, limits, unknown_imports) = self.compiler_settings();
+        Compiler::new(code_cache.clone(), limits.clone(), unknown_imports)
     }
 }
 
 impl Compiler {
-    fn new(code_cache: CodeCache, limits: CompileLimits) -> Result<Self, Error> {
+    fn new(code_cache: CodeCache, limits: CompileLimits, unknown_imports: UnknownImports) -> Result<Self, Error> {
         if code_cache.open()?.is_none() {
             let why = "is off, so no code could be kept: name a directory for it".to_owned();
             return Err(Invalid::Config { what: "the code cache".to_owned(), why }.into());
         }
         let options = StageEngineOptions { code_cache: code_cache.clone(), ..StageEngineOptions::default() };
         let stages = StageEngine::new(&options)?.with_compile_limits(limits.clone());
-        Ok(Self { guests: Code::new(code_cache.clone(), limits, 0)?, stages, code_cache })
+        Ok(Self { guests: Code::new(code_cache.clone(), limits, 0, unknown_imports)?, stages, code_cache })
     }
 
     /// Compiles a guest, a handler, a plugin or a stage, and checks it as far as that is possible without its platform. This blocks the thread.
@@ -66,7 +67,7 @@ impl Compiler {
         }
         let is_new = needs_trial(&bytes, Target::Guest, &self.code_cache);
         let (began, hits) = (Instant::now(), self.guests.cache_hits());
-        match info.refusal() {
+        match info.refusal_with(self.guests.unknown_imports) {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),
             None if matches!(kind, ComponentKind::Guest { .. }) => drop(self.guests.command(&wasm)?),
             // Only the platform knows what a plugin exports and imports.

@@ -59,7 +59,10 @@ mod stages;
 mod state;
 mod std_stream;
 mod tenant;
+mod unknown_imports;
 mod warm;
+mod wasi_config;
+mod wasi_logging;
 
 pub use crate::account::{Budget, TenantQuotas, Usage};
 pub use crate::component_info::{ComponentInfo, ComponentKind, Language, Need};

@@ -150,12 +150,14 @@ impl Runtime {
     /// ```
     ///
     /// # Errors
-    /// [`Invalid::Config`] if the linker already has one of the imports.
+    /// [`Invalid::Config`] if the linker already has one of the imports. Those of `wasi:config` and `wasi:logging` replace the runtime's.
     pub fn plugins(&self, imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>) -> Result<Plugins, Error> {
-        let mut linker = Linker::clone(self.inner.code.linker());
-        imports(&mut linker)
+        let linker = self
+            .inner
+            .code
+            .linker_with(imports)
             .map_err(|why| Invalid::Config { what: "the imports of plugins".to_owned(), why: format!("{why:#}") })?;
-        Ok(Plugins { runtime: Arc::clone(&self.inner), linker: Arc::new(linker) })
+        Ok(Plugins { runtime: Arc::clone(&self.inner), linker })
     }
 }
 

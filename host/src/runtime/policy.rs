@@ -1,5 +1,7 @@
 //! What a tenant or a guest may do and use.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::limits::GuestLimits;
@@ -35,6 +37,8 @@ pub struct GuestPolicy {
     pub hosts: Vec<AllowedHost>,
     /// Its environment. A run can add variables, and replace these.
     pub env: Vec<(String, String)>,
+    /// Shared, because each instance gets it.
+    pub(super) config: Arc<BTreeMap<String, String>>,
     /// The start of the names of its locks and caches, after the runtime's prefix. Empty by default.
     pub prefix: String,
     /// The limits of each run.
@@ -65,6 +69,7 @@ impl Default for GuestPolicy {
             grant: Grant::default(),
             hosts: Vec::new(),
             env: Vec::new(),
+            config: Arc::default(),
             prefix: String::new(),
             limits: GuestLimits::default(),
             output: 16 << 30,
@@ -95,6 +100,12 @@ impl GuestPolicy {
     /// Adds an environment variable.
     pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.env.push((name.into(), value.into()));
+        self
+    }
+
+    /// Sets a value that the guest reads through `wasi:config`.
+    pub fn config(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        Arc::make_mut(&mut self.config).insert(name.into(), value.into());
         self
     }
 
@@ -174,6 +185,7 @@ impl GuestPolicy {
             hosts: self.hosts.clone(),
             prefix: self.prefix.clone(),
             tenant_quotas: self.tenant_quotas.clone(),
+            config: Arc::clone(&self.config),
             env,
             ..*self
         }

@@ -1,5 +1,8 @@
 //! The data of a guest's store.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 pub use bellwether_wasi::Host;
 use wasmtime::Store;
 use wasmtime::component::ResourceTable;
@@ -28,6 +31,11 @@ pub(super) struct GuestState {
     pub(super) meter: GuestMeter,
     #[cfg(feature = "http")]
     outgoing: super::http::Outgoing,
+    /// The scheme of the request that it handles.
+    #[cfg(feature = "http")]
+    pub(super) is_https: bool,
+    /// What `wasi:config` returns.
+    pub(super) config: Arc<BTreeMap<String, String>>,
 }
 
 impl GuestState {
@@ -43,9 +51,9 @@ impl GuestState {
         let printed = OutputQuota::new(policy.output);
         let (wasi, network) = wasi(name, run, outputs, &printed, &policy)?;
         #[cfg(feature = "http")]
-        let outgoing = super::http::Outgoing::new(std::sync::Arc::clone(&tenant.runtime.http), &policy, &tenant.state.account);
+        let outgoing = super::http::Outgoing::new(Arc::clone(&tenant.runtime.http), &policy, &tenant.state.account);
         let has_descriptors = policy.grant.network || !policy.hosts.is_empty() || !policy.grant.directories.is_empty();
-        let GuestPolicy { grant, limits, write_bytes, lock_names, max_lease, min_retry, .. } = policy;
+        let GuestPolicy { grant, limits, write_bytes, lock_names, max_lease, min_retry, config, .. } = policy;
         let mut table = ResourceTable::new();
         // A quota already limits locks and caches. This limits the resources that WASI adds.
         let max = limits.quotas.resources.saturating_add(WASI_RESOURCES);
@@ -63,6 +71,9 @@ impl GuestState {
             meter: GuestMeter::of_tenant(limits, &tenant.state.account),
             #[cfg(feature = "http")]
             outgoing,
+            #[cfg(feature = "http")]
+            is_https: false,
+            config,
         };
         let mut store =
             Store::new(tenant.runtime.code.engine(), bellwether_wasi::new_host(table, wasi, has_descriptors, Box::new(state)));
@@ -116,6 +127,11 @@ impl GuestState {
     fn split(host: &mut Host) -> (&mut Self, WasiCtxView<'_>) {
         let (state, wasi) = bellwether_wasi::split(host);
         (state.downcast_mut().expect("every host has this state"), wasi)
+    }
+
+    #[cfg(feature = "http")]
+    pub(super) fn set_https(host: &mut Host, is_https: bool) {
+        Self::split(host).0.is_https = is_https;
     }
 
     pub(super) fn meter(host: &mut Host) -> &mut GuestMeter {

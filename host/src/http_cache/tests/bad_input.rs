@@ -7,8 +7,9 @@ use super::super::entry::{Entry, StoredResponse, write_pass, write_response, wri
 use super::super::freshness::{Reuse, StoredHead};
 use super::super::range::Part;
 use super::super::storage::{check, prepare};
+use super::super::uri::{IgnoredParameters, Target, key_of_text};
 use super::super::vary::{Place, Vary};
-use super::super::{answer::answer, conditional, request};
+use super::super::{answer::answer, conditional};
 use super::*;
 
 /// Everything that a header value can have, mostly in the form of the headers that matter.
@@ -91,11 +92,14 @@ proptest! {
         let _ = conditional::confirmed(&head, asked.clone(), requested, received);
         conditional::revalidate(&mut asked.clone(), Some(&head.headers));
         if let Vary::On(names) = Vary::of(&sent) {
-            let _ = Place::first(String::new(), true).next(&names, b"", &asked);
+            let _ = Place::first(Target::of(&Request::new(()).into_parts().0, &IgnoredParameters(Vec::new())).unwrap(), true).next(&names, b"", &asked);
         }
-        let _ = request::changed(&request::key_of_text(&uri), &sent);
-        if let Ok(uri) = uri.parse() {
-            let _ = request::key(&uri, &asked);
+        let ignored = IgnoredParameters(vec!["a".to_owned()]);
+        let _ = key_of_text(&uri, &ignored);
+        if let Ok(request) = Request::get(&uri).body(()) {
+            let mut request = request.into_parts().0;
+            request.headers = asked.clone();
+            let _ = Target::of(&request, &ignored).map(|target| target.changed(&sent, &ignored));
         }
         for method in [Method::GET, Method::HEAD] {
             let _ = answer(&method, &asked, StoredResponse { head: head.clone(), body: Bytes::from_static(b"body") }, now);

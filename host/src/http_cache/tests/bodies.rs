@@ -8,10 +8,10 @@ use super::*;
 
 type Frames = Vec<io::Result<Frame<Bytes>>>;
 
-/// A page whose body comes in frames, one each second.
+/// A page whose body comes in frames, five each second.
 fn streamed(headers: Headers<'_>, frames: Frames) -> Response<TestBody> {
     let frames = stream::unfold(frames.into_iter(), |mut frames| async {
-        sleep(SECOND).await;
+        sleep(SECOND / 5).await;
         frames.next().map(|frame| (frame, frames))
     });
     let (parts, _) = page(headers, "").into_parts();
@@ -100,4 +100,24 @@ async fn body_that_panics_is_a_broken_response() {
     });
     let error = site.send(0, Method::GET, "/", &[]).await.unwrap_err();
     assert!(error.to_string().contains("cut off"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_body_keeps_nobody_waiting_and_is_stored_unless_it_is_purged() {
+    for is_purged in [false, true] {
+        let site = Site::new(|_, _| Ok(streamed(&[FRESH], (0..50).map(|_| data("event ")).collect())));
+        let second = async {
+            sleep(SECOND / 10).await;
+            let began = tokio::time::Instant::now();
+            site.service(1).call(Request::get("http://example.com/").body(empty()).unwrap()).await.unwrap();
+            assert!(began.elapsed() < 4 * SECOND, "{:?}", began.elapsed());
+            if is_purged {
+                site.layers[1].purge("example.com").await.unwrap();
+            }
+        };
+        tokio::join!(site.get("/", &[]), second);
+        sleep(SECOND).await;
+        let reply = site.get("/", &[]).await;
+        assert_eq!((reply.body.len(), reply.is_hit()), (300, !is_purged));
+    }
 }

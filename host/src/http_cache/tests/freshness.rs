@@ -69,7 +69,8 @@ fn max_stale_is_overruled_by_the_response() {
     assert_eq!(reuse(&[("cache-control", "max-age=10")], "max-stale", 1_000_000), Reuse::Stale);
     assert_eq!(reuse(&[("cache-control", "max-age=10")], "max-stale=5", 14_999), Reuse::Stale);
     assert_eq!(reuse(&[("cache-control", "max-age=10")], "max-stale=5", 15_000), Reuse::Expired);
-    for forbidden in ["max-age=10, no-cache", "max-age=10, must-revalidate", "max-age=10, Proxy-Revalidate", "s-maxage=10"] {
+    assert_eq!(reuse(&[("cache-control", "max-age=10, no-cache")], "max-stale", 11_000), Reuse::Unconfirmed);
+    for forbidden in ["max-age=10, must-revalidate", "max-age=10, Proxy-Revalidate", "s-maxage=10"] {
         assert_eq!(reuse(&[("cache-control", forbidden)], "max-stale", 11_000), Reuse::Expired, "{forbidden}");
     }
 }
@@ -89,4 +90,24 @@ fn clock_that_is_set_back_does_not_make_a_response_younger() {
     let stored = StoredHead::new(StatusCode::OK, headers(&[("cache-control", "max-age=10"), ("age", "9")]), NOW, NOW);
     assert_eq!(stored.age(NOW - 5_000), 9_000);
     assert_eq!(stored.age(0), 9_000);
+}
+
+#[test]
+fn date_can_have_any_case_and_a_wrong_day_of_the_week() {
+    for date in [
+        "TUE, 14 NOV 2023 22:14:20 gmt",
+        "Mon, 14 Nov 2023 22:14:20 GMT",
+        "friday, 14-nov-23 22:14:20 GMT",
+        "sun nov 14 22:14:20 2023",
+    ] {
+        assert_eq!(
+            [59_999, 60_000].map(|after| reuse(&[("expires", date)], "", after)),
+            [Reuse::Fresh, Reuse::Expired],
+            "{date}"
+        );
+    }
+    for date in ["Tue, 14 Nov 2023 22:14:20 UTC", "Day, 14 Nov 2023 22:14:20 GMT", "Tue 14 Nov 2023 22:14:20 GMT", "tue,", ", é"]
+    {
+        assert_eq!(reuse(&[("expires", date)], "", 0), Reuse::Expired, "{date}");
+    }
 }

@@ -105,3 +105,23 @@ async fn purge_by_uri_ends_all_its_responses() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn unsafe_request_without_a_known_outcome_ends_the_page() {
+    // The client leaves, and the handler answers or is too slow; or the handler fails.
+    for (patience, max_wait, fails) in
+        [(SECOND / 4, 30 * SECOND, false), (SECOND / 4, SECOND / 4, false), (2 * SECOND, SECOND, true)]
+    {
+        let site = Site::with(HttpCacheOptions::default().max_wait(max_wait), move |method, _| {
+            if fails && method == Method::POST {
+                Err(io::Error::other("broken"))
+            } else {
+                Ok(page(&[("cache-control", "max-age=60")], ""))
+            }
+        });
+        site.get("/", &[]).await;
+        assert!(!matches!(tokio::time::timeout(patience, site.send(0, Method::POST, "/", &[])).await, Ok(Ok(_))));
+        sleep(SECOND).await;
+        assert!(!site.get("/", &[]).await.is_hit(), "{max_wait:?}");
+    }
+}

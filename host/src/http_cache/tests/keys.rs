@@ -1,12 +1,16 @@
 //! Different requests neither get nor end each other's responses.
 
 use super::*;
-use crate::http_cache::request::{changed, key, key_of_text};
+use crate::http_cache::uri::{IgnoredParameters, Target, key_of_text};
 
 const FRESH: Headers<'static> = &[("cache-control", "max-age=600")];
 
-fn key_of(host: &str, target: &str) -> Option<String> {
-    key(&target.parse().unwrap(), &headers(&[("host", host)]))
+fn target(host: &str, target: &str) -> Option<Target> {
+    Target::of(&Request::get(target).header("host", host).body(()).unwrap().into_parts().0, &IgnoredParameters::default())
+}
+
+fn key_of(host: &str, uri: &str) -> Option<String> {
+    Some(target(host, uri)?.key)
 }
 
 #[test]
@@ -18,7 +22,7 @@ fn key_needs_a_plain_host_and_a_path() {
         assert_eq!(key_of("shop.test", target), None, "{target}");
     }
     assert_eq!(key_of("", "http://shop.test/"), None);
-    assert_eq!(key_of("[::1]:80", "/A?b").unwrap(), "[::1]:80/A?b");
+    assert_eq!(key_of("[::1]:80", "/A?b").unwrap(), "[::1]/A?b");
     assert_eq!(key_of("My_Shop.test", "http://my_shop.test?a/b").unwrap(), "my_shop.test/?a/b");
 }
 
@@ -43,16 +47,104 @@ async fn space_within_a_language_makes_another_variant() {
 
 #[test]
 fn purge_ignores_a_uri_in_the_query() {
-    assert_eq!(key_of_text("a.test/go?to=https://b.test/"), "a.test/go?to=https://b.test/");
+    assert_eq!(
+        key_of_text("a.test/go?to=https://b.test/", &IgnoredParameters::default()).unwrap(),
+        "a.test/go?to=https://b.test/"
+    );
 }
 
 #[test]
 fn location_ends_only_the_page_that_it_names() {
-    let also = |location| changed("shop/a/b", &headers(&[("location", location)])).split_off(1);
-    for location in ["//other/c", "http://other/c", "shop"] {
+    let changed = target("shop", "/a/b?q=/x").unwrap();
+    let also = |location| changed.changed(&headers(&[("location", location)]), &IgnoredParameters::default()).split_off(1);
+    for location in ["//other/c", "http://other/c", "http://shop:81/c", "mailto:shop", "", "#top"] {
         assert!(also(location).is_empty(), "{location}");
     }
-    for location in ["//shop/c", "/c#d", "https://SHOP/c"] {
+    for location in ["//shop/c", "/c#d", "https://SHOP/c", "https://shop:443/%63", "../c", "../../c"] {
         assert_eq!(also(location), ["shop/c"], "{location}");
+    }
+    assert_eq!([also("shop"), also("?page=2"), also(".")], [["shop/a/shop"], ["shop/a/b?page=2"], ["shop/a/"]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn schemes_and_spellings_have_their_own_responses_and_one_purge() {
+    let site = Site::counting(&[("cache-control", "s-maxage=600")]);
+    let uris = ["/caf%C3%A9", "https://example.com/caf%C3%A9", "/caf%c3%a9", "/%63af%C3%A9", "/a/../caf%C3%A9", "/caf%C3%A9?"];
+    for (round, purge) in
+        [" https://example.com:443/café\n", "example.com/caf%c3%a9#top", "HTTP://Example.com:80/./café"].into_iter().enumerate()
+    {
+        for is_hit in [false, true] {
+            let requests = uris.into_iter().flat_map(|uri| [(uri, &[][..]), (uri, &[("authorization", "a")])]);
+            for (number, (uri, headers)) in (round * 12 + 1..).zip(requests) {
+                let reply = site.get(uri, headers).await;
+                assert_eq!((reply.text(), reply.is_hit()), (number.to_string().as_str(), is_hit), "{uri} {headers:?}");
+            }
+        }
+        site.layers[1].purge(purge).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn scheme_can_be_an_extension_of_the_request() {
+    let site = Site::counting(FRESH);
+    site.get("https://example.com/", &[]).await;
+    let request = Request::get("/").header("host", "example.com").extension(http::uri::Scheme::HTTPS).body(empty()).unwrap();
+    assert_eq!(site.service(0).call(request).await.unwrap().collect().await.unwrap().to_bytes(), "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn purge_that_cannot_match_is_an_error() {
+    let site = Site::counting(FRESH);
+    for uri in [
+        "",
+        "/books",
+        "https:///books",
+        "ftp://example.com/",
+        "https://user@example.com/",
+        "https://bücher.example/",
+        "example.com/*",
+    ] {
+        assert!(site.layers[0].purge(uri).await.unwrap_err().to_string().contains("nothing is purged"), "{uri}");
+    }
+    for tag in ["a, b", " a"] {
+        assert!(site.layers[0].purge_tag(tag).await.is_err(), "{tag}");
+    }
+    // A request without a host can have such a URI.
+    let response = site.service(0).call(Request::get("/books").body(empty()).unwrap()).await.unwrap();
+    response.into_body().collect().await.unwrap();
+    sleep(SECOND).await;
+    site.layers[0].purge("/books").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn ignored_parameters_reach_neither_the_key_nor_the_shared_page() {
+    let layer = Site::counting(FRESH).layers[0].ignore_parameters(["fbclid", "utm_*"]);
+    let mut service = layer.layer(ShowsUri);
+    let mut get = async |uri: &str| {
+        let response = service.call(Request::get(uri).header("host", "example.com").body(empty()).unwrap()).await.unwrap();
+        let is_hit = response.headers()["cache-status"].to_str().unwrap().contains("hit");
+        (response.collect().await.unwrap().to_bytes(), is_hit)
+    };
+    assert_eq!(get("/a?utm_source=mine&page=2&fbclid").await, ("/a?page=2".into(), false));
+    assert_eq!(get("/a?page=2&fbclid=7").await, ("/a?page=2".into(), true));
+    assert_eq!(get("/a?fbclids=7").await, ("/a?fbclids=7".into(), false));
+    layer.purge("example.com/a?page=2&utm_medium=x").await.unwrap();
+    assert!(!get("/a?page=2").await.1);
+}
+
+#[derive(Clone)]
+struct ShowsUri;
+
+impl Service<Request<TestBody>> for ShowsUri {
+    type Response = Response<TestBody>;
+    type Error = io::Error;
+    type Future = std::future::Ready<io::Result<Response<TestBody>>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<TestBody>) -> Self::Future {
+        std::future::ready(Ok(page(FRESH, &request.uri().to_string())))
     }
 }

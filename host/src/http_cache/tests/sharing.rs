@@ -41,12 +41,12 @@ async fn response_that_cannot_be_shared_keeps_nobody_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_that_is_given_up_has_the_next_one_ask_the_handler() {
+async fn shared_request_outlives_its_client() {
     let site = Site::counting(&[("cache-control", "max-age=60")]);
     let first = tokio::time::timeout(SECOND / 2, site.get("/", &[]));
     let (first, second) = tokio::join!(first, site.get("/", &[]));
     assert!(first.is_err());
-    assert_eq!((second.text(), site.calls()), ("1", 2));
+    assert_eq!((second.text(), site.calls()), ("1", 1));
     assert!(site.get("/", &[]).await.is_hit());
 }
 
@@ -79,4 +79,70 @@ async fn reload_by_many_clients_asks_the_handler_once() {
     site.get("/", &[]).await;
     sleep(SECOND).await;
     assert!(site.get("/", &[("cache-control", "no-cache")]).await.is_hit());
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiters_get_a_response_that_is_stale_when_it_arrives() {
+    for (lifetime, calls) in [("max-age=1", 1), ("max-age=1, must-revalidate", 1), ("max-age=0", 32)] {
+        for vary in ["", "x-a"] {
+            let site = Site::new(move |_, _| Ok(page(&[("cache-control", lifetime), ("vary", vary)], "")));
+            join_all((0..32).map(|n| site.send(n % 2, Method::GET, "/", &[]))).await;
+            assert_eq!(site.calls(), calls, "{lifetime}");
+            assert!(!site.get("/", &[]).await.is_hit(), "a later request does not get it");
+        }
+    }
+}
+
+/// A site whose page says in `Cache-Control` what is given, and which answers one visitor otherwise.
+fn with_odd_visitor(lifetime: &'static str) -> Site {
+    Site::new(move |_, headers| {
+        let shared = ("cache-control", lifetime);
+        Ok(match headers.get("x-visitor").map(|visitor| visitor.to_str().unwrap()) {
+            None => page(&[shared], "page"),
+            Some("private") => page(&[("cache-control", "private")], "odd"),
+            Some("session") => page(&[shared, ("set-cookie", "s=1")], "odd"),
+            Some("large") => page(&[shared, ("content-length", "99999999")], "odd"),
+            Some("broken") => return Err(io::Error::other("broken")),
+            Some(status) => with_status(status.parse().unwrap(), page(&[shared], "odd")),
+        })
+    })
+}
+
+const ODD_VISITORS: [&str; 7] = ["private", "session", "large", "broken", "400", "429", "503"];
+
+#[tokio::test(start_paused = true)]
+async fn reload_that_cannot_be_shared_leaves_the_page() {
+    for visitor in ODD_VISITORS {
+        let site = with_odd_visitor("max-age=600");
+        site.get("/", &[]).await;
+        sleep(SECOND).await;
+        let (began, reload) = (tokio::time::Instant::now(), [("cache-control", "max-age=0"), ("x-visitor", visitor)]);
+        let replies = join_all((0..8).map(|_| site.send(0, Method::GET, "/", &reload))).await;
+        assert!(
+            replies.iter().all(|reply| reply.as_ref().map_or(visitor == "broken", |reply| reply.text() == "odd")),
+            "{visitor}"
+        );
+        assert!(began.elapsed() < 3 * SECOND, "reloads do not take turns");
+        for _ in 0..5 {
+            assert_eq!((site.get("/", &[]).await.text(), site.calls()), ("page", 9), "{visitor}");
+            sleep(100 * SECOND).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn refresh_that_cannot_be_shared_leaves_the_page_until_its_end() {
+    for visitor in ODD_VISITORS {
+        let site = with_odd_visitor("max-age=10, stale-while-revalidate=60");
+        site.get("/", &[]).await;
+        for _ in 0..5 {
+            sleep(11 * SECOND).await;
+            assert_eq!(site.get("/", &[("x-visitor", visitor)]).await.text(), "page", "{visitor}");
+        }
+        sleep(2 * SECOND).await;
+        assert!(site.get("/", &[]).await.is_hit(), "{visitor}");
+        assert_eq!(site.calls(), 6, "{visitor}");
+        sleep(20 * SECOND).await;
+        assert!(!site.get("/", &[]).await.is_hit(), "{visitor}");
+    }
 }

@@ -105,7 +105,7 @@ async fn error_without_a_stale_response_is_for_one_client() {
         let mut count = count.lock().unwrap();
         *count += 1;
         let all: Headers<'_> = &[("cache-control", "max-age=10")];
-        Ok(if *count == 2 { with_status(500, page(all, "2")) } else { page(all, &count.to_string()) })
+        Ok(if *count == 2 { with_status(500, page(&[], "2")) } else { page(all, &count.to_string()) })
     });
     site.get("/", &[]).await;
     sleep(20 * SECOND).await;
@@ -115,4 +115,26 @@ async fn error_without_a_stale_response_is_for_one_client() {
     sleep(2 * SECOND).await;
     site.get("/", &[]).await;
     assert!(site.get("/", &[]).await.is_hit(), "responses are soon stored again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn response_with_no_cache_is_confirmed_for_each_client() {
+    let site = Site::new(|_, headers| {
+        let all: Headers<'_> = &[("cache-control", "no-cache"), ("etag", "\"a\"")];
+        Ok(match headers.get("if-none-match") {
+            _ if headers.contains_key("x-stranger") => with_status(403, page(&[], "forbidden")),
+            Some(_) => with_status(304, page(all, "")),
+            None => page(all, "body"),
+        })
+    });
+    site.get("/", &[]).await;
+    // The second round is when the entry is due.
+    for round in 1..3 {
+        let began = tokio::time::Instant::now();
+        let replies = join_all((0..8).map(|_| site.get("/", &[]))).await;
+        assert!(replies.iter().all(|reply| reply.text() == "body" && reply.header("cache-status").contains("fwd-status=304")));
+        assert_eq!((site.get("/", &[("x-stranger", "")]).await.text(), site.calls()), ("forbidden", 1 + round * 9));
+        assert_eq!(began.elapsed(), 2 * SECOND, "nobody waits for another");
+        sleep(20 * SECOND).await;
+    }
 }

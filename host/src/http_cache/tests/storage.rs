@@ -19,6 +19,7 @@ async fn storage_follows_cache_control_in_any_case() {
     assert_eq!(stores(&[], &[("cache-control", "max-age=10, PRIVATE")]).await, refused("private"));
     assert_eq!(stores(&[], &[("cache-control", "max-age=10, Private=\"x-user\"")]).await, refused("private"));
     assert_eq!(stores(&[], &[("cache-control", "max-age=10,No-Cache")]).await, refused("no-cache"));
+    assert_eq!(stores(&[("cookie", "a=1")], &[("cache-control", "no-cache"), ("etag", "\"a\"")]).await, refused("no-cache"));
     assert_eq!(stores(&[("cache-control", "NO-STORE")], &[("cache-control", "max-age=10")]).await, refused("no-store"));
     assert_eq!(stores(&[], &[]).await, refused("no-lifetime"), "there is no heuristic");
     assert_eq!(stores(&[], &[("cache-control", "public")]).await, refused("no-lifetime"));
@@ -78,7 +79,7 @@ async fn hit_has_every_line_of_a_repeated_header() {
 #[tokio::test(start_paused = true)]
 async fn status_decides_what_is_stored() {
     for (status, stored) in
-        [(200, true), (204, true), (301, true), (404, true), (206, false), (304, false), (429, false), (500, false)]
+        [(200, true), (204, true), (301, true), (404, true), (206, false), (304, false), (299, true), (429, false), (500, true)]
     {
         let site = Site::new(move |_, _| Ok(with_status(status, page(&[("cache-control", "max-age=10")], ""))));
         site.get("/", &[]).await;
@@ -97,4 +98,42 @@ async fn entry_of_a_later_version_is_left_alone() {
         assert_eq!((reply.text(), reply.detail()), (text, "format"));
     }
     assert_eq!(cache.get::<(u8, String)>("example.com/").await.unwrap().unwrap().0, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failure_is_stored_for_ten_seconds_at_most() {
+    let site = Site::new(|_, _| Ok(with_status(503, page(&[("cache-control", "max-age=600, stale-while-revalidate=600")], ""))));
+    site.get("/", &[]).await;
+    sleep(9 * SECOND).await;
+    assert!(site.get("/", &[]).await.is_hit());
+    sleep(SECOND).await;
+    assert!(!site.get("/", &[]).await.is_hit());
+}
+
+#[tokio::test(start_paused = true)]
+async fn cdn_cache_control_overrules_the_other_headers_if_it_is_well_formed() {
+    const EXPIRES: (&str, &str) = ("expires", "Fri, 31 Dec 9999 23:59:59 GMT");
+    let refused = |why: &str| Err(why.to_owned());
+    assert_eq!(stores(&[], &[("cdn-cache-control", "other, max-age=10"), ("cache-control", "no-store")]).await, Ok(()));
+    assert_eq!(stores(&[], &[("cdn-cache-control", "private"), ("cache-control", "max-age=10")]).await, refused("private"));
+    assert_eq!(stores(&[], &[("cdn-cache-control", "public"), EXPIRES]).await, refused("no-lifetime"));
+    assert_eq!(stores(&[], &[("cdn-cache-control", "max-age=10, &"), ("cache-control", "no-store")]).await, refused("no-store"));
+    assert_eq!(stores(&[], &[("cdn-cache-control", ""), EXPIRES]).await, Ok(()));
+    assert_eq!(stores(&[], &[("cdn-cache-control", "max-age=10"), ("set-cookie", "s=1")]).await, refused("set-cookie"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_are_counted_by_their_outcome() {
+    let recorder = crate::test_recorder::TestRecorder::of("bellwether_http_cache_");
+    let _local = ::metrics::set_default_local_recorder(&recorder);
+    let site = Site::counting(&[("cache-control", "max-age=10, stale-while-revalidate=60")]);
+    for pause in [0, 0, 0, 20] {
+        sleep(pause * SECOND).await;
+        site.get("/", &[]).await;
+    }
+    site.get("/other", &[("cache-control", "no-store")]).await;
+    site.send(0, Method::POST, "/", &[]).await.unwrap();
+    let counted = ["miss", "hit", "stale", "pass", "bypass"]
+        .map(|outcome| recorder.all()[&format!("requests_total cache=other outcome={outcome}")].0);
+    assert_eq!(counted, [1, 2, 1, 1, 1]);
 }

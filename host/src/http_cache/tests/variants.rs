@@ -48,8 +48,8 @@ async fn compressed_body_goes_only_to_clients_that_accept_it() {
         site.get("/", &[("accept-encoding", "identity")]).await.header("cache-status"),
         "bellwether; fwd=vary-miss; stored"
     );
-    let same = site.get("/", &[("accept-encoding", "GZIP,br")]).await;
-    assert_eq!((same.text(), same.is_hit()), ("gzip, br", true), "case and spaces do not matter");
+    let same = site.get("/", &[("accept-encoding", "br,GZIP")]).await;
+    assert_eq!((same.text(), same.is_hit()), ("gzip, br", true), "case, order and spaces do not matter");
 }
 
 #[tokio::test(start_paused = true)]
@@ -96,4 +96,47 @@ async fn responses_of_one_uri_can_vary_on_different_headers() {
             assert_eq!((reply.text(), reply.is_hit()), (text, hit));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn vary_takes_several_lines_for_one() {
+    let site = echo(&["x-a"]);
+    site.get("/", &[("x-a", "1, 2")]).await;
+    assert!(site.get("/", &[("x-a", "1"), ("x-a", "2")]).await.is_hit());
+}
+
+#[tokio::test(start_paused = true)]
+async fn response_that_cannot_be_shared_affects_only_its_variant() {
+    let site = Site::new(|_, headers| {
+        Ok(page(
+            &[("cache-control", if headers.contains_key("cookie") { "private" } else { "max-age=60" }), ("vary", "cookie")],
+            "",
+        ))
+    });
+    assert_eq!(site.get("/", &[("cookie", "user=1")]).await.detail(), "private");
+    join_all((0..16).map(|_| site.get("/", &[]))).await;
+    assert_eq!((site.calls(), site.get("/", &[("cookie", "user=1")]).await.detail()), (2, "not-shared"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn entry_that_names_headers_lasts_as_long_as_its_pages() {
+    let site = echo(&["x-a"]);
+    for variant in ["1", "2", "3"] {
+        site.get("/", &[("x-a", variant)]).await;
+        sleep(50 * SECOND).await;
+        assert!(site.get("/", &[("x-a", variant)]).await.is_hit(), "{variant}");
+    }
+    sleep(20 * SECOND).await;
+    assert_eq!(Caches::new(site.store.clone()).cache("pages").open().unwrap().stats(0).await.unwrap().entries, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn page_that_has_stopped_to_vary_is_shared_again() {
+    let site = Site::new(|_, headers| {
+        Ok(page(&[("cache-control", "max-age=10"), ("vary", if headers["cookie"] == "id=0" { "cookie" } else { "" })], ""))
+    });
+    for visitor in 0..15 {
+        site.get("/", &[("cookie", &format!("id={visitor}"))]).await;
+    }
+    assert!(site.get("/", &[("cookie", "id=new")]).await.is_hit());
 }

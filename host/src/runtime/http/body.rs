@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 use std::error::Error as StdError;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
+use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::handler::Handler;
@@ -24,9 +25,17 @@ pub(super) struct Progress {
     pub(super) is_too_large: AtomicBool,
     /// Whether the handler has failed.
     pub(super) has_failed: AtomicBool,
+    /// Whether the handler waits for the next part of the request.
+    pub(super) waits_for_client: AtomicBool,
+    /// When it got the last one.
+    read_at: Mutex<Option<Instant>>,
 }
 
 impl Progress {
+    pub(super) fn read_at(&self) -> Option<Instant> {
+        *self.read_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Whether the handler is done with the body of the request.
     pub(super) fn is_request_over(&self) -> bool {
         !self.is_unread.load(Relaxed) && !self.is_too_large.load(Relaxed)
@@ -54,6 +63,7 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send 
 impl<B> Drop for LimitedBody<B> {
     fn drop(&mut self) {
         self.progress.is_unread.store(false, Relaxed);
+        self.progress.waits_for_client.store(false, Relaxed);
     }
 }
 
@@ -62,7 +72,11 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>>> Body f
     type Error = Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
-        let Some(frame) = ready!(self.body.as_mut().poll_frame(cx)) else {
+        let polled = self.body.as_mut().poll_frame(cx);
+        self.progress.waits_for_client.store(polled.is_pending(), Relaxed);
+        let frame = ready!(polled);
+        *self.progress.read_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        let Some(frame) = frame else {
             self.progress.is_unread.store(false, Relaxed);
             return Poll::Ready(None);
         };

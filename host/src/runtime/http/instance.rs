@@ -7,10 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use futures_channel::oneshot;
 use http::{Request, Response};
-use wasmtime::AsContextMut as _;
-use wasmtime::component::Accessor;
+use wasmtime::component::{Accessor, Linker, Resource};
+use wasmtime::{AsContextMut as _, StoreContextMut};
 use wasmtime_wasi::I32Exit;
 use wasmtime_wasi_http::handler::{Prepared as Handling, Proxy, ProxyPre};
+use wasmtime_wasi_http::p2::bindings::http::types::{IncomingRequest, Scheme};
 use wasmtime_wasi_http::{WasiBody, WasiHttpView as _};
 
 use super::body::Progress;
@@ -80,6 +81,7 @@ impl Instance {
                 &*unstarted.insert(exports)
             }
         };
+        GuestState::set_https(self.prepared.store.data_mut(), request.uri().scheme() == Some(&http::uri::Scheme::HTTPS));
         let (sender, mut response) = oneshot::channel();
         let handling = async |store: &Accessor<Host>| {
             let handling = store.with(|mut store| Handling::new(store.as_context_mut(), exports, request, Host::http, sender))?;
@@ -110,8 +112,26 @@ impl Instance {
             // The trap may be no more than the consequence.
             tracing::warn!(guest = &*loaded.name, "a handler failed. The last error that it got from a lock or cache is: {why}");
         }
-        loaded.error(host, why, true)
+        // Other faults of a start are those of the guest, and would occur again.
+        loaded.error(host, why, self.exports.is_some() || !is_shortage(why))
     }
+}
+
+/// Whether the system has refused address space or a file, or the reserved places are used up.
+fn is_shortage(why: &wasmtime::Error) -> bool {
+    // The crates that make the system calls have different types of errors, which all print their number so.
+    why.is::<wasmtime::PoolConcurrencyLimitError>() || why.root_cause().to_string().contains("(os error ")
+}
+
+/// Has handlers of WASI 0.2 see the scheme of their request, which wasmtime always gives as `http`.
+pub(in crate::runtime) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
+    let scheme = |store: StoreContextMut<'_, Host>, _: (Resource<IncomingRequest>,)| {
+        Ok((Some(if GuestState::of(store.data()).is_https { Scheme::Https } else { Scheme::Http }),))
+    };
+    // This has to be the exact version that wasmtime defines.
+    linker.allow_shadowing(true).instance("wasi:http/types@0.2.12")?.func_wrap("[method]incoming-request.scheme", scheme)?;
+    linker.allow_shadowing(false);
+    Ok(())
 }
 
 impl AsMut<Prepared> for Box<Instance> {

@@ -19,6 +19,7 @@
 
 use std::convert::Infallible;
 use std::error::Error as StdError;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
@@ -27,13 +28,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
+use http::uri::Scheme;
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body::Body;
 use http_body_util::Full;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, timeout, timeout_at};
 use tracing::Instrument as _;
-use wasmtime::component::{Component, Linker};
+use wasmtime::component::{Component, InstancePre};
 use wasmtime_wasi_http::handler::ProxyPre;
 use wasmtime_wasi_http::{p2, p3};
 
@@ -46,6 +49,7 @@ use super::run::GuestRun;
 use super::state::Host;
 use super::tenant::held::Held;
 use super::{Runtime, Tenant, accepted, check};
+use crate::clock::after;
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
 
@@ -57,6 +61,7 @@ mod outgoing;
 pub use body::ResponseBody;
 use body::{LimitedBody, Progress};
 use handler::Handler;
+pub(super) use instance::add_to_linker;
 use instance::{Exchange, Instance};
 pub(super) use outgoing::{HttpClient, Outgoing};
 
@@ -75,8 +80,8 @@ const ENDING: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HttpLimits {
-    /// How long a handler can take until its response begins, and how long it can go on after the end of the response. 30 s by default. The
-    /// response itself can take as long as the client reads it, unless the policy has a deadline.
+    /// How long a handler can take until its response begins, and how long it can go on after the end of the response. 30 s by default. It
+    /// counts from the last part of the request that the handler has read, so an upload that makes progress is not cut off. The response itself can take as long as the client reads it, unless the policy has a deadline.
     pub response: Duration,
     /// The largest body of a request, in bytes. 16 MiB by default.
     pub request_body: u64,
@@ -238,9 +243,11 @@ impl HttpGuest {
         Ok(())
     }
 
-    /// Handles a request. Its URI or its `Host` says for which host it is.
+    /// Handles a request. Its URI or its `Host` says for which host it is. The scheme is that of an extension of the type [`Scheme`], or else
+    /// that of the URI, or else `http`.
     ///
-    /// The response is 400 without a host, 413 for a body over the limit, 503 with `Retry-After` if too many requests are handled, 504 if the
+    /// The response is 400 without a host, 408 if its body stalls, 413 for one over the limit, 503 with `Retry-After` if too many requests are
+    /// handled or the machine has no room for an instance, 504 if the
     /// handler takes too long, and 500 if it fails; the log has the reasons. If it fails after its response has begun, the body ends with an
     /// error. Dropping the future or the body ends the handler.
     ///
@@ -284,7 +291,7 @@ impl HttpGuest {
         let (head, response) = oneshot::channel();
         let exchange = Exchange { request, head, progress: Arc::clone(&progress) };
         let mut handler = self.start(exchange, turn).await.map_err(|why| failed(&why))?;
-        let response = match timeout(self.0.limits.response, handler.head(response)).await {
+        let response = match in_time(self.0.limits.response, &progress, handler.head(response)).await {
             // Whatever the handler made of a part of the body.
             Ok(_) if progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
             Ok(Ok(Ok(response))) => response,
@@ -299,6 +306,10 @@ impl HttpGuest {
                     Some(Err(why)) => failed(&why),
                     _ => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "the handler returned without a response"),
                 });
+            }
+            Err(_) if progress.waits_for_client.load(Relaxed) => {
+                let why = format!("the client sent no part of its request for {:?}", self.0.limits.response);
+                return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, why));
             }
             Err(_) => {
                 let why = format!("the handler did not respond within {:?}", self.0.limits.response);
@@ -350,26 +361,37 @@ impl HttpGuest {
     }
 }
 
+/// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for this time.
+async fn in_time<T>(time: Duration, progress: &Progress, head: impl Future<Output = T>) -> Result<T, Elapsed> {
+    let (mut head, mut since) = (pin!(head), Instant::now());
+    loop {
+        match (timeout_at(after(since, time), &mut head).await, progress.read_at()) {
+            (Err(_), Some(read)) if read > since => since = read,
+            (head, _) => return head,
+        }
+    }
+}
+
 fn compile(code: &Code, wasm: &Wasm) -> Result<Arc<Build<ProxyPre<Host>>>, Error> {
     let wasm = Wasm::named(wasm.name(), wasm.read()?);
-    let refusal = accepted::unknown_imports(&ComponentInfo::read(wasm.clone())?);
+    let refusal = accepted::unknown_imports(&ComponentInfo::read(wasm.clone())?, code.unknown_imports);
     refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
-    code.compile(&wasm, |component| handler(component, code.linker()))
+    code.compile(&wasm, |component| handler(component, || code.link(component)))
 }
 
 /// Finds the handler of a component. An error says why it has none.
-fn handler(component: &Component, linker: &Linker<Host>) -> Result<ProxyPre<Host>, String> {
+fn handler(component: &Component, link: impl FnOnce() -> Result<InstancePre<Host>, String>) -> Result<ProxyPre<Host>, String> {
     const P3: &str = "wasi:http/handler@0.3.0";
     const P2: &str = "wasi:http/incoming-handler@0.2";
     let ty = component.component_type();
     let exports: Vec<&str> = ty.exports(component.engine()).map(|(name, _)| name).collect();
     let fits = |why: wasmtime::Error| format!("exports an HTTP handler whose type differs from that of `wasi:http`: {why:#}");
     if exports.iter().any(|name| name.starts_with("wasi:http/handler@0.3.")) {
-        return p3::bindings::ServicePre::new(check::linked(component, linker)?).map(ProxyPre::P3).map_err(fits);
+        return p3::bindings::ServicePre::new(link()?).map(ProxyPre::P3).map_err(fits);
     }
     if exports.iter().any(|name| name.starts_with(P2)) {
         check::refuse_calls_that_trap(component)?;
-        return p2::bindings::ProxyPre::new(check::linked(component, linker)?).map(ProxyPre::P2).map_err(fits);
+        return p2::bindings::ProxyPre::new(link()?).map(ProxyPre::P2).map_err(fits);
     }
     let exported = if exports.is_empty() { "nothing at all".to_owned() } else { exports.join(", ") };
     Err(format!("handles no HTTP requests: it exports {exported}, and would have to export `{P3}` or `{P2}`"))
@@ -378,14 +400,18 @@ fn handler(component: &Component, linker: &Linker<Host>) -> Result<ProxyPre<Host
 /// Gives the URI the scheme and the host, by which WASI 0.3 tells them to handlers.
 fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Refusal> {
     let refuse = |why: &str| Refusal::new(StatusCode::BAD_REQUEST, why);
-    if request.uri().authority().is_none() {
-        let host = request.headers().get(header::HOST).ok_or_else(|| refuse("the request has no `Host`"))?;
-        let host =
-            host.to_str().ok().filter(|host| !host.is_empty()).ok_or_else(|| refuse("the request has an invalid `Host`"))?;
+    let scheme = request.extensions().get::<Scheme>();
+    if request.uri().authority().is_none() || scheme.is_some() {
+        let host = if let Some(authority) = request.uri().authority() {
+            authority.as_str()
+        } else {
+            let host = request.headers().get(header::HOST).ok_or_else(|| refuse("the request has no `Host`"))?;
+            host.to_str().ok().filter(|host| !host.is_empty()).ok_or_else(|| refuse("the request has an invalid `Host`"))?
+        };
         let path = request.uri().path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
         // `OPTIONS *` is about the server as a whole.
         let path = if path.starts_with('/') { path } else { "/" };
-        let uri = Uri::builder().scheme("http").authority(host).path_and_query(path).build();
+        let uri = Uri::builder().scheme(scheme.cloned().unwrap_or(Scheme::HTTP)).authority(host).path_and_query(path).build();
         *request.uri_mut() = uri.map_err(|_| refuse("the request has an invalid `Host`"))?;
     }
     Ok(request)
@@ -399,7 +425,7 @@ fn failed(why: &GuestError) -> Refusal {
     let status = match why {
         GuestError::Deadline { .. } => StatusCode::GATEWAY_TIMEOUT,
         GuestError::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
-        GuestError::Closed { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        GuestError::Closed { .. } | GuestError::Start { .. } => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
     Refusal { error: Some(why.clone()), ..Refusal::new(status, why.to_string()) }

@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use sha2::{Digest, Sha256};
 
 use super::code_cache::CodeCache;
+use crate::clock::millis;
 
 /// The limits of the compiler for one component.
 ///
@@ -34,7 +35,8 @@ use super::code_cache::CodeCache;
 pub struct CompileLimits {
     /// The size of the component, in bytes. 64 MiB by default.
     pub size: u64,
-    /// How long compiling may take. 2 minutes by default: a component with an interpreter of Python takes 20 s of processor time.
+    /// The processor time of the compiler, on all cores together. 2 minutes by default: a component with an interpreter of Python takes
+    /// 20 s. Without a [process of its own](crate::runtime::compiler_process), or on another system than Linux, this is elapsed time.
     pub time: Duration,
     /// The memory of the compiler, in bytes. 4 GiB by default.
     pub memory: u64,
@@ -54,7 +56,7 @@ impl CompileLimits {
         self
     }
 
-    /// Sets how long compiling may take.
+    /// Sets the processor time of the compiler.
     #[must_use]
     pub fn time(mut self, time: Duration) -> Self {
         self.time = time;
@@ -93,6 +95,7 @@ static CAN_COMPILE: AtomicBool = AtomicBool::new(false);
 const TARGET: &str = "BELLWETHER_COMPILE_FOR";
 const CACHE: &str = "BELLWETHER_COMPILE_INTO";
 const MEMORY: &str = "BELLWETHER_COMPILE_MEMORY";
+const MILLISECONDS: &str = "BELLWETHER_COMPILE_MILLISECONDS";
 
 /// How long a component is compiled before the log mentions it.
 const LONG: Duration = Duration::from_secs(1);
@@ -112,8 +115,9 @@ pub(crate) fn compile_within<T: Send + 'static>(
     let size = wasm.len() as u64;
     if size > limits.size {
         return Err(format!(
-            "has {size} bytes, more than the {} that may be compiled: raise the limit or make it smaller",
-            limits.size
+            "has {size} bytes, more than the {} that may be compiled: {}, or make it smaller",
+            limits.size,
+            raise("max_size", "size")
         ));
     }
     let known = KnownComponent::of(wasm, target, code_cache);
@@ -130,8 +134,13 @@ pub(crate) fn compile_within<T: Send + 'static>(
     Ok(compile(wasm))
 }
 
-fn too_slow(limits: &CompileLimits) -> String {
-    format!("cannot be compiled within {:?}: raise the limit, or simplify its largest functions", limits.time)
+fn too_slow(time: Duration) -> String {
+    format!("cannot be compiled within {time:?}: {}, or simplify its largest functions", raise("compile_time", "time"))
+}
+
+/// The remedy for a limit, by its names in the configuration and in Rust.
+fn raise(setting: &str, field: &str) -> String {
+    format!("raise `{setting}` under [code] or `CompileLimits::{field}`")
 }
 
 fn compile_on_thread<T: Send + 'static>(
@@ -148,7 +157,7 @@ fn compile_on_thread<T: Send + 'static>(
         mention(name);
         receiver.recv_timeout(limits.time.saturating_sub(LONG))
     });
-    compiled.map_err(|_| too_slow(limits))
+    compiled.map_err(|_| too_slow(limits.time))
 }
 
 /// Whether another process compiles a component first, because it is new to this machine.
@@ -189,6 +198,7 @@ fn try_in_process(name: &str, wasm: &[u8], target: Target, code_cache: &CodeCach
     let program = if link.exists() { link } else { std::env::current_exe().map_err(failed)? };
     let mut command = Command::new(program);
     command.env(TARGET, target.to_text()).env(MEMORY, limits.memory.to_string()).env_remove(CACHE);
+    command.env(MILLISECONDS, millis(limits.time).to_string());
     command.envs(cache_to_variable(code_cache).map(|directory| (CACHE, directory)));
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut compiler = Compiler(command.spawn().map_err(failed)?);
@@ -207,21 +217,29 @@ fn try_in_process(name: &str, wasm: &[u8], target: Target, code_cache: &CodeCach
         let _ = sender.send((sent, text));
     };
     std::thread::Builder::new().name("bellwether-compiler".to_owned()).spawn(talk).map_err(failed)?;
-    let began = Instant::now();
-    let ended = receiver.recv_timeout(LONG.min(limits.time)).or_else(|_| {
+    // The compiler ends by itself when its time is spent.
+    let ended = receiver.recv_timeout(LONG).or_else(|_| {
         mention(name);
-        receiver.recv_timeout(limits.time.saturating_sub(began.elapsed()))
+        receiver.recv_timeout(limits.time.saturating_mul(PATIENCE).saturating_add(Duration::from_mins(10)))
     });
-    let Ok((_, text)) = ended else { return Err(too_slow(limits)) };
+    let Ok((_, text)) = ended else {
+        return Err(
+            "cannot be compiled, as the compiler does not get on: check the machine's load and the cache's disk".to_owned()
+        );
+    };
     match compiler.0.wait() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) if status.code() == Some(REFUSED) => Err(text.trim_end().to_owned()),
         _ => Err(format!(
-            "cannot be compiled with {} MiB of memory: raise the limit, or simplify its largest functions",
-            limits.memory >> 20
+            "cannot be compiled with {} MiB of memory: {}, or simplify its largest functions",
+            limits.memory >> 20,
+            raise("compile_memory", "memory")
         )),
     }
 }
+
+/// A compiler that is blocked spends no processor time. It is ended after this many times its limit, and ten minutes.
+const PATIENCE: u32 = 10;
 
 /// The most bytes of an error text.
 const MAX_ERROR: u64 = 64 << 10;
@@ -246,8 +264,10 @@ pub(crate) fn compiler_process(compile: impl FnOnce(Order) -> Result<(), String>
     let target = Target::of_text(&std::env::var(TARGET).ok()?)?;
     let code_cache = cache_of_variable(std::env::var_os(CACHE));
     limit_memory(std::env::var(MEMORY).ok()?.parse().ok()?);
+    let time = Duration::from_millis(std::env::var(MILLISECONDS).ok()?.parse().ok()?);
     let mut wasm = Vec::new();
-    let read = std::io::stdin().read_to_end(&mut wasm).map_err(|why| format!("cannot be read: {why}"));
+    let read =
+        limit_time(time).and_then(|()| std::io::stdin().read_to_end(&mut wasm)).map_err(|why| format!("cannot be read: {why}"));
     Some(match read.and_then(|_| compile(Order { target, code_cache, wasm })) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
@@ -256,6 +276,30 @@ pub(crate) fn compiler_process(compile: impl FnOnce(Order) -> Result<(), String>
             ExitCode::from(u8::try_from(REFUSED).unwrap_or(u8::MAX))
         }
     })
+}
+
+/// Ends this process when it has computed for this time. A busy machine then makes the compiler slower, but does not make it fail.
+fn limit_time(time: Duration) -> std::io::Result<()> {
+    let began = Instant::now();
+    let watch = move || {
+        while processor_time().unwrap_or_else(|| began.elapsed()) < time {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        // Without a reader, nobody waits for the result.
+        let _ = std::io::stderr().write_all(too_slow(time).as_bytes());
+        std::process::exit(REFUSED)
+    };
+    std::thread::Builder::new().spawn(watch).map(drop)
+}
+
+#[cfg(target_os = "linux")]
+fn processor_time() -> Option<Duration> {
+    rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).try_into().ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn processor_time() -> Option<Duration> {
+    None
 }
 
 /// Limits the memory of this process, and gives others the processors first. Where the system has no such limit, there is none.

@@ -2,19 +2,57 @@
 #![cfg(target_family = "wasm")]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test guest fails by trapping")]
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::mem::forget;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::thread::sleep;
+use std::time::Duration;
 
 use bindings::bellwether::sync::cache::Cache;
 use bindings::bellwether::sync::lock::{Kind, Lock, Options, Wait};
-use wasip2::http::types::{Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam};
+use other_hosts::wasi::{config, logging};
+use wasip2::http::types::{
+    ErrorCode, Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingRequest, OutgoingResponse, RequestOptions,
+    ResponseOutparam, Scheme,
+};
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated code")]
     #![allow(clippy::pedantic, clippy::allow_attributes_without_reason, reason = "generated code")]
 
     wit_bindgen::generate!({ path: "../../../wit/sync", world: "imports", generate_all });
+}
+
+mod other_hosts {
+    #![allow(missing_docs, unreachable_pub, reason = "generated code")]
+    #![allow(clippy::pedantic, clippy::allow_attributes_without_reason, reason = "generated code")]
+
+    wit_bindgen::generate!({
+        inline: "
+            package test:other-hosts;
+
+            world other-hosts {
+                import wasi:config/store@0.2.0-rc.1;
+                import wasi:logging/logging@0.1.0-draft;
+            }
+
+            package wasi:config@0.2.0-rc.1 {
+                interface store {
+                    variant error { upstream(string), io(string) }
+                    get: func(key: string) -> result<option<string>, error>;
+                    get-all: func() -> result<list<tuple<string, string>>, error>;
+                }
+            }
+
+            package wasi:logging@0.1.0-draft {
+                interface logging {
+                    enum level { trace, debug, info, warn, error, critical }
+                    log: func(level: level, context: string, message: string);
+                }
+            }
+        ",
+        generate_all,
+    });
 }
 
 struct Handler;
@@ -58,6 +96,31 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 forget(response.body().unwrap());
                 ResponseOutparam::set(out, Ok(response));
             }
+            ["seen"] => {
+                let header = |name| String::from_utf8(request.headers().get(name).join(&b',')).unwrap();
+                let seen =
+                    format!("{:?} {} {}", request.scheme().unwrap(), header("x-forwarded-for"), header("x-forwarded-proto"));
+                respond(out, seen.as_bytes());
+            }
+            ["upload"] => respond(out, read(&request.consume().unwrap()).unwrap_or_default().len().to_string().as_bytes()),
+            ["fetch", scheme, authority, path] => {
+                respond(out, fetch(&request, scheme, authority, path).unwrap_or_else(|why| format!("{why:?}")).as_bytes());
+            }
+            ["config", name] => {
+                respond(
+                    out,
+                    format!("{:?} {:?}", config::store::get(name).unwrap(), config::store::get_all().unwrap()).as_bytes(),
+                );
+            }
+            ["log"] => {
+                logging::logging::log(logging::logging::Level::Warn, "stock", "it is low");
+                respond(out, b"logged");
+            }
+            ["nap", millis] => {
+                sleep(Duration::from_millis(millis.parse().unwrap()));
+                respond(out, b"awake");
+            }
+            ["hungry"] => respond(out, &std::hint::black_box(vec![1; 1 << 30])),
             ["nothing"] => {}
             ["trap"] => panic!("on purpose"),
             ["trap-later"] => {
@@ -70,6 +133,36 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
             _ => respond(out, b"?"),
         }
     }
+}
+
+/// Sends a request. The headers of `asked` have its timeout for the first byte, how many bytes it posts, and the pause before each of
+/// them and before the end of its body. Times are in milliseconds.
+fn fetch(asked: &IncomingRequest, scheme: &str, authority: &str, path: &str) -> Result<String, ErrorCode> {
+    let number = |name| asked.headers().get(name).pop().map(|text| String::from_utf8(text).unwrap().parse::<u64>().unwrap());
+    let (request, options) = (OutgoingRequest::new(Fields::new()), RequestOptions::new());
+    options.set_first_byte_timeout(number("first-byte").map(|millis| millis * 1_000_000)).unwrap();
+    request.set_method(&if number("post").is_some() { Method::Post } else { Method::Get }).unwrap();
+    request.set_scheme(Some(&if scheme == "https" { Scheme::Https } else { Scheme::Http })).unwrap();
+    request.set_authority(Some(authority)).unwrap();
+    request.set_path_with_query(Some(&format!("/{path}"))).unwrap();
+    let body = request.body().unwrap();
+    let sent = wasip2::http::outgoing_handler::handle(request, Some(options))?;
+    let (stream, pause) = (body.write().unwrap(), Duration::from_millis(number("pause").unwrap_or(0)));
+    for bytes in (0..number("post").unwrap_or(0)).map(|_| &b"x"[..]).chain([&b""[..]]) {
+        sleep(pause);
+        // A request that has failed takes no more, and its response has the reason.
+        let _ = stream.blocking_write_and_flush(bytes);
+    }
+    drop(stream);
+    let _ = OutgoingBody::finish(body, None);
+    sent.subscribe().block();
+    let body = sent.get().unwrap().unwrap()?.consume().unwrap();
+    read(&body).map_err(|why| ErrorCode::InternalError(Some(why.to_string())))
+}
+
+fn read(body: &IncomingBody) -> std::io::Result<String> {
+    let mut text = String::new();
+    body.stream().unwrap().read_to_string(&mut text).map(|_| text)
 }
 
 fn respond(out: ResponseOutparam, text: &[u8]) {

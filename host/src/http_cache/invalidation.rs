@@ -1,0 +1,99 @@
+//! Ends stored responses: after an unsafe request, and by a purge.
+
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+
+use super::lookup::ResponseStore;
+use super::uri::{NO_HOST, key_of_text};
+use super::vary::Place;
+use crate::backoff::{back_off, random};
+use crate::cache::{Content, Key};
+use crate::error::{Error, Invalid};
+
+/// How often an invalidation is tried again.
+const ATTEMPTS: u32 = 60;
+
+impl ResponseStore {
+    /// Ends the responses to a URI that a person has written.
+    pub(super) async fn purge(&self, uri: &str) -> Result<(), Error> {
+        let key = key_of_text(uri, &self.ignored).map_err(|why| cannot_match("URI", uri, why))?;
+        // Requests can have these two forms, but a purge that has one and finds nothing is a mistake.
+        let doubt = match key.as_bytes() {
+            [b'/', ..] => Some(NO_HOST),
+            [.., b'*'] => Some("is no pattern: name one page, or purge a tag"),
+            _ => None,
+        };
+        let had_entries = self.invalidate(&[key]).await?;
+        doubt.filter(|_| !had_entries).map_or(Ok(()), |why| Err(cannot_match("URI", uri, why)))
+    }
+
+    pub(super) async fn purge_tag(&self, tag: &str) -> Result<bool, Error> {
+        // One header separates its tags by commas, and the other by spaces.
+        if tag.trim_ascii() != tag || tag.contains(',') && tag.contains(' ') && !tag.contains('"') {
+            return Err(cannot_match("tag", tag, "is in no header: give one tag, without spaces around it"));
+        }
+        self.cache.invalidate_tag(tag).await
+    }
+
+    /// Ends all responses that are stored for the URIs with these keys. False if there was no entry.
+    async fn invalidate(&self, keys: &[String]) -> Result<bool, Error> {
+        let entries = keys.iter().flat_map(|key| Place::roots().map(|content| (key.clone(), content)));
+        let deleted = try_join_all(entries.map(async |(key, content)| {
+            let content = content.as_deref().map(Content::from_cbor).transpose()?;
+            self.cache.delete_without_charge(Key::new(key, content)).await
+        }));
+        Ok(deleted.await?.contains(&true))
+    }
+
+    /// Ends stored responses. If the store is away, that is repeated in the background.
+    async fn invalidate_or_retry(self: &Arc<Self>, keys: Vec<String>) {
+        let Err(error) = self.invalidate(&keys).await else { return };
+        self.warn(&error, "outdated responses are still stored: trying again");
+        self.in_background(async move |store| {
+            for failures in 1..=ATTEMPTS {
+                sleep(back_off(failures, random())).await;
+                // A tenant that is closed stays closed.
+                if matches!(store.invalidate(&keys).await, Ok(_) | Err(Error::Denied(_))) {
+                    return;
+                }
+            }
+            let (tenant, cache) = (store.cache.tenant(), store.cache.name());
+            tracing::warn!(tenant, cache, ?keys, "outdated responses remain stored until they expire");
+        });
+    }
+}
+
+fn cannot_match(what: &'static str, text: &str, why: &'static str) -> Error {
+    Invalid::Purge { what, text: text.to_owned(), why }.into()
+}
+
+/// An unsafe request that the handler has got. If this is dropped, nobody knows what it has changed, so the responses to its URI end.
+pub(super) struct PendingChange {
+    store: Arc<ResponseStore>,
+    keys: Vec<String>,
+}
+
+impl PendingChange {
+    pub(super) fn begin(store: Arc<ResponseStore>, key: String) -> Self {
+        Self { store, keys: vec![key] }
+    }
+
+    /// Ends the responses with these keys, which may be none.
+    pub(super) async fn end(mut self, keys: Vec<String>) {
+        self.keys = keys;
+        self.store.invalidate_or_retry(self.keys.clone()).await;
+        self.keys.clear();
+    }
+}
+
+impl Drop for PendingChange {
+    fn drop(&mut self) {
+        let keys = std::mem::take(&mut self.keys);
+        if !keys.is_empty() && Handle::try_current().is_ok() {
+            self.store.in_background(async move |store| store.invalidate_or_retry(keys).await);
+        }
+    }
+}

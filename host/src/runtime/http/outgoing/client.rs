@@ -1,0 +1,168 @@
+//! The connections that the requests of all guests share: to their hosts, or to a proxy.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http::uri::Scheme;
+use http::{HeaderValue, Uri};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
+use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::crypto::{CryptoProvider, ring};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tower_service::Service;
+use wasmtime_wasi_http::WasiBody;
+
+use super::REQUEST_BYTES;
+
+/// The most unused connections to one host.
+const IDLE_CONNECTIONS: usize = 128;
+
+pub(super) type Pool = Client<HttpsConnector<Connector>, WasiBody>;
+
+/// The connections of all guests of a runtime.
+#[derive(Debug)]
+pub(crate) struct HttpClient {
+    proxies: Arc<Matcher>,
+    pool: OnceLock<Option<Pool>>,
+}
+
+impl HttpClient {
+    /// `uses_proxies`: whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` count.
+    pub(crate) fn new(uses_proxies: bool) -> Self {
+        Self {
+            proxies: Arc::new(if uses_proxies { Matcher::from_env() } else { Matcher::builder().build() }),
+            pool: OnceLock::new(),
+        }
+    }
+
+    /// `None` if the cryptography provider of the program supports no version of TLS.
+    pub(super) fn pool(&self) -> Option<Pool> {
+        let connect = || {
+            let mut tcp = HttpConnector::new();
+            tcp.enforce_http(false);
+            tcp.set_nodelay(true);
+            let connector = Connector { tcp, proxies: Arc::clone(&self.proxies) };
+            let https = HttpsConnectorBuilder::new().with_tls_config(tls()?).https_or_http().enable_all_versions();
+            Some(
+                Client::builder(TokioExecutor::new())
+                    .pool_timer(TokioTimer::new())
+                    .pool_idle_timeout(Duration::from_secs(30))
+                    .pool_max_idle_per_host(IDLE_CONNECTIONS)
+                    .http2_initial_stream_window_size(REQUEST_BYTES)
+                    // Tenants share connections. Replies that one does not read must not use up the window of all.
+                    .http2_initial_connection_window_size(1 << 30)
+                    .build(https.wrap_connector(connector)),
+            )
+        };
+        self.pool.get_or_init(connect).clone()
+    }
+
+    /// The credentials that a request has to show to its proxy. One in a tunnel has none, because they would reach its host.
+    pub(super) fn proxy_authorization(&self, uri: &Uri) -> Option<HeaderValue> {
+        self.proxies.intercept(uri).filter(|_| uri.scheme() == Some(&Scheme::HTTP))?.basic_auth().cloned()
+    }
+}
+
+/// Trusts the certificates that the system trusts.
+fn tls() -> Option<rustls::ClientConfig> {
+    let mut trusted = rustls::RootCertStore::empty();
+    let found = rustls_native_certs::load_native_certs();
+    for why in &found.errors {
+        tracing::warn!("a certificate of the system cannot be read: {why}");
+    }
+    trusted.add_parsable_certificates(found.certs);
+    #[allow(deprecated, reason = "the other provider compiles C for minutes, and a program can install it as its default")]
+    let provider = CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()));
+    let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let config = config.inspect_err(|why| tracing::warn!("guests cannot send HTTP requests: {why}")).ok()?;
+    Some(config.with_root_certificates(trusted).with_no_client_auth())
+}
+
+/// A proxy that is not reached by plain HTTP.
+#[derive(Debug, thiserror::Error)]
+#[error("the proxy {0} is not supported: name one with http://, which also carries HTTPS")]
+pub(super) struct UnsupportedProxy(Uri);
+
+/// Connects to a host, or to the proxy for it.
+#[derive(Debug, Clone)]
+pub(super) struct Connector {
+    tcp: HttpConnector,
+    proxies: Arc<Matcher>,
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Link>;
+    type Error = Box<dyn std::error::Error + Send + Sync>;
+    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.tcp.poll_ready(cx).map_err(Into::into)
+    }
+
+    fn call(&mut self, target: Uri) -> Self::Future {
+        let (mut tcp, proxy) = (self.tcp.clone(), self.proxies.intercept(&target));
+        Box::pin(async move {
+            let (stream, is_proxied) = match proxy {
+                None => (tcp.call(target).await?, false),
+                Some(proxy) if proxy.uri().scheme() != Some(&Scheme::HTTP) => {
+                    return Err(UnsupportedProxy(proxy.uri().clone()).into());
+                }
+                Some(proxy) if target.scheme() == Some(&Scheme::HTTP) => (tcp.call(proxy.uri().clone()).await?, true),
+                Some(proxy) => {
+                    let tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+                    (proxy.basic_auth().cloned().into_iter().fold(tunnel, Tunnel::with_auth).call(target).await?, false)
+                }
+            };
+            Ok(TokioIo::new(Link { stream: stream.into_inner(), is_proxied }))
+        })
+    }
+}
+
+/// A connection that tells the client whether a proxy reads its requests. These then have to name their host.
+pub(super) struct Link {
+    stream: TcpStream,
+    is_proxied: bool,
+}
+
+impl Connection for Link {
+    fn connected(&self) -> Connected {
+        Connected::new().proxy(self.is_proxied)
+    }
+}
+
+impl AsyncRead for Link {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Link {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,81 @@
+//! The error code of `wasi:http` for a request that has failed.
+
+use std::error::Error as StdError;
+use std::io::{self, ErrorKind};
+
+use wasmtime_wasi_http::Error;
+
+use super::client::UnsupportedProxy;
+
+type Cause<'a> = &'a (dyn StdError + 'static);
+
+/// The code of the innermost cause that has one.
+pub(super) fn code(why: Cause<'_>) -> Error {
+    let causes: Vec<_> = std::iter::successors(Some(why), |why| inner(*why)).collect();
+    tracing::debug!("a guest's request failed: {}", causes.iter().map(ToString::to_string).collect::<Vec<_>>().join(": "));
+    causes.into_iter().rev().find_map(own_code).unwrap_or(Error::HttpProtocolError)
+}
+
+/// The same for the body of a response.
+pub(super) fn code_of_body(why: &hyper::Error) -> Error {
+    match code(why) {
+        Error::ConnectionTerminated => Error::HttpResponseIncomplete,
+        other => other,
+    }
+}
+
+/// The source of an I/O error skips the error that it wraps.
+fn inner(why: Cause<'_>) -> Option<Cause<'_>> {
+    match why.downcast_ref::<io::Error>() {
+        Some(why) => why.get_ref().map(|wrapped| wrapped as Cause<'_>),
+        None => why.source(),
+    }
+}
+
+fn own_code(why: Cause<'_>) -> Option<Error> {
+    if let Some(why) = why.downcast_ref::<rustls::Error>() {
+        return Some(of_tls(why));
+    }
+    if let Some(why) = why.downcast_ref::<io::Error>() {
+        return of_io(why.kind());
+    }
+    if let Some(why) = why.downcast_ref::<hyper::Error>() {
+        let is_cut_off = why.is_incomplete_message() || why.is_canceled() || why.is_closed();
+        return is_cut_off.then_some(Error::ConnectionTerminated);
+    }
+    if why.is::<UnsupportedProxy>() {
+        tracing::warn!("a guest's request failed: {why}");
+        return Some(Error::ConfigurationError);
+    }
+    // hyper-util has no public types for these.
+    match why.to_string().as_str() {
+        "dns error" => Some(Error::DnsError { rcode: why.source().map(ToString::to_string), info_code: None }),
+        "tunnel error: proxy authorization required" => Some(Error::ConfigurationError),
+        "tunnel error: unsuccessful" => Some(Error::DestinationUnavailable),
+        _ => None,
+    }
+}
+
+fn of_tls(why: &rustls::Error) -> Error {
+    match why {
+        rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented => Error::TlsCertificateError,
+        rustls::Error::AlertReceived(alert) => {
+            Error::TlsAlertReceived { alert_id: Some((*alert).into()), alert_message: Some(format!("{alert:?}")) }
+        }
+        _ => Error::TlsProtocolError,
+    }
+}
+
+fn of_io(kind: ErrorKind) -> Option<Error> {
+    Some(match kind {
+        ErrorKind::ConnectionRefused => Error::ConnectionRefused,
+        ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::NetworkDown => Error::DestinationIpUnroutable,
+        ErrorKind::PermissionDenied => Error::DestinationIpProhibited,
+        ErrorKind::AddrNotAvailable => Error::ConnectionLimitReached,
+        ErrorKind::TimedOut => Error::ConnectionTimeout,
+        ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof => {
+            Error::ConnectionTerminated
+        }
+        _ => return None,
+    })
+}

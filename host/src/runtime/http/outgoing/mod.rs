@@ -1,0 +1,206 @@
+//! The HTTP requests that guests send: only to the hosts of their policy, over connections that are used again.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::{CONTENT_LENGTH, PROXY_AUTHORIZATION};
+use http::uri::Scheme;
+use http::{Method, Request, Response, Uri};
+use hyper_util::client::legacy::connect::capture_connection;
+use tokio::time::{Instant, sleep_until, timeout};
+use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
+
+use self::bodies::{RequestBody, ResponseBody, Upload};
+use self::client::Pool;
+use crate::account::{Account, MemoryShare};
+use crate::clock::after;
+use crate::runtime::{AllowedHost, GuestPolicy};
+
+mod bodies;
+mod client;
+mod failure;
+
+pub(crate) use client::HttpClient;
+
+/// The time for a connection, and for the beginning of a response, if the guest gives none. Wasmtime's own client has the same.
+const TIMEOUT: Duration = Duration::from_mins(10);
+
+/// What a request counts for until its reply has been read: about the buffer of its connection.
+const REQUEST_BYTES: u32 = 512 << 10;
+
+/// What one guest may send.
+#[derive(Debug)]
+pub(crate) struct Outgoing {
+    client: Arc<HttpClient>,
+    /// `None` for all hosts.
+    hosts: Option<Vec<AllowedHost>>,
+    /// `None` if it is not metered.
+    account: Option<Arc<Account>>,
+    /// Each open request has a clone.
+    open: Option<Arc<()>>,
+    max_open: u64,
+    /// Only the first refusal is logged, so that a loop cannot fill the log.
+    was_denied: bool,
+}
+
+/// Counts a request as open until it is dropped.
+struct OpenRequest {
+    _count: Arc<()>,
+    _memory: Option<MemoryShare>,
+}
+
+impl Outgoing {
+    pub(crate) fn new(client: Arc<HttpClient>, policy: &GuestPolicy, account: &Arc<Account>) -> Self {
+        Self {
+            client,
+            hosts: (!policy.grant.network).then(|| policy.hosts.clone()),
+            account: account.is_metered().then(|| Arc::clone(account)),
+            open: None,
+            max_open: policy.limits.host_memory() / u64::from(REQUEST_BYTES),
+            was_denied: false,
+        }
+    }
+
+    /// Whether a request or its reply is still under way.
+    pub(crate) fn has_open_request(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| Arc::strong_count(open) > 1)
+    }
+
+    /// A further request does not wait, because the guest may read no reply before it has them all.
+    fn open_request(&mut self) -> Result<Arc<OpenRequest>, String> {
+        let (open, max) = (self.open.get_or_insert_default(), self.max_open);
+        if Arc::strong_count(open) as u64 > max {
+            return Err(format!("the guest has {max} open requests: read or drop their replies, or raise `memory`"));
+        }
+        let mut memory = self.account.as_ref().map(Account::memory_share);
+        if let Some(memory) = &mut memory {
+            memory.grow(REQUEST_BYTES.into()).map_err(|quota| quota.to_string())?;
+        }
+        Ok(Arc::new(OpenRequest { _count: Arc::clone(open), _memory: memory }))
+    }
+
+    /// Whether the policy has the host of a URI. That of a proxy does not count.
+    fn allows(&mut self, uri: &Uri) -> bool {
+        let Some(host) = uri.host() else { return false };
+        let port = uri.port_u16().unwrap_or(if uri.scheme() == Some(&Scheme::HTTP) { 80 } else { 443 });
+        let is_allowed = self.hosts.as_ref().is_none_or(|hosts| hosts.iter().any(|allowed| allowed.is(host, port)));
+        if !is_allowed && !std::mem::replace(&mut self.was_denied, true) {
+            tracing::warn!("a guest's request is denied: to permit it, give `--allow {host}:{port}`, or add that to its `allow`");
+        }
+        is_allowed
+    }
+}
+
+/// A proxy could read another target than the one that was allowed from a user's name, or from a port that is too large.
+fn is_host_and_port(authority: &http::uri::Authority) -> bool {
+    let text = authority.as_str();
+    !text.contains('@') && (text == authority.host() || authority.port_u16().is_some())
+}
+
+/// Sends a request. A server can close an idle connection just when that is used, so a plain GET gets a second attempt.
+async fn send(
+    pool: Pool,
+    request: Request<WasiBody>,
+    options: RequestOptions,
+    open: Arc<OpenRequest>,
+) -> Result<Response<WasiBody>, Error> {
+    let (head, body) = request.into_parts();
+    let is_plain =
+        matches!(head.method, Method::GET | Method::HEAD) && head.headers.get(CONTENT_LENGTH).is_none_or(|length| length == "0");
+    let (again, upload) = (is_plain.then(|| head.clone()), Upload::default());
+    let request = Request::from_parts(head, RequestBody::wrap(body, upload.clone(), Arc::clone(&open)));
+    match (attempt(&pool, request, options, &upload, &open).await, again) {
+        (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
+            attempt(&pool, Request::from_parts(head, WasiBody::default()), options, &Upload::default(), &open).await
+        }
+        (answer, _) => answer,
+    }
+}
+
+async fn attempt(
+    pool: &Pool,
+    mut request: Request<WasiBody>,
+    options: RequestOptions,
+    upload: &Upload,
+    open: &Arc<OpenRequest>,
+) -> Result<Response<WasiBody>, Error> {
+    let mut connection = capture_connection(&mut request);
+    let mut response = pin!(pool.request(request));
+    // This includes TLS, because a server can accept a connection and never begin it.
+    let connecting = async { drop(connection.wait_for_connection_metadata().await) };
+    let mut answer = tokio::select! {
+        biased;
+        answer = &mut response => Some(answer),
+        connected = timeout(options.connect_timeout.unwrap_or(TIMEOUT), connecting) => connected.map(|()| None).map_err(|_| Error::ConnectionTimeout)?,
+    };
+    // The time of an upload that makes progress does not count.
+    let connected = Instant::now();
+    let due = || after(upload.waits_since(connected), options.first_byte_timeout.unwrap_or(TIMEOUT));
+    let response = loop {
+        if let Some(answer) = answer {
+            break answer.map_err(|why| failure::code(&why))?;
+        }
+        answer = tokio::select! {
+            biased;
+            answer = &mut response => Some(answer),
+            () = sleep_until(due()) => None,
+        };
+        if answer.is_none() && due() <= Instant::now() {
+            return Err(Error::ConnectionReadTimeout);
+        }
+    };
+    let first_byte = options.first_byte_timeout.map(|_| due());
+    Ok(response.map(|body| ResponseBody::wrap(body, Arc::clone(open), first_byte, options.between_bytes_timeout)))
+}
+
+type Sent = (Response<WasiBody>, Box<dyn Future<Output = Result<(), Error>> + Send>);
+
+impl WasiHttpHooks for Outgoing {
+    fn send_request(
+        &mut self,
+        mut request: Request<WasiBody>,
+        options: Option<RequestOptions>,
+        _: Box<dyn Future<Output = Result<(), Error>> + Send>,
+    ) -> Box<dyn Future<Output = Result<Sent, Error>> + Send> {
+        if request.uri().authority().is_some_and(|authority| !is_host_and_port(authority)) {
+            return Box::new(std::future::ready(Err(Error::HttpRequestUriInvalid)));
+        }
+        if !self.allows(request.uri()) {
+            return Box::new(std::future::ready(Err(Error::HttpRequestDenied)));
+        }
+        let Some(pool) = self.client.pool() else {
+            return Box::new(std::future::ready(Err(Error::ConfigurationError)));
+        };
+        let open = match self.open_request() {
+            Ok(open) => open,
+            // No other code has a text that could name the limit.
+            Err(why) => return Box::new(std::future::ready(Err(Error::InternalError(Some(why))))),
+        };
+        if let Some(credentials) = self.client.proxy_authorization(request.uri()) {
+            // The answer to TRACE would show the password to the guest.
+            if matches!(*request.method(), Method::TRACE | Method::CONNECT) {
+                return Box::new(std::future::ready(Err(Error::HttpRequestDenied)));
+            }
+            // Fails only for a head with 32,768 headers.
+            let _ = request.headers_mut().try_insert(PROXY_AUTHORIZATION, credentials);
+        }
+        Box::new(async move {
+            let done: Box<dyn Future<Output = Result<(), Error>> + Send> = Box::new(std::future::ready(Ok(())));
+            Ok((send(pool, request, options.unwrap_or_default(), open).await?, done))
+        })
+    }
+
+    /// The client adds `Host` for HTTP/1. Servers refuse it beside the `:authority` of HTTP/2.
+    fn set_host_header(&mut self) -> bool {
+        false
+    }
+
+    fn p2_outgoing_body_chunk_size(&mut self) -> usize {
+        bellwether_wasi::BODY_CHUNK
+    }
+
+    fn p3_outgoing_body_chunk_size(&mut self) -> usize {
+        bellwether_wasi::BODY_CHUNK
+    }
+}
