@@ -31,7 +31,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let copy = steps.target().join("without-links");
     shell.remove_path(&copy)?;
     shell.create_dir(&copy)?;
-    for part in ["Cargo.toml", "Cargo.lock", "cli", "examples", "guest-sdk", "host", "tests", "xtask"] {
+    for part in ["Cargo.toml", "Cargo.lock", "cli", "examples", "guest-sdk", "host", "stages", "tests", "xtask"] {
         copy_without_links(&shell.current_dir().join(part), &copy.join(part))?;
     }
     let _there = shell.push_dir(&copy);
