@@ -29,7 +29,7 @@ pub(super) struct Report<'a> {
     /// The first has the present stages.
     trials: Vec<Trial>,
     dictionary: Option<Dictionary>,
-    /// `None`: the present stages are about as good as any.
+    /// `None`: no candidate saves enough memory to advise a change.
     best: Option<Candidate>,
 }
 

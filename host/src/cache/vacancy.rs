@@ -472,15 +472,9 @@ impl Vacancy {
     }
 
     /// [`Vacancy::fill_tagged_cbor`] with a value that is due after one time and kept for another, whatever the cache's options
-    /// say. `due`: `None` if it is never due.
-    pub(crate) async fn fill_kept(
-        &self,
-        value: Bytes,
-        due: Option<Duration>,
-        kept: Duration,
-        tags: &[String],
-    ) -> Result<bool, Error> {
-        let due = due.map(|due| Millis::new("expire", due)).transpose()?;
+    /// say.
+    pub(crate) async fn fill_kept(&self, value: Bytes, due: Duration, kept: Duration, tags: &[String]) -> Result<bool, Error> {
+        let due = Some(Millis::new("expire", due)?);
         self.fill_for(value, EntryLifetime { due, kept: Some(Millis::new("expire", kept)?) }, tags).await
     }
 }

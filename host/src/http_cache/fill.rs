@@ -237,7 +237,7 @@ impl ResponseStore {
 
     /// Returns whether the value is stored. Each is due at some time, because only such a value can be claimed again.
     async fn fill(&self, vacancy: &Vacancy, value: Bytes, due: Duration, kept: Duration, tags: &[String]) -> bool {
-        let filled = vacancy.fill_kept(value, Some(due), kept, tags).await;
+        let filled = vacancy.fill_kept(value, due, kept, tags).await;
         filled.inspect_err(|error| self.warn(error, "a response is not stored")).unwrap_or(false)
     }
 }

@@ -131,7 +131,7 @@ const AHEAD_BYTES: usize = 16 * 1024;
 fn read_ahead(mut body: WasiBody, handler: &mut Handler) -> (VecDeque<Result<Frame<Bytes>, Error>>, Option<WasiBody>) {
     let (mut ahead, mut bytes) = (VecDeque::new(), 0);
     while ahead.len() < AHEAD_FRAMES && bytes < AHEAD_BYTES {
-        // Whoever reads the rest leaves a waker then.
+        // No waker is needed here: the reader of the rest registers its own.
         match Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())) {
             Poll::Pending => break,
             Poll::Ready(None) => return (ahead, None),
