@@ -59,6 +59,10 @@ pub(super) fn confirmed(stored: &StoredHead, mut update: HeaderMap, requested: u
     for name in OF_THE_BODY {
         update.remove(name);
     }
+    // The stored tag is that of the stored body. Another one would later confirm this body for a page that has changed.
+    if stored.headers.contains_key(ETAG) {
+        update.remove(ETAG);
+    }
     let mut headers = stored.headers.clone();
     for name in update.keys() {
         headers.remove(name);

@@ -15,11 +15,11 @@ use tower_service::Service;
 use super::answer::answer;
 use super::body::{BoxError, HttpCacheBody, copy};
 use super::conditional::{confirmed, is_unmodified, revalidate, without_body};
-use super::directives::RequestDirectives;
+use super::directives::{RequestDirectives, ResponseDirectives};
 use super::entry::StoredResponse;
 use super::fill::Shareable;
 use super::freshness::{Reuse, StoredHead, is_failure};
-use super::invalidation::PendingChange;
+use super::invalidation::{PendingChange, may_have_changed};
 use super::lookup::{Answer, Computation, ResponseStore};
 use super::outliving::Outliving;
 use super::request::Plan;
@@ -146,9 +146,9 @@ impl<S> Exchange<S> {
         let store = Arc::clone(&self.store);
         let change = PendingChange::begin(Arc::clone(&store), target.key.clone());
         let response = self.forward(request, CacheStatus::forwarded(ForwardReason::Method, None)).await?;
-        let has_succeeded = response.status().is_success() || response.status().is_redirection();
+        let changed = if may_have_changed(&response) { target.changed(response.headers(), &store.ignored) } else { Vec::new() };
         // Before the client has the response, so that it never reads what it has replaced.
-        change.end(if has_succeeded { target.changed(response.headers(), &store.ignored) } else { Vec::new() }).await;
+        change.end(changed).await;
         Ok(response)
     }
 
@@ -238,12 +238,12 @@ impl ResponseStore {
         let announced = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         let size = announced.unwrap_or_else(|| body.size_hint().lower());
         let has_failed = head.status.is_server_error() || head.status == StatusCode::TOO_MANY_REQUESTS;
-        let has_page =
-            || claim.stale.as_ref().is_some_and(|stale| !is_failure(stale.head.status)) && !claim.serves_for(received).is_zero();
+        let has_page = claim.has_page(received);
         let storable = match check(&asked.headers, head.status, &head.headers, received) {
             Err(_) if head.status.is_server_error() => Err("error"),
-            // The request of one client may have caused it.
-            Ok(_) if is_failure(head.status) && has_page() => Err("error"),
+            // The request of one client may have caused these.
+            Ok(_) if has_page && is_failure(head.status) => Err("error"),
+            Ok(_) if has_page && ResponseDirectives::of(&head.headers).no_cache => Err("no-cache"),
             Ok(_) if size > self.max_body as u64 => Err("size"),
             storable => storable,
         };
@@ -257,11 +257,12 @@ impl ResponseStore {
         let mut kept = StoredHead::new(head.status, head.headers.clone(), asked.time, received);
         prepare(&mut kept.headers, received);
         let response = Shareable { head: kept, storable, began: asked.began };
-        let Some(claim) = self.place_of(claim, &asked.headers, &response).await else {
-            return self.pass_on(asked, head, HttpCacheBody::of_handler(body), Err("vary"));
-        };
+        // A page keeps its entry until the body of its successor is whole. Without one, those who wait learn their variants at once.
+        let claim = if has_page { Some(claim) } else { self.place_of(claim, &asked.headers, &response).await };
+        let Some(claim) = claim else { return self.pass_on(asked, head, HttpCacheBody::of_handler(body), Err("vary")) };
+        let request = asked.headers.clone();
         let (body, collected) = copy(body, announced, self.max_body, after(Instant::now(), self.options.max_wait));
-        self.in_background(async move |store| store.write_when_whole(claim, response, collected).await);
+        self.in_background(async move |store| store.write_when_whole(claim, &request, response, collected).await);
         self.pass_on(asked, head, body, Ok(()))
     }
 

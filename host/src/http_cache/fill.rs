@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use super::body::Collected;
 use super::entry::{Entry, StoredResponse, write_pass, write_response, write_varies};
-use super::freshness::{Keep, StoredHead};
+use super::freshness::{Keep, StoredHead, is_failure};
 use super::lookup::{Computation, ResponseStore};
 use super::storage::{Storable, tags};
 use super::vary::{Parent, Place, Vary};
@@ -73,6 +73,12 @@ impl Shareable {
 }
 
 impl Computation {
+    /// Whether others are served a page without asking the handler, which a response must not take from them lightly.
+    pub(super) fn has_page(&self, now: u64) -> bool {
+        let is_page = |head: &StoredHead| !is_failure(head.status) && !head.needs_confirmation();
+        self.stale.as_ref().is_some_and(|stale| is_page(&stale.head)) && !self.serves_for(now).is_zero()
+    }
+
     /// For how much longer others get the former response in place of waiting.
     pub(super) fn serves_for(&self, now: u64) -> Duration {
         match &self.stale {
@@ -125,6 +131,7 @@ impl ResponseStore {
     pub(super) async fn write_when_whole(
         &self,
         mut claim: Computation,
+        request: &HeaderMap,
         response: Shareable,
         body: impl Future<Output = Collected>,
     ) {
@@ -139,7 +146,11 @@ impl ResponseStore {
             body
         };
         match body {
-            Collected::Whole(parts) => self.write(&claim, &response, &parts).await,
+            Collected::Whole(parts) => {
+                if let Some(claim) = self.place_of(claim, request, &response).await {
+                    self.write(&claim, &response, &parts).await;
+                }
+            }
             Collected::Unsuitable => self.leave_or_pass(&claim, false).await,
             // Without a former response, the next request tries again.
             Collected::CutOff => drop(self.leave(&claim, true).await),

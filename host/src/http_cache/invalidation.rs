@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use http::{Response, StatusCode};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -68,6 +69,16 @@ impl ResponseStore {
 
 fn cannot_match(what: &'static str, text: &str, why: &'static str) -> Error {
     Invalid::Purge { what, text: text.to_owned(), why }.into()
+}
+
+/// Whether an unsafe request with this response has succeeded, or was broken off with an unknown outcome.
+pub(super) fn may_have_changed<B>(response: &Response<B>) -> bool {
+    let status = response.status();
+    #[cfg(feature = "component")]
+    if status == StatusCode::INTERNAL_SERVER_ERROR && response.extensions().get::<crate::runtime::GuestError>().is_some() {
+        return true;
+    }
+    status.is_success() || status.is_redirection() || matches!(status, StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)
 }
 
 /// An unsafe request that the handler has got. If this is dropped, nobody knows what it has changed, so the responses to its URI end.

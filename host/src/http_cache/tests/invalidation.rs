@@ -6,7 +6,7 @@ const PATHS: [&str; 4] = ["/a", "/b", "/c", "/d"];
 
 #[tokio::test(start_paused = true)]
 async fn unsafe_request_ends_what_is_stored_for_its_uris() {
-    for (status, changes) in [(200, true), (303, true), (404, false), (500, false)] {
+    for (status, changes) in [(200, true), (303, true), (404, false), (500, false), (502, true), (504, true)] {
         let site = Site::new(move |method, _| {
             let fresh = ("cache-control", "max-age=60");
             Ok(if method == Method::GET {

@@ -101,6 +101,8 @@ fn with_odd_visitor(lifetime: &'static str) -> Site {
             None => page(&[shared], "page"),
             Some("private") => page(&[("cache-control", "private")], "odd"),
             Some("session") => page(&[shared, ("set-cookie", "s=1")], "odd"),
+            Some("confirmed") => page(&[("cache-control", "no-cache"), ("etag", "\"odd\"")], "odd"),
+            Some("cut off") => page(&[shared, ("vary", "x-visitor"), ("content-length", "9")], "odd"),
             Some("large") => page(&[shared, ("content-length", "99999999")], "odd"),
             Some("broken") => return Err(io::Error::other("broken")),
             Some(status) => with_status(status.parse().unwrap(), page(&[shared], "odd")),
@@ -108,7 +110,7 @@ fn with_odd_visitor(lifetime: &'static str) -> Site {
     })
 }
 
-const ODD_VISITORS: [&str; 7] = ["private", "session", "large", "broken", "400", "429", "503"];
+const ODD_VISITORS: [&str; 9] = ["private", "session", "confirmed", "cut off", "large", "broken", "400", "429", "503"];
 
 #[tokio::test(start_paused = true)]
 async fn reload_that_cannot_be_shared_leaves_the_page() {
@@ -145,4 +147,34 @@ async fn refresh_that_cannot_be_shared_leaves_the_page_until_its_end() {
         sleep(20 * SECOND).await;
         assert!(!site.get("/", &[]).await.is_hit(), "{visitor}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reload_that_fails_does_not_put_a_purged_page_back() {
+    for visitor in ODD_VISITORS {
+        let site = with_odd_visitor("max-age=600");
+        site.get("/", &[]).await;
+        sleep(SECOND).await;
+        let purge = async {
+            sleep(SECOND / 2).await;
+            site.layers[1].purge("example.com/").await.unwrap();
+        };
+        let reload = [("cache-control", "max-age=0"), ("x-visitor", visitor)];
+        drop(tokio::join!(site.send(0, Method::GET, "/", &reload), purge));
+        assert!(!site.get("/", &[]).await.is_hit(), "{visitor}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reload_with_a_new_vary_is_stored_when_it_is_whole() {
+    let site = Site::new(|_, headers| {
+        let fresh = ("cache-control", "max-age=600");
+        Ok(if headers.contains_key("x-new") { page(&[fresh, ("vary", "x-new")], "new") } else { page(&[fresh], "old") })
+    });
+    site.get("/", &[]).await;
+    sleep(SECOND).await;
+    site.get("/", &[("cache-control", "no-cache"), ("x-new", "1")]).await;
+    sleep(SECOND).await;
+    let reply = site.get("/", &[("x-new", "1")]).await;
+    assert_eq!((reply.text(), reply.is_hit()), ("new", true));
 }

@@ -42,6 +42,18 @@ async fn stale_response_is_confirmed_by_the_handler_for_all() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn revalidation_keeps_the_tag_of_the_stored_body() {
+    let site = Site::new(|_, headers| {
+        let tagged = |tag, body| page(&[("cache-control", "max-age=10"), ("etag", tag)], body);
+        Ok(if headers.contains_key("if-none-match") { with_status(304, tagged("\"b\"", "")) } else { tagged("\"a\"", "a") })
+    });
+    site.get("/", &[]).await;
+    sleep(12 * SECOND).await;
+    let reply = site.get("/", &[]).await;
+    assert_eq!((reply.text(), reply.header("etag"), site.calls()), ("a", "\"a\"", 2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn revalidation_adds_new_headers_and_drops_the_old_age() {
     let site = Site::new(|_, headers| {
         Ok(if headers.contains_key("if-modified-since") {

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use bellwether::Caches;
+use bellwether::guest::Grant;
 use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
+use bellwether::runtime::GuestPolicy;
 use bellwether::store::{self, StoreOptions};
-use bellwether_tests::Server;
+use bellwether::{Caches, Runtime};
 use bellwether_tests::commands::Counting;
+use bellwether_tests::{Cluster, Server};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Request, Response, StatusCode};
@@ -86,6 +88,26 @@ async fn http_cache_asks_the_handler_once_for_all_processes() {
     one.cache.purge("example.com/varying").await.unwrap();
     assert_eq!(other.get("/varying").await, ("5".to_owned(), false));
     assert_eq!(one.get("/plain").await, ("1".to_owned(), true));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn http_cache_keeps_two_tenants_apart_on_a_cluster() {
+    let (cluster, calls) = (Cluster::start().unwrap(), Arc::<AtomicUsize>::default());
+    let runtime = Runtime::builder().store(&*cluster.url()).build().await.unwrap();
+    let [shop, blog] = ["shop", "blog"].map(|id| {
+        let caches = runtime.tenant(id, GuestPolicy::default().grant(Grant::all())).unwrap().caches();
+        Process { cache: HttpCacheLayer::open(&caches, "pages", HttpCacheOptions::default()).unwrap(), calls: calls.clone() }
+    });
+    let paths: Vec<_> = (0..20).flat_map(|n| ["plain", "varying", "tagged"].map(|kind| format!("/{kind}/{n}"))).collect();
+    let computed = async |tenant: &Process| {
+        let before = calls.load(Ordering::Relaxed);
+        join_all(paths.iter().chain(&paths).map(|path| tenant.get(path))).await;
+        calls.load(Ordering::Relaxed) - before
+    };
+    assert_eq!([computed(&shop).await, computed(&blog).await], [60, 60]);
+    assert!(shop.cache.purge_tag("a").await.unwrap());
+    shop.cache.purge("example.com/varying/0").await.unwrap();
+    assert_eq!([computed(&shop).await, computed(&blog).await], [21, 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
