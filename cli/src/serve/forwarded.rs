@@ -100,8 +100,8 @@ mod tests {
 
     #[test]
     fn forwarded_headers_of_a_client_are_replaced() {
-        let claims =
-            ["x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "forwarded", "x-real-ip"].map(|name| (name, "https"));
+        let claims = ["x-forwarded-for", "x_forwarded_for", "x-forwarded-proto", "x-forwarded-host", "forwarded", "x-real-ip"]
+            .map(|name| (name, "https"));
         let expected = vec!["x-forwarded-for: 192.0.2.1".to_owned(), "x-forwarded-proto: http".to_owned()];
         assert_eq!(marked("[::ffff:192.0.2.1]:80", &claims), (expected, false));
     }

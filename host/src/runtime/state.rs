@@ -51,7 +51,7 @@ impl GuestState {
         let printed = OutputQuota::new(policy.output);
         let (wasi, network) = wasi(name, run, outputs, &printed, &policy)?;
         #[cfg(feature = "http")]
-        let outgoing = super::http::Outgoing::new(Arc::clone(&tenant.runtime.http), &policy, &tenant.state.account);
+        let outgoing = super::http::Outgoing::new(Arc::clone(&tenant.runtime.http), name, &policy, &tenant.state.account);
         let has_descriptors = policy.grant.network || !policy.hosts.is_empty() || !policy.grant.directories.is_empty();
         let GuestPolicy { grant, limits, write_bytes, lock_names, max_lease, min_retry, config, .. } = policy;
         let mut table = ResourceTable::new();

@@ -1,8 +1,8 @@
 //! The requests that handlers send: to servers of HTTP/1.1 and HTTP/2, and through a proxy.
 
-use std::convert::Infallible;
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -61,8 +61,12 @@ impl Backend {
     }
 }
 
-async fn tell(request: http::Request<Incoming>) -> Result<http::Response<String>, Infallible> {
+async fn tell(request: http::Request<Incoming>) -> Result<http::Response<String>, h2::Error> {
+    static REFUSES: AtomicBool = AtomicBool::new(true);
     let (head, body) = request.into_parts();
+    if head.uri.path() == "/every-other" && REFUSES.fetch_not(Relaxed) {
+        return Err(h2::Reason::REFUSED_STREAM.into());
+    }
     let bytes = body.collect().await.map_or(0, |body| body.to_bytes().len());
     if head.uri.path() == "/never" {
         std::future::pending::<()>().await;
@@ -113,6 +117,14 @@ fn outgoing_get_is_sent_again_if_the_server_closes_its_idle_connection() {
     for _ in 0..20 {
         assert_eq!(fetch(&serving, &format!("http/{closing}/"), ""), "done");
     }
+}
+
+#[test]
+fn outgoing_get_is_sent_again_if_a_server_of_http_2_has_not_begun_it() {
+    let backend = Backend::start();
+    let (serving, target) = (Serving::of(&mut backend.serving()), format!("https/{}/every-other", backend.secure));
+    assert_eq!(fetch(&serving, &target, ""), "HTTP/2.0 [] 0");
+    assert_eq!(fetch(&serving, &target, "post: 1\r\n"), "ErrorCode::ConnectionTerminated");
 }
 
 #[test]
@@ -171,6 +183,10 @@ fn outgoing_requests_use_a_proxy_and_need_the_grant_of_their_target() {
         fetch(&serving, &format!("http/{}/", proxy.replace("127.0.0.1", "localhost")), ""),
         "ErrorCode::HttpRequestDenied"
     );
+    for unclear in [format!("localhost@{}", backend.plain), "127.0.0.1:99999".to_owned()] {
+        assert_eq!(fetch(&serving, &format!("http/{unclear}/"), ""), "ErrorCode::HttpRequestUriInvalid");
+    }
+    assert_eq!(fetch(&serving, &format!("http/{}/", backend.plain), "trace: 1\r\n"), "ErrorCode::HttpRequestDenied");
 
     let direct = Serving::of(backend.serving().env("ALL_PROXY", &proxy).env("NO_PROXY", "127.0.0.1"));
     assert_eq!(fetch(&direct, &format!("http/{}/", backend.plain), ""), r#"HTTP/1.1 ["host"] 0"#);

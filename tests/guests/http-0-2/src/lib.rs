@@ -136,14 +136,15 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
 }
 
 /// Sends a request. The headers of `asked` have its timeout for the first byte, how many bytes it posts, and the pause before each of
-/// them and before the end of its body. Times are in milliseconds.
+/// them and before the end of its body. Times are in milliseconds. With `trace`, that is its method.
 fn fetch(asked: &IncomingRequest, scheme: &str, authority: &str, path: &str) -> Result<String, ErrorCode> {
     let number = |name| asked.headers().get(name).pop().map(|text| String::from_utf8(text).unwrap().parse::<u64>().unwrap());
     let (request, options) = (OutgoingRequest::new(Fields::new()), RequestOptions::new());
     options.set_first_byte_timeout(number("first-byte").map(|millis| millis * 1_000_000)).unwrap();
-    request.set_method(&if number("post").is_some() { Method::Post } else { Method::Get }).unwrap();
+    let method = number("post").map(|_| Method::Post).or(number("trace").map(|_| Method::Trace));
+    request.set_method(&method.unwrap_or(Method::Get)).unwrap();
     request.set_scheme(Some(&if scheme == "https" { Scheme::Https } else { Scheme::Http })).unwrap();
-    request.set_authority(Some(authority)).unwrap();
+    request.set_authority(Some(authority)).map_err(|()| ErrorCode::HttpRequestUriInvalid)?;
     request.set_path_with_query(Some(&format!("/{path}"))).unwrap();
     let body = request.body().unwrap();
     let sent = wasip2::http::outgoing_handler::handle(request, Some(options))?;

@@ -43,6 +43,11 @@ fn own_code(why: Cause<'_>) -> Option<Error> {
         let is_cut_off = why.is_incomplete_message() || why.is_canceled() || why.is_closed();
         return is_cut_off.then_some(Error::ConnectionTerminated);
     }
+    if let Some(why) = why.downcast_ref::<h2::Error>() {
+        // Servers end a connection after some number of requests, and do not begin those that are on their way.
+        let is_unhandled = why.is_remote() && (why.is_go_away() || why.reason() == Some(h2::Reason::REFUSED_STREAM));
+        return if is_unhandled { Some(Error::ConnectionTerminated) } else { of_io(why.get_io()?.kind()) };
+    }
     if why.is::<UnsupportedProxy>() {
         tracing::warn!("a guest's request failed: {why}");
         return Some(Error::ConfigurationError);

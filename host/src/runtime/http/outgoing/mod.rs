@@ -33,6 +33,8 @@ const REQUEST_BYTES: u32 = 512 << 10;
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     client: Arc<HttpClient>,
+    /// Its name in the log.
+    guest: Box<str>,
     /// `None` for all hosts.
     hosts: Option<Vec<AllowedHost>>,
     /// `None` if it is not metered.
@@ -51,9 +53,10 @@ struct OpenRequest {
 }
 
 impl Outgoing {
-    pub(crate) fn new(client: Arc<HttpClient>, policy: &GuestPolicy, account: &Arc<Account>) -> Self {
+    pub(crate) fn new(client: Arc<HttpClient>, guest: &str, policy: &GuestPolicy, account: &Arc<Account>) -> Self {
         Self {
             client,
+            guest: guest.into(),
             hosts: (!policy.grant.network).then(|| policy.hosts.clone()),
             account: account.is_metered().then(|| Arc::clone(account)),
             open: None,
@@ -86,7 +89,10 @@ impl Outgoing {
         let port = uri.port_u16().unwrap_or(if uri.scheme() == Some(&Scheme::HTTP) { 80 } else { 443 });
         let is_allowed = self.hosts.as_ref().is_none_or(|hosts| hosts.iter().any(|allowed| allowed.is(host, port)));
         if !is_allowed && !std::mem::replace(&mut self.was_denied, true) {
-            tracing::warn!("a guest's request is denied: to permit it, give `--allow {host}:{port}`, or add that to its `allow`");
+            tracing::warn!(
+                guest = &*self.guest,
+                "a guest's request is denied: to permit it, give `--allow {host}:{port}`, or add that to its `allow`"
+            );
         }
         is_allowed
     }
