@@ -159,8 +159,8 @@ impl Stages {
     pub(crate) fn describe(&self, kind: StageKind, id: StageId) -> String {
         match self.name_of(kind, id) {
             Some(name) => format!("`{name}`"),
-            None if id == StageId::named(LZ4) => format!("one that was registered as `{LZ4}` and is not the built-in one"),
-            None => format!("one that is not registered here (id {:#010x})", id.0),
+            None if id == StageId::named(LZ4) => format!("`{LZ4}`, which was registered and is not the built-in one"),
+            None => format!("{:#010x}, which is not registered here", id.0),
         }
     }
 }
