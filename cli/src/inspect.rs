@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::failure::{Failure, status};
+use crate::settings::Settings;
 use crate::{output, stages};
 
 /// Shows what a component is: its kind, what it needs, and whether this version accepts it.
@@ -25,10 +26,10 @@ pub(crate) struct Options {
 }
 
 /// Performs [`Options`].
-pub(crate) fn inspect(options: &Options) -> Result<u8, Failure> {
+pub(crate) fn inspect(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     stages::check(&options.file)?;
     let info = ComponentInfo::read(&options.file)?;
-    let refusal = info.refusal();
+    let refusal = settings.refusal(&info);
     if options.json {
         print_json(&info, refusal.as_deref())?;
     } else {

@@ -6,7 +6,7 @@ use bellwether::config::{Config, ConfiguredGuest, HttpConfig};
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Grant;
 use bellwether::lock::LockOptions;
-use bellwether::runtime::GuestPolicy;
+use bellwether::runtime::{ComponentInfo, GuestPolicy};
 use bellwether::store::address::{Address, Credentials, CredentialsProvider, password_of};
 use bellwether::{Runtime, RuntimeBuilder};
 use clap::{ArgAction, Args};
@@ -221,7 +221,13 @@ impl Settings {
         stages.choose(self.with_imports(builder).proxies_from_env(true))
     }
 
-    fn with_imports(&self, builder: RuntimeBuilder) -> RuntimeBuilder {
+    /// Why a component cannot be used; `None` if it can.
+    pub(crate) fn refusal(&self, info: &ComponentInfo) -> Option<String> {
+        if self.trap_unknown_imports { info.refusal_with_traps() } else { info.refusal() }
+    }
+
+    /// Applies `--trap-unknown-imports`.
+    pub(crate) fn with_imports(&self, builder: RuntimeBuilder) -> RuntimeBuilder {
         if self.trap_unknown_imports { builder.trap_unknown_imports(true) } else { builder }
     }
 

@@ -15,6 +15,7 @@ use super::report::Report;
 use crate::entry::read_stdin;
 use crate::failure::Failure;
 use crate::run::{load_without_tenant, without_output};
+use crate::settings::Settings;
 
 /// How long a run can take.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -42,11 +43,11 @@ struct Run {
     requests: Vec<Request>,
 }
 
-pub(super) async fn check_program(options: &Options, report: &mut Report) -> Result<(), Failure> {
+pub(super) async fn check_program(settings: &Settings, options: &Options, report: &mut Report) -> Result<(), Failure> {
     let env = options.rights.env()?;
     let stdin = if io::stdin().is_terminal() { Vec::new() } else { read_stdin(u64::MAX).await? };
     let stdin = Input::Bytes(stdin.into());
-    check(options, report, async |runtime: &Runtime, wasm, stdout, stderr| {
+    check(settings, options, report, async |runtime: &Runtime, wasm, stdout, stderr| {
         let guest = load_without_tenant(runtime, wasm, Runtime::load).await?;
         let run = GuestRun { env: env.clone(), ..GuestRun::default() }.args(options.args.clone()).stdin(stdin.clone());
         let run = run.stdout(stdout).stderr(stderr);
@@ -59,8 +60,8 @@ pub(super) async fn check_program(options: &Options, report: &mut Report) -> Res
     .await
 }
 
-pub(super) async fn check_handler(options: &Options, report: &mut Report) -> Result<(), Failure> {
-    check(options, report, async |runtime: &Runtime, wasm, stdout, stderr| {
+pub(super) async fn check_handler(settings: &Settings, options: &Options, report: &mut Report) -> Result<(), Failure> {
+    check(settings, options, report, async |runtime: &Runtime, wasm, stdout, stderr| {
         let guest = load_without_tenant(runtime, wasm, Runtime::load_http).await?;
         let run = GuestRun { env: options.rights.env()?, ..GuestRun::default() };
         let guest = guest.with_settings(run.stdout(stdout).stderr(stderr));
@@ -84,6 +85,7 @@ pub(super) async fn check_handler(options: &Options, report: &mut Report) -> Res
 
 /// Runs a guest once with a store that works, and then once for each request that can fail.
 async fn check(
+    settings: &Settings,
     options: &Options,
     report: &mut Report,
     run: impl AsyncFn(&Runtime, Wasm, Output, Output) -> Result<End, Failure>,
@@ -101,7 +103,8 @@ async fn check(
         });
         let limits = GuestLimits { deadline: Some(DEADLINE), ..GuestLimits::default() };
         let policy = options.rights.extend(GuestPolicy::default().grant(Grant::all()).limits(limits));
-        let runtime = Runtime::builder().opened_store(Arc::new(store)).guest_policy(policy).build().await?;
+        let runtime =
+            settings.with_imports(Runtime::builder()).opened_store(Arc::new(store)).guest_policy(policy).build().await?;
         let (stdout, stderr) = (Capture::default(), Capture::default());
         let end = run(&runtime, wasm.clone(), Output::Capture(stdout.clone()), Output::Capture(stderr.clone())).await?;
         let requests = seen.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -8,6 +8,7 @@ use clap::Args;
 use self::report::Report;
 use crate::failure::{Failure, status};
 use crate::rights::Rights;
+use crate::settings::Settings;
 use crate::{output, stages};
 
 pub(crate) use self::stage::{StageInput, load as load_stage};
@@ -71,17 +72,17 @@ Examples:
   bellwether check lz4.wasm --json | jq .problems";
 
 /// Performs [`Options`].
-pub(crate) async fn check(options: &Options) -> Result<u8, Failure> {
+pub(crate) async fn check(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     stages::check(&options.file)?;
     let info = ComponentInfo::read(&options.file)?;
-    if let Some(why) = info.refusal() {
+    if let Some(why) = settings.refusal(&info) {
         return Err(Failure::new(status::UNUSABLE, format!("{}: it {why}", options.file.display())));
     }
     let mut report = Report::of(&options.file, &info)?;
     match info.kind() {
         ComponentKind::Stage => stage::check(options, &mut report).await?,
-        ComponentKind::Guest { .. } => guest::check_program(options, &mut report).await?,
-        ComponentKind::HttpHandler { .. } => guest::check_handler(options, &mut report).await?,
+        ComponentKind::Guest { .. } => guest::check_program(settings, options, &mut report).await?,
+        ComponentKind::HttpHandler { .. } => guest::check_handler(settings, options, &mut report).await?,
         // It has what a platform can call, and imports nothing that is not there.
         ComponentKind::Plugin => output::note("only its platform can call this plugin, so what it does is not tested"),
         kind => {

@@ -69,6 +69,12 @@ impl ComponentInfo {
         self.refusal_with(UnknownImports::Refuse)
     }
 
+    /// The same for a runtime with [`trap_unknown_imports`](super::RuntimeBuilder::trap_unknown_imports).
+    #[must_use]
+    pub fn refusal_with_traps(&self) -> Option<String> {
+        self.refusal_with(UnknownImports::Trap)
+    }
+
     pub(super) fn refusal_with(&self, unknown: UnknownImports) -> Option<String> {
         match self.kind() {
             ComponentKind::Stage => component::refusal(self),

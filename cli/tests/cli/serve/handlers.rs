@@ -45,7 +45,10 @@ fn serve_can_link_unknown_imports_to_traps() {
     std::fs::write(&file, wasm).unwrap();
     let args = ["serve", file.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--trap-unknown-imports"];
     assert!(run(&args[..4]).failed(126).contains("--trap-unknown-imports"));
-    run(&["compile", args[1], args[4]]).ok();
+    for command in ["compile", "inspect", "check"] {
+        assert_eq!(run(&[command, args[1]]).status, 126);
+        run(&[command, args[1], args[4]]).ok();
+    }
     let serving = Serving::of(&mut bellwether(&args));
     assert_eq!(body(&serving.get("/count/home", "")), "1");
     assert!(serving.get("/log", "").starts_with("HTTP/1.1 500"));
