@@ -248,6 +248,18 @@ async fn http_guest_with_reuse_ends_an_instance_that_fails_or_keeps_a_part_of_it
 }
 
 #[tokio::test]
+async fn http_guest_goes_on_after_the_last_byte_of_its_content_length() {
+    let (_runtime, [.., guest]) = both_reused().await;
+    assert_eq!(served(&guest).await, 1);
+    // A server does not ask for the end of such a body.
+    let mut body = send(&guest, "/announced").await.into_body();
+    assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "ok");
+    drop(body);
+    guest.wait_idle().await;
+    assert_eq!(served(&guest).await, 2);
+}
+
+#[tokio::test]
 async fn http_guest_with_reuse_keeps_an_instance_until_its_work_after_the_response_ends() {
     let (runtime, [guest, ..]) = both_reused().await;
     // New settings mean new instances.

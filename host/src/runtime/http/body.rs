@@ -8,6 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
+use http::StatusCode;
+use http::header::CONTENT_LENGTH;
+use http::response::Parts;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 use tokio::time::Instant;
@@ -118,7 +121,7 @@ struct GuestBody {
     account: Arc<Account>,
     /// The bytes that are still to come, if the response says how many there are. The server does not ask for the end of such a body.
     left: Option<u64>,
-    /// Whether the client gets no body, as after `HEAD`.
+    /// Whether the client gets no body, as after `HEAD` or with 304.
     is_head: bool,
 }
 
@@ -155,13 +158,17 @@ impl ResponseBody {
     }
 
     pub(super) fn of_guest(
+        head: &Parts,
         body: WasiBody,
         mut handler: Handler,
         progress: Arc<Progress>,
         account: Arc<Account>,
         is_head: bool,
     ) -> Self {
-        let left = body.size_hint().exact();
+        let is_head = is_head || matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+        // The body of a handler of WASI 0.2 does not know its length.
+        let announced = || head.headers.get(CONTENT_LENGTH).filter(|_| !is_head)?.to_str().ok()?.parse().ok();
+        let left = body.size_hint().exact().or_else(announced);
         let (ahead, body) = read_ahead(body, &mut handler);
         handler.detach();
         // A length spares the server and the client the chunks. The response to `HEAD` would have that of another body.

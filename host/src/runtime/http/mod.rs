@@ -317,7 +317,9 @@ impl HttpGuest {
             }
         };
         let account = Arc::clone(self.0.loaded.account());
-        Ok(response.map(|body| ResponseBody::of_guest(body, handler, progress, account, is_head)))
+        let (head, body) = response.into_parts();
+        let body = ResponseBody::of_guest(&head, body, handler, progress, account, is_head);
+        Ok(Response::from_parts(head, body))
     }
 
     async fn turn(&self) -> Result<OwnedSemaphorePermit, Refusal> {

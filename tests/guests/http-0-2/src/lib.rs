@@ -96,6 +96,15 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 forget(response.body().unwrap());
                 ResponseOutparam::set(out, Ok(response));
             }
+            // Goes on after the last byte that it has announced.
+            ["announced"] => {
+                let response = OutgoingResponse::new(Fields::from_list(&[("content-length".into(), b"2".into())]).unwrap());
+                let body = response.body().unwrap();
+                ResponseOutparam::set(out, Ok(response));
+                body.write().unwrap().write_all(b"ok").unwrap();
+                sleep(Duration::from_millis(200));
+                OutgoingBody::finish(body, None).unwrap();
+            }
             ["seen"] => {
                 let header = |name| String::from_utf8(request.headers().get(name).join(&b',')).unwrap();
                 let seen =
