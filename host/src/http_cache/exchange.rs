@@ -270,6 +270,10 @@ impl ResponseStore {
     async fn keep_confirmed<B>(self: &Arc<Self>, asked: &Asked, claim: Computation, stored: StoredResponse) -> Cached<B> {
         let StoredResponse { head, body } = stored.clone();
         let kept = match check(&asked.headers, head.status, &head.headers, head.received) {
+            Ok(_) if head.needs_confirmation() && claim.has_page(head.received) => Err("no-cache"),
+            storable => storable,
+        };
+        let kept = match kept {
             Ok(storable) => {
                 let response = Shareable { head, storable, began: asked.began };
                 let claim = self.place_of(claim, &asked.headers, &response).await.ok_or("vary");

@@ -119,7 +119,7 @@ impl ResponseStore {
     ) -> Option<Computation> {
         let random = Claim::random().ok()?.to_bytes();
         let Some(place) = claim.place.next(names, &random, request) else {
-            self.pass(&claim.vacancy, false).await;
+            self.leave_or_pass(&claim, false).await;
             return None;
         };
         let claimed = self.claim(&place, began).await.ok().flatten();

@@ -166,6 +166,19 @@ async fn reload_that_fails_does_not_put_a_purged_page_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reload_that_is_confirmed_with_no_cache_leaves_the_page() {
+    let site = Site::new(|_, headers| {
+        let tagged = |directives| page(&[("cache-control", directives), ("etag", "\"a\"")], "");
+        Ok(if headers.contains_key("if-none-match") { with_status(304, tagged("no-cache")) } else { tagged("max-age=600") })
+    });
+    for headers in [&[][..], &[("cache-control", "max-age=0")]] {
+        site.get("/", headers).await;
+        sleep(SECOND).await;
+    }
+    assert_eq!((site.get("/", &[]).await.is_hit(), site.calls()), (true, 2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn reload_with_a_new_vary_is_stored_when_it_is_whole() {
     let site = Site::new(|_, headers| {
         let fresh = ("cache-control", "max-age=600");
