@@ -22,7 +22,7 @@ pub(crate) struct Tenants {
     runtime: Runtime,
     loader: Plugins,
     plugin: Wasm,
-    /// The same component as the runtime's serializer, so a release without own stages reads the same entries.
+    /// The same component as the runtime's serializer.
     serializer: Wasm,
     plugins: Mutex<BTreeMap<usize, Plugin>>,
 }
@@ -47,7 +47,9 @@ impl Tenants {
         // The first tenant keeps the runtime's stage under test.
         if number > 0 {
             let limits = StageLimits { deadline: PATIENCE, wait: PATIENCE, ..StageLimits::default() };
-            tenant.add_stage(OWN, self.serializer.clone(), StageOptions::default().limits(limits).by_default(true)).await?;
+            // An entry records the name of its stage, and another release may have no stages of tenants.
+            let options = StageOptions::default().limits(limits).by_default(std::env::var_os("SOAK_BESIDE").is_none());
+            tenant.add_stage(OWN, self.serializer.clone(), options).await?;
         }
         let plugin = tenant.load_plugin_with(&self.loader, self.plugin.clone()).await?;
         self.plugins().insert(number, plugin);
