@@ -1,0 +1,52 @@
+"""Errors of locks and caches."""
+
+
+class Error(Exception):
+    """A call on a lock or a cache failed. The text names the problem and the remedy."""
+
+
+class InvalidError(Error):
+    """The call can never work as it was made: a malformed name, option, key or value."""
+
+
+class DeniedError(Error):
+    """The call is outside what the platform granted this guest."""
+
+
+class LimitError(Error):
+    """A quota or a size was exceeded."""
+
+
+class UnavailableError(Error):
+    """The store did not answer in time. The request may or may not have taken effect, unless the text says which."""
+
+
+class NotHeldError(Error):
+    """The guard no longer holds its lock."""
+
+    def __init__(self, text: str = "the guard no longer holds its lock") -> None:
+        super().__init__(text)
+
+
+class NotAcquiredError(Error):
+    """Somebody else still held the lock when the wait ended."""
+
+
+class StageError(Error):
+    """A stage of the cache failed. The text says which one, on which entry, and why."""
+
+
+class CorruptError(Error):
+    """The stored bytes cannot be read: they are damaged, not from bellwether, from a later version, or written through other stages."""
+
+
+class EncodeError(Error):
+    """A value or a content has no form in CBOR. No call was made."""
+
+
+class DecodeError(Error):
+    """An entry holds a value of another type than the requested one."""
+
+
+class ComputeFailedError(Error):
+    """Others failed to compute the value while this caller waited, or so recently that it is too soon to try again."""

@@ -1,0 +1,93 @@
+"""What a host provides, in memory. The modules have the names and signatures of the bindings, and raise this package's errors."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from .._errors import InvalidError, UnavailableError
+
+
+class Address(NamedTuple):
+    cache: str
+    version: str
+    key: str
+    content: bytes | None
+
+
+@dataclass
+class Entry:
+    value: bytes
+    stale_at: float
+    gone_at: float
+    tags: list[str]
+    # Until then, a `get` has asked its caller to recompute the stale value.
+    claimed_until: float = 0
+
+
+@dataclass(eq=False)
+class Claim:
+    """The right to compute an entry."""
+
+    tags: list[str]
+
+
+@dataclass(eq=False)
+class Hold:
+    """What a guard holds. Only holds of the same family can exclude each other."""
+
+    family: str
+    names: frozenset[str]
+    is_shared: bool
+    lease: int | None
+    is_renewed: bool
+    ends_at: float
+    token: str | None = None
+
+
+class Store:
+    """Times are milliseconds."""
+
+    def __init__(self) -> None:
+        self.now = 0
+        self.last_fence = 0
+        self.reset()
+
+    def reset(self) -> None:
+        self.is_available = True
+        self.entries: dict[Address, Entry] = {}
+        self.claims: dict[Address, Claim] = {}
+        # The text of each failed computation, and until when it counts.
+        self.failures: dict[Address, tuple[str, float]] = {}
+        self.holds: list[Hold] = []
+
+    def advance(self, time: int) -> None:
+        self.now += time
+        for hold in self.holds:
+            if hold.is_renewed and hold.lease is not None and self.is_available:
+                hold.ends_at = max(hold.ends_at, self.now + hold.lease)
+        self.holds = [hold for hold in self.holds if hold.ends_at > self.now]
+        self.entries = {address: entry for address, entry in self.entries.items() if entry.gone_at > self.now}
+        self.failures = {address: failure for address, failure in self.failures.items() if failure[1] > self.now}
+
+    def reach(self) -> None:
+        if not self.is_available:
+            raise UnavailableError("the store does not answer: the test simulates an outage")
+
+
+store = Store()
+
+
+class Resource:
+    def __exit__(self, *exception: object) -> None:
+        """Drops the handle."""
+
+
+def check_not_empty(text: str, what: str) -> None:
+    if not text:
+        raise InvalidError(f"the {what} is empty: give at least one character")
+
+
+def check_time(time: int | None, what: str) -> None:
+    if time == 0:
+        raise InvalidError(f"the {what} is less than 1 ms: give a longer one")

@@ -1,0 +1,105 @@
+"""The component of `test_host.py`. As a program it runs the case that its argument names. As a handler it serves `application`."""
+
+import json
+import sys
+import time
+from contextlib import contextmanager
+
+from cases import CASES, broken, cache, fails, never, stale
+
+from bellwether_guest import Cache, CorruptError, UnavailableError, exports, lock, wsgi
+
+
+def ask(request):
+    """Has the test do something to the store, and waits for that."""
+    print(request, flush=True)
+    sys.stdin.readline()
+
+
+class World:
+    pause = staticmethod(time.sleep)
+
+    @contextmanager
+    def outage(self):
+        ask("stop")
+        yield
+        ask("start")
+        for _ in range(200):
+            try:
+                cache.exists("any")
+                return
+            except UnavailableError:
+                time.sleep(0.1)
+
+
+def damaged_entry_is_replaced(_):
+    cache.set("a", 1)
+    ask("damage")
+    fails(CorruptError, cache.get, "a")
+    assert cache.get_or_compute("a", lambda: 2) == cache.get("a") == 2
+
+
+def unreadable_entry_stays(_):
+    cache.set("a", "text")
+    assert "is not a int" in fails(CorruptError, cache.get_or_compute, "a", never, type=int)
+    assert cache.get("a") == "text"
+
+
+def stale_value_replaces_an_error(world):
+    stale.set_many({"a": 1, "b": 2, "c": 3, "d": 4})
+    world.pause(1.1)
+    assert stale.get_or_compute("a", broken) == 1
+    assert stale.get_or_compute_many(["b", "c"], broken) == [2, 3]
+    fails(OSError, stale.get_or_compute_many, ["d", "new"], broken)
+
+
+def overlapping_batch(_):
+    def compute(keys):
+        print(*keys)
+        time.sleep(0.5)
+        return keys
+
+    ask("ready")
+    assert cache.get_or_compute_many(sys.argv[2:], compute) == sys.argv[2:]
+
+
+def uncaught_error(_):
+    Cache("").get("a")
+
+
+def main():
+    (CASES.get(sys.argv[1]) or globals()[sys.argv[1]])(World())
+
+
+requests = 0
+
+
+def application(environ, start_response):
+    global requests
+    requests += 1
+    path = environ["PATH_INFO"]
+    if path == "/fail":
+        with lock("request"):
+            cache.get_or_compute("a", broken)
+    if path == "/sized":
+        start_response("200 OK", [("Content-Length", environ["QUERY_STRING"])])
+        yield from (b"ab", b"cd")
+        time.sleep(0.2)
+        cache.set("after", "the last byte")
+        return
+    if path == "/after":
+        start_response("200 OK", [])(cache.get("after", "").encode())
+        return
+    start_response("201 Created", [("Set-Cookie", "a=1"), ("Set-Cookie", "b=2"), ("Connection", "close"), ("X-Requests", str(requests))])
+    if path == "/echo":
+        yield from iter(lambda: environ["wsgi.input"].read(100_000), b"")
+    elif path == "/break":
+        yield b"begun"
+        broken()
+    else:
+        with lock("request"):
+            yield json.dumps({name: value for name, value in environ.items() if isinstance(value, str)}).encode()
+
+
+Run = exports.program(main)
+IncomingHandler = wsgi.handler(application)

@@ -1,0 +1,421 @@
+"""What has to be the same in memory and on a host. Each case gets the means to let time pass and to make the store fail.
+
+A component runs these too, so they do without pytest.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+import warnings
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from uuid import UUID
+
+from bellwether_guest import (
+    MISSING,
+    Cache,
+    ComputeFailedError,
+    DecodeError,
+    EncodeError,
+    Herd,
+    InvalidError,
+    LimitError,
+    Lock,
+    MultiLock,
+    NotAcquiredError,
+    NotHeldError,
+    RwLock,
+    Semaphore,
+    UnavailableError,
+    lock,
+)
+
+CASES = {}
+
+# Global, as in applications: a component creates them while it is being built.
+cache = Cache("cases")
+stale = Cache("stale", expire=1, herd=Herd(herd_timeout=60))
+door = Lock("door")
+
+
+def case(function):
+    CASES[function.__name__] = function
+    return function
+
+
+def fails(kind, function, /, *args, **kwargs):
+    """Returns the text of the exception."""
+    try:
+        function(*args, **kwargs)
+    except kind as error:
+        return str(error)
+    raise AssertionError(f"{kind.__name__} was not raised")
+
+
+def never(*_):
+    raise AssertionError("the value is computed although it is cached")
+
+
+def broken(*_):
+    raise OSError("the source is down")
+
+
+class Size(enum.Enum):
+    SMALL = "s"
+
+
+@dataclass(frozen=True)
+class Item:
+    name: str
+    size: Size = Size.SMALL
+
+
+@dataclass
+class Order:
+    id: int
+    items: list[Item]
+    gift: Item | None = None
+    notes: dict[int, bytes] = field(default_factory=dict)
+
+
+ORDER = Order(2**63, [Item("pen")], Item("card"), {1: b"\xff"})
+
+
+@case
+def entry_is_set_read_and_deleted(_):
+    cache.set("a", {"z": 1, "a": [2.5, None]})
+    assert list(cache.get("a").items()) == [("z", 1), ("a", [2.5, None])]
+    assert (cache.exists("a"), cache.ttl("a")) == (True, math.inf)
+    assert (cache.delete("a"), cache.delete("a")) == (True, False)
+    assert (cache.get("a"), cache.get("a", 7), cache.exists("a"), cache.ttl("a")) == (None, 7, False, None)
+
+
+@case
+def none_is_a_value(_):
+    assert cache.get_or_compute("a", lambda: None) is None
+    assert cache.get_or_compute("a", never) is None
+    assert cache.get_many(["a", "b"], MISSING) == [None, MISSING]
+    cache.set("a", 1, content=None)
+    assert (cache.get("a", MISSING), cache.get("a", content=None)) == (None, 1)
+
+
+@case
+def entry_expires(world):
+    cache.set("short", 1, expire=0.2)
+    cache.set("long", 1, expire=timedelta(minutes=1))
+    cache.get_or_compute("token", lambda: {"seconds": 500}, expire=lambda token: token["seconds"])
+    world.pause(0.3)
+    assert not cache.exists("short")
+    assert 50 < cache.ttl("long") < 60
+    assert 490 < cache.ttl("token") < 500
+
+
+@case
+def dataclass_comes_back_by_its_type(_):
+    cache.set("order", ORDER)
+    assert cache.get("order", type=Order) == ORDER
+    assert cache.get("order")["items"] == [{"name": "pen", "size": "s"}]
+    assert "field `name`" in fails(DecodeError, cache.get, "order", type=Misfit)
+
+
+@dataclass
+class Numbered:
+    name: int
+
+
+@dataclass
+class Misfit:
+    items: list[Numbered]
+
+
+@case
+def classes_of_the_standard_library_come_back(_):
+    value = [datetime(2020, 1, 2, tzinfo=timezone.utc), Decimal("1.10"), UUID(int=7), {1, 2}, 2**80]
+    cache.set("a", value)
+    assert cache.get("a") == value
+
+
+@case
+def content_names_the_entry_in_any_order(_):
+    cache.set("a", 1, content={"x": 1, "y": 0.5})
+    assert (cache.get("a", content={"y": 0.5, "x": 1}), cache.get("a", content={"x": 1}), cache.get("a")) == (1, None, None)
+
+
+@case
+def decorated_function_runs_once_for_its_arguments(_):
+    calls = []
+
+    @cache.cached(expire=60, tags=["order:{id}"])
+    def load(id: int, rush: bool = False) -> Order:
+        calls.append((id, rush))
+        return ORDER
+
+    assert [load(1), load(id=1, rush=False), load(1, True), load(2)] == [ORDER] * 4
+    assert calls == [(1, False), (1, True), (2, False)]
+    assert cache.invalidate_tag("order:1") and load.delete(2)
+    assert [load(1), load(2)] == [ORDER] * 2
+    assert len(calls) == 5
+
+
+@case
+def dataclass_without_a_type_is_refused(_):
+    assert "give `type=`" in fails(InvalidError, cache.get_or_compute, "a", lambda: [ORDER])
+    assert cache.get_or_compute("a", lambda: ORDER, type=Order) == cache.get_or_compute("a", never, type=Order) == ORDER
+
+
+@case
+def entries_are_deleted_together(_):
+    cache.set_many({"a1": 1, "a2": 2, "a*": 3, "b1": 4, "c": 5, "d": 6}, expire=60)
+    assert cache.get_many(["b1", "x", "a1"], type=int) == [4, None, 1]
+    assert [cache.delete_pattern(pattern) for pattern in ("a\\*", "[^a]?", "a[0-9]")] == [1, 1, 2]
+    fails(InvalidError, cache.delete_pattern, "[a")
+    assert (cache.delete_many(["c", "x"]), cache.clear()) == (1, 1)
+
+
+@case
+def tag_ends_its_entries(_):
+    cache.set("a", 1, tags=["t"])
+    cache.set_many({"b": 2}, tags=["t", "u"])
+    cache.get_or_compute("c", lambda: 3, tags=["t"])
+    cache.get_or_compute_many(["d", "e"], lambda keys: keys, tags=["t"])
+    cache.set("f", 6, tags=["u"])
+    assert cache.get_many(list("abcdef")) == [1, 2, 3, "d", "e", 6]
+    assert (cache.invalidate_tag("t"), cache.invalidate_tag("unused")) == (True, False)
+    assert cache.get_many(list("abcdef")) == [None] * 5 + [6]
+
+
+@case
+def value_is_not_stored_after_a_change_during_its_computation(_):
+    assert cache.get_or_compute("a", lambda: cache.invalidate_tag("t"), tags=["t"]) is True
+    assert cache.get_or_compute("b", lambda: cache.set("b", "newer") or "older") == "older"
+    assert cache.get_many(["a", "b"]) == [None, "newer"]
+
+
+@case
+def versions_have_their_own_entries(_):
+    second = Cache("cases", version=2)
+    cache.set("a", 1)
+    second.set("a", 2)
+    assert (cache.get("a"), second.get("a"), second.clear()) == (1, 2, 2)
+
+
+@case
+def stages_can_be_left_out(_):
+    plain = Cache("plain", identity="none", serializer="none", compressor="zlib")
+    plain.set("a", b"\0" * 2000)
+    assert plain.get("a") == b"\0" * 2000
+    fails(InvalidError, plain.set, "a", "text")
+    fails(InvalidError, plain.get, "a", content=1)
+
+
+@case
+def batch_computes_each_missing_key_once(_):
+    batches = []
+
+    def load(keys: list[str]) -> list[Item]:
+        batches.append(keys)
+        return [Item(key) for key in keys]
+
+    cache.set("b", Item("b"))
+    cache.set("c", "another type")
+    for _ in range(2):
+        assert cache.get_or_compute_many(list("abcad"), load, expire=60) == [Item(key) for key in "abcad"]
+    assert batches == [["a", "c", "d"]]
+    assert 50 < cache.ttl("d") <= 60
+    assert cache.get_or_compute_many([], never) == []
+
+
+@case
+def batch_that_fails_stores_nothing(_):
+    assert "got 2 keys and returned 1" in fails(InvalidError, cache.get_or_compute_many, ["a", "b"], lambda _: [1])
+    fails(OSError, cache.get_or_compute_many, ["a", "b"], broken)
+    assert cache.get_or_compute_many(["a", "b"], lambda keys: keys) == ["a", "b"]
+
+
+@case
+def stale_value_is_served_while_one_caller_computes(world):
+    other = Cache("stale", expire=1, herd=Herd(herd_timeout=60))
+    stale.set_many({"a": "old", "b": "old"})
+    world.pause(1.1)
+    assert stale.get_or_compute("a", lambda: f"after {other.get('a')}", expire=60) == other.get("a") == "after old"
+    assert 50 < stale.ttl("b") < 60
+    assert (stale.get("b"), other.get("b")) == (None, "old")
+    stale.set("b", "new", expire=60)
+    assert other.get("b") == "new"
+
+
+@case
+def failed_computation_leaves_the_entry_to_the_next_caller(_):
+    assert fails(OSError, cache.get_or_compute, "a", broken) == "the source is down"
+    assert cache.get_or_compute("a", lambda: 1) == 1
+
+
+@case
+def failure_counts_for_its_time(world):
+    def verbose():
+        raise OSError("€" * 100_000 + "\ud800")
+
+    patient = Cache("cases", failures=1)
+    fails(OSError, patient.get_or_compute, "a", broken)
+    assert "the source is down" in fails(ComputeFailedError, cache.get_or_compute, "a", never)
+    fails(ComputeFailedError, cache.get_or_compute_many, ["b", "a"], never)
+    fails(OSError, patient.get_or_compute, "c", verbose)
+    assert fails(ComputeFailedError, cache.get_or_compute, "c", never).count("€") == 341
+    world.pause(1.1)
+    assert cache.get_or_compute_many(["b", "a"], lambda keys: keys) == ["b", "a"]
+
+
+@case
+def stale_value_is_served_while_a_failure_counts(world):
+    stale.set("a", "old")
+    world.pause(1.1)
+    fails(OSError, Cache("stale", expire=1, herd=Herd(60), failures=30).get_or_compute, "a", broken)
+    assert stale.get_or_compute("a", never) == "old"
+
+
+@case
+def computation_cannot_ask_for_its_own_entry(_):
+    def by_way_of_b():
+        return Cache("cases").get_or_compute("b", lambda: cache.get_or_compute("a", never))
+
+    assert "within its own computation" in fails(InvalidError, cache.get_or_compute, "a", by_way_of_b)
+    fails(InvalidError, cache.get_or_compute_many, ["a", "b"], lambda _: cache.get_or_compute_many(["c", "b"], never))
+    assert cache.get_or_compute("a", lambda: cache.get_or_compute("a", lambda: 1, content="other")) == 1
+    assert cache.get_or_compute("c", lambda: cache.set("c", 2) or cache.get_or_compute("c", never)) == 2
+
+
+@case
+def value_of_another_type_is_replaced(_):
+    cache.set("a", "text")
+    fails(DecodeError, cache.get, "a", type=int)
+    assert cache.get_or_compute("a", lambda: 1, type=int) == cache.get("a") == 1
+
+
+@case
+def value_that_cannot_be_stored_is_returned(_):
+    value = object()
+    fails(EncodeError, cache.set, "a", value)
+    with warnings.catch_warnings(record=True) as seen:
+        warnings.simplefilter("always")
+        assert cache.get_or_compute("a", lambda: value) is value
+        assert cache.get_or_compute_many(["b", "c"], lambda _: ["text", 1], type=int) == ["text", 1]
+    assert ["is not stored" in str(warning.message) for warning in seen] == [True, True]
+    assert cache.get_or_compute("d", lambda: 1, expire=0) == 1
+    assert cache.get_many(list("abcd")) == [None, None, 1, None]
+
+
+@case
+def outage_fails_all_but_computations(world):
+    cache.set("a", "stored")
+    with world.outage():
+        assert cache.get_or_compute("a", lambda: "computed") == "computed"
+        assert cache.get_or_compute_many(["a", "b"], lambda keys: keys) == ["a", "b"]
+        fails(OSError, cache.get_or_compute, "a", broken)
+        fails(InvalidError, cache.get_or_compute, "a", lambda: cache.get_or_compute("a", never))
+        fails(UnavailableError, cache.get, "a")
+        fails(UnavailableError, cache.delete, "b")
+        fails(UnavailableError, door.try_acquire)
+        fails(UnavailableError, door.acquire, wait=0.3)
+    assert cache.get_many(["a", "b"]) == ["stored", None]
+
+
+@case
+def bad_arguments_are_errors_and_no_traps(_):
+    for key in (7, None, "", "\ud800"):
+        fails(InvalidError, cache.get, key)
+        fails(InvalidError, lock, key)
+    for expire in (-1, 0, math.nan, "1m"):
+        fails(InvalidError, cache.set, "a", 1, expire=expire)
+    fails(InvalidError, cache.set, "a", 1, tags="news")
+    fails(LimitError, cache.set, "a", 1, tags=["x" * 129])
+    fails(InvalidError, Semaphore, "a", -1)
+    fails(InvalidError, lock, "a", kind="fair")
+    fails(InvalidError, lock, "a", lease=0.1)
+    fails(InvalidError, lock, "a", kind="quorum", lease=None)
+    fails(TypeError, lock, "a", timeout=1)
+
+
+@case
+def lock_of_each_kind_excludes_others_until_its_block_ends(_):
+    fences = []
+    for options in ({}, {"fair": True}, {"kind": "quorum"}, {"lease": None}):
+        with lock("door", **options) as guard:
+            assert guard.held() and door.is_locked() and door.try_acquire() is None
+            assert '"door"' in fails(NotAcquiredError, lock, "door", wait=0.02)
+            fences.append(guard.fence)
+        assert not guard.held() and not door.is_locked()
+    assert fences == sorted(set(fences))
+
+
+@case
+def lock_is_released_after_an_exception(_):
+    def work():
+        with door.acquire():
+            broken()
+
+    fails(OSError, work)
+    assert not door.is_locked()
+
+
+@case
+def lease_is_renewed_and_extended(world):
+    with lock("renewed", lease=0.9), lock("door", lease=30, renew=False) as guard:
+        world.pause(1.2)
+        assert guard.remaining() < 29
+        guard.renew()
+        guard.extend(timedelta(seconds=30))
+        assert 59 < guard.remaining() <= 60
+        guard.release()
+        fails(NotHeldError, guard.renew)
+
+
+@case
+def lost_lock_is_reported(world):
+    def work(then):
+        with lock("door", lease=0.05, retry=0.01, renew=False) as guard, door.acquire(wait=5):
+            assert not guard.held()
+            then()
+
+    fails(NotHeldError, work, lambda: None)
+    fails(OSError, work, broken)
+
+
+@case
+def lock_is_handed_over_once(_):
+    with door.acquire() as first:
+        token = first.hand_over()
+    assert door.is_locked()
+    with door.adopt(token) as second:
+        assert second.fence > first.fence
+        fails(NotHeldError, door.adopt, token)
+
+
+@case
+def readers_share_a_lock_and_a_writer_does_not(_):
+    book = RwLock("door")
+    with book.read(), book.try_read():
+        assert book.is_locked() and book.try_write() is None and not door.is_locked()
+    with book.write():
+        fails(NotAcquiredError, book.read, wait=0.02)
+    assert not book.is_locked()
+
+
+@case
+def semaphore_has_its_number_of_permits(_):
+    seats = Semaphore("seats", 2)
+    with seats.acquire():
+        with seats.acquire():
+            assert (seats.available(), seats.try_acquire()) == (0, None)
+        assert seats.available() == 1
+
+
+@case
+def several_locks_are_taken_together_or_not_at_all(_):
+    both = MultiLock(["window", "door"])
+    with door.acquire():
+        assert both.try_acquire() is None and not Lock("window").is_locked()
+    with both.acquire() as guard:
+        assert guard.held() and door.is_locked() and Lock("window").is_locked()
+    assert not door.is_locked()

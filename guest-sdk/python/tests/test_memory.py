@@ -1,0 +1,102 @@
+"""The SDK on its locks and caches in memory."""
+
+from dataclasses import dataclass
+from types import SimpleNamespace
+
+import pytest
+from cases import CASES, cache, door
+
+from bellwether_guest import InvalidError, NotHeldError, lock, testing
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_case(name):
+    CASES[name](SimpleNamespace(pause=testing.advance, outage=testing.outage))
+
+
+def test_reset_removes_entries_and_locks():
+    cache.set("a", 1)
+    guard = door.acquire()
+    testing.reset()
+    assert not cache.exists("a") and not guard.held()
+
+
+def test_broken_lock_is_lost():
+    with pytest.raises(NotHeldError), lock("door"):
+        testing.break_lock("door")
+
+
+def test_lease_ends_during_an_outage():
+    with pytest.raises(NotHeldError), lock("door"), testing.outage():
+        testing.advance(31)
+
+
+def test_endless_wait_is_an_error():
+    with lock("door"), pytest.raises(RuntimeError, match="for ever"):
+        lock("door")
+    with testing.outage(), pytest.raises(RuntimeError, match="for ever"):
+        lock("door")
+
+
+def test_forgotten_guard_releases_its_lock():
+    door.acquire()
+    assert not door.is_locked()
+
+
+def test_interrupted_computation_gives_its_vacancy_back():
+    def interrupted():
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        cache.get_or_compute("a", interrupted)
+    assert cache.get_or_compute("a", lambda: 1) == 1
+
+
+def test_method_is_cached_without_its_instance():
+    class Shop:
+        def __init__(self, price):
+            self.cents = price
+
+        @cache.cached(key="price:{article}", ignore=["self"])
+        def price(self, article):
+            return self.cents
+
+    assert [Shop(1).price("pen"), Shop(2).price("pen"), Shop(3).price("ink")] == [1, 1, 3]
+    assert cache.get("price:pen", content={"article": "pen"}) == 1
+
+
+def test_decorator_refuses_what_it_cannot_cache():
+    async def later(): ...
+
+    with pytest.raises(InvalidError, match="asynchronous"):
+        cache.cached()(later)
+    with pytest.raises(InvalidError, match="no parameter `self`"):
+        cache.cached(ignore=["self"])(lambda: 1)
+
+
+@dataclass
+class Basic:
+    name: str
+
+
+@dataclass
+class Premium(Basic):
+    seats: int
+
+
+def test_batch_can_be_a_dictionary():
+    def plans(keys) -> dict[str, Basic]:
+        return {key: Basic(key.upper()) for key in reversed(keys)}
+
+    for _ in range(2):
+        assert cache.get_or_compute_many(["a", "b"], plans) == [Basic("A"), Basic("B")]
+    for wrong in ({"c": 1}, {1, 2}, "cd"):
+        with pytest.raises(InvalidError):
+            cache.get_or_compute_many(["c", "d"], lambda _, wrong=wrong: wrong)
+
+
+def test_computed_value_never_changes_its_class():
+    for _ in range(2):
+        assert cache.get_or_compute("a", lambda: [Premium("a", 3)], type=list[Basic | Premium]) == [Premium("a", 3)]
+    with pytest.raises(InvalidError, match="Premium"):
+        cache.get_or_compute("b", lambda: Premium("b", 3), type=Basic)
