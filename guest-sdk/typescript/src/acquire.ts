@@ -1,0 +1,75 @@
+// Waits for a lock without blocking the promises that could release it.
+
+import { host } from "#host";
+
+import { call, milliseconds } from "./calls";
+import { BusyError, LimitError, UnavailableError } from "./errors";
+import { Guard } from "./guard";
+import type * as wit from "./host";
+import { SLICE, Signal, holdsAnything, instance, pause } from "./instance";
+
+/** How often a waiter asks for a lock that this instance holds. Its lease can end, and others can release a permit. */
+const POLL = 25;
+
+/** One way to acquire a lock. */
+export interface Target<H extends Disposable> {
+  /** The type and name of each lock. */
+  ids: readonly string[];
+  fair: boolean;
+  open: () => H;
+  take: (handle: H, wait: wit.Wait) => wit.Guard | undefined;
+}
+
+export async function acquire<H extends Disposable>(target: Target<H>, wait: number): Promise<Guard> {
+  const guard = await tryAcquire(target, wait);
+  if (guard !== undefined) return guard;
+  throw new BusyError(`somebody else still holds the ${target.ids.join(", ")} after ${wait} ms: try again, or wait longer`);
+}
+
+export async function tryAcquire<H extends Disposable>(target: Target<H>, wait: number): Promise<Guard | undefined> {
+  const deadline = host.now() + Number(milliseconds(wait, "wait"));
+  const id = target.ids.join();
+  const queue = instance.queues.get(id) ?? [];
+  const turn = new Signal();
+  instance.queues.set(id, queue);
+  queue.push(turn);
+  let handle: H | undefined;
+  try {
+    while (queue[0] !== turn) {
+      if (host.now() >= deadline) return undefined;
+      await turn.wait(wait === Infinity ? Infinity : deadline - host.now());
+    }
+    const opened = (handle = call(target.open));
+    let hasFailed = false;
+    // A slice loses its place in the queue of a fair lock. Slices therefore grow, until one is long enough to reach the front.
+    for (let slice = SLICE; ; slice = target.fair ? 2 * slice : SLICE) {
+      const began = host.now();
+      const remaining = wait === Infinity ? Infinity : deadline - began;
+      const isHeldHere = [...instance.holdings].some(({ ids }) => ids.some((held) => target.ids.includes(held)));
+      const blocking = isHeldHere && !hasFailed ? 0 : Math.min(holdsAnything() ? slice : Infinity, remaining);
+      try {
+        const guard = call(() => target.take(opened, waitFor(blocking)));
+        if (guard !== undefined) return new Guard(guard, target.ids);
+      } catch (error) {
+        // While the store is away or full, the host keeps trying until the wait is over, and so do the slices. An error that comes before
+        // the end of its slice, such as a rejected password, would not pass.
+        const mayPass = (error instanceof UnavailableError || error instanceof LimitError) && host.now() - began >= blocking - 1;
+        if (!mayPass || host.now() >= deadline) throw error;
+        hasFailed = true;
+      }
+      const rest = deadline - host.now();
+      if (rest <= 0) return undefined;
+      await (isHeldHere ? instance.released.wait(Math.min(POLL, rest)) : pause(Math.min(SLICE / 4, rest)));
+    }
+  } finally {
+    handle?.[Symbol.dispose]();
+    queue.splice(queue.indexOf(turn), 1);
+    queue[0]?.notify();
+    if (queue.length === 0 && instance.queues.get(id) === queue) instance.queues.delete(id);
+  }
+}
+
+function waitFor(time: number): wit.Wait {
+  if (time <= 0) return { tag: "none" };
+  return time === Infinity ? { tag: "forever" } : { tag: "up-to", val: milliseconds(time, "wait") };
+}

@@ -1,0 +1,215 @@
+// Caches, shared by all processes that open them by the same name.
+
+import { host } from "#host";
+
+import { cacheHandle } from "./cache-handles";
+import { call, milliseconds, optionalMilliseconds } from "./calls";
+import { decode, encode, encodeContent } from "./cbor";
+import { DecodeError } from "./errors";
+import type * as wit from "./host";
+import { type ComputedEntry, type Request, getOrCompute } from "./lookup";
+import { textOf } from "./text";
+
+/** Herd protection: when an entry expires, only one reader recomputes it, and the others get the stale value. */
+export interface Herd {
+  /** How long after its expiry an entry is still served. */
+  herdTimeout: number;
+  /** How long the reader may take before another one is asked to recompute the entry. */
+  extendTimeout: number;
+}
+
+/** The options of a cache. Times are milliseconds. Without `expire`, `herd` and stages, the cache has those of the platform. */
+export interface CacheOptions<T = unknown> {
+  /** The expiry of entries that are stored without their own. */
+  expire?: number;
+  herd?: Herd;
+  /** The name of the stage that derives an entry's name from its key; null for none. */
+  identity?: string | null;
+  /** The name of the stage that converts values to bytes; null for none, and values are then bytes. */
+  serializer?: string | null;
+  /** The name of the stage that compresses the bytes; null for none. */
+  compressor?: string | null;
+  /** A version with entries of its own, in place of the platform's. An empty text is no version. */
+  version?: string | number;
+  /** Checks a stored value, and throws if it has another type. It has to accept what it returns. */
+  parse?: (value: unknown) => T;
+}
+
+export interface EntryOptions {
+  /** The data from which the value is computed: the same key with different content is a different entry. */
+  content?: unknown;
+}
+
+export interface WriteOptions extends EntryOptions {
+  /** Replaces the cache's own expiry. */
+  expire?: number;
+  /** Up to 16 tags. `invalidateTag` removes all entries that have one. */
+  tags?: readonly string[];
+}
+
+export interface ComputeOptions extends WriteOptions {
+  /** For how long nobody tries again after a failed computation. Replaces the platform's settings for failures. */
+  failures?: number;
+}
+
+/** The remaining lifetime of an entry in milliseconds: `Infinity` without an expiry, `undefined` without an entry. */
+export type Ttl = number | undefined;
+
+/** A named cache. It is opened by its first call, so it can be created while a module is loaded. */
+export class Cache<T = unknown> {
+  readonly name: string;
+  readonly #options: CacheOptions<T>;
+  readonly #id: string;
+  readonly #open: () => wit.Cache;
+
+  constructor(name: string, options: CacheOptions<T> = {}) {
+    const [given, version] = [convert(options), options.version?.toString()];
+    this.name = name;
+    this.#options = { ...options };
+    this.#id = JSON.stringify([name, version, given], (_, part: unknown) => (typeof part === "bigint" ? String(part) : part));
+    this.#open = () => (version === undefined ? host.Cache.open(name, given) : host.Cache.openVersion(name, version, given));
+  }
+
+  /** The same cache in another version. `invalidateTag`, `deletePattern` and `clear` reach all versions. */
+  withVersion(version: string | number): Cache<T> {
+    return new Cache(this.name, { ...this.#options, version });
+  }
+
+  /**
+   * The value of an entry. If there is none, one caller among all processes computes it, and the others wait as long as that takes. An
+   * entry that cannot be read counts as missing. A value that cannot be stored is returned all the same, also during an outage.
+   */
+  async getOrCompute<V extends T = T>(
+    key: string,
+    compute: (entry: ComputedEntry) => V | PromiseLike<V>,
+    options: ComputeOptions = {},
+  ): Promise<V> {
+    const values = await getOrCompute(this.#request<V>(options), [key], async (_, entry) => [await compute(entry)]);
+    return values[0] as V;
+  }
+
+  /** The same for many entries, in the order of the keys. `compute` gets the keys that this caller is to compute, and returns their values. */
+  async getOrComputeMany<V extends T = T>(
+    keys: readonly string[],
+    compute: (missing: string[], entry: ComputedEntry) => readonly V[] | PromiseLike<readonly V[]>,
+    options: ComputeOptions = {},
+  ): Promise<V[]> {
+    return getOrCompute(this.#request<V>(options), keys, compute);
+  }
+
+  /** The value of an entry; `undefined` if there is none, or if it is stale and this caller has to recompute and `set` it. */
+  async get<V extends T = T>(key: string, options?: EntryOptions): Promise<V | undefined> {
+    const found = this.#call((cache) => cache.get(key, contentOf(options)));
+    return found && (this.#read(found) as V);
+  }
+
+  /** The values of many entries, in the order of the keys. */
+  async getMany<V extends T = T>(keys: readonly string[], options?: EntryOptions): Promise<(V | undefined)[]> {
+    const found = this.#call((cache) => cache.getMany([...keys], contentOf(options)));
+    return Array.from(found, (value) => value && (this.#read(value) as V));
+  }
+
+  async set(key: string, value: T, options: WriteOptions = {}): Promise<void> {
+    const [cbor, content, expire, tags] = [encode(value), contentOf(options), expireOf(options), [...(options.tags ?? [])]];
+    this.#call((cache) => (tags.length > 0 ? cache.setTagged(key, cbor, content, expire, tags) : cache.set(key, cbor, content, expire)));
+  }
+
+  /** Stores many values: pairs of key and value, such as a `Map` or `Object.entries`. */
+  async setMany(entries: Iterable<readonly [string, T]>, options: WriteOptions = {}): Promise<void> {
+    const all = Array.from(entries, ([key, value]): [string, Uint8Array] => [key, encode(value)]);
+    const [content, expire, tags] = [contentOf(options), expireOf(options), [...(options.tags ?? [])]];
+    this.#call((cache) => (tags.length > 0 ? cache.setManyTagged(all, content, expire, tags) : cache.setMany(all, content, expire)));
+  }
+
+  async exists(key: string, options?: EntryOptions): Promise<boolean> {
+    return this.#call((cache) => cache.exists(key, contentOf(options)));
+  }
+
+  async ttl(key: string, options?: EntryOptions): Promise<Ttl> {
+    const ttl = this.#call((cache) => cache.ttl(key, contentOf(options)));
+    if (ttl.tag === "absent") return undefined;
+    return ttl.tag === "persistent" ? Infinity : Number(ttl.val);
+  }
+
+  /** Deletes an entry. Returns false if there was none. */
+  async delete(key: string, options?: EntryOptions): Promise<boolean> {
+    return this.#call((cache) => cache.delete(key, contentOf(options)));
+  }
+
+  /** Deletes many entries, and returns how many existed. */
+  async deleteMany(keys: readonly string[], options?: EntryOptions): Promise<number> {
+    return Number(this.#call((cache) => cache.deleteMany([...keys], contentOf(options))));
+  }
+
+  /** Deletes the entries whose key matches a pattern with `*`, `?` and `[a-z]`, and returns how many there were. */
+  async deletePattern(pattern: string): Promise<number> {
+    return Number(this.#call((cache) => cache.deletePattern(pattern)));
+  }
+
+  /** Deletes all entries, and returns how many there were. */
+  async clear(): Promise<number> {
+    return Number(this.#call((cache) => cache.clear()));
+  }
+
+  /** Removes all entries with the tag, also those that are still being computed. Returns false if no entry can have it. */
+  async invalidateTag(tag: string): Promise<boolean> {
+    return this.#call((cache) => cache.invalidateTag(tag));
+  }
+
+  #call<R>(perform: (cache: wit.Cache) => R): R {
+    return call(() => perform(cacheHandle(this.#id, this.#open)));
+  }
+
+  #read(cbor: Uint8Array): unknown {
+    const [value, { parse }] = [decode(cbor), this.#options];
+    try {
+      return parse === undefined ? value : parse(value);
+    } catch (cause) {
+      throw new DecodeError(`an entry of the cache ${JSON.stringify(this.name)} has a value of another type: ${textOf(cause)}`, { cause });
+    }
+  }
+
+  #request<V>(options: ComputeOptions): Request<V> {
+    const { version, identity } = this.#options;
+    const content = contentOf(options);
+    // Checked here, so that a mistake does not pass for a value that cannot be stored.
+    expireOf(options);
+    return {
+      cache: this.name,
+      scope: () => JSON.stringify([this.name, version?.toString(), stage(identity), content?.join()]),
+      content,
+      tags: [...(options.tags ?? [])],
+      expire: options.expire,
+      failures: options.failures === undefined ? undefined : milliseconds(options.failures, "failures") || 1n,
+      call: (perform) => this.#call(perform),
+      read: (cbor) => this.#read(cbor) as V,
+    };
+  }
+}
+
+function contentOf(options: EntryOptions | undefined): Uint8Array | undefined {
+  return options?.content === undefined ? undefined : encodeContent(options.content);
+}
+
+function expireOf(options: WriteOptions): bigint | undefined {
+  return optionalMilliseconds(options.expire, "expire");
+}
+
+function stage(name: string | null | undefined): wit.Stage {
+  if (name === undefined) return { tag: "default" };
+  return name === null ? { tag: "none" } : { tag: "named", val: name };
+}
+
+function convert({ expire, herd, identity, serializer, compressor }: CacheOptions): wit.CacheOptions | undefined {
+  if ([expire, herd, identity, serializer, compressor].every((option) => option === undefined)) return undefined;
+  return {
+    expire: optionalMilliseconds(expire, "expire"),
+    herd: herd && {
+      herdTimeout: milliseconds(herd.herdTimeout, "herdTimeout"),
+      extendTimeout: milliseconds(herd.extendTimeout, "extendTimeout"),
+    },
+    identity: stage(identity),
+    serializer: stage(serializer),
+    compressor: stage(compressor),
+  };
+}

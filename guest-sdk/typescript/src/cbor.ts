@@ -1,0 +1,91 @@
+// Values as CBOR (RFC 8949), the format in which guest, host and stages exchange them.
+
+import * as cborg from "cborg";
+import { Tagged, Token, Tokenizer, Type } from "cborg";
+
+import { DecodeError, EncodeError } from "./errors";
+import { textOf } from "./text";
+
+export { Tagged };
+
+/** A number that is stored as a float even if it is whole. Other languages distinguish 1.0 from 1. */
+export class Float extends Number {}
+
+const SORTED: cborg.EncodeOptions = {
+  ignoreUndefinedProperties: true,
+  typeEncoders: {
+    // Other languages have no `undefined`. As in JSON, an array has null in its place.
+    undefined: () => new Token(Type.null, null),
+    number: (value: number) => (Object.is(value, -0) ? new Token(Type.float, value) : null),
+    Object: (value: object) => (value instanceof Float ? new Token(Type.float, value.valueOf()) : refuseOpaque(value)),
+  },
+};
+
+/** cborg writes an object as its properties. All objects that hide their data would be the same value, and the same content. */
+function refuseOpaque(value: object): null {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  // A plain object of any realm has a prototype without one of its own.
+  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
+  if (isPlain || value instanceof Tagged || (Object.keys(value).length > 0 && !(Symbol.toStringTag in value))) return null;
+  throw new Error(`a ${value.constructor.name} does not have its data in properties: convert it to a string or a plain object`);
+}
+
+// A value from the cache then has its properties in the order of the computed one.
+const IN_ORDER: cborg.EncodeOptions = { ...SORTED, mapSorter: undefined };
+
+const DECODING: cborg.DecodeOptions = {
+  allowBigInt: true,
+  useMaps: true,
+  tags: new Proxy({}, { get: (_, tag) => (content: () => unknown) => new Tagged(Number(tag), content()) }),
+};
+
+export function encode(value: unknown): Uint8Array {
+  return encodeWith(value, IN_ORDER);
+}
+
+/** The same with sorted keys, so that equal content has equal bytes. */
+export function encodeContent(content: unknown): Uint8Array {
+  return encodeWith(content, SORTED);
+}
+
+function encodeWith(value: unknown, options: cborg.EncodeOptions): Uint8Array {
+  if (value === undefined) throw new EncodeError("undefined stands for a missing entry, and cannot be stored: use null");
+  try {
+    return cborg.encode(value, options);
+  } catch (cause) {
+    throw new EncodeError(`a value could not be encoded: ${textOf(cause)}`, { cause });
+  }
+}
+
+/** With `keepFloats`, a whole float becomes a `Float`, so that encoding it again changes nothing. */
+export function decode(cbor: Uint8Array, keepFloats = false): unknown {
+  const bytes = ownBytes(cbor);
+  try {
+    return withObjects(cborg.decode(bytes, keepFloats ? { ...DECODING, tokenizer: new FloatTokenizer(bytes, DECODING) } : DECODING));
+  } catch (cause) {
+    throw new DecodeError(`a value could not be decoded: ${textOf(cause)}`, { cause });
+  }
+}
+
+/** The same bytes, not copied. Those of the bindings belong to another realm, so they are no `instanceof Uint8Array`. */
+export function ownBytes(bytes: Uint8Array): Uint8Array {
+  return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+class FloatTokenizer extends Tokenizer {
+  override next(): Token {
+    const token = super.next();
+    const isWhole = token.type === Type.float && Number.isSafeInteger(token.value);
+    return isWhole ? new Token(Type.float, new Float(token.value), token.encodedLength) : token;
+  }
+}
+
+/** Turns each map whose keys are all texts into an object. cborg makes either only objects or only maps. */
+function withObjects(value: unknown): unknown {
+  if (typeof value !== "object") return value;
+  if (Array.isArray(value)) return value.map(withObjects);
+  if (value instanceof Tagged) return new Tagged(value.tag, withObjects(value.value));
+  if (!(value instanceof Map)) return value;
+  const entries = Array.from(value, ([key, item]) => [withObjects(key), withObjects(item)] as const);
+  return entries.every(([key]) => typeof key === "string") ? Object.fromEntries(entries) : new Map(entries);
+}

@@ -1,0 +1,291 @@
+// Lookups that let one caller among all processes compute a missing value. A single entry is a batch of one.
+
+import { host } from "#host";
+
+import { ENDLESS, call, invalid, optionalMilliseconds } from "./calls";
+import { encode } from "./cbor";
+import { crc32 } from "./crc32";
+import { BellwetherError, ComputationFailedError, CorruptError, DeniedError, InvalidError } from "./errors";
+import type * as wit from "./host";
+import { type Flight, SLICE, Signal, holdsAnything, instance, pause } from "./instance";
+import { textOf } from "./text";
+
+/** How often one lookup asks the host, while others keep storing values of another type. */
+const MAX_LOOKUPS = 3;
+
+/** How many characters of an error's text are sent. The host keeps 1 KiB, and would refuse a text that is too long for a call. */
+const MAX_TEXT = 1024;
+
+/** What a computation can decide about the entries that it computes. */
+export interface ComputedEntry {
+  /** Their lifetime in milliseconds; `undefined` for that of the cache. */
+  expire: number | undefined;
+  /** Further tags, which became known during the computation. */
+  readonly tags: string[];
+}
+
+/** A call of `getOrCompute` or `getOrComputeMany`. */
+export interface Request<T> {
+  readonly cache: string;
+  /** What identifies an entry, apart from its key. */
+  scope(): string;
+  readonly content: Uint8Array | undefined;
+  readonly tags: string[];
+  readonly expire: number | undefined;
+  readonly failures: bigint | undefined;
+  call<R>(perform: (cache: wit.Cache) => R): R;
+  /** Throws if the value has another type. */
+  read(cbor: Uint8Array): T;
+}
+
+type Compute<T> = (missing: string[], entry: ComputedEntry) => readonly T[] | PromiseLike<readonly T[]>;
+
+/** The value of a missing entry without a vacancy is computed, but not stored. */
+type Found<T> = { tag: "hit"; value: T } | { tag: "missing"; vacancy?: wit.Vacancy } | { tag: "busy" } | { tag: "failed"; why: string };
+
+/** One entry of a batch that is being computed. */
+interface Part {
+  key: string;
+  flight: Flight;
+}
+
+export async function getOrCompute<T>(request: Request<T>, keys: readonly string[], compute: Compute<T>): Promise<T[]> {
+  const values = new Map<string, T>();
+  const within = host.computing.getStore() ?? [];
+  let isRetry = false;
+  for (let open = [...new Set(keys)]; open.length > 0; open = open.filter((key) => !values.has(key))) {
+    const flights = flightsOf(request, open);
+    const found = flights.size > 0 ? lookBesideFlights(request, open) : lookAndWait(request, open);
+    const missing = new Map<string, wit.Vacancy | undefined>();
+    let error: Error | undefined;
+    for (const [key, outcome] of found) {
+      const flight = flights.get(key);
+      if (outcome.tag === "hit") values.set(key, outcome.value);
+      else if (outcome.tag === "failed") error ??= new ComputationFailedError(outcome.why);
+      else if (flight !== undefined && within.includes(flight)) error ??= recursive(request, key);
+      if (outcome.tag === "missing") missing.set(key, outcome.vacancy);
+    }
+    if (error !== undefined) {
+      dropVacancies(found);
+      throw error;
+    }
+    const awaited = [...flights].filter(([key]) => !values.has(key));
+    if (missing.size > 0) {
+      // The vacancies end here, before the next lookup can wait. So callers whose keys overlap do not deadlock.
+      for (const [key, value] of await computeBatch(request, missing, compute, within, isRetry)) values.set(key, value);
+    } else if (awaited.length > 0) {
+      await Promise.all(awaited.map(([, flight]) => flight.ended.wait()));
+      for (const [key, { shared, failure, isRetry: wasRetry }] of awaited) {
+        // After one failure the next waiter tries. If that one fails too, the others do not repeat it one by one.
+        if (failure !== undefined && wasRetry) throw new ComputationFailedError(failure);
+        isRetry ||= failure !== undefined;
+        const read = shared && tryRead(request, shared);
+        if (read !== undefined) values.set(key, read.value);
+      }
+    } else if (open.every((key) => !values.has(key))) {
+      await pause(1);
+    }
+  }
+  return keys.map((key) => values.get(key) as T);
+}
+
+function flightsOf(request: Request<unknown>, keys: string[]): Map<string, Flight> {
+  const flights = new Map<string, Flight>();
+  if (instance.flights.size === 0) return flights;
+  const scope = request.scope();
+  for (const key of keys) {
+    const flight = instance.flights.get(scope + key);
+    if (flight !== undefined) flights.set(key, flight);
+  }
+  return flights;
+}
+
+/** Looks up entries of which this instance is computing one. That must not wait, but there may be a stale or a newer value. */
+function lookBesideFlights<T>(request: Request<T>, keys: string[]): Map<string, Found<T>> {
+  try {
+    return look(request, keys, 0n);
+  } catch (error) {
+    if (isMistake(error)) throw error;
+    return new Map(keys.map((key) => [key, { tag: "busy" }]));
+  }
+}
+
+function lookAndWait<T>(request: Request<T>, keys: string[]): Map<string, Found<T>> {
+  if (holdsAnything()) {
+    try {
+      return look(request, keys, BigInt(SLICE));
+    } catch (error) {
+      if (isMistake(error) || error instanceof CorruptError) throw error;
+      // If the store is back by then, an endless wait could be for somebody who needs this instance's lock.
+      if (instance.holdings.size > 0) return new Map(keys.map((key) => [key, { tag: "missing" }]));
+      // Only an endless wait lets the platform decide about computing without the store. It can be for another instance, which must not
+      // be left waiting for this one.
+      for (const flight of instance.claims) takeVacancy(flight)?.[Symbol.dispose]();
+    }
+  }
+  return look(request, keys, ENDLESS);
+}
+
+/** Asks the host, and asks it again for the entries whose values have another type. It replaces those that have not changed. */
+function look<T>(request: Request<T>, keys: string[], wait: bigint): Map<string, Found<T>> {
+  const found = new Map<string, Found<T>>();
+  let [open, checksums, hasWork] = [keys, [] as number[], false];
+  for (let lookups = 0; lookups < MAX_LOOKUPS && open.length > 0; lookups++) {
+    let outcomes: wit.Outcome[];
+    try {
+      outcomes = ask(request, open, hasWork ? 0n : wait, checksums);
+    } catch (error) {
+      if (!hasWork) throw error;
+      // The caller deals with the other entries, and then asks again with its own wait.
+      for (const key of open) found.set(key, { tag: "busy" });
+      break;
+    }
+    const unreadable: string[] = [];
+    checksums = [];
+    for (const [at, key] of open.entries()) {
+      const outcome = outcomes[at] ?? { tag: "busy" };
+      const converted = convert(request, outcome);
+      found.set(key, converted ?? { tag: "missing" });
+      if (outcome.tag === "hit" && converted === undefined) {
+        unreadable.push(key);
+        checksums.push(crc32(outcome.val));
+      } else if (outcome.tag !== "busy") {
+        // The caller has something to do, and may have a vacancy that others wait for.
+        hasWork = true;
+      }
+    }
+    open = unreadable;
+  }
+  return found;
+}
+
+function ask(request: Request<unknown>, keys: string[], wait: bigint, unreadable: number[]): wit.Outcome[] {
+  const [{ content, tags }, [key]] = [request, keys];
+  if (key !== undefined && keys.length === 1 && unreadable.length === 0) {
+    return [request.call((cache) => cache.lookupTagged(key, content, wait, tags))];
+  }
+  return request.call((cache) => cache.lookupMany(keys, content, wait, tags, Uint32Array.from(unreadable)));
+}
+
+/** `undefined` for a value of another type. */
+function convert<T>(request: Request<T>, outcome: wit.Outcome): Found<T> | undefined {
+  if (outcome.tag === "hit") return tryRead(request, outcome.val);
+  if (outcome.tag === "vacant") return { tag: "missing", vacancy: outcome.val };
+  return outcome.tag === "failed" ? { tag: "failed", why: outcome.val } : outcome;
+}
+
+function tryRead<T>(request: Request<T>, cbor: Uint8Array): { tag: "hit"; value: T } | undefined {
+  return orUndefined(() => ({ tag: "hit", value: request.read(cbor) }));
+}
+
+/** Computes one value for each key, and stores those that have a vacancy. */
+async function computeBatch<T>(
+  request: Request<T>,
+  missing: Map<string, wit.Vacancy | undefined>,
+  compute: Compute<T>,
+  within: readonly object[],
+  isRetry: boolean,
+): Promise<[string, T][]> {
+  const scope = request.scope();
+  const batch = Array.from(missing, ([key, vacancy]): Part => ({ key, flight: { ended: new Signal(), isRetry, vacancy } }));
+  const flights = batch.map(({ flight }) => flight);
+  for (const { key, flight } of batch) {
+    instance.flights.set(scope + key, flight);
+    if (flight.vacancy !== undefined) instance.claims.add(flight);
+  }
+  try {
+    const entry: ComputedEntry = { expire: request.expire, tags: [] };
+    let values: readonly T[];
+    try {
+      values = await host.computing.run([...within, ...flights], () => compute([...missing.keys()], entry));
+    } catch (thrown) {
+      const why = textOf(thrown).slice(0, MAX_TEXT);
+      const old = batch.flatMap(({ key, flight }) => fail(request, flight, why).map((value): [string, T] => [key, value]));
+      if (old.length < batch.length) throw thrown;
+      return old;
+    }
+    const count = Array.isArray(values) ? values.length : "no array of";
+    if (count !== batch.length) {
+      throw invalid(`the computation got ${batch.length} keys and returned ${count} values: return one value for each key, in their order`);
+    }
+    store(request, batch, values, entry);
+    return batch.map(({ key }, at) => [key, values[at] as T]);
+  } finally {
+    for (const { key, flight } of batch) {
+      takeVacancy(flight)?.[Symbol.dispose]();
+      if (instance.flights.get(scope + key) === flight) instance.flights.delete(scope + key);
+      flight.ended.notify();
+    }
+  }
+}
+
+function store(request: Request<unknown>, batch: Part[], values: readonly unknown[], entry: ComputedEntry): void {
+  const expire = optionalMilliseconds(entry.expire, "expire");
+  const fills = batch.flatMap(({ key, flight }, at) => {
+    flight.shared = orUndefined(() => encode(values[at]));
+    // The host counts and logs what it cannot store. That includes no bytes, for a value that cannot be encoded.
+    return flight.vacancy === undefined ? [] : [{ key, flight, vacancy: flight.vacancy, cbor: flight.shared ?? new Uint8Array() }];
+  });
+  let stored: (boolean | undefined)[] | undefined;
+  if (fills.length > 1 && entry.tags.length === 0) {
+    const pairs = fills.map(({ vacancy, cbor }): [wit.Vacancy, Uint8Array] => [vacancy, cbor]);
+    stored = orUndefined(() => host.Vacancy.fillMany(pairs, expire))?.map((result) => (result.tag === "ok" ? result.val : undefined));
+  } else {
+    stored = fills.map(({ vacancy, cbor }) => orUndefined(() => vacancy.fillTagged(cbor, expire, entry.tags)));
+  }
+  for (const [at, { key, flight }] of fills.entries()) {
+    if (stored?.[at] !== false || !flight.ended.hasWaiters) continue;
+    // If the store answers, it has refused the value because the entry was changed meanwhile. The waiters must not get it then.
+    if (orUndefined(() => request.call((cache) => cache.exists(key, request.content))) !== undefined) flight.shared = undefined;
+  }
+}
+
+/** Reports a failed computation. Returns the old value, if the platform serves it in place of the error. */
+function fail<T>(request: Request<T>, flight: Flight, why: string): T[] {
+  const { failures } = request;
+  flight.failure = why;
+  if (failures !== undefined) {
+    orUndefined(() => flight.vacancy?.fail(why, failures));
+    return [];
+  }
+  // The call consumes the vacancy. The error of the computation says more than why there is no old value.
+  const vacancy = takeVacancy(flight);
+  const old = vacancy && orUndefined(() => host.Vacancy.computationFailed(vacancy, why));
+  const read = old && tryRead(request, old);
+  if (read === undefined) return [];
+  [flight.shared, flight.failure] = [old, undefined];
+  return [read.value];
+}
+
+function takeVacancy(flight: Flight): wit.Vacancy | undefined {
+  const { vacancy } = flight;
+  flight.vacancy = undefined;
+  instance.claims.delete(flight);
+  return vacancy;
+}
+
+function dropVacancies(found: Map<string, Found<unknown>>): void {
+  for (const outcome of found.values()) if (outcome.tag === "missing") outcome.vacancy?.[Symbol.dispose]();
+}
+
+/** The result, or `undefined` after an error of a cache that must not cost the caller its value. */
+function orUndefined<R>(perform: () => R): R | undefined {
+  try {
+    return call(perform);
+  } catch (error) {
+    if (error instanceof BellwetherError) return undefined;
+    throw error;
+  }
+}
+
+/** Whether the call itself is wrong, whatever the state of the store. */
+function isMistake(error: unknown): boolean {
+  return error instanceof InvalidError || error instanceof DeniedError || !(error instanceof BellwetherError);
+}
+
+function recursive({ cache }: Request<unknown>, key: string): InvalidError {
+  return invalid(
+    `the entry ${JSON.stringify(key)} of the cache ${JSON.stringify(cache)} is looked up within its own computation, which would wait ` +
+      "for itself: compute it without that lookup",
+  );
+}

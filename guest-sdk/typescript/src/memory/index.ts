@@ -1,0 +1,12 @@
+// What a host provides, in memory: for the tests of guests.
+//
+// No call waits. Only promises of the same instance can hold something here, and the SDK lets those run between its attempts. An outage fails a
+// wait for a lock at once, so that tests are fast.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import type { Host } from "../host";
+import { caches } from "./caches";
+import { locks } from "./locks";
+
+export const host: Host = { ...caches, ...locks, now: () => performance.now(), computing: new AsyncLocalStorage() };

@@ -1,0 +1,67 @@
+// The state of locks and caches in memory, and the checks that both share.
+
+import type { Failure } from "../host";
+
+const MAX_NAME = 512;
+
+export interface Entry {
+  readonly cache: string;
+  readonly key: string;
+  value?: { cbor: Uint8Array; tags: string[]; expires: number; staleUntil: number };
+  failure?: { why: string; until: number };
+  /** The caller that is computing it. `invalidated` has the tags that were invalidated since it began. */
+  claim?: { until: number; tags: string[]; invalidated: Set<string> };
+}
+
+export interface Holder {
+  readonly type: "lock" | "read" | "write" | "permit";
+  readonly names: string[];
+  /** The end of the lease, as far as nobody renews it. */
+  expires: number;
+  isRenewed: boolean;
+  token?: string;
+}
+
+export const store = {
+  now: 0,
+  isDown: false,
+  lastFence: 0n,
+  entries: new Map<string, Entry>(),
+  holders: new Set<Holder>(),
+
+  reset(): void {
+    this.isDown = false;
+    this.entries.clear();
+    this.holders.clear();
+  },
+};
+
+/** Fails as the bindings do. */
+export function fail(payload: Failure): never {
+  throw Object.assign(new Error(payload.tag), { payload });
+}
+
+export function refuse(why: string): never {
+  fail({ tag: "invalid", val: why });
+}
+
+export function checkAvailable(): void {
+  if (store.isDown) fail({ tag: "unavailable", val: "the store is down: end the outage with `setOutage(false)`" });
+}
+
+export function checkSize(what: string, text: string, most: number): void {
+  if (text === "") refuse(`the ${what} is empty`);
+  if (new TextEncoder().encode(text).length > most) fail({ tag: "limit", val: `the ${what} has more than ${most} bytes` });
+}
+
+export function checkName(what: string, name: string): void {
+  checkSize(what, name, MAX_NAME);
+  if (/\p{Cc}/u.test(name)) refuse(`the ${what} ${JSON.stringify(name)} has a control character`);
+}
+
+export function checkTime(what: string, time: bigint | undefined): void {
+  if (time === 0n) refuse(`the ${what} is 0: give at least 1 ms`);
+}
+
+/** For a handle that holds nothing. */
+export const harmless: Disposable = { [Symbol.dispose]: () => undefined };

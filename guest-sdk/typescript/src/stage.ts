@@ -1,0 +1,27 @@
+// For stages. They may import nothing from the host, so this is a module of its own.
+
+import { decode, encode, ownBytes } from "./cbor";
+import { withErrorText } from "./exports";
+
+export { Float, Tagged } from "./cbor";
+export { withErrorText };
+
+/** A format of cache entries. Its values are those of a cache, except that a whole float is a `Float`. */
+export interface Format {
+  serialize(value: unknown): Uint8Array;
+  deserialize(bytes: Uint8Array): unknown;
+}
+
+/** The export `serializer` of a stage, whose values are CBOR. */
+export interface Serializer {
+  serialize(cbor: Uint8Array): Uint8Array;
+  deserialize(bytes: Uint8Array): Uint8Array;
+}
+
+/** Makes a serializer of two functions. The host gets the text of what they throw. */
+export function defineSerializer(format: Format): Serializer {
+  return {
+    serialize: withErrorText((cbor: Uint8Array) => format.serialize(decode(cbor, true))),
+    deserialize: withErrorText((bytes: Uint8Array) => encode(format.deserialize(ownBytes(bytes)))),
+  };
+}

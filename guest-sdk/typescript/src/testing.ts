@@ -1,0 +1,25 @@
+// For the tests of guests. Under Node.js, locks and caches are in memory, and these functions control them.
+
+import { instance } from "./instance";
+import { store } from "./memory/store";
+
+/** Empties all locks and caches, and ends an outage. Call it before each test. */
+export function reset(): void {
+  store.reset();
+  for (const held of [instance.flights, instance.claims, instance.holdings, instance.queues]) held.clear();
+}
+
+/** Moves the clock of expiries and leases forward. That clock does not move otherwise, so a slow test has the same result. */
+export function advance(milliseconds: number): void {
+  store.now += milliseconds;
+}
+
+/** Begins or ends an outage of the store. */
+export function setOutage(isDown: boolean): void {
+  store.isDown = isDown;
+}
+
+/** Takes the locks of this name from their holders, as the end of a lease would. */
+export function breakLock(name: string): void {
+  for (const holder of store.holders) if (holder.names.includes(name)) store.holders.delete(holder);
+}

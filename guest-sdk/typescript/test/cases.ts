@@ -1,0 +1,265 @@
+// The cases that run both in memory and in a component on a real store. Each gets a name of its own for its locks and caches.
+
+import * as sdk from "../src/index";
+import { Cache, Lock, MultiLock, RwLock, Semaphore, withLock, withPermit, withReadLock, withWriteLock } from "../src/index";
+import { equal, rejects } from "./assert";
+
+/** `pass` lets time go by in the store. */
+export type Case = (name: string, pass: (milliseconds: number) => Promise<void>) => Promise<void>;
+
+export const sleep = (time: number) => new Promise<void>((resolve) => setTimeout(resolve, time));
+const times = <T>(count: number, run: (at: number) => Promise<T>) => Promise.all(Array.from({ length: count }, (_, at) => run(at)));
+const unexpected = () => Promise.reject(new Error("this was not to be called"));
+
+function text(value: unknown): string {
+  if (typeof value !== "string") throw new Error("not a text");
+  return value;
+}
+
+/** The most callers that are in their work at once, of six. */
+async function mostAtOnce(run: (work: () => Promise<void>, at: number) => Promise<void>): Promise<number> {
+  let [inside, most] = [0, 0];
+  const work = async () => {
+    most = Math.max(most, ++inside);
+    await sleep(20);
+    inside--;
+  };
+  await times(6, (at) => run(work, at));
+  return most;
+}
+
+export const CASES: Record<string, Case> = {
+  async "values keep their types and the order of their properties"(name) {
+    const cache = new Cache(name);
+    const value = { text: "é", big: [2n ** 64n - 1n, -(2n ** 63n)], bytes: Uint8Array.of(1), map: new Map([[1, -0]]), a: new sdk.Tagged(1, 5) };
+    await cache.set("value", value);
+    await cache.set("null", null);
+    await cache.set("holes", { gone: undefined, list: [undefined] });
+    equal(await cache.getMany(["value", "null", "missing", "holes"]), [value, null, undefined, { list: [null] }]);
+    equal(await cache.getOrCompute("null", unexpected), null);
+    for (const bad of [undefined, new Date(), 2n ** 64n]) await rejects(cache.set("bad", bad), sdk.EncodeError);
+  },
+
+  async "entries expire and are deleted"(name, pass) {
+    const cache = new Cache(name);
+    await cache.setMany(Object.entries({ a1: 1, a2: 2, b1: 3, b2: 4, c: 5, d: 6 }));
+    await cache.set("short", 1, { expire: 60 });
+    await cache.set("long", 1, { expire: 60_000 });
+    equal([await cache.ttl("c"), await cache.ttl("none"), Math.round(((await cache.ttl("long")) ?? 0) / 10_000)], [Infinity, undefined, 6]);
+    await pass(100);
+    equal([await cache.exists("short"), await cache.delete("c"), await cache.delete("c")], [false, true, false]);
+    equal([await cache.deletePattern("[^b-z]?"), await cache.deleteMany(["b1", "x"]), await cache.clear()], [2, 1, 3]);
+  },
+
+  async "content and versions have entries of their own"(name) {
+    const cache = new Cache(name);
+    await cache.set("key", "by content", { content: { a: 1, b: null } });
+    await cache.set("key", "by null", { content: null });
+    await cache.withVersion(2).set("key", "second");
+    equal([await cache.get("key", { content: { b: null, a: 1 } }), await cache.get("key", { content: null })], ["by content", "by null"]);
+    equal([await cache.get("key"), await new Cache(name, { version: "2" }).get("key")], [undefined, "second"]);
+  },
+
+  async "tags remove entries, also while they are computed"(name) {
+    const cache = new Cache(name);
+    await cache.set("set", 1, { tags: ["t"] });
+    await cache.setMany([["many", 1]], { tags: ["t"] });
+    await cache.getOrCompute("early", () => 1, { tags: ["t"] });
+    await cache.getOrCompute("late", (entry) => entry.tags.push("t"));
+    await cache.getOrCompute("other", () => 1, { tags: ["u"] });
+    const keys = ["set", "many", "early", "late", "other"];
+    equal(await cache.getMany(keys), [1, 1, 1, 1, 1]);
+    equal(await cache.getOrCompute("during", () => cache.invalidateTag("t"), { tags: ["t"] }), true);
+    equal(await cache.getMany([...keys, "during"]), [undefined, undefined, undefined, undefined, 1, undefined]);
+  },
+
+  async "mistakes are errors of their kind"(name) {
+    await rejects(new Cache("").getOrCompute("key", unexpected), sdk.InvalidError);
+    await rejects(new Cache(name).get(""), sdk.InvalidError, /key is empty/);
+    await rejects(new Cache("x".repeat(600)).get("key"), sdk.LimitError);
+    await rejects(new Cache(name).getOrCompute("key", unexpected, { expire: -1 }), sdk.InvalidError, /`expire` is -1/);
+    await rejects(withLock(name, unexpected, { lease: 100, retry: 100 }), sdk.InvalidError);
+    await rejects(withPermit(name, -1, unexpected), sdk.InvalidError);
+  },
+
+  async "caches can be many"(name) {
+    await times(40, (at) => new Cache(`${name} ${at}`).getOrCompute("key", () => sleep(1).then(() => at)));
+    equal(await times(40, (at) => new Cache(`${name} ${at}`).get("key")), await times(40, async (at) => at));
+  },
+
+  async "computation runs once for many promises, and each gets a copy"(name) {
+    let count = 0;
+    const values = await times(20, () => new Cache(name).getOrCompute("key", () => sleep(5).then(() => [++count])));
+    equal([values.flat(), new Set(values).size], [Array(20).fill(1), 20]);
+  },
+
+  async "computation chooses its expiry"(name, pass) {
+    const cache = new Cache(name);
+    await cache.getOrCompute("key", (entry) => (entry.expire = 50), { expire: 60_000 });
+    await pass(100);
+    equal(await cache.exists("key"), false);
+  },
+
+  async "computation that fails passes to one waiter, and then fails the rest"(name) {
+    let count = 0;
+    const compute = () => sleep(2).then(() => Promise.reject(new RangeError(`try ${++count}`)));
+    const errors = await times(4, () => new Cache(name).getOrCompute("key", compute).catch(String));
+    const others = "ComputationFailedError: computing the value failed recently: try 2";
+    equal(errors, ["RangeError: try 1", "RangeError: try 2", others, others]);
+    equal(await new Cache(name).getOrCompute("key", () => "fine"), "fine");
+  },
+
+  async "computation that failed is not repeated for a time"(name, pass) {
+    const cache = new Cache(name);
+    await rejects(cache.getOrCompute("key", () => Promise.reject(new RangeError("down")), { failures: 400 }), RangeError);
+    await rejects(cache.getOrCompute("key", unexpected), sdk.ComputationFailedError, /down/);
+    await pass(450);
+    equal(await cache.getOrCompute("key", () => 1), 1);
+  },
+
+  async "computation cannot ask for its own key"(name) {
+    const cache = new Cache(name);
+    const cycle = cache.getOrCompute("a", () => cache.getOrCompute("b", () => cache.getOrCompute("a", unexpected)));
+    await rejects(cycle, sdk.InvalidError, /within its own computation/);
+    equal(await cache.getOrCompute("a", () => cache.getOrCompute("a", () => 1, { content: 0 })), 1);
+  },
+
+  async "computation whose value cannot be stored returns it"(name) {
+    const cache = new Cache(name);
+    equal(await times(2, () => cache.getOrCompute("key", () => sleep(1).then(() => new Set([1])))), [new Set([1]), new Set([1])]);
+    equal(await cache.exists("key"), false);
+  },
+
+  async "computation from before a deletion is not shared"(name) {
+    const cache = new Cache(name);
+    const first = cache.getOrCompute("key", () => sleep(10).then(() => "old"));
+    const second = cache.getOrCompute("key", () => "new");
+    await cache.delete("key");
+    equal([await first, await second, await cache.get("key")], ["old", "new", "new"]);
+  },
+
+  async "entry of another type is replaced"(name) {
+    await new Cache(name).setMany(Object.entries({ a: 1, b: 2, c: "kept" }));
+    const cache = new Cache(name, { parse: text });
+    await rejects(cache.get("a"), sdk.DecodeError, /not a text/);
+    equal(await cache.getOrCompute("a", () => "one"), "one");
+    equal(await cache.getOrComputeMany(["b", "c", "d"], (keys) => keys), ["b", "kept", "d"]);
+    equal(await cache.getMany(["a", "b", "d"]), ["one", "b", "d"]);
+  },
+
+  async "stale value is served while one caller computes"(name, pass) {
+    const cache = new Cache(name, { expire: 60_000, herd: { herdTimeout: 60_000, extendTimeout: 30_000 } });
+    await cache.setMany(Object.entries({ a: "old", b: "old" }), { expire: 30 });
+    await pass(60);
+    equal(await times(3, () => cache.getOrCompute("a", () => sleep(5).then(() => "new"))), ["new", "old", "old"]);
+    equal(await cache.get("b"), undefined);
+    await cache.set("b", "new");
+    equal(await cache.getMany(["a", "b"]), ["new", "new"]);
+  },
+
+  async "batches that overlap compute each missing key once"(name) {
+    const [cache, asked] = [new Cache(name), [] as string[][]];
+    const compute = (keys: string[]) => sleep(asked.push(keys)).then(() => keys.map((key) => key.toUpperCase()));
+    await cache.set("b", "set");
+    const values = await Promise.all([cache.getOrComputeMany(["a", "b", "c", "a"], compute), cache.getOrComputeMany(["d", "c"], compute)]);
+    equal([values.flat(), asked], [["A", "set", "C", "A", "D", "C"], [["a", "c"], ["d"]]]);
+    equal([await cache.getMany(["a", "c", "d"]), await cache.getOrComputeMany([], unexpected)], [["A", "C", "D"], []]);
+  },
+
+  async "batch that fails gives its keys back"(name) {
+    const cache = new Cache(name);
+    await rejects(cache.getOrComputeMany(["a", "b"], () => [1]), sdk.InvalidError, /got 2 keys and returned 1 values/);
+    await rejects(cache.getOrComputeMany(["a", "b"], () => Promise.reject(new RangeError("down"))), RangeError);
+    equal(await cache.getOrComputeMany(["a", "b"], () => [1, 2]), [1, 2]);
+  },
+
+  async "lock serves promises in their order, with rising fences"(name) {
+    for (const options of [{}, { fair: true }, { kind: "quorum" }, { lease: null }] as const) {
+      const seen: [number, bigint][] = [];
+      await times(5, (at) => withLock(name, (guard) => sleep(1).then(() => seen.push([at, guard.fence])), options));
+      equal(seen.map(([at, fence]) => at === 0 || (seen[at][0] === at && fence > seen[at - 1][1])), Array(5).fill(true));
+      equal(await mostAtOnce((work) => withLock(name, work, options)), 1);
+    }
+  },
+
+  async "lock is released after an error, and a wait can end"(name) {
+    await rejects(withLock(name, () => Promise.reject(new RangeError("bad"))), RangeError);
+    await withLock(name, async () => {
+      equal([await new Lock(name).isLocked(), await new Lock(name).tryAcquire()], [true, undefined]);
+      await Promise.all([60, 10, 0].map((wait) => rejects(withLock(name, unexpected, { wait }), sdk.BusyError)));
+    });
+    equal(await new Lock(name).isLocked(), false);
+  },
+
+  async "lock that was lost is reported, and free for other promises"(name, pass) {
+    const work = async (guard: sdk.Guard) => {
+      await pass(150);
+      equal([await guard.held(), await withLock(name, () => "next")], [false, "next"]);
+    };
+    await rejects(withLock(name, work, { lease: 80, retry: 10, renew: false }), sdk.NotHeldError);
+  },
+
+  async "lock is extended and handed over"(name) {
+    const lock = new Lock(name, { renew: false });
+    const first = await lock.acquire();
+    await first.extend(30_000);
+    equal(Math.round(((await first.remaining()) ?? 0) / 10_000), 6);
+    const token = await first.handOver();
+    await rejects(first.release(), sdk.NotHeldError);
+    const second = await lock.adopt(token);
+    await rejects(lock.adopt(token), sdk.NotHeldError);
+    await second.renew();
+    equal([second.fence > first.fence, await second.run((guard) => guard.release()), await lock.isLocked()], [true, undefined, false]);
+  },
+
+  async "readers share a lock, and a writer has it alone"(name) {
+    equal([await mostAtOnce((work) => withReadLock(name, work)), await mostAtOnce((work) => withWriteLock(name, work))], [6, 1]);
+    equal(await mostAtOnce((work, at) => (at === 3 ? withWriteLock : withReadLock)(name, work)), 3);
+    await withReadLock(name, async () => equal([await new RwLock(name).tryWrite(), await new RwLock(name).isLocked()], [undefined, true]));
+  },
+
+  async "semaphore limits its holders"(name) {
+    equal(await mostAtOnce((work) => withPermit(name, 2, work)), 2);
+    equal(await withPermit(name, 3, () => new Semaphore(name, 3).available()), 2);
+  },
+
+  async "several names exclude each of their locks"(name) {
+    const [a, b] = [`${name} a`, `${name} b`];
+    equal(await mostAtOnce((work, at) => (at % 3 === 2 ? withLock(a, work) : withLock(at % 3 ? [a, b] : [b, a], work))), 1);
+    await withLock(b, async () => equal([await new MultiLock([a, b]).tryAcquire(), await new Lock(a).isLocked()], [undefined, false]));
+  },
+
+  async "wait for a lock does not starve the holder of another"(name, pass) {
+    // To this instance, a lock that was handed over is that of somebody else.
+    const token = await (await new Lock(name).acquire()).handOver();
+    const holder = withLock(`${name} other`, async () => {
+      await sleep(30).then(() => pass(10));
+      await (await new Lock(name).adopt(token)).release();
+    });
+    await sleep(1);
+    equal(await withLock(name, () => "acquired", { wait: 5000 }), "acquired");
+    await holder;
+  },
+};
+
+/** Cases for a store that is unavailable. */
+export const OUTAGE_CASES: Record<string, Case> = {
+  async "outage fails reads, writes and locks"(name) {
+    await rejects(new Cache(name).get("key"), sdk.UnavailableError);
+    await rejects(new Cache(name).set("key", 1), sdk.UnavailableError);
+    await rejects(withLock(name, unexpected, { wait: 50 }), sdk.UnavailableError);
+    await rejects(new Cache(name).getOrCompute("key", () => withLock(name, unexpected, { wait: 50 })), sdk.UnavailableError);
+  },
+
+  async "outage computes once for many promises, and keeps nothing"(name) {
+    let count = 0;
+    const get = () => new Cache(name).getOrCompute("key", () => sleep(5).then(() => ++count));
+    equal([await times(3, get), await get()], [[1, 1, 1], 2]);
+  },
+
+  async "outage computes nested values and batches"(name) {
+    const cache = new Cache(name);
+    equal(await cache.getOrCompute("outer", () => sleep(1).then(() => cache.getOrComputeMany(["a", "b"], (keys) => keys))), ["a", "b"]);
+    await rejects(cache.getOrCompute("own", () => cache.getOrCompute("own", unexpected)), sdk.InvalidError);
+  },
+};

@@ -1,0 +1,12 @@
+// Bundles the tests for Node.js, which cannot run TypeScript in version 20.
+
+import { readdirSync } from "node:fs";
+import { resolve } from "node:path";
+
+export default {
+  input: [...readdirSync(".").filter((file) => file.endsWith(".test.ts")), "host/run.ts"],
+  platform: "node",
+  // For the guest of tests/languages.
+  resolve: { alias: { "bellwether-guest": resolve("../src/index.ts"), "wasi:cli/environment@0.2.10": resolve("no-arguments.ts") } },
+  output: { dir: "build/node", cleanDir: true },
+};
