@@ -20,6 +20,7 @@ mod quick;
 mod redis;
 mod release_check;
 mod report;
+mod sdks;
 mod servers;
 mod soak;
 mod stages;

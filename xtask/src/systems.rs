@@ -61,7 +61,7 @@ fn copy_without_links(from: &Path, to: &Path) -> Result<()> {
         fs::copy(from, to)?;
         // Cargo would check a file with a new date again.
         fs::File::open(to)?.set_modified(metadata.modified()?)?;
-    } else if metadata.is_dir() && !["target", ".venv"].iter().any(|built| from.ends_with(built)) {
+    } else if metadata.is_dir() && !["target", ".venv", "node_modules"].iter().any(|built| from.ends_with(built)) {
         fs::create_dir(to)?;
         for entry in fs::read_dir(from)? {
             let name = entry?.file_name();

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 
+use self::folder::NewFolder;
 use crate::failure::Failure;
 use crate::{output, wit};
 
 mod c_bindings;
+mod folder;
 mod templates;
 
 /// Creates a folder with a component that builds, and has a test.
@@ -28,8 +30,7 @@ pub(crate) struct Options {
     #[arg(long, default_value = "rust")]
     language: Language,
 
-    /// The folder of the crate `bellwether-guest`. By default it is beside the sources of this program, if they are there, or else the version on
-    /// crates.io.
+    /// For Rust: the folder of the crate `bellwether-guest`, in place of a copy in `vendor`.
     #[arg(long, value_name = "DIR")]
     sdk: Option<PathBuf>,
 }
@@ -59,34 +60,45 @@ enum Language {
     C,
 }
 
+/// Where a project has its copy of the SDK, so that it builds on other machines.
+const VENDOR: &str = "vendor/bellwether-guest";
+
+/// What builds and tests leave behind.
+const IGNORED: &str = "/.venv/\nbuild/\nnode_modules/\n/target/\n/types/\n__pycache__/\n*.egg-info/\n/test\n/*.wasm\n";
+
 /// Performs [`Options`].
 pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
     let Options { kind, folder, language, sdk } = options;
     let name = folder.file_name().and_then(|name| name.to_str()).filter(|name| is_name(name)).ok_or_else(|| {
         Failure::usage(format!("{} is no name for a component: use small letters, digits and hyphens", folder.display()))
     })?;
-    if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(Failure::usage(format!("{} exists and is not empty: give another name", folder.display())));
+    if ["bellwether", "bellwether-cbor", "bellwether-guest"].contains(&name) {
+        return Err(Failure::usage(format!("{name} is the name of a package of the SDK: give another one")));
     }
-    let template = Template::new(*kind, *language, name, sdk.as_deref());
+    let (template, new) = (Template::new(*kind, *language, name, sdk.as_deref()), NewFolder::begin(folder)?);
     for (path, text) in templates::files(*language, *kind) {
-        write(&folder.join(template.fill(path)), template.fill(text).as_bytes())?;
+        new.write(&path, template.fill(text))?;
     }
-    write(&folder.join(".gitignore"), b"/.venv/\n/build/\n/node_modules/\n/target/\n/types/\n__pycache__/\n/test\n/*.wasm\n")?;
+    new.write(".gitignore", IGNORED)?;
+    if *language != Language::Rust || sdk.is_none() {
+        for (path, text) in templates::sdk(*language) {
+            new.write(&format!("{VENDOR}/{path}"), text)?;
+        }
+    }
     if *language != Language::Rust {
         // A stage has a world of the package itself. Other components bring one of their own, and import the package without `async`.
         let is_stage = kind.is_stage();
         for (path, text) in wit::FILES.iter().filter(|(path, _)| path.starts_with("sync/") != is_stage) {
-            let path = if is_stage { format!("wit/{path}") } else { format!("wit/deps/{path}") };
-            write(&folder.join(path), text.as_bytes())?;
+            new.write(&if is_stage { format!("wit/{path}") } else { format!("wit/deps/{path}") }, text)?;
         }
     }
     if *language == Language::C {
         let files = c_bindings::generate(&folder.join("wit"), kind.world());
         for (path, contents) in files.map_err(|why| Failure::system("cannot generate the bindings", &why))? {
-            write(&folder.join("bindings").join(path), &contents)?;
+            new.write(&format!("bindings/{path}"), contents)?;
         }
     }
+    new.finish();
     output::line(&format!("{} is ready: its README.md has the commands to test, build and use it", folder.display()))?;
     Ok(0)
 }
@@ -98,9 +110,9 @@ fn is_name(name: &str) -> bool {
         && !name.ends_with('-')
 }
 
-fn write(path: &Path, contents: &[u8]) -> Result<(), Failure> {
-    let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, contents));
-    written.map_err(|why| Failure::system(&format!("cannot write {}", path.display()), &why))
+/// The name of a kind or a language, on the command line and in `templates`.
+fn name_of(value: impl ValueEnum + Copy) -> String {
+    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
 /// The values of the placeholders in a component's files.
@@ -120,17 +132,12 @@ impl Template {
             Kind::Compressor => format!("bellwether run app.wasm --compressor {component}"),
             Kind::Identity => format!("bellwether run app.wasm --identity {component}"),
         };
-        let notes = match kind {
-            Kind::Http => include_str!("../../templates/notes/http.md"),
-            Kind::Plugin => include_str!("../../templates/notes/plugin.md"),
-            _ => "",
-        };
         Self([
             ("{{name}}", name.to_owned()),
             ("{{component}}", component),
             ("{{use}}", usage),
             // With its line, so that a README without notes does not end with an empty one.
-            ("{{notes}}\n", notes.to_owned()),
+            ("{{notes}}\n", templates::notes(kind).to_owned()),
             ("{{logic}}", kind.logic().to_owned()),
             ("{{world}}", kind.world().to_owned()),
             ("{{world_snake}}", kind.world().replace('-', "_")),
@@ -138,7 +145,7 @@ impl Template {
             ("{{disable}}", (if kind == Kind::Http { "" } else { "--disable http " }).to_owned() + "--disable fetch-event"),
             // The tools for JavaScript warn of older versions. Those for Python have a part of the same interface in an older one.
             ("{{wasi}}", (if language == Language::TypeScript { "0.2.10" } else { "0.2.0" }).to_owned()),
-            ("{{sdk}}", dependency(sdk)),
+            ("{{sdk}}", dependency(language, sdk)),
         ])
     }
 
@@ -174,14 +181,19 @@ impl Kind {
     }
 }
 
-/// How `Cargo.toml` names the crate for guests.
-fn dependency(sdk: Option<&Path>) -> String {
-    let beside = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("guest-sdk");
-    let folder =
-        sdk.map(|sdk| fs::canonicalize(sdk).unwrap_or_else(|_| sdk.to_owned())).or_else(|| beside.exists().then_some(beside));
-    match folder {
-        // The text of a TOML string needs the same escapes.
-        Some(folder) => format!("{{ path = {:?} }}", folder.display().to_string()),
-        None => format!("{:?}", env!("CARGO_PKG_VERSION")),
+/// How the manifest of a project names the SDK.
+fn dependency(language: Language, sdk: Option<&Path>) -> String {
+    let (version, is_copied) = (env!("CARGO_PKG_VERSION"), !templates::sdk(language).is_empty());
+    match (language, sdk) {
+        (Language::Rust, Some(sdk)) => {
+            // The text of a TOML string needs the same escapes.
+            format!("{{ path = {:?} }}", fs::canonicalize(sdk).unwrap_or_else(|_| sdk.to_owned()).display().to_string())
+        }
+        (Language::Rust, None) if is_copied => format!("{{ path = \"{VENDOR}/guest-sdk\" }}"),
+        (Language::Rust, None) => format!("{version:?}"),
+        (Language::Python, _) if is_copied => format!("./{VENDOR}"),
+        (Language::Python, _) => format!("bellwether-guest=={version}"),
+        (Language::TypeScript, _) if is_copied => format!("file:{VENDOR}"),
+        (Language::TypeScript | Language::C, _) => version.to_owned(),
     }
 }

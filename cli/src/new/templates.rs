@@ -1,105 +1,43 @@
 //! The files of a new component, for each kind and language.
 
-use super::{Kind, Language};
+use std::collections::BTreeMap;
 
-/// A file of a new component: its path, and its text. Both can have placeholders.
-pub(super) type File = (&'static str, &'static str);
+use super::{Kind, Language, name_of};
 
-macro_rules! template {
-    ($($path:expr),+) => { include_str!(concat!("../../templates/", $($path),+)) };
-}
+/// A file: its path, and its text.
+type File = (&'static str, &'static str);
 
-/// The three sources of a component: its logic, the code that connects it with the interface, and the test of the logic.
-macro_rules! sources {
-    ($kind:expr, $language:literal, $end:literal) => {
-        match $kind {
-            Kind::Guest => sources!(@ $language, "guest", $end),
-            Kind::Plugin => sources!(@ $language, "plugin", $end),
-            Kind::Http => sources!(@ $language, "http", $end),
-            Kind::Serializer => sources!(@ $language, "serializer", $end),
-            Kind::Compressor => sources!(@ $language, "compressor", $end),
-            Kind::Identity => sources!(@ $language, "identity", $end),
-        }
-    };
-    (@ $language:literal, $kind:literal, $end:literal) => {
-        [
-            template!($language, "/", $kind, $end),
-            template!($language, "/", $kind, "_component", $end),
-            template!($language, "/", $kind, "_test", $end),
-        ]
-    };
-}
+include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
-/// The files of a component, except for those of the packages that its interface uses.
-pub(super) fn files(language: Language, kind: Kind) -> Vec<File> {
-    let mut files = match language {
-        Language::Rust => rust(kind),
-        Language::Python => {
-            let [logic, component, test] = sources!(kind, "python", ".py");
-            vec![
-                ("README.md", template!("python/README.md")),
-                ("build.sh", template!("python/build.sh")),
-                ("requirements.txt", template!("python/requirements.txt")),
-                ("{{logic}}.py", logic),
-                ("app.py", component),
-                ("test_component.py", test),
-            ]
+/// The files of a component, whose texts can have placeholders. Those of its kind take the place of the common ones.
+pub(super) fn files(language: Language, kind: Kind) -> BTreeMap<String, &'static str> {
+    // The crates for Rust have the interfaces of programs and handlers.
+    let has_world = language != Language::Rust;
+    let (language, kind) = (name_of(language), name_of(kind));
+    let world = has_world.then(|| (format!("wit/{kind}/"), "wit/"));
+    let folders = world.into_iter().chain([(format!("{language}/common/"), ""), (format!("{language}/{kind}/"), "")]);
+    let mut files = BTreeMap::new();
+    for (from, to) in folders {
+        for (path, text) in TEMPLATES {
+            // Cargo packs no folder that has a manifest, so those end in `.in`.
+            files.extend(path.strip_prefix(&from).map(|path| (format!("{to}{}", path.trim_end_matches(".in")), *text)));
         }
-        Language::TypeScript => {
-            let [logic, component, test] = sources!(kind, "typescript", ".ts");
-            vec![
-                ("README.md", template!("typescript/README.md")),
-                ("package.json", template!("typescript/package.json")),
-                ("tsconfig.json", template!("typescript/tsconfig.json")),
-                ("bundle.mjs", template!("typescript/bundle.mjs")),
-                ("src/{{logic}}.ts", logic),
-                ("src/component.ts", component),
-                ("src/{{logic}}.test.ts", test),
-            ]
-        }
-        Language::C => {
-            let [logic, component, test] = sources!(kind, "c", ".c");
-            vec![
-                ("README.md", template!("c/README.md")),
-                ("build.sh", template!("c/build.sh")),
-                ("{{logic}}.h", c_header(kind)),
-                ("{{logic}}.c", logic),
-                ("component.c", component),
-                ("test.c", test),
-            ]
-        }
-    };
-    match kind {
-        // The crate for guests has the interface of programs.
-        Kind::Guest | Kind::Http if language == Language::Rust => {}
-        Kind::Guest => files.push(("wit/program.wit", template!("wit/program.wit"))),
-        Kind::Http => files.push(("wit/handler.wit", template!("wit/handler.wit"))),
-        Kind::Plugin => files.push(("wit/plugin.wit", template!("wit/plugin.wit"))),
-        Kind::Serializer | Kind::Compressor | Kind::Identity => {}
     }
     files
 }
 
-fn rust(kind: Kind) -> Vec<File> {
-    let manifest = template!("rust/manifest.toml");
-    let (manifest, source) = match kind {
-        Kind::Guest => (manifest, template!("rust/guest.rs")),
-        Kind::Plugin => (template!("rust/manifest-plugin.toml"), template!("rust/plugin.rs")),
-        Kind::Http => (template!("rust/manifest-http.toml"), template!("rust/http.rs")),
-        Kind::Serializer => (manifest, template!("rust/serializer.rs")),
-        Kind::Compressor => (manifest, template!("rust/compressor.rs")),
-        Kind::Identity => (manifest, template!("rust/identity.rs")),
-    };
-    vec![("Cargo.toml", manifest), ("README.md", template!("rust/README.md")), ("src/lib.rs", source)]
+/// What the README says about a kind, in all languages.
+pub(super) fn notes(kind: Kind) -> &'static str {
+    let file = format!("notes/{}.md", name_of(kind));
+    TEMPLATES.iter().find(|(path, _)| *path == file).map_or("", |(_, text)| text)
 }
 
-fn c_header(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Guest => template!("c/guest.h"),
-        Kind::Plugin => template!("c/plugin.h"),
-        Kind::Http => template!("c/http.h"),
-        Kind::Serializer => template!("c/serializer.h"),
-        Kind::Compressor => template!("c/compressor.h"),
-        Kind::Identity => template!("c/identity.h"),
+/// The sources of a language's SDK; none if this program is a published one.
+pub(super) fn sdk(language: Language) -> &'static [File] {
+    match language {
+        Language::Rust => RUST_SDK,
+        Language::Python => PYTHON_SDK,
+        Language::TypeScript => TYPESCRIPT_SDK,
+        Language::C => &[],
     }
 }

@@ -66,7 +66,27 @@ fn new_creates_a_folder_once() {
     run(&["new", "serializer", folder, "--language", "python"]).ok();
     assert!(directory.path().join("my-format/wit/stages.wit").exists());
     assert!(run(&["new", "serializer", folder]).failed(2).contains("is not empty"));
+    let detour = directory.path().join("missing/../my-format");
+    assert!(run(&["new", "guest", detour.to_str().unwrap()]).failed(2).contains("is not empty"));
+    assert!(directory.path().join("my-format/app.py").exists() && !directory.path().join("missing").exists());
+    assert!(run(&["new", "guest", directory.path().join("bellwether").to_str().unwrap()]).failed(2).contains("of the SDK"));
     assert!(run(&["new", "guest", "My_Guest"]).failed(2).contains("small letters"));
+}
+
+#[test]
+#[cfg(unix)]
+fn new_leaves_nothing_behind_if_it_fails() {
+    let directory = tempfile::tempdir().unwrap();
+    let empty = directory.path().join("empty");
+    std::fs::create_dir(&empty).unwrap();
+    for folder in [directory.path().join("not/yet/there"), empty.clone()] {
+        // The first files fit into this limit.
+        let mut limited = std::process::Command::new("sh");
+        limited.args(["-c", "trap '' XFSZ; ulimit -f 20; exec \"$0\" new http \"$1\"", crate::support::PROGRAM]);
+        let ended = limited.arg(folder).output().unwrap();
+        assert!(!ended.status.success() && String::from_utf8_lossy(&ended.stderr).contains("cannot write"), "{ended:?}");
+        assert_eq!([directory.path(), &empty].map(|folder| std::fs::read_dir(folder).unwrap().count()), [1, 0]);
+    }
 }
 
 #[test]
@@ -81,11 +101,10 @@ fn new_components_have_no_placeholders_left() {
             assert!(readme.contains("bellwether check"), "{name}: {readme}");
             for file in files(&folder) {
                 let text = std::fs::read(&file).unwrap();
-                assert!(
-                    !text.windows(2).any(|two| two == b"{{") || file.starts_with(folder.join("bindings")),
-                    "{}",
-                    file.display()
-                );
+                let is_template = !["bindings", "vendor"].iter().any(|part| file.starts_with(folder.join(part)));
+                assert!(!is_template || !text.windows(2).any(|two| two == b"{{"), "{}", file.display());
+                let checkout = env!("CARGO_MANIFEST_DIR").trim_end_matches("cli");
+                assert!(!String::from_utf8_lossy(&text).contains(checkout), "{} names the checkout", file.display());
                 assert!(!file.to_str().unwrap().contains('{'), "{}", file.display());
             }
         }

@@ -1,5 +1,7 @@
 """An HTTP handler that responds with an entry. It takes the place of `app.py` in what `bellwether new http` creates."""
 
+from functools import cache as once
+
 from componentize_py_types import Ok
 from wit_world import exports
 from wit_world.imports import cache
@@ -15,10 +17,16 @@ from wit_world.imports.wasi_http_types import (
 HEAD = 2
 
 
+@once
+def pages() -> cache.Cache:
+    """Opened by the first request of an instance, as the SDK does."""
+    return cache.Cache.open("pages", None)
+
+
 class IncomingHandler(exports.IncomingHandler):
     def handle(self, request: IncomingRequest, response_out: ResponseOutparam) -> None:
         key = (request.path_with_query() or "").removeprefix("/read/")
-        page = cache.Cache.open("pages", None).get(key, None) or b""
+        page = pages().get(key, None) or b""
         response = OutgoingResponse(Fields())
         body = response.body()
         ResponseOutparam.set(response_out, Ok(response))

@@ -1,0 +1,39 @@
+//! A plugin: it exports the functions of the world in `wit`.
+
+use bellwether_guest::blocking::{Cache, Lock, LockOptions, Result};
+
+mod bindings {
+    wit_bindgen::generate!({ path: "wit" });
+}
+
+struct Plugin;
+
+impl bindings::Guest for Plugin {
+    fn greet(name: String) -> Result<String, String> {
+        greeting(&name).map_err(|why| why.to_string())
+    }
+}
+
+bindings::export!(Plugin with_types_in bindings);
+
+fn greeting(name: &str) -> Result<String> {
+    // If the greeting is missing, one caller computes it and the others wait for it.
+    let greeting: String = Cache::open("greetings")?.get_or_insert_with(name, || format!("Hello {name}"))?;
+
+    // Two callers can count at the same time, so this needs a lock.
+    let guard = Lock::open(name, LockOptions::default())?.acquire()?;
+    let visits = Cache::open("visits")?;
+    let count = visits.get::<u64>(name)?.unwrap_or(0) + 1;
+    visits.set(name, &count)?;
+    guard.release()?;
+    Ok(format!("{greeting}, this is visit {count}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn visits_are_counted() {
+        assert_eq!(super::greeting("Ann").unwrap(), "Hello Ann, this is visit 1");
+        assert_eq!(super::greeting("Ann").unwrap(), "Hello Ann, this is visit 2");
+    }
+}

@@ -1,0 +1,37 @@
+import assert from "node:assert/strict";
+import { beforeEach, test } from "node:test";
+
+import { advance, reset, setOutage } from "bellwether-guest/testing";
+
+import { app } from "./app";
+
+const report = async (id: string) => (await app.request(`/reports/${id}`)).json();
+const post = (body: string) => app.request("/counters/visits", { method: "POST", body });
+
+beforeEach(reset);
+
+test("a report is computed once in a minute", async () => {
+  const first = { id: "7", computation: 1 };
+  assert.deepEqual(await Promise.all([report("7"), report("7")]), [first, first]);
+  advance(60_000);
+  assert.deepEqual(await report("7"), { id: "7", computation: 2 });
+});
+
+test("a counter loses no increment", async () => {
+  await Promise.all([post('{"by": 2}'), post('{"by": 3}')]);
+  assert.deepEqual(await (await post('{"by": 1}')).json(), { count: 6 });
+});
+
+test("a bad body gives 400, and an outage 503", async () => {
+  for (const body of ["", "null", '{"by": "1"}', '{"by": 0.5}']) assert.equal((await post(body)).status, 400);
+  setOutage(true);
+  const response = await post('{"by": 1}');
+  assert.equal(response.status, 503);
+  assert.match(await response.text(), /unavailable/);
+});
+
+test("the large response can be cached", async () => {
+  const response = await app.request("/large");
+  assert.equal(response.headers.get("cache-control"), "max-age=60");
+  assert.equal((await response.arrayBuffer()).byteLength, 1_000_000);
+});

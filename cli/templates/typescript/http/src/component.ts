@@ -1,0 +1,4 @@
+import { serve } from "bellwether-guest/http";
+import { app } from "./app";
+
+export const incomingHandler = serve(app.fetch);

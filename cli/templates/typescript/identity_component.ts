@@ -1,5 +1,0 @@
-// The component: an identity.
-
-import { generate } from "./stage";
-
-export const identity = { generate };

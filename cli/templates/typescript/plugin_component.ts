@@ -1,3 +1,0 @@
-// The component: what `wit/plugin.wit` exports.
-
-export { greeting as greet } from "./greeting";

@@ -1,0 +1,7 @@
+// The component: a serializer.
+
+import { defineSerializer } from "bellwether-guest/stage";
+
+import { deserialize, serialize } from "./stage";
+
+export const serializer = defineSerializer({ serialize, deserialize });

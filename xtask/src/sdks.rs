@@ -1,0 +1,74 @@
+//! The SDKs for Python and TypeScript: each by itself, and both together with that for Rust.
+
+use std::path::Path;
+
+use anyhow::Result;
+use xshell::cmd;
+
+use crate::steps::Steps;
+use crate::templates::{self, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
+
+/// Checks, tests and packs the SDKs. The packages are then in `target/sdks`. The templates have to be built before.
+pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
+    let (shell, packages) = (steps.shell(), steps.target().join("sdks"));
+    let venv = steps.target().join("sdks-python");
+    shell.remove_path(&packages)?;
+    shell.create_dir(&packages)?;
+    let _program = shell.push_env("BELLWETHER", program);
+    // New files beside the sources would have cargo build the program again.
+    let _no_files = shell.push_env("PYTHONDONTWRITEBYTECODE", "1");
+    let has_python = PYTHON.step(steps, "the SDK for Python", || {
+        let _there = shell.push_dir("guest-sdk/python");
+        cmd!(shell, "python3 -m venv {venv}").run()?;
+        let pip = ["--quiet", "--disable-pip-version-check"];
+        cmd!(shell, "{venv}/bin/pip wheel {pip...} --no-deps --wheel-dir {packages} .").run()?;
+        let tools = "../../cli/templates/python/common/requirements.txt";
+        let tools = shell.read_file(tools)?;
+        let tools = tools.lines().filter(|line| line.starts_with(char::is_alphabetic));
+        cmd!(shell, "{venv}/bin/pip install {pip...} . {tools...} {PYTHON_CHECKERS...}").run()?;
+        let sources = [".", "../../tests/languages"];
+        cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
+        cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
+        cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
+        Ok(cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider").run()?)
+    })?;
+    let has_node = TYPESCRIPT.step(steps, "the SDK for TypeScript", || {
+        let _there = shell.push_dir("guest-sdk/typescript");
+        cmd!(shell, "npm pack --silent --pack-destination {packages}").run()?;
+        templates::sh(steps, TYPESCRIPT_SDK)
+    })?;
+    let title = "guests in three languages on one Redis";
+    if !has_python || !has_node {
+        steps.skip(title, "it needs Python and Node.js");
+        return Ok(());
+    }
+    steps.step(title, || {
+        let mut test = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider tests/languages/test_languages.py");
+        for (language, source, place, prepare) in [
+            (&RUST, "lib.rs", "src/lib.rs", RUST_VALUES),
+            (&PYTHON, "app.py", "app.py", ""),
+            (&TYPESCRIPT, "component.ts", "src/component.ts", ""),
+        ] {
+            let (name, guest) = (language.name, language.project(steps, "guest"));
+            shell.copy_file(format!("tests/languages/{name}/{source}"), guest.join(place))?;
+            let _there = shell.push_dir(guest);
+            templates::sh(steps, &format!("{prepare}\n{}", language.build))?;
+            for (variable, kind) in [("VALUES", "guest"), ("HTTP", "http")] {
+                test = test.env(format!("{variable}_{}", name.to_uppercase()), language.component(steps, kind));
+            }
+        }
+        Ok(test.run()?)
+    })
+}
+
+const TYPESCRIPT_SDK: &str = "npm install --no-audit --no-fund --no-package-lock
+    cd test
+    npm install --no-audit --no-fund --no-package-lock
+    npm run lint
+    npm test
+    npm run test:host";
+
+/// Adds dependencies as a user would.
+const RUST_VALUES: &str = "cargo add --quiet serde_bytes serde --features serde/derive
+    cargo fmt --check
+    cargo clippy --quiet --target wasm32-wasip2 -- --deny warnings";
