@@ -25,6 +25,9 @@ const READ: &str = "/read/home";
 /// How many requests an instance serves. That is the default of `wasmtime serve` for WASI 0.3.
 const REUSE: u32 = 128;
 
+/// The reuse that the templates show.
+const TEMPLATE_REUSE: u32 = 1000;
+
 /// The programs and components.
 #[derive(Debug, Args)]
 pub(crate) struct Parts {
@@ -141,7 +144,7 @@ impl Bench<'_> {
             self.report.skip(case, &format!("its component is missing: give --{case}"));
             return Ok(());
         };
-        let servers = [self.serve(handler, &[&format!("--reuse={REUSE}")]).await?, self.serve(handler, &[]).await?];
+        let servers = [self.serve(handler, &[&format!("--reuse={TEMPLATE_REUSE}")]).await?, self.serve(handler, &[]).await?];
         let [reused, new] = compare(servers.each_ref().map(|server| (server, READ, TEXT)), self.rounds).await?;
         self.report.print(&reused.beside(new, case).against("the same handler without reuse").goal("≥ 4 ×"))
     }

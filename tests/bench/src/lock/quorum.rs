@@ -1,6 +1,6 @@
 //! `lock-quorum`: a lock that a majority of replicas has confirmed, compared with raw commands that also ask the replicas.
 //! `lock-quorum-raw`: those, compared with raw commands to the primary alone. Each is measured on an idle cluster, and on one with
-//! writers that load all primaries. `lock-quorum-commands`: a raw client with the commands that our promises need.
+//! writers that load all primaries. `lock-quorum-scripts`: a raw client with our scripts.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ const CASES: [(&str, &str, bool); 2] =
 /// Measures the selected cases.
 pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
     let cases = CASES.map(|(case, bare, loaded)| {
-        (case, ["", "-failed", "-commands"].iter().any(|end| report.wants(&format!("{case}{end}"))), bare, loaded)
+        (case, ["", "-failed", "-scripts"].iter().any(|end| report.wants(&format!("{case}{end}"))), bare, loaded)
     });
     if cases.iter().all(|(_, wanted, bare, _)| !wanted && !report.wants(bare)) {
         return Ok(());
@@ -52,12 +52,12 @@ pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
         }
         let writers = if loaded { Some(writers(&cluster).await?) } else { None };
         let mut tried = Tried::default();
-        let (mut confirmed, mut theirs, mut commands) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut confirmed, mut theirs, mut scripts) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..ATTEMPTS / TURN {
             if wanted {
                 tried.attempt(&lock).await?;
-                let keys = [key, "{bench-quorum}fence", "{bench-quorum}queue"];
-                commands.extend(each(TURN, async || raw.unchecked_cycle(keys, &replicas).await).await?);
+                let keys = raw::script_keys("bench-quorum");
+                scripts.extend(each(TURN, async || raw.scripts_cycle(&keys, &replicas).await).await?);
             }
             confirmed.extend(each(TURN, async || raw.confirmed_cycle(key, &replicas).await).await?);
             if wants_bare {
@@ -72,8 +72,7 @@ pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
         }
         if wanted {
             tried.print(case, reference, report)?;
-            let figure =
-                Figure::new(format!("{case}-commands"), "µs", (micros(median(&mut commands)), reference), commands.len());
+            let figure = Figure::new(format!("{case}-scripts"), "µs", (micros(median(&mut scripts)), reference), scripts.len());
             report.print(&figure.against(ASKING).goal("report"))?;
         }
     }

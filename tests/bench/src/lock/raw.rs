@@ -13,12 +13,10 @@ const COMPARE_AND_DELETE: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then 
 /// The least that a lock with fences can do: it needs the server's clock, in the same step.
 const SET_AND_TIME: &str = "return redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) and redis.call('TIME')";
 
-/// The commands of our scripts without their checks: a lock, a fence that outlives it, a look at the queue, a note of the release.
-const COMMANDS_OF_OURS: [&str; 2] = [
-    "redis.call('GET', KEYS[2]) redis.call('TIME') redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) \
-     redis.call('SET', KEYS[2], ARGV[1], 'PX', ARGV[2]) return 1",
-    "redis.call('MGET', KEYS[1], KEYS[2]) redis.call('EXISTS', KEYS[3]) redis.call('DEL', KEYS[1]) \
-     redis.call('SET', KEYS[2], ARGV[1], 'PX', '300000') return 1",
+/// The usual cases of our scripts: a lock, a fence that outlives it, a look at the queue, a note of the release.
+const OUR_SCRIPTS: [&str; 2] = [
+    include_str!("../../../../host/src/store/redis/scripts/acquire_fast.lua"),
+    include_str!("../../../../host/src/store/redis/scripts/release_fast.lua"),
 ];
 
 /// The name of the reference in figures.
@@ -32,7 +30,7 @@ pub(super) struct RawLocks {
 
 static DELETE: LazyLock<Script> = LazyLock::new(|| Script::new(COMPARE_AND_DELETE));
 static FENCED: LazyLock<Script> = LazyLock::new(|| Script::new(SET_AND_TIME));
-static UNCHECKED: LazyLock<[Script; 2]> = LazyLock::new(|| COMMANDS_OF_OURS.map(Script::new));
+static OURS: LazyLock<[Script; 2]> = LazyLock::new(|| OUR_SCRIPTS.map(Script::new));
 
 impl RawLocks {
     /// Opens a connection to the server that owns the keys.
@@ -66,19 +64,20 @@ impl RawLocks {
         self.release(key, token).await
     }
 
-    /// Like [`Self::confirmed_cycle`], with the commands that our promises need on the primary and on the replicas. The keys are
-    /// those of the lock, its fence and its queue.
-    pub(super) async fn unchecked_cycle(&mut self, keys: [&str; 3], replicas: &[MultiplexedConnection]) -> anyhow::Result<()> {
-        let (token, [acquire, release]) = (new_token(), &*UNCHECKED);
-        acquire.key(&keys[..2]).arg(token).arg(lease()?).invoke_async::<()>(&mut self.connection).await?;
+    /// Like [`Self::confirmed_cycle`], with our scripts on the primary and our question to the replicas.
+    pub(super) async fn scripts_cycle(&mut self, keys: &[String; 5], replicas: &[MultiplexedConnection]) -> anyhow::Result<()> {
+        let (token, [acquire, release]) = (format!("{0:016x}{0:016x}@bench:1234", new_token()), &*OURS);
+        let mut acquire = acquire.key(&keys[..2]);
+        let _fence: u64 = acquire.arg(&token).arg(lease()?).arg(lease()? + 300_000).invoke_async(&mut self.connection).await?;
         let asked = replicas.iter().map(async |replica| {
             let (mut replica, mut question) = (replica.clone(), redis::pipe());
-            question.get(keys[0]).pttl(keys[0]);
-            while question.query_async::<(Option<u64>, i64)>(&mut replica).await?.0 != Some(token) {}
+            question.get(&keys[0]).pttl(&keys[0]);
+            while question.query_async::<(Option<String>, i64)>(&mut replica).await?.0.as_ref() != Some(&token) {}
             anyhow::Ok(())
         });
         try_join_all(asked).await?;
-        Ok(release.key(&keys[..]).arg(token).invoke_async(&mut self.connection).await?)
+        let _released: u64 = release.key(&keys[..]).arg(&token).arg("PUBLISH").invoke_async(&mut self.connection).await?;
+        Ok(())
     }
 
     async fn take(&mut self, key: &str) -> anyhow::Result<u64> {
@@ -95,6 +94,11 @@ impl RawLocks {
         ensure!(deleted == 1, "the raw lock was not released");
         Ok(())
     }
+}
+
+/// The keys that our scripts get for a lock, in the slot of this name.
+pub(super) fn script_keys(slot: &str) -> [String; 5] {
+    ["", ":fence", ":queue", ":alive", ":grant:"].map(|part| format!("{{{slot}}}:bare{part}"))
 }
 
 /// A token is new each time, so that a replica that lags does not seem to have the current one.

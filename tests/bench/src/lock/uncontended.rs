@@ -16,7 +16,7 @@ use crate::report::Report;
 const OURS: &str = "lock-acquire-release";
 const NEW_NAMES: &str = "lock-acquire-release-new";
 const FLOOR: &str = "lock-acquire-release-floor";
-const COMMANDS: &str = "lock-acquire-release-commands";
+const SCRIPTS: &str = "lock-acquire-release-scripts";
 const RSLOCK: &str = "lock-acquire-release-rslock";
 const REDIS_PY: &str = "lock-acquire-release-redis-py";
 
@@ -25,7 +25,7 @@ const CALLS: usize = 1_000;
 
 /// Measures the selected cases.
 pub(super) fn run(server: &Server, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
-    if ![OURS, NEW_NAMES, FLOOR, COMMANDS, RSLOCK, REDIS_PY].into_iter().any(|case| report.wants(case)) {
+    if ![OURS, NEW_NAMES, FLOOR, SCRIPTS, RSLOCK, REDIS_PY].into_iter().any(|case| report.wants(case)) {
         return Ok(());
     }
     let url = server.url();
@@ -36,10 +36,11 @@ async fn measure(url: &str, rounds: usize, report: &mut Report) -> anyhow::Resul
     let locks = super::locks(url).await?;
     let lock = locks.lock("bench-ours");
     let mut raw = RawLocks::connect(url).await?;
+    let keys = raw::script_keys("bench-ours");
     let mut rslock = LockClient::open(Contender::Rslock, url, "bench-rslock").await?;
     let mut redis_py = python(url, report).await;
 
-    let [mut ours, mut new_names, mut theirs, mut theirs_new, mut floor, mut commands, mut of_rslock, mut of_redis_py] =
+    let [mut ours, mut new_names, mut theirs, mut theirs_new, mut floor, mut scripts, mut of_rslock, mut of_redis_py] =
         Default::default();
     for _ in 0..rounds {
         for _ in 0..CALLS / TURN {
@@ -48,7 +49,7 @@ async fn measure(url: &str, rounds: usize, report: &mut Report) -> anyhow::Resul
             turn(&mut new_names, async || cycle(&locks.lock(&new_name(""))).await).await?;
             turn(&mut theirs_new, async || raw.cycle(&new_name("")).await).await?;
             turn(&mut floor, async || raw.fenced_cycle("bench-raw").await).await?;
-            turn(&mut commands, async || raw.unchecked_cycle(["bench-raw", "bench-fence", "bench-queue"], &[]).await).await?;
+            turn(&mut scripts, async || raw.scripts_cycle(&keys, &[]).await).await?;
             if report.wants(RSLOCK) {
                 let cycle = async || {
                     rslock.acquire().await?;
@@ -67,7 +68,7 @@ async fn measure(url: &str, rounds: usize, report: &mut Report) -> anyhow::Resul
         (OURS, ours, same, "≤ 1.25 ×"),
         (NEW_NAMES, new_names, new, "≤ 1.25 ×"),
         (FLOOR, floor, same, "report"),
-        (COMMANDS, commands, same, "report"),
+        (SCRIPTS, scripts, same, "report"),
         (RSLOCK, of_rslock, same, "report"),
         (REDIS_PY, of_redis_py, same, "report"),
     ];
