@@ -124,9 +124,10 @@ async fn joined_gets_count_as_calls_and_wait_for_memory() {
 async fn joined_gets_share_requests_unless_their_tenant_has_a_quota_for_them() {
     let server = Server::start().unwrap();
     let runtime = builder().store(server.url()).build().await.unwrap();
-    // Of the 600 gets, 100 to 200 have a tag to read, and 100 have a large entry that takes one or two requests.
+    // Of the 600 gets, 100 to 200 have a tag to read, and 100 have a large entry that takes one or two requests. Up to
+    // 100 delete the invalidated entry, if they have all read it before the first does.
     let limited = TenantQuotas::default().requests(2_000, Duration::from_hours(1));
-    for (id, quotas, requests) in [("default", TenantQuotas::default(), 100..300), ("limited", limited, 700..1_200)] {
+    for (id, quotas, requests) in [("default", TenantQuotas::default(), 100..450), ("limited", limited, 700..1_200)] {
         let tenant = runtime.tenant(id, GuestPolicy::default().grant(Grant::all()).tenant_quotas(quotas)).unwrap();
         let guest = tenant.load(component("test-sdk").unwrap()).await.unwrap();
         printed(&guest, "joined gets of one cache", GuestRun::default()).await;
