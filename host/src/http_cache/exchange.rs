@@ -15,16 +15,16 @@ use tower_service::Service;
 use super::answer::answer;
 use super::body::{BoxError, HttpCacheBody, copy};
 use super::conditional::{confirmed, is_unmodified, revalidate, without_body};
-use super::directives::{RequestDirectives, ResponseDirectives};
+use super::directives::RequestDirectives;
 use super::entry::StoredResponse;
 use super::fill::Shareable;
-use super::freshness::{Reuse, StoredHead, is_failure};
+use super::freshness::{Reuse, StoredHead};
 use super::invalidation::{PendingChange, may_have_changed};
 use super::lookup::{Answer, Computation, ResponseStore};
 use super::outliving::Outliving;
 use super::request::Plan;
 use super::status::{CacheStatus, ForwardReason};
-use super::storage::{check, prepare};
+use super::storage::{check_successor, prepare};
 use super::uri::Target;
 use super::vary::{Place, Vary};
 use crate::clock::after;
@@ -239,11 +239,8 @@ impl ResponseStore {
         let size = announced.unwrap_or_else(|| body.size_hint().lower());
         let has_failed = head.status.is_server_error() || head.status == StatusCode::TOO_MANY_REQUESTS;
         let has_page = claim.has_page(received);
-        let storable = match check(&asked.headers, head.status, &head.headers, received) {
+        let storable = match check_successor(&asked.headers, head.status, &head.headers, received, has_page) {
             Err(_) if head.status.is_server_error() => Err("error"),
-            // The request of one client may have caused these.
-            Ok(_) if has_page && is_failure(head.status) => Err("error"),
-            Ok(_) if has_page && ResponseDirectives::of(&head.headers).no_cache => Err("no-cache"),
             Ok(_) if size > self.max_body as u64 => Err("size"),
             storable => storable,
         };
@@ -269,11 +266,8 @@ impl ResponseStore {
     /// Answers with a stored response that the handler has confirmed, and stores it with its new headers if it can still be shared.
     async fn keep_confirmed<B>(self: &Arc<Self>, asked: &Asked, claim: Computation, stored: StoredResponse) -> Cached<B> {
         let StoredResponse { head, body } = stored.clone();
-        let kept = match check(&asked.headers, head.status, &head.headers, head.received) {
-            Ok(_) if head.needs_confirmation() && claim.has_page(head.received) => Err("no-cache"),
-            storable => storable,
-        };
-        let kept = match kept {
+        let kept = match check_successor(&asked.headers, head.status, &head.headers, head.received, claim.has_page(head.received))
+        {
             Ok(storable) => {
                 let response = Shareable { head, storable, began: asked.began };
                 let claim = self.place_of(claim, &asked.headers, &response).await.ok_or("vary");

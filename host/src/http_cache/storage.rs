@@ -93,6 +93,22 @@ pub(super) fn check(
     Ok(Storable { varies_on, tags: tags(headers).ok_or("tags")? })
 }
 
+/// The same for a response that may take the place of a page which others are still served.
+pub(super) fn check_successor(
+    request: &HeaderMap,
+    status: StatusCode,
+    headers: &HeaderMap,
+    received: u64,
+    has_page: bool,
+) -> Result<Storable, &'static str> {
+    match check(request, status, headers, received)? {
+        // The request of one client may have caused these.
+        _ if has_page && is_failure(status) => Err("error"),
+        _ if has_page && ResponseDirectives::of(headers).no_cache => Err("no-cache"),
+        storable => Ok(storable),
+    }
+}
+
 /// The tags of a response; `None` if there are too many, or if one is too long. Then a purge could miss the response.
 pub(super) fn tags(headers: &HeaderMap) -> Option<Vec<String>> {
     let listed = members(headers, CACHE_TAG);

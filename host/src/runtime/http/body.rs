@@ -122,7 +122,7 @@ struct GuestBody {
     /// The bytes that are still to come, if the response says how many there are. The server does not ask for the end of such a body.
     left: Option<u64>,
     /// Whether the client gets no body, as after `HEAD` or with 304.
-    is_head: bool,
+    is_bodiless: bool,
 }
 
 /// After how many frames or bytes a body is no longer read ahead.
@@ -165,17 +165,17 @@ impl ResponseBody {
         account: Arc<Account>,
         is_head: bool,
     ) -> Self {
-        let is_head = is_head || matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+        let is_bodiless = is_head || matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
         // The body of a handler of WASI 0.2 does not know its length.
-        let announced = || head.headers.get(CONTENT_LENGTH).filter(|_| !is_head)?.to_str().ok()?.parse().ok();
+        let announced = || head.headers.get(CONTENT_LENGTH).filter(|_| !is_bodiless)?.to_str().ok()?.parse().ok();
         let left = body.size_hint().exact().or_else(announced);
         let (ahead, body) = read_ahead(body, &mut handler);
         handler.detach();
         // A length spares the server and the client the chunks. The response to `HEAD` would have that of another body.
-        let is_whole = body.is_none() && !ahead.is_empty() && !is_head && !progress.has_failed.load(Relaxed);
+        let is_whole = body.is_none() && !ahead.is_empty() && !is_bodiless && !progress.has_failed.load(Relaxed);
         let size = |frame: &Result<Frame<Bytes>, Error>| Some(frame.as_ref().ok()?.data_ref()?.len() as u64);
         let left = left.or_else(|| is_whole.then(|| ahead.iter().map(size).sum()).flatten());
-        Self(Source::Guest(GuestBody { ahead, body, handler, progress, account, left, is_head }))
+        Self(Source::Guest(GuestBody { ahead, body, handler, progress, account, left, is_bodiless }))
     }
 }
 
@@ -204,7 +204,7 @@ impl GuestBody {
 
 impl Drop for GuestBody {
     fn drop(&mut self) {
-        if self.is_head || self.left == Some(0) || self.is_read() {
+        if self.is_bodiless || self.left == Some(0) || self.is_read() {
             self.handler.finish();
         }
     }
