@@ -151,6 +151,8 @@ impl Subscriptions {
                 Err(RequestError::Answer(error)) if error.details().is_some_and(|why| why.starts_with("unknown command")) => {
                     commands = ("SUBSCRIBE", "UNSUBSCRIBE");
                 }
+                // The connection was about to end, for example with its runtime. That says nothing about the server.
+                Err(fault @ RequestError::Lost(_)) if !matches!(last, Some(RequestError::Lost(_))) => last = Some(fault),
                 Err(fault) => match self.0.topology.advice(&fault, feed.connector()) {
                     RetryAction::Ask(_) => last = Some(fault),
                     _ => return Err(fault),

@@ -54,3 +54,35 @@ fn release_notifications_arrive_after_the_listening_runtime_has_ended() {
     let late = notification_delay(&server, both, [&other, &third], || drop(second));
     assert!(late < SECOND, "the waiter should be notified, not poll: {late:?}");
 }
+
+/// Takes a moment to drop, as a task with much state does.
+struct SlowDrop;
+
+impl Drop for SlowDrop {
+    fn drop(&mut self) {
+        std::thread::sleep(Duration::from_micros(20));
+    }
+}
+
+#[test]
+fn waiter_recovers_at_once_in_whatever_order_a_runtime_drops_its_tasks() {
+    let server = Server::start().unwrap();
+    let [staying, other] = [(); 2].map(|()| runtime());
+    let theirs = lock(&other.block_on(locks(&server)), 60 * SECOND, true);
+    for round in 0..100 {
+        // A waiter that got the lock by asking may have left its place behind.
+        server.command::<()>(&["FLUSHALL"]).unwrap();
+        let ending = runtime();
+        let mine = lock(&ending.block_on(locks(&server)), 60 * SECOND, true);
+        notification_delay(&server, [&theirs, &mine], [&other, &ending], || ());
+        // These come between the tasks of the queue, the subscription and the connections.
+        for _ in 0..round % 20 {
+            ending.spawn(async {
+                let _slow = SlowDrop;
+                std::future::pending::<()>().await;
+            });
+        }
+        let late = notification_delay(&server, [&theirs, &mine], [&other, &staying], || drop(ending));
+        assert!(late < SECOND, "round {round}: the waiter should be notified, not poll: {late:?}");
+    }
+}
