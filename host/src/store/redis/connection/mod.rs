@@ -320,9 +320,7 @@ impl OpenConnection {
 
     /// Sends one command and waits for its reply, which may be an error reply.
     pub(super) async fn send(&self, command: &Cmd, deadline: Instant) -> Result<Value, RequestError> {
-        let mut connection = self.connection.clone();
-        let reply = in_time(deadline, pin!(connection.send_packed_command(command))).await;
-        self.settle(reply)
+        self.settle(in_time(deadline, pin!(self.reply_to(command))).await)
     }
 
     /// Sends many commands at once and waits for all replies.
@@ -337,9 +335,7 @@ impl OpenConnection {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<Value>, RequestError> {
-        let mut connection = self.connection.clone();
-        let replies = in_time(deadline, pin!(connection.send_packed_commands(commands, 0, count))).await;
-        self.settle(replies)
+        self.settle(in_time(deadline, pin!(self.replies_to(commands, count))).await)
     }
 
     /// Like [`Self::send`], for a request that began at `begun` and has the full time for its reply. A late reply is investigated
@@ -352,9 +348,8 @@ impl OpenConnection {
         begun: Instant,
         effect: Effect,
     ) -> Result<Value, RequestError> {
-        let mut connection = self.connection.clone();
         let request = self.begin(owner, effect);
-        let mut reply = pin!(connection.send_packed_command(command));
+        let mut reply = pin!(self.reply_to(command));
         let overdue = Instant::now().max(begun + self.overdue_after);
         if let Ok(reply) = timeout_at(overdue, reply.as_mut()).await {
             return self.settle(Ok(reply)).inspect(|_| request.answered());
@@ -373,9 +368,8 @@ impl OpenConnection {
         (sent, deadline): (Instant, Instant),
         effect: Effect,
     ) -> Result<Vec<Value>, RequestError> {
-        let mut connection = self.connection.clone();
         let request = self.begin(owner, effect);
-        let mut replies = pin!(connection.send_packed_commands(commands, 0, commands.len()));
+        let mut replies = pin!(self.replies_to(commands, commands.len()));
         let overdue = deadline.min(sent + self.overdue_after).max(sent);
         if let Ok(replies) = timeout_at(overdue, replies.as_mut()).await {
             return self.settle(Ok(replies)).inspect(|_| request.answered());
@@ -383,6 +377,16 @@ impl OpenConnection {
         let deadline = deadline + own_delay(overdue);
         let again = async |live: Arc<Self>| live.send_all(commands, deadline).await;
         Box::pin(self.late(owner, request, replies, deadline, (effect == Effect::Reads).then_some(again))).await
+    }
+
+    async fn reply_to(&self, command: &Cmd) -> redis::RedisResult<Value> {
+        let mut connection = self.connection.clone();
+        self.socket.unless_driver_ended(pin!(connection.send_packed_command(command))).await
+    }
+
+    async fn replies_to(&self, commands: &Pipeline, count: usize) -> redis::RedisResult<Vec<Value>> {
+        let mut connection = self.connection.clone();
+        self.socket.unless_driver_ended(pin!(connection.send_packed_commands(commands, 0, count))).await
     }
 
     /// Records a request that is about to be sent.
@@ -467,8 +471,8 @@ impl OpenConnection {
 
     /// Whether it answers a `PING`, or bytes move until it is closed for another reason. Otherwise it takes no more requests.
     async fn is_alive(&self, deadline: Instant) -> bool {
-        let (mut connection, ping) = (self.connection.clone(), redis::cmd("PING"));
-        let mut reply = pin!(connection.send_packed_command(&ping));
+        let ping = redis::cmd("PING");
+        let mut reply = pin!(self.reply_to(&ping));
         loop {
             let progress = self.socket.progress();
             match in_time(Instant::now() + self.overdue_after, reply.as_mut()).await {

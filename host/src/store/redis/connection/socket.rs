@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use redis::RedisResult;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
@@ -33,6 +35,8 @@ pub(super) struct Socket {
     passed: AtomicU64,
     /// Whether new requests take another connection.
     retired: AtomicBool,
+    /// Whether the driver has ended. It drops its stream before its queue of requests.
+    driver_ended: AtomicBool,
     /// How many more bytes the driver reads before other tasks run.
     readable: AtomicUsize,
     was_reset: Notify,
@@ -74,6 +78,22 @@ impl Socket {
             polled
         };
         std::future::poll_fn(turn).await;
+    }
+
+    /// Waits for a reply, unless the driver has ended. A request that another thread queues while the driver is dropped stays in
+    /// the queue, where nothing would answer it or fail it.
+    pub(super) fn unless_driver_ended<T>(
+        &self,
+        mut reply: Pin<&mut impl Future<Output = RedisResult<T>>>,
+    ) -> impl Future<Output = RedisResult<T>> {
+        std::future::poll_fn(move |context| match reply.as_mut().poll(context) {
+            Poll::Pending if self.driver_ended.load(Ordering::SeqCst) => {
+                // The reply may be there, and only the budget of the task used up.
+                let last = tokio::task::unconstrained(reply.as_mut()).now_or_never();
+                Poll::Ready(last.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::BrokenPipe).into())))
+            }
+            polled => polled,
+        })
     }
 
     /// Records a request that is about to be sent.
@@ -166,6 +186,7 @@ impl Drop for InFlight<'_> {
 impl Drop for DriverStream {
     fn drop(&mut self) {
         self.socket.retire();
+        self.socket.driver_ended.store(true, Ordering::SeqCst);
         self.socket.stream().take();
     }
 }
@@ -220,5 +241,32 @@ impl AsyncWrite for DriverStream {
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.socket.poll(|stream| stream.poll_shutdown(context))
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::future::pending;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn request_fails_once_the_driver_has_ended_unless_its_reply_is_there() {
+        let (near, _far) = tokio::net::UnixStream::pair().unwrap();
+        let (socket, driver) = Socket::new(Stream::Unix(near));
+        let stranded = || socket.unless_driver_ended(pin!(pending::<RedisResult<u8>>())).now_or_never();
+        assert!(stranded().is_none());
+        drop(driver);
+        assert!(stranded().unwrap().unwrap_err().is_connection_dropped());
+
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        sender.send(7).unwrap();
+        while tokio::task::coop::has_budget_remaining() {
+            tokio::task::coop::consume_budget().await;
+        }
+        let reply = pin!(receiver.map(|reply| Ok(reply.unwrap())));
+        assert_eq!(socket.unless_driver_ended(reply).await.unwrap(), 7);
     }
 }
