@@ -43,6 +43,10 @@ impl PollTimer {
         if let Some(until) = self.places_until.filter(|until| *until > now) {
             pause = pause.min(until.checked_sub(LATE_POLL_MARGIN).unwrap_or(now));
         }
+        // After a failure nothing else hurries the next request, so the end of the back-off has to stay.
+        if self.failures > 0 {
+            pause = pause.min(self.due);
+        }
         self.due = self.lease_ends.filter(|end| *end > now).map_or(pause, |end| end.min(pause));
     }
 
@@ -139,6 +143,15 @@ mod tests {
         assert_eq!(timer.due(), now + 4 * SECOND, "the longest pause");
         timer.on_answer(Some(3 * SECOND), now);
         assert_eq!(timer.due(), now + 3 * SECOND + LEASE_MARGIN, "the holder's lease");
+    }
+
+    #[test]
+    fn poll_timer_keeps_the_back_off_for_a_waiter_whose_first_attempt_failed() {
+        let now = Instant::now();
+        let mut timer = PollTimer::new(now);
+        timer.on_failure(now, 0);
+        timer.restart(Millis::new("retry", 2 * SECOND).unwrap(), now);
+        assert_eq!(timer.due(), now + back_off(1, 0));
     }
 
     #[test]
