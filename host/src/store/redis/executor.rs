@@ -8,8 +8,9 @@ use redis::{Pipeline, Value};
 use tokio::time::{Instant, sleep_until};
 
 use super::breaker::Breaker;
+use super::connection::deadline::own_delay;
 use super::connection::request_error::RequestError;
-use super::connection::{Connection, Effect, OpenConnection, overdue_after, own_delay};
+use super::connection::{Connection, Effect, OpenConnection, overdue_after};
 use super::metrics;
 use super::scripts::request::Request;
 use super::topology::{RetryAction, Topology};

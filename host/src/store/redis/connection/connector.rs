@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use super::deadline::in_time;
 use super::login::{Authenticator, Renewals};
 use super::request_error::{RequestError, unexpected_reply};
 use super::socket::Socket;
@@ -144,6 +145,11 @@ impl Connector {
         Self { runtime, ..self.clone() }
     }
 
+    /// The runtime that drives the connections; `None`: that of the caller who needs one.
+    pub(super) fn runtime(&self) -> Option<&Handle> {
+        self.runtime
+    }
+
     /// Starts a task that the connections depend on.
     pub(crate) fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         match self.runtime {
@@ -198,7 +204,9 @@ impl Connector {
         };
         // Kept until the error is made, which says what the attempt waits for.
         let mut attempt = pin!(attempt);
-        timeout(self.access.timeout, attempt.as_mut()).await.unwrap_or_else(|_| Err(self.too_slow(self.access.timeout)))
+        in_time(Instant::now() + self.access.timeout, attempt.as_mut())
+            .await
+            .unwrap_or_else(|_| Err(self.too_slow(self.access.timeout)))
     }
 
     /// The error of an attempt that takes longer than `limit`.

@@ -22,6 +22,7 @@ use crate::store::address::Endpoint;
 pub(super) mod backlog;
 pub(super) mod connector;
 mod credentials;
+pub(super) mod deadline;
 pub(super) mod health;
 mod login;
 pub(super) mod request_error;
@@ -32,6 +33,7 @@ mod write_pause;
 
 use backlog::{Backlog, Lane};
 use connector::{Connector, Dialed};
+use deadline::{BackgroundTask, own_delay};
 use health::ServerHealth;
 use request_error::RequestError;
 use socket::{InFlight, Socket};
@@ -44,9 +46,6 @@ const IDLE: u64 = 30_000;
 /// The precision of the time of the last request, in ms. Recording it each time would be slow where all threads use the same
 /// connection.
 const GRAIN: u64 = 1_000;
-
-/// How long after its time a timer can fire without a sign that this process is short of processor time.
-const LATE: Duration = Duration::from_millis(10);
 
 /// A connection to one server that is opened when it is needed. At most one is open or being opened at a time.
 pub(super) struct Connection {
@@ -80,7 +79,8 @@ type Attempt = Shared<BoxFuture<'static, Result<Arc<OpenConnection>, RequestErro
 
 enum State {
     Idle,
-    Opening(Attempt, Instant),
+    /// The attempt, when it began, and the task that makes it.
+    Opening(Attempt, Instant, Arc<BackgroundTask>),
     Open(Arc<OpenConnection>),
 }
 
@@ -193,7 +193,7 @@ impl Connection {
         let number = self.number.load(Ordering::Relaxed);
         match &*state {
             State::Open(live) if !live.closed.is() => live.number,
-            State::Opening(attempt, _) if is_under_way(attempt) => number,
+            State::Opening(attempt, ..) if is_under_way(attempt) => number,
             _ => number + 1,
         }
     }
@@ -205,8 +205,9 @@ impl Connection {
         }
         let begun = Instant::now();
         loop {
-            let (attempt, since) = self.attempt();
-            let opened = in_time(deadline, pin!(attempt)).await.unwrap_or_else(|_| Err(self.connector.too_slow(self.timeout)));
+            let (attempt, since, task) = self.attempt();
+            let opened = task.in_time(deadline, pin!(attempt)).await;
+            let opened = opened.unwrap_or_else(|_| Err(self.connector.too_slow(self.timeout)));
             self.conclude();
             // The failure of an earlier attempt does not tell whether a new one would fail.
             if opened.is_ok() || since >= begun || Instant::now() >= deadline {
@@ -223,7 +224,7 @@ impl Connection {
     /// Stores the result of the attempt.
     fn conclude(&self) {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
-        if let State::Opening(attempt, _) = &*state
+        if let State::Opening(attempt, ..) = &*state
             && let Some(done) = attempt.peek()
         {
             self.reached.fetch_or(done.is_ok(), Ordering::Relaxed);
@@ -231,15 +232,15 @@ impl Connection {
         }
     }
 
-    /// The current attempt, or a new one, and when it began.
-    fn attempt(&self) -> (Attempt, Instant) {
+    /// The current attempt, or a new one, when it began, and its task.
+    fn attempt(&self) -> (Attempt, Instant, Arc<BackgroundTask>) {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         match &*state {
             State::Open(live) if !live.closed.is() => {
-                return (std::future::ready(Ok(live.clone())).boxed().shared(), Instant::now());
+                return (std::future::ready(Ok(live.clone())).boxed().shared(), Instant::now(), Arc::default());
             }
-            State::Opening(attempt, since) if is_under_way(attempt) && since.elapsed() < self.stuck() => {
-                return (attempt.clone(), *since);
+            State::Opening(attempt, since, task) if is_under_way(attempt) && since.elapsed() < self.stuck() => {
+                return (attempt.clone(), *since, task.clone());
             }
             _ => {}
         }
@@ -250,20 +251,22 @@ impl Connection {
             Fallback::Reconnect.count();
         }
         // A task of its own, because the first caller may be gone before the others have their answer.
-        let task = self.connector.spawn(async move {
-            let live = OpenConnection::open(&connector, number, timeout, on_push).await?;
+        let task = Arc::new(BackgroundTask::on(self.connector.runtime()));
+        let own = task.clone();
+        let opened = self.connector.spawn(async move {
+            let live = own.run(OpenConnection::open(&connector, number, timeout, on_push)).await?;
             if let Some(monitor) = monitor {
                 tokio::spawn(watch_over(live.closed.clone(), monitor(live.clone())));
             }
             Ok(live)
         });
         let attempt = async move {
-            task.await.unwrap_or_else(|why| Err(RequestError::Unreachable(format!("the attempt to connect ended: {why}"))))
+            opened.await.unwrap_or_else(|why| Err(RequestError::Unreachable(format!("the attempt to connect ended: {why}"))))
         };
         let attempt = attempt.boxed().shared();
         let since = Instant::now();
-        *state = State::Opening(attempt.clone(), since);
-        (attempt, since)
+        *state = State::Opening(attempt.clone(), since, task.clone());
+        (attempt, since, task)
     }
 }
 
@@ -320,7 +323,7 @@ impl OpenConnection {
 
     /// Sends one command and waits for its reply, which may be an error reply.
     pub(super) async fn send(&self, command: &Cmd, deadline: Instant) -> Result<Value, RequestError> {
-        self.settle(in_time(deadline, pin!(self.reply_to(command))).await)
+        self.settle(self.socket.driver.in_time(deadline, pin!(self.reply_to(command))).await)
     }
 
     /// Sends many commands at once and waits for all replies.
@@ -335,7 +338,7 @@ impl OpenConnection {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<Value>, RequestError> {
-        self.settle(in_time(deadline, pin!(self.replies_to(commands, count))).await)
+        self.settle(self.socket.driver.in_time(deadline, pin!(self.replies_to(commands, count))).await)
     }
 
     /// Like [`Self::send`], for a request that began at `begun` and has the full time for its reply. A late reply is investigated
@@ -432,14 +435,14 @@ impl OpenConnection {
         deadline: Instant,
         again: Option<impl AsyncFnOnce(Arc<Self>) -> Result<T, RequestError>>,
     ) -> Result<T, RequestError> {
-        let Some(again) = again else { return self.settle(in_time(deadline, reply).await) };
+        let Some(again) = again else { return self.settle(self.socket.driver.in_time(deadline, reply).await) };
         tokio::select! {
             biased;
-            reply = in_time(deadline, reply.as_mut()) => return self.settle(reply),
+            reply = self.socket.driver.in_time(deadline, reply.as_mut()) => return self.settle(reply),
             () = self.silent.wait() => {}
         }
         let second = async { again(owner.connect(deadline).await?).await };
-        let mut first = pin!(in_time(deadline, reply));
+        let mut first = pin!(self.socket.driver.in_time(deadline, reply));
         tokio::select! {
             reply = first.as_mut() => self.settle(reply),
             reply = second => match reply {
@@ -475,7 +478,7 @@ impl OpenConnection {
         let mut reply = pin!(self.reply_to(&ping));
         loop {
             let progress = self.socket.progress();
-            match in_time(Instant::now() + self.overdue_after, reply.as_mut()).await {
+            match self.socket.driver.in_time(Instant::now() + self.overdue_after, reply.as_mut()).await {
                 // The reply is behind large values.
                 Err(_) if self.socket.progress() != progress => {
                     if self.closed.is() {
@@ -547,30 +550,6 @@ pub(super) fn overdue_after(timeout: Duration) -> Duration {
 /// Whether an attempt is in progress, or has led to an open connection.
 fn is_under_way(attempt: &Attempt) -> bool {
     !attempt.peek().is_some_and(|done| done.as_ref().map_or(true, |live| live.closed.is()))
-}
-
-/// How long this process has kept a timer waiting that was due. It may not even have sent the request meanwhile, so that time is
-/// not the server's.
-pub(super) fn own_delay(due: Instant) -> Duration {
-    Some(due.elapsed()).filter(|delay| *delay > LATE).unwrap_or_default()
-}
-
-/// Waits until the deadline, and longer by as much as this process was late itself. After it was stopped or starved of CPU time,
-/// timers and replies are due at the same moment, and the task that reads the reply may not have run yet.
-pub(super) async fn in_time<F: Future>(mut deadline: Instant, mut work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
-    const STEP: Duration = Duration::from_millis(250);
-    const TURN: Duration = Duration::from_millis(100);
-    // Sending a request, reading its reply and waking its caller each wait behind all other tasks of a busy runtime.
-    const MAX_TURNS: u32 = 4;
-    let mut turns = 0;
-    loop {
-        let step = deadline.min(Instant::now() + STEP);
-        match timeout_at(step, work.as_mut()).await {
-            Err(_) if step < deadline => deadline += own_delay(step),
-            Err(_) if turns < MAX_TURNS && deadline.elapsed() > LATE => (deadline, turns) = (Instant::now() + TURN, turns + 1),
-            done => return done,
-        }
-    }
 }
 
 /// Sends a `PING` now and then: a subscribed connection only listens, so nothing else would notice that its other end is gone.

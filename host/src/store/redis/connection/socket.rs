@@ -15,6 +15,7 @@ use redis::RedisResult;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
+use super::deadline::BackgroundTask;
 use super::stream::{Stream, Transport};
 
 /// How many bytes the driver reads before their callers run, and it sends their next requests. If it read all replies first, the
@@ -24,6 +25,7 @@ const READ_SHARE: usize = 16 * 1024;
 /// A socket and its state.
 #[derive(Default)]
 pub(super) struct Socket {
+    pub(super) driver: BackgroundTask,
     /// Shared, so that a reset takes effect at once, whenever the driver runs next.
     stream: Mutex<Option<Stream>>,
     /// Rises when the other end sends bytes, or makes room for more.
@@ -61,8 +63,8 @@ pub(super) struct InFlight<'a> {
 
 impl Socket {
     pub(super) fn new(stream: Stream) -> (Arc<Self>, DriverStream) {
-        let socket =
-            Arc::new(Self { stream: Mutex::new(Some(stream)), readable: AtomicUsize::new(usize::MAX), ..Self::default() });
+        let (driver, readable) = (BackgroundTask::on(None), AtomicUsize::new(usize::MAX));
+        let socket = Arc::new(Self { driver, stream: Mutex::new(Some(stream)), readable, ..Self::default() });
         (socket.clone(), DriverStream { socket, was_full: false, short_read: Vec::new() })
     }
 
@@ -77,7 +79,7 @@ impl Socket {
             share = if self.readable.load(Ordering::Relaxed) == 0 { share.saturating_mul(2) } else { READ_SHARE };
             polled
         };
-        std::future::poll_fn(turn).await;
+        self.driver.run(std::future::poll_fn(turn)).await;
     }
 
     /// Waits for a reply, unless the driver has ended. A request that another thread queues while the driver is dropped stays in

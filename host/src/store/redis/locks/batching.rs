@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::names::{LockKeys, Prefix, hash_tag};
 use crate::store::Token;
-use crate::store::redis::connection::in_time;
+use crate::store::redis::connection::deadline::in_time;
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::SERVER_ID;
