@@ -11,6 +11,10 @@ pub(super) fn parse_error(text: &str, why: &toml::de::Error) -> String {
     let Some((before, rest)) = why.span().and_then(|span| text.split_at_checked(span.start)) else { return message };
     let line = before.matches('\n').count() + 1;
     let column = before.chars().rev().take_while(|&c| c != '\n').count() + 1;
+    if message.starts_with("invalid type") && before.trim_end_matches([' ', '\t', '=', '"', '\'']).ends_with("settings") {
+        // The message would repeat the value, which can be secret.
+        return format!("line {line}, column {column}: `settings` is no table: write `settings = {{ NAME = \"…\" }}`");
+    }
     let mut explained = format!("line {line}, column {column}: {message}");
     let begin = before.rfind('\n').map_or(0, |at| at + 1);
     let end = before.len() + rest.find('\n').unwrap_or(rest.len());

@@ -174,6 +174,14 @@ fn config_errors_name_what_was_meant() {
 }
 
 #[test]
+fn config_does_not_repeat_settings_of_a_stage_that_are_no_table() {
+    for stage in ["[[stage]]\nsettings = \"hunter2\"", "stage = [{ 'settings'='hunter2' }]"] {
+        let why = Config::parse(&format!("version = 1\n{stage}")).unwrap_err().to_string();
+        assert!(why.contains("write `settings = {") && !why.contains("hunter2"), "{why}");
+    }
+}
+
+#[test]
 fn config_refuses_settings_with_their_line() {
     let digest = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
     for (text, why) in [
