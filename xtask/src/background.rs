@@ -7,6 +7,9 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 
 use crate::steps::Steps;
 
+/// How many lines of its output the error of a job repeats.
+const LAST_LINES: usize = 60;
+
 /// A step whose programs are built already. They must not build anything: the other steps keep the target directory locked.
 pub(crate) struct Job {
     pub(crate) title: String,
@@ -46,10 +49,19 @@ impl Job {
                 ensure!(status.success(), "{program} ended with {status}: see {}", log.display());
                 Ok(())
             });
-            print!("{}", String::from_utf8_lossy(&fs::read(&log)?));
-            result
+            let printed = fs::read(&log)?;
+            let printed = String::from_utf8_lossy(&printed);
+            print!("{printed}");
+            // Again at the end of the run, because the steps beside this one may print thousands of lines after it.
+            result.map_err(|why| anyhow!("{why:#}\n{}", last_lines(&printed)))
         })
     }
+}
+
+/// The end of a job's output, where a test program says why its tests have failed.
+fn last_lines(printed: &str) -> &str {
+    let begin = printed.rmatch_indices('\n').nth(LAST_LINES).map_or(0, |(at, _)| at + 1);
+    printed.get(begin..).unwrap_or(printed)
 }
 
 #[cfg(test)]
@@ -61,6 +73,15 @@ mod tests {
     fn run(programs: &[&str], compiled: Result<()>) -> Result<()> {
         let job = Job { title: "trial".into(), commands: programs.iter().map(Command::new).collect() };
         run_beside(&Steps::new()?, vec![job], |_| compiled)
+    }
+
+    #[test]
+    fn background_failure_ends_with_the_last_lines_of_the_output() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "seq 100; false"]);
+        let why = Job { title: "counting".into(), commands: vec![command] }.run(&Steps::new().unwrap()).unwrap_err();
+        let why = format!("{why:#}");
+        assert!(why.contains(".log\n41\n") && why.ends_with("\n100\n"), "{why}");
     }
 
     #[test]
