@@ -22,11 +22,12 @@ use tower_service::Service;
 use wasmtime_wasi_http::WasiBody;
 
 use super::REQUEST_BYTES;
+use super::connect_timeout::TimedConnector;
 
 /// The most unused connections to one host.
 const IDLE_CONNECTIONS: usize = 128;
 
-pub(super) type Pool = Client<HttpsConnector<Connector>, WasiBody>;
+pub(super) type Pool = Client<TimedConnector<HttpsConnector<Connector>>, WasiBody>;
 
 /// The connections of all guests of a runtime.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ impl HttpClient {
                     .http2_initial_stream_window_size(REQUEST_BYTES)
                     // Tenants share connections. Replies that one does not read must not use up the window of all.
                     .http2_initial_connection_window_size(1 << 30)
-                    .build(https.wrap_connector(connector)),
+                    .build(TimedConnector(https.wrap_connector(connector))),
             )
         };
         self.pool.get_or_init(connect).clone()

@@ -13,12 +13,14 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use self::bodies::{RequestBody, ResponseBody, Upload};
 use self::client::Pool;
+use self::connect_timeout::CONNECT_TIMEOUT;
 use crate::account::{Account, MemoryShare};
 use crate::clock::after;
 use crate::runtime::{AllowedHost, GuestPolicy};
 
 mod bodies;
 mod client;
+mod connect_timeout;
 mod failure;
 
 pub(crate) use client::HttpClient;
@@ -132,13 +134,14 @@ async fn attempt(
     open: &Arc<OpenRequest>,
 ) -> Result<Response<WasiBody>, Error> {
     let mut connection = capture_connection(&mut request);
-    let mut response = pin!(pool.request(request));
+    let connect_timeout = options.connect_timeout.unwrap_or(TIMEOUT);
+    let mut response = pin!(CONNECT_TIMEOUT.scope(connect_timeout, pool.request(request)));
     // This includes TLS, because a server can accept a connection and never begin it.
     let connecting = async { drop(connection.wait_for_connection_metadata().await) };
     let mut answer = tokio::select! {
         biased;
         answer = &mut response => Some(answer),
-        connected = timeout(options.connect_timeout.unwrap_or(TIMEOUT), connecting) => connected.map(|()| None).map_err(|_| Error::ConnectionTimeout)?,
+        connected = timeout(connect_timeout, connecting) => connected.map(|()| None).map_err(|_| Error::ConnectionTimeout)?,
     };
     // The time of an upload that makes progress does not count.
     let connected = Instant::now();
