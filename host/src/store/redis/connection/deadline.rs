@@ -20,6 +20,9 @@ const TURN: Duration = Duration::from_millis(100);
 /// Sending a request, reading its reply and waking its caller each wait behind all other tasks of a busy runtime.
 const MAX_TURNS: u32 = 4;
 
+/// How long after a deadline a caller waits for other tasks at most. They may be on a thread that is blocked.
+const MAX_BACKLOG: Duration = Duration::from_secs(30);
+
 /// A task that callers wait for, such as the driver of a connection.
 ///
 /// A worker with too many tasks moves half of them to the end of the runtime's global queue. So this task can wait there for
@@ -57,15 +60,35 @@ impl BackgroundTask {
 
     /// Whether the task may be in the global queue of the caller's runtime. Another runtime may never run it.
     fn may_be_queued(&self) -> bool {
-        Handle::try_current().is_ok_and(|own| Some(own.id()) == self.runtime && own.metrics().global_queue_depth() > 0)
+        Handle::try_current().is_ok_and(|own| Some(own.id()) == self.runtime) && has_backlog()
     }
 
     /// Returns after the next turn of the task, or when no queue can explain its delay.
-    async fn next_turn(&self) {
-        let mut had_turn = pin!(self.had_turn.notified());
+    async fn next_turn(&self, due: Instant) {
+        let had_turn = pin!(self.had_turn.notified());
         self.wanted.notify_one();
-        while timeout(STEP, had_turn.as_mut()).await.is_err() && self.may_be_queued() {}
+        while_backlogged(due, had_turn).await;
     }
+}
+
+/// Whether tasks wait in the global queue of the caller's runtime.
+fn has_backlog() -> bool {
+    Handle::try_current().is_ok_and(|runtime| runtime.metrics().global_queue_depth() > 0)
+}
+
+/// Waits for work of other tasks that was `due`, for as long as a backlog of the caller's runtime can explain its delay.
+pub(in crate::store::redis) async fn while_backlogged<F: Future>(due: Instant, mut work: Pin<&mut F>) -> Option<F::Output> {
+    while has_backlog() && due.elapsed() < MAX_BACKLOG {
+        if let Ok(done) = timeout(STEP, work.as_mut()).await {
+            return Some(done);
+        }
+    }
+    None
+}
+
+/// The deadline of a step that begins now. The steps before it can only have succeeded after `deadline` if this process was late.
+pub(super) fn at_least_a_turn(deadline: Instant) -> Instant {
+    if own_delay(deadline).is_zero() { deadline } else { Instant::now() + TURN }
 }
 
 /// How long this process has kept a timer waiting that was due. It may not even have sent the request meanwhile, so that time is
@@ -85,7 +108,7 @@ async fn wait<F: Future>(
     mut work: Pin<&mut F>,
     task: Option<&BackgroundTask>,
 ) -> Result<F::Output, Elapsed> {
-    let (mut turns, mut is_first) = (0, true);
+    let (due, mut turns, mut is_first) = (deadline, 0, true);
     loop {
         let step = deadline.min(Instant::now() + STEP);
         let elapsed = match timeout_at(step, work.as_mut()).await {
@@ -100,7 +123,7 @@ async fn wait<F: Future>(
                 biased;
                 done = work.as_mut() => return Ok(done),
                 // Boxed, because few requests need it.
-                () = Box::pin(task.next_turn()) => {}
+                () = Box::pin(task.next_turn(due)) => {}
             }
         }
         if step < deadline {
@@ -128,12 +151,12 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Calls `test` while the global queue of a runtime has tasks for a second. The timers of `block_on` are on time.
+    /// Calls `test` while the global queue of a runtime has tasks for over half a second. The timers of `block_on` are on time.
     fn with_backlog(test: impl FnOnce(&Runtime)) {
         let runtime = &Builder::new_multi_thread().worker_threads(1).event_interval(1).enable_time().build().unwrap();
         let fill = || {
-            for _ in runtime.metrics().global_queue_depth()..1000 {
-                runtime.spawn(async { thread::sleep(MS) });
+            for _ in runtime.metrics().global_queue_depth()..300 {
+                runtime.spawn(async { thread::sleep(2 * MS) });
             }
         };
         fill();

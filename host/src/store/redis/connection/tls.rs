@@ -18,6 +18,7 @@ use rustls::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::deadline::at_least_a_turn;
 use super::request_error::RequestError;
 use super::stream::{Stream, tcp};
 use crate::store::address::{Encryption, Endpoint, Verify};
@@ -81,7 +82,7 @@ impl TlsConnector {
         let connector = tokio_rustls::TlsConnector::from(self.current_config().await);
         let socket = tcp(endpoint, deadline).await?;
         // A Redis server without TLS takes the handshake for a command and waits for its end.
-        let Ok(greeted) = timeout_at(deadline, connector.connect(name, socket)).await else {
+        let Ok(greeted) = timeout_at(at_least_a_turn(deadline), connector.connect(name, socket)).await else {
             return Err(RequestError::Unreachable(format!(
                 "{endpoint} accepts connections, but does not answer the TLS handshake in time: {PLAIN}"
             )));

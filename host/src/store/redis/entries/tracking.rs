@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::migrating_task::{self, MigratingTask};
 use crate::store::InvalidationListener;
+use crate::store::redis::connection::deadline::in_time;
 use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
 use crate::store::redis::connection::{ClosedFlag, Connection, OpenConnection};
 use crate::store::redis::topology::Topology;
@@ -365,8 +366,12 @@ impl TrackingSession {
             Box::pin(async move {
                 loop {
                     sleep(CHECK).await;
-                    if !self.is_still_primary(primary, feed, Instant::now() + inner.timeout).await.unwrap_or(false) {
-                        return;
+                    let deadline = Instant::now() + inner.timeout;
+                    // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
+                    match in_time(deadline, pin!(self.is_still_primary(primary, feed, deadline))).await {
+                        Ok(Ok(true)) => {}
+                        Ok(_) => return,
+                        Err(_) => return feed.close(),
                     }
                 }
             })

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::names::{LockKeys, Prefix, hash_tag};
 use crate::store::Token;
-use crate::store::redis::connection::deadline::in_time;
+use crate::store::redis::connection::deadline::{in_time, while_backlogged};
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::executor::Executor;
 use crate::store::redis::scripts::SERVER_ID;
@@ -181,9 +181,13 @@ impl UnderWay<'_> {
         }
         let unsent = batching.open().take_if(|batch| batch.opened <= begun);
         drop(unsent);
-        // The task has a time limit of its own, which ends first unless its thread is blocked.
+        // The task has a time limit of its own, which ends first unless its thread is blocked or its runtime has a backlog.
         let timeout = batching.executor.timeout();
-        let reply = Box::pin(in_time(begun + UNSENT + timeout, replied)).await;
+        let due = begun + UNSENT + timeout;
+        let reply = match Box::pin(in_time(due, replied.as_mut())).await {
+            Ok(reply) => Some(reply),
+            Err(_) => Box::pin(while_backlogged(due, replied)).await,
+        };
         reply.map_or(Some(Err(RequestError::TimedOut(timeout))), Result::ok)
     }
 }
