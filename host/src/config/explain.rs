@@ -11,19 +11,25 @@ pub(super) fn parse_error(text: &str, why: &toml::de::Error) -> String {
     let Some((before, rest)) = why.span().and_then(|span| text.split_at_checked(span.start)) else { return message };
     let line = before.matches('\n').count() + 1;
     let column = before.chars().rev().take_while(|&c| c != '\n').count() + 1;
-    if message.starts_with("invalid type") && before.trim_end_matches([' ', '\t', '=', '"', '\'']).ends_with("settings") {
-        // The message would repeat the value, which can be secret.
-        return format!("line {line}, column {column}: `settings` is no table: write `settings = {{ NAME = \"…\" }}`");
-    }
     let mut explained = format!("line {line}, column {column}: {message}");
     let begin = before.rfind('\n').map_or(0, |at| at + 1);
     let end = before.len() + rest.find('\n').unwrap_or(rest.len());
     let (table_and_line, written) = (text.get(..end).unwrap_or(text), text.get(begin..end).unwrap_or(rest));
     let header = table_and_line.lines().rev().find(|line| line.starts_with('[')).unwrap_or_default();
+    if message.starts_with("invalid type") && has_stage_settings(written, header) {
+        // The message would repeat the value, which can be secret.
+        return format!("line {line}, column {column}: a setting has the wrong type: write `settings = {{ NAME = \"…\" }}`");
+    }
     if let Some(remedy) = other_form(written, header, &message).or_else(|| similar_name(&message)) {
         let _ = write!(explained, ": {remedy}");
     }
     explained
+}
+
+/// Whether a line under this header has settings of a stage.
+fn has_stage_settings(written: &str, header: &str) -> bool {
+    let is_stage = header.is_empty() || header.trim_start_matches(['[', ' ']).starts_with("stage");
+    is_stage && (written.contains("settings") || header.contains("settings"))
 }
 
 /// The right form of a table's header, if the table is written in another one. `written` is the line with the error, and `header` that of its

@@ -174,11 +174,18 @@ fn config_errors_name_what_was_meant() {
 }
 
 #[test]
-fn config_does_not_repeat_settings_of_a_stage_that_are_no_table() {
-    for stage in ["[[stage]]\nsettings = \"hunter2\"", "stage = [{ 'settings'='hunter2' }]"] {
+fn config_does_not_repeat_settings_of_a_stage_that_have_the_wrong_type() {
+    for stage in [
+        "[[stage]]\nsettings = \"4711\"",
+        "stage = [{ 'settings'='4711' }]",
+        "[[stage]]\nsettings = { key = 471100000000000000000000 }",
+        "[[stage]]\n[stage.settings]\nkey = 471100000000000000000000",
+    ] {
         let why = Config::parse(&format!("version = 1\n{stage}")).unwrap_err().to_string();
-        assert!(why.contains("write `settings = {") && !why.contains("hunter2"), "{why}");
+        assert!(why.contains("write `settings = {") && !why.contains("4711"), "{why}");
     }
+    let why = Config::parse("version = 1\n[guest.env]\napp_settings = 5").unwrap_err().to_string();
+    assert!(why.contains("expected a string"), "{why}");
 }
 
 #[test]
