@@ -1,4 +1,4 @@
-//! Ends an attempt to connect at the time limit of the request that began it.
+//! Ends an attempt to connect that has outlived its request.
 //!
 //! A request can get another connection of the pool first. Its attempt then goes on without it, and a server that never answers
 //! would keep the socket for ever.
@@ -9,19 +9,28 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::Uri;
-use tokio::time::timeout;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
-use super::TIMEOUT;
+/// How long an attempt goes on after its request, to give the pool a connection for later ones.
+const WITHOUT_REQUEST: Duration = Duration::from_secs(30);
 
 tokio::task_local! {
-    /// The limit of the request that is being polled. The pool tells its connector nothing but the host.
-    pub(super) static CONNECT_TIMEOUT: Duration;
+    /// Reports the end of the request that is being polled. The pool tells its connector nothing but the host.
+    static REQUEST_ENDED: CancellationToken;
 }
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A connector whose attempts end at [`CONNECT_TIMEOUT`].
+/// Waits for a request to the pool. Its attempts to connect have no limit of their own until it ends.
+pub(super) async fn with_attempts<F: Future>(request: F) -> F::Output {
+    let ended = CancellationToken::new();
+    let _ends = ended.clone().drop_guard();
+    REQUEST_ENDED.scope(ended, request).await
+}
+
+/// A connector whose attempts end some time after their request.
 #[derive(Debug, Clone)]
 pub(super) struct TimedConnector<C>(pub(super) C);
 
@@ -35,8 +44,19 @@ impl<C: Service<Uri, Error = BoxError, Future: Send + 'static>> Service<Uri> for
     }
 
     fn call(&mut self, target: Uri) -> Self::Future {
-        let attempt = timeout(CONNECT_TIMEOUT.try_with(|limit| *limit).unwrap_or(TIMEOUT), self.0.call(target));
-        Box::pin(async move { attempt.await.map_err(io::Error::from)? })
+        let (attempt, request) = (self.0.call(target), REQUEST_ENDED.try_get().ok());
+        let limit = async move {
+            if let Some(request) = request {
+                request.cancelled().await;
+            }
+            sleep(WITHOUT_REQUEST).await;
+        };
+        Box::pin(async move {
+            tokio::select! {
+                connected = attempt => connected,
+                () = limit => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
+            }
+        })
     }
 }
 
@@ -44,19 +64,28 @@ impl<C: Service<Uri, Error = BoxError, Future: Send + 'static>> Service<Uri> for
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use std::sync::Arc;
+
     use http::Request;
     use tokio::net::TcpListener;
-    use wasmtime_wasi_http::{Error, WasiBody};
+    use tokio::time::{Instant, timeout};
+    use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
-    use super::super::{HttpClient, failure};
+    use super::super::{HttpClient, OpenRequest, failure, send};
     use super::*;
 
-    #[tokio::test]
-    async fn connect_of_the_pool_ends_at_the_limit_of_its_request() {
+    #[tokio::test(start_paused = true)]
+    async fn connect_has_a_limit_of_its_own_only_after_its_request() {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let request = Request::get(format!("https://{}/", silent.local_addr().unwrap())).body(WasiBody::default()).unwrap();
-        let response = CONNECT_TIMEOUT.scope(Duration::from_millis(50), HttpClient::new(false).pool().unwrap().request(request));
-        let why = timeout(Duration::from_mins(1), response).await.unwrap().unwrap_err();
+        let request = || Request::get(format!("https://{}/", silent.local_addr().unwrap())).body(WasiBody::default()).unwrap();
+        let (pool, began) = (HttpClient::new(false).pool().unwrap(), Instant::now());
+        let options = RequestOptions { connect_timeout: Some(10 * WITHOUT_REQUEST), ..RequestOptions::default() };
+        let sent = send(pool.clone(), request(), options, Arc::new(OpenRequest { _count: Arc::default(), _memory: None })).await;
+        assert!(matches!(sent, Err(Error::ConnectionTimeout)) && began.elapsed() >= 10 * WITHOUT_REQUEST);
+
+        let mut left_behind = pool.request(request());
+        with_attempts(timeout(2 * WITHOUT_REQUEST, &mut left_behind)).await.unwrap_err();
+        let why = timeout(2 * WITHOUT_REQUEST, left_behind).await.unwrap().unwrap_err();
         assert!(matches!(failure::code(&why), Error::ConnectionTimeout), "{why:?}");
     }
 }

@@ -13,7 +13,7 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use self::bodies::{RequestBody, ResponseBody, Upload};
 use self::client::Pool;
-use self::connect_timeout::CONNECT_TIMEOUT;
+use self::connect_timeout::with_attempts;
 use crate::account::{Account, MemoryShare};
 use crate::clock::after;
 use crate::runtime::{AllowedHost, GuestPolicy};
@@ -134,14 +134,13 @@ async fn attempt(
     open: &Arc<OpenRequest>,
 ) -> Result<Response<WasiBody>, Error> {
     let mut connection = capture_connection(&mut request);
-    let connect_timeout = options.connect_timeout.unwrap_or(TIMEOUT);
-    let mut response = pin!(CONNECT_TIMEOUT.scope(connect_timeout, pool.request(request)));
+    let mut response = pin!(with_attempts(pool.request(request)));
     // This includes TLS, because a server can accept a connection and never begin it.
     let connecting = async { drop(connection.wait_for_connection_metadata().await) };
     let mut answer = tokio::select! {
         biased;
         answer = &mut response => Some(answer),
-        connected = timeout(connect_timeout, connecting) => connected.map(|()| None).map_err(|_| Error::ConnectionTimeout)?,
+        connected = timeout(options.connect_timeout.unwrap_or(TIMEOUT), connecting) => connected.map(|()| None).map_err(|_| Error::ConnectionTimeout)?,
     };
     // The time of an upload that makes progress does not count.
     let connected = Instant::now();
