@@ -27,6 +27,8 @@ impl CodeCache {
     /// [`Invalid::Config`] if the given directory cannot be used.
     pub(crate) fn open(&self) -> Result<Option<Cache>, Error> {
         let mut config = CacheConfig::new();
+        // Otherwise the 256th use of an entry compresses it again, which takes over 150 MB in a running service.
+        config.with_optimized_compression_level(config.baseline_compression_level());
         match self {
             Self::Off => return Ok(None),
             Self::User => {
