@@ -29,23 +29,26 @@ async fn replica_that_missed_a_lock_loses_a_simple_lock_and_prevents_a_quorum() 
 
     assert!(lock(&here, Kind::Quorum).acquire(Wait::UpTo(SECOND)).await.unwrap().is_none(), "a quorum needs both replicas");
     let simple = lock(&here, Kind::Simple).acquire(LONG).await.unwrap().unwrap();
-    // A waiter for a quorum gets it at the new primary, once enough of the new replicas have the lock.
+    // A waiter for a quorum gets it at the new primary, once enough of the new replicas have the lock. A majority could be one of
+    // one, because the cluster learns of them one after the other.
     let waiting = tokio::spawn({
-        let lock = lock(&there, Kind::Quorum);
+        let lock = lock(&there.with_quorum(at_least(2)), Kind::Quorum);
         async move { lock.acquire(LONG).await }
     });
     cluster.take_over("lock", replicas[0]).unwrap();
     let quorum = waiting.await.unwrap().unwrap().expect("the lock should be free at the new primary");
     assert!(!simple.held().await.unwrap(), "the first holder should have lost the simple lock");
     assert!(quorum.held().await.unwrap());
-    assert!(cluster.replicas_of("lock").unwrap().iter().all(|replica| holder(replica).is_some()));
+    let token = holder(replicas[0]).unwrap();
+    assert_eq!([holder(primary), holder(replicas[1])], [Some(token.clone()), Some(token)]);
     quorum.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quorum_acquire_follows_a_failover_while_it_counts_replicas() {
     let cluster = Cluster::start().unwrap();
-    let locks = locks(&cluster.url()).await;
+    // Right after the failover, a majority could be one of one.
+    let locks = locks(&cluster.url()).await.with_quorum(at_least(2));
     let (primary, replicas) = (cluster.primary_of("lock").unwrap(), cluster.replicas_of("lock").unwrap());
     cut_off(primary, replicas[0]);
     let waiting = tokio::spawn({
