@@ -115,6 +115,14 @@ impl Cluster {
         shard.ports.iter().skip(1).map(|port| self.node(*port)).collect()
     }
 
+    /// Keeps replicas from replacing a primary that is silent or starved, which they otherwise do after a second.
+    ///
+    /// # Errors
+    /// If a node refuses.
+    pub fn forbid_failovers(&self) -> Result<()> {
+        self.nodes.iter().try_for_each(|node| node.command(&["CONFIG", "SET", "cluster-node-timeout", "600000"]))
+    }
+
     /// Promotes a replica of a key's primary without a vote, whatever data it has missed, and waits until all nodes know.
     ///
     /// # Errors
@@ -266,7 +274,11 @@ impl Cluster {
         Ok(())
     }
 
-    fn wait_until_whole(&self) -> Result<()> {
+    /// Waits until every node knows two replicas of each primary, and all of them follow.
+    ///
+    /// # Errors
+    /// If that takes too long.
+    pub fn wait_until_whole(&self) -> Result<()> {
         let mut amiss = String::new();
         until("the cluster to be complete", || {
             for node in &self.nodes {

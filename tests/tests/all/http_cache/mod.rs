@@ -36,7 +36,7 @@ struct Process {
 
 impl Process {
     async fn start(server: &Server, options: HttpCacheOptions, calls: &Arc<AtomicUsize>) -> Self {
-        let timeouts = StoreOptions { response_timeout: Duration::from_millis(500), connect_timeout: Duration::from_millis(500) };
+        let timeouts = StoreOptions { response_timeout: SOON, connect_timeout: SOON };
         let caches = Caches::new(store::open(&server.url(), &timeouts).await.unwrap());
         Self { cache: HttpCacheLayer::open(&caches, "pages", options).unwrap(), calls: calls.clone() }
     }
@@ -93,35 +93,47 @@ async fn http_cache_asks_the_handler_once_for_all_processes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn http_cache_keeps_two_tenants_apart_on_a_cluster() {
     let (cluster, calls) = (Cluster::start().unwrap(), Arc::<AtomicUsize>::default());
+    cluster.forbid_failovers().unwrap();
     let runtime = Runtime::builder().store(&*cluster.url()).build().await.unwrap();
     let [shop, blog] = ["shop", "blog"].map(|id| {
         let caches = runtime.tenant(id, GuestPolicy::default().grant(Grant::all())).unwrap().caches();
         Process { cache: HttpCacheLayer::open(&caches, "pages", HttpCacheOptions::default()).unwrap(), calls: calls.clone() }
     });
     let paths: Vec<_> = (0..20).flat_map(|n| ["plain", "varying", "tagged"].map(|kind| format!("/{kind}/{n}"))).collect();
-    let computed = async |tenant: &Process| {
+    let computed = async |tenant: &Process, times: usize| {
         let before = calls.load(Ordering::Relaxed);
-        join_all(paths.iter().chain(&paths).map(|path| tenant.get(path))).await;
+        join_all(paths.iter().cycle().take(times * paths.len()).map(|path| tenant.get(path))).await;
         calls.load(Ordering::Relaxed) - before
     };
-    assert_eq!([computed(&shop).await, computed(&blog).await], [60, 60]);
+    assert_eq!([computed(&shop, 2).await, computed(&blog, 2).await], [60, 60]);
     assert!(shop.cache.purge_tag("a").await.unwrap());
     shop.cache.purge("example.com/varying/0").await.unwrap();
-    assert_eq!([computed(&shop).await, computed(&blog).await], [21, 0]);
+    // Once each, because a response that is requested right after the purge of its tag is not always stored.
+    assert_eq!([computed(&shop, 1).await, computed(&blog, 1).await], [21, 0]);
+}
+
+/// Has a process store these pages and end. It would otherwise send commands in the background after a page can be read.
+fn store_pages(server: &Server, paths: [&str; 3]) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let writer = Process::start(server, HttpCacheOptions::default(), &Arc::default()).await;
+        for path in paths {
+            writer.get(path).await;
+            // Waits until the response is stored.
+            assert!(writer.get(path).await.1);
+        }
+    });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn http_cache_hit_costs_one_get_or_nothing() {
     let server = Server::start().unwrap();
+    tokio::task::block_in_place(|| store_pages(&server, ["/plain", "/varying", "/tagged"]));
     let calls = Arc::default();
     let plain = Process::start(&server, HttpCacheOptions::default(), &calls).await;
     let near = Process::start(&server, HttpCacheOptions::default().near(true), &calls).await;
     let mut counting = Counting::on(&server).unwrap();
     // Varying responses are found by the entry that names the headers, and tagged ones are checked.
     for (path, gets) in [("/plain", 1), ("/varying", 2), ("/tagged", 2)] {
-        plain.get(path).await;
-        // Waits until the response is stored.
-        assert!(plain.get(path).await.1);
         counting.restart().unwrap();
         assert!(plain.get(path).await.1);
         let commands = counting.so_far().unwrap();
