@@ -1,8 +1,8 @@
 //! An estimate of the server's clock.
 //!
 //! The server decides in scripts what is due. This clock only decides whether it is worth asking. An error of it costs a round
-//! trip, or serves a due value for as long as the error is. The process's own wall clock may be wrong, so it is used only until the
-//! server has been asked for the first time.
+//! trip, or serves a due value for as long as the error is. The process's own wall clock may be wrong, so it is only the first
+//! estimate, which the server's answers correct.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -99,9 +99,8 @@ impl ServerClock {
         let live = connection.connect(deadline).await?;
         let sent = self.monotonic();
         let shown = read(&live.send(&redis::cmd("TIME"), deadline).await?)?;
-        // On average the server reads its clock halfway between.
-        let looked = sent.midpoint(self.monotonic());
-        self.0.server.store(origin(shown, looked), Ordering::Relaxed);
+        let estimate = corrected(self.0.server.load(Ordering::Relaxed), shown, sent, self.monotonic());
+        self.0.server.store(estimate, Ordering::Relaxed);
         Ok(())
     }
 
@@ -122,6 +121,12 @@ impl Drop for ClockQuery {
 /// What a clock that shows `shown` now showed at the origin.
 fn origin(shown: u64, monotonic: u64) -> i64 {
     signed(shown).saturating_sub_unsigned(monotonic)
+}
+
+/// The origin nearest to `estimate` with which the server can have shown this time between `sent` and `received`. The middle of
+/// the two would let one slow reply spoil a good estimate for a whole period.
+fn corrected(estimate: i64, shown: u64, sent: u64, received: u64) -> i64 {
+    estimate.max(origin(shown, received)).min(origin(shown, sent))
 }
 
 /// Whether the wall clock was set since it showed `compared` at the origin, or the monotonic clock stopped.
@@ -171,6 +176,15 @@ mod tests {
         assert!(is_moved(compared, 65_000, 1_060_001 + STEP), "set forward, or suspended");
         assert!(is_moved(compared, 65_000, 1_059_999 - STEP), "set back");
         assert!(is_moved(compared, 65_000, 0));
+    }
+
+    #[test]
+    fn estimate_is_corrected_only_as_far_as_a_reply_contradicts_it() {
+        // The server's clock showed 1,000,000 at the origin.
+        let after = |estimate, sent, looked: u64, received| corrected(estimate, 1_000_000 + looked, sent, received) - 1_000_000;
+        assert_eq!(after(1_000_000, 5_000, 5_001, 7_000), 0, "the reply was slow");
+        assert_eq!(after(1_000_000, 5_000, 6_999, 7_000), 0, "the request was slow");
+        assert_eq!([after(0, 5_000, 5_001, 5_002), after(i64::MAX, 5_000, 5_001, 5_002)], [-1, 1]);
     }
 
     #[test]
