@@ -260,6 +260,15 @@ async fn http_guest_goes_on_after_the_last_byte_of_its_content_length() {
 }
 
 #[tokio::test]
+async fn http_guest_goes_on_after_it_has_broken_its_response_off() {
+    let (_runtime, [.., guest]) = both_reused().await;
+    assert_eq!(served(&guest).await, 1);
+    assert_eq!(get(&guest, "/give-up").await, (200, None));
+    guest.wait_idle().await;
+    assert_eq!(served(&guest).await, 2);
+}
+
+#[tokio::test]
 async fn http_guest_with_reuse_keeps_an_instance_until_its_work_after_the_response_ends() {
     let (runtime, [guest, ..]) = both_reused().await;
     // New settings mean new instances.

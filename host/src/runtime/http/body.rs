@@ -192,7 +192,11 @@ impl GuestBody {
                 let size = frame.data_ref().map_or(0, |data| data.len() as u64);
                 self.left = self.left.map(|left| left.saturating_sub(size));
             }
-            Some(Err(why)) => tracing::warn!(tenant = self.account.label(), "the response of a guest broke off: {why}"),
+            Some(Err(why)) => {
+                tracing::warn!(tenant = self.account.label(), "the response of a guest broke off: {why}");
+                // The handler has given the response up, not the client. It may still have to log the reason and clean up.
+                self.handler.finish();
+            }
         }
         Poll::Ready(frame)
     }

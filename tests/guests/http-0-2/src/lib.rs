@@ -105,6 +105,13 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 sleep(Duration::from_millis(200));
                 OutgoingBody::finish(body, None).unwrap();
             }
+            ["give-up"] => {
+                let response = OutgoingResponse::new(Fields::new());
+                let body = response.body().unwrap();
+                ResponseOutparam::set(out, Ok(response));
+                drop(body);
+                sleep(Duration::from_millis(200));
+            }
             ["seen"] => {
                 let header = |name| String::from_utf8(request.headers().get(name).join(&b',')).unwrap();
                 let seen =
