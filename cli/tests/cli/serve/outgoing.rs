@@ -1,8 +1,8 @@
 //! The requests that handlers send: to servers of HTTP/1.1 and HTTP/2, and through a proxy.
 
 use std::net::TcpListener;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Barrier};
 
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -108,12 +108,22 @@ fn outgoing_request_names_its_host_once_and_never_fails_at_random() {
 }
 
 #[test]
-fn outgoing_get_is_sent_again_if_the_server_closes_its_idle_connection() {
-    let closing = raw_server(|_, mut stream| {
+fn outgoing_get_is_sent_again_if_the_server_closes_its_idle_connections() {
+    let together = Barrier::new(4);
+    let closing = raw_server(move |head, mut stream| {
+        if head.contains("/together") {
+            together.wait();
+        }
         stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone").unwrap();
         head_of(&stream);
     });
     let serving = Serving::start(&["--allow", &closing]);
+    // These leave four idle connections, so a second attempt could meet another one that is about to be closed.
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| assert_eq!(fetch(&serving, &format!("http/{closing}/together"), ""), "done"));
+        }
+    });
     for _ in 0..20 {
         assert_eq!(fetch(&serving, &format!("http/{closing}/"), ""), "done");
     }

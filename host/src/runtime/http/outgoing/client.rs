@@ -29,11 +29,19 @@ const IDLE_CONNECTIONS: usize = 128;
 
 pub(super) type Pool = Client<TimedConnector<HttpsConnector<Connector>>, WasiBody>;
 
+/// The two ways to send a request.
+#[derive(Debug)]
+pub(super) struct Pools {
+    pub(super) shared: Pool,
+    /// Keeps no connection. A server that has closed one idle connection has often closed the others too.
+    pub(super) single_use: Pool,
+}
+
 /// The connections of all guests of a runtime.
 #[derive(Debug)]
 pub(crate) struct HttpClient {
     proxies: Arc<Matcher>,
-    pool: OnceLock<Option<Pool>>,
+    pools: OnceLock<Option<Arc<Pools>>>,
 }
 
 impl HttpClient {
@@ -41,30 +49,32 @@ impl HttpClient {
     pub(crate) fn new(uses_proxies: bool) -> Self {
         Self {
             proxies: Arc::new(if uses_proxies { Matcher::from_env() } else { Matcher::builder().build() }),
-            pool: OnceLock::new(),
+            pools: OnceLock::new(),
         }
     }
 
     /// `None` if the cryptography provider of the program supports no version of TLS.
-    pub(super) fn pool(&self) -> Option<Pool> {
+    pub(super) fn pools(&self) -> Option<Arc<Pools>> {
         let connect = || {
             let mut tcp = HttpConnector::new();
             tcp.enforce_http(false);
             tcp.set_nodelay(true);
             let connector = Connector { tcp, proxies: Arc::clone(&self.proxies) };
             let https = HttpsConnectorBuilder::new().with_tls_config(tls()?).https_or_http().enable_all_versions();
-            Some(
+            let connector = TimedConnector(https.wrap_connector(connector));
+            let pool = |idle_connections| {
                 Client::builder(TokioExecutor::new())
                     .pool_timer(TokioTimer::new())
                     .pool_idle_timeout(Duration::from_secs(30))
-                    .pool_max_idle_per_host(IDLE_CONNECTIONS)
+                    .pool_max_idle_per_host(idle_connections)
                     .http2_initial_stream_window_size(REQUEST_BYTES)
                     // Tenants share connections. Replies that one does not read must not use up the window of all.
                     .http2_initial_connection_window_size(1 << 30)
-                    .build(TimedConnector(https.wrap_connector(connector))),
-            )
+                    .build(connector.clone())
+            };
+            Some(Arc::new(Pools { shared: pool(IDLE_CONNECTIONS), single_use: pool(0) }))
         };
-        self.pool.get_or_init(connect).clone()
+        self.pools.get_or_init(connect).clone()
     }
 
     /// The credentials that a request has to show to its proxy. One in a tunnel has none, because they would reach its host.

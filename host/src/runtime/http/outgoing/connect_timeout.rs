@@ -78,12 +78,12 @@ mod tests {
     async fn connect_has_a_limit_of_its_own_only_after_its_request() {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let request = || Request::get(format!("https://{}/", silent.local_addr().unwrap())).body(WasiBody::default()).unwrap();
-        let (pool, began) = (HttpClient::new(false).pool().unwrap(), Instant::now());
+        let (pools, began) = (HttpClient::new(false).pools().unwrap(), Instant::now());
         let options = RequestOptions { connect_timeout: Some(10 * WITHOUT_REQUEST), ..RequestOptions::default() };
-        let sent = send(pool.clone(), request(), options, Arc::new(OpenRequest { _count: Arc::default(), _memory: None })).await;
+        let sent = send(pools.clone(), request(), options, Arc::new(OpenRequest { _count: Arc::default(), _memory: None })).await;
         assert!(matches!(sent, Err(Error::ConnectionTimeout)) && began.elapsed() >= 10 * WITHOUT_REQUEST);
 
-        let mut left_behind = pool.request(request());
+        let mut left_behind = pools.shared.request(request());
         with_attempts(timeout(2 * WITHOUT_REQUEST, &mut left_behind)).await.unwrap_err();
         let why = timeout(2 * WITHOUT_REQUEST, left_behind).await.unwrap().unwrap_err();
         assert!(matches!(failure::code(&why), Error::ConnectionTimeout), "{why:?}");

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use self::bodies::{RequestBody, ResponseBody, Upload};
-use self::client::Pool;
+use self::client::{Pool, Pools};
 use self::connect_timeout::with_attempts;
 use crate::account::{Account, MemoryShare};
 use crate::clock::after;
@@ -106,9 +106,10 @@ fn is_host_and_port(authority: &http::uri::Authority) -> bool {
     !text.contains('@') && (text == authority.host() || authority.port_u16().is_some())
 }
 
-/// Sends a request. A server can close an idle connection just when that is used, so a plain GET gets a second attempt.
+/// Sends a request. A server can close an idle connection just when that is used, so a plain GET gets a second attempt, over a
+/// new connection.
 async fn send(
-    pool: Pool,
+    pools: Arc<Pools>,
     request: Request<WasiBody>,
     options: RequestOptions,
     open: Arc<OpenRequest>,
@@ -118,9 +119,9 @@ async fn send(
         matches!(head.method, Method::GET | Method::HEAD) && head.headers.get(CONTENT_LENGTH).is_none_or(|length| length == "0");
     let (again, upload) = (is_plain.then(|| head.clone()), Upload::default());
     let request = Request::from_parts(head, RequestBody::wrap(body, upload.clone(), Arc::clone(&open)));
-    match (attempt(&pool, request, options, &upload, &open).await, again) {
+    match (attempt(&pools.shared, request, options, &upload, &open).await, again) {
         (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
-            attempt(&pool, Request::from_parts(head, WasiBody::default()), options, &Upload::default(), &open).await
+            attempt(&pools.single_use, Request::from_parts(head, WasiBody::default()), options, &Upload::default(), &open).await
         }
         (answer, _) => answer,
     }
@@ -177,7 +178,7 @@ impl WasiHttpHooks for Outgoing {
         if !self.allows(request.uri()) {
             return Box::new(std::future::ready(Err(Error::HttpRequestDenied)));
         }
-        let Some(pool) = self.client.pool() else {
+        let Some(pools) = self.client.pools() else {
             return Box::new(std::future::ready(Err(Error::ConfigurationError)));
         };
         let open = match self.open_request() {
@@ -195,7 +196,7 @@ impl WasiHttpHooks for Outgoing {
         }
         Box::new(async move {
             let done: Box<dyn Future<Output = Result<(), Error>> + Send> = Box::new(std::future::ready(Ok(())));
-            Ok((send(pool, request, options.unwrap_or_default(), open).await?, done))
+            Ok((send(pools, request, options.unwrap_or_default(), open).await?, done))
         })
     }
 
