@@ -444,11 +444,13 @@ impl OpenConnection {
         let second = async { again(owner.connect(deadline).await?).await };
         let mut first = pin!(self.socket.driver.in_time(deadline, reply));
         tokio::select! {
-            reply = first.as_mut() => self.settle(reply),
+            // Both run out of time together. The second has to notice that, so that no request waits behind its reply.
+            biased;
             reply = second => match reply {
                 Ok(reply) => Ok(reply),
                 Err(_) => self.settle(first.await),
             },
+            reply = first.as_mut() => self.settle(reply),
         }
     }
 
