@@ -47,6 +47,7 @@ export async function tryAcquire<H extends Disposable>(target: Target<H>, wait: 
       const remaining = wait === Infinity ? Infinity : deadline - began;
       const isHeldHere = [...instance.holdings].some(({ ids }) => ids.some((held) => target.ids.includes(held)));
       const blocking = isHeldHere && !hasFailed ? 0 : Math.min(holdsAnything() ? slice : Infinity, remaining);
+      let failure: Error | undefined;
       try {
         const guard = call(() => target.take(opened, waitFor(blocking)));
         if (guard !== undefined) return new Guard(guard, target.ids);
@@ -54,10 +55,12 @@ export async function tryAcquire<H extends Disposable>(target: Target<H>, wait: 
         // While the store is away or full, the host keeps trying until the wait is over, and so do the slices. An error that comes before
         // the end of its slice, such as a rejected password, would not pass.
         const mayPass = (error instanceof UnavailableError || error instanceof LimitError) && host.now() - began >= blocking - 1;
-        if (!mayPass || host.now() >= deadline) throw error;
+        if (!mayPass) throw error;
+        failure = error;
         hasFailed = true;
       }
       const rest = deadline - host.now();
+      if (rest <= 0 && failure !== undefined) throw failure;
       if (rest <= 0) return undefined;
       await (isHeldHere ? instance.released.wait(Math.min(POLL, rest)) : pause(Math.min(SLICE / 4, rest)));
     }
