@@ -111,10 +111,12 @@ export const CASES: Record<string, Case> = {
 
   async "computation that failed is not repeated for a time"(name, pass) {
     const cache = new Cache(name);
-    await rejects(cache.getOrCompute("key", () => Promise.reject(new RangeError("down")), { failures: 400 }), RangeError);
-    await rejects(cache.getOrCompute("key", unexpected), sdk.ComputationFailedError, /down/);
+    const fail = () => Promise.reject(new RangeError("down"));
+    await rejects(cache.getOrCompute("long", fail, { failures: 60_000 }), RangeError);
+    await rejects(cache.getOrCompute("short", fail, { failures: 400 }), RangeError);
     await pass(450);
-    equal(await cache.getOrCompute("key", () => 1), 1);
+    await rejects(cache.getOrCompute("long", unexpected), sdk.ComputationFailedError, /down/);
+    equal(await cache.getOrCompute("short", () => 1), 1);
   },
 
   async "computation cannot ask for its own key"(name) {
@@ -170,7 +172,8 @@ export const CASES: Record<string, Case> = {
     const cache = new Cache(name);
     await rejects(cache.getOrComputeMany(["a", "b"], () => [1]), sdk.InvalidError, /got 2 keys and returned 1 values/);
     await rejects(cache.getOrComputeMany(["a", "b"], () => Promise.reject(new RangeError("down"))), RangeError);
-    equal(await cache.getOrComputeMany(["a", "b"], () => [1, 2]), [1, 2]);
+    // The keys come back one by one, so the next batch may get only the first.
+    equal(await cache.getOrComputeMany(["a", "b"], (keys) => keys), ["a", "b"]);
   },
 
   async "lock serves promises in their order, with rising fences"(name) {

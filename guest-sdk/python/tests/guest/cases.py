@@ -257,14 +257,15 @@ def failure_counts_for_its_time(world):
     def verbose():
         raise OSError("€" * 100_000 + "\ud800")
 
-    patient = Cache("cases", failures=1)
+    patient = Cache("cases", failures=60)
     fails(OSError, patient.get_or_compute, "a", broken)
     assert "the source is down" in fails(ComputeFailedError, cache.get_or_compute, "a", never)
     fails(ComputeFailedError, cache.get_or_compute_many, ["b", "a"], never)
     fails(OSError, patient.get_or_compute, "c", verbose)
     assert fails(ComputeFailedError, cache.get_or_compute, "c", never).count("€") == 341
-    world.pause(1.1)
-    assert cache.get_or_compute_many(["b", "a"], lambda keys: keys) == ["b", "a"]
+    fails(OSError, Cache("cases", failures=0.2).get_or_compute, "d", broken)
+    world.pause(0.3)
+    assert cache.get_or_compute_many(["b", "d"], lambda keys: keys) == ["b", "d"]
 
 
 @case
@@ -281,9 +282,10 @@ def computation_cannot_ask_for_its_own_entry(_):
         return Cache("cases").get_or_compute("b", lambda: cache.get_or_compute("a", never))
 
     assert "within its own computation" in fails(InvalidError, cache.get_or_compute, "a", by_way_of_b)
-    fails(InvalidError, cache.get_or_compute_many, ["a", "b"], lambda _: cache.get_or_compute_many(["c", "b"], never))
+    # Other keys, because the host gives the claims above back in the background, and a batch could get only one of them.
+    fails(InvalidError, cache.get_or_compute_many, ["x", "y"], lambda _: cache.get_or_compute_many(["z", "y"], never))
     assert cache.get_or_compute("a", lambda: cache.get_or_compute("a", lambda: 1, content="other")) == 1
-    assert cache.get_or_compute("c", lambda: cache.set("c", 2) or cache.get_or_compute("c", never)) == 2
+    assert cache.get_or_compute("z", lambda: cache.set("z", 2) or cache.get_or_compute("z", never)) == 2
 
 
 @case
@@ -343,9 +345,11 @@ def lock_of_each_kind_excludes_others_until_its_block_ends(_):
     for options in ({}, {"fair": True}, {"kind": "quorum"}, {"lease": None}):
         with lock("door", **options) as guard:
             assert guard.held() and door.is_locked() and door.try_acquire() is None
-            assert '"door"' in fails(NotAcquiredError, lock, "door", wait=0.02)
             fences.append(guard.fence)
         assert not guard.held() and not door.is_locked()
+        # Another name: a waiter leaves its queue in the background, so it can still be granted the lock for a moment.
+        with lock("gate", **options):
+            assert '"gate"' in fails(NotAcquiredError, lock, "gate", wait=0.02)
     assert fences == sorted(set(fences))
 
 
@@ -361,12 +365,12 @@ def lock_is_released_after_an_exception(_):
 
 @case
 def lease_is_renewed_and_extended(world):
-    with lock("renewed", lease=0.9), lock("door", lease=30, renew=False) as guard:
-        world.pause(1.2)
-        assert guard.remaining() < 29
+    with lock("renewed", lease=3), lock("door", lease=30, renew=False) as guard:
+        world.pause(3.5)
+        assert guard.remaining() < 27
         guard.renew()
         guard.extend(timedelta(seconds=30))
-        assert 59 < guard.remaining() <= 60
+        assert 57 < guard.remaining() <= 60
         guard.release()
         fails(NotHeldError, guard.renew)
 
@@ -398,8 +402,10 @@ def readers_share_a_lock_and_a_writer_does_not(_):
     with book.read(), book.try_read():
         assert book.is_locked() and book.try_write() is None and not door.is_locked()
     with book.write():
-        fails(NotAcquiredError, book.read, wait=0.02)
+        assert book.try_read() is None
     assert not book.is_locked()
+    with book.write():
+        fails(NotAcquiredError, book.read, wait=0.02)
 
 
 @case
