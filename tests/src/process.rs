@@ -2,13 +2,14 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use anyhow::{Context, Result, anyhow, bail};
+use socket2::{Domain, Socket, Type};
 
 /// Keeps a list of processes. When its input ends, it kills them and removes the directory. It ignores signals that are sent to
 /// the whole process group.
@@ -113,11 +114,18 @@ pub fn free_port() -> Result<u16> {
     for _ in 0..2000 {
         // Both are below the range for outgoing connections, which could take them at any time.
         let port = 10_000 + next.fetch_add(1, Ordering::Relaxed) % 10_000;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() && TcpListener::bind(("127.0.0.1", port + 10_000)).is_ok() {
+        if try_port(port).is_ok() && try_port(port + 10_000).is_ok() {
             return Ok(port);
         }
     }
     bail!("no port is free")
+}
+
+/// Does not listen: a child that another thread starts meanwhile has a copy of the socket for a moment, which would keep the port.
+fn try_port(port: u16) -> std::io::Result<()> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())
 }
 
 struct Reaper {

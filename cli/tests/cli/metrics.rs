@@ -17,9 +17,9 @@ pub(crate) fn scrape(port: u16) -> String {
     answer
 }
 
-/// A port that was free a moment ago.
+/// A port that is free, and that no other test gets.
 pub(crate) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    bellwether_tests::process::free_port().unwrap()
 }
 
 fn end(child: Child) {
