@@ -68,8 +68,9 @@ fn lost_lock_ends_the_command() {
     let redis = redis();
     let store = &redis.url();
     // The command ignores SIGTERM, so it takes SIGKILL.
-    let holder =
-        start_holding(store, &redis, &["job", "--lease", "1s", "--grace", "300ms"], "trap '' TERM; while :; do sleep 0.1; done");
+    let script = "trap '' TERM; echo ready; while :; do sleep 0.1; done";
+    let mut holder = start_holding(store, &redis, &["job", "--lease", "3s", "--grace", "300ms"], script);
+    begun(&mut holder);
     assert_eq!(redis.command::<u64>(&["DEL", "job"]).unwrap(), 1);
     let ended = finish(holder);
     assert_eq!(ended.status, 79, "{ended:?}");
@@ -80,8 +81,9 @@ fn lost_lock_ends_the_command() {
 #[test]
 fn lost_lock_ends_the_processes_of_the_command() {
     let redis = redis();
-    let script = "(trap '' TERM; for n in $(seq 100); do sleep 0.1; done; echo survived) & wait";
-    let holder = start_holding(&redis.url(), &redis, &["job", "--lease", "1s", "--grace", "300ms"], script);
+    let script = "(trap '' TERM; echo ready; for n in $(seq 100); do sleep 0.1; done; echo survived) & wait";
+    let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "3s", "--grace", "300ms"], script);
+    holder.stdout = Some(begun(&mut holder).into_inner());
     assert_eq!(redis.command::<u64>(&["DEL", "job"]).unwrap(), 1);
     // The output ends when no process has it open any longer.
     finish(holder).failed(79);
@@ -92,8 +94,9 @@ fn lost_lock_gives_the_processes_of_the_command_the_grace_time() {
     let redis = redis();
     let directory = tempfile::tempdir().unwrap();
     let done = directory.path().join("done");
-    let script = format!("(trap 'sleep 0.5; : > {}; exit' TERM; while :; do sleep 0.1; done) & wait", done.display());
-    let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "1s", "--grace", "20s"], &script);
+    let script = format!("(trap 'sleep 0.5; : > {}; exit' TERM; echo ready; while :; do sleep 0.1; done) & wait", done.display());
+    let mut holder = start_holding(&redis.url(), &redis, &["job", "--lease", "3s", "--grace", "20s"], &script);
+    begun(&mut holder);
     assert_eq!(redis.command::<u64>(&["DEL", "job"]).unwrap(), 1);
     assert_eq!(holder.wait().unwrap().code(), Some(79));
     assert!(done.exists());
@@ -113,7 +116,8 @@ fn loss_that_was_not_noticed_is_reported_after_the_command() {
 fn store_outage_longer_than_the_lease_ends_the_command() {
     let mut redis = redis();
     let store = redis.url();
-    let holder = start_holding(&store, &redis, &["job", "--lease", "1s"], "sleep 60");
+    let mut holder = start_holding(&store, &redis, &["job", "--lease", "3s"], "echo ready; sleep 60");
+    begun(&mut holder);
     redis.kill();
     let ended = finish(holder);
     assert_eq!(ended.status, 79, "{ended:?}");
@@ -124,7 +128,7 @@ fn store_outage_longer_than_the_lease_ends_the_command() {
 fn lease_is_renewed_while_the_command_runs() {
     let redis = redis();
     let store = &redis.url();
-    let mut holder = start_holding(store, &redis, &["job", "--lease", "300ms"], "read line; echo done");
+    let mut holder = start_holding(store, &redis, &["job", "--lease", "3s"], "read line; echo done");
     let left = || redis.command::<i64>(&["PTTL", "job"]).unwrap();
     for renewal in ["first", "second", "third"] {
         let mut before = left();
@@ -139,8 +143,8 @@ fn lease_is_renewed_while_the_command_runs() {
 fn short_lease_is_accepted() {
     let redis = redis();
     let store = &redis.url();
-    assert_eq!(on(store, &lock(&["job", "--lease", "500ms"], "exit 3")).status, 3);
-    for lease in ["10ms", "100ms"] {
+    assert_eq!(on(store, &lock(&["job", "--lease", "2s"], "exit 3")).status, 3);
+    for lease in ["10ms", "100ms", "500ms"] {
         // On a busy machine the lock may be lost before the command has ended.
         let ended = on(store, &lock(&["job", "--lease", lease], "exit 3"));
         assert!([3, 79].contains(&ended.status), "{ended:?}");
@@ -152,13 +156,9 @@ fn signals_reach_the_processes_of_the_command_and_the_lock_is_released() {
     let redis = redis();
     let store = &redis.url();
     let mut holder = start_holding(store, &redis, &["job"], "trap 'echo told; exit 9' TERM; echo ready; sleep 60 & wait");
-    let mut printed = BufReader::new(holder.stdout.take().expect("it is piped"));
-    let mut line = String::new();
-    printed.read_line(&mut line).unwrap();
-    assert_eq!(line, "ready\n");
+    let (mut printed, mut line) = (begun(&mut holder), String::new());
     signal(&holder, "TERM");
     // The output ends when no process has it open any longer.
-    line.clear();
     printed.read_to_string(&mut line).unwrap();
     assert_eq!((finish(holder).status, line.as_str()), (9, "told\n"));
     assert!(!has(&redis, "job"));
@@ -170,12 +170,10 @@ fn signals_that_do_not_end_a_program_reach_the_command() {
     for name in ["USR1", "USR2", "ALRM", "WINCH", "HUP", "QUIT"] {
         let script = format!("trap 'echo told; kill $!; exit 9' {name}; echo ready; sleep 60 & wait");
         let mut holder = start_holding(&redis.url(), &redis, &["job"], &script);
-        let mut printed = BufReader::new(holder.stdout.take().expect("it is piped"));
-        let mut line = String::new();
-        printed.read_line(&mut line).unwrap();
+        let (mut printed, mut line) = (begun(&mut holder), String::new());
         signal(&holder, name);
         printed.read_to_string(&mut line).unwrap();
-        assert_eq!((finish(holder).status, line.as_str()), (9, "ready\ntold\n"), "{name}");
+        assert_eq!((finish(holder).status, line.as_str()), (9, "told\n"), "{name}");
     }
 }
 
@@ -237,7 +235,8 @@ fn store_that_hangs_delays_the_end_by_less_than_the_lease() {
 #[test]
 fn signal_ends_the_wait_for_a_store_that_hangs() {
     let redis = redis();
-    let mut holder = start_holding(&redis.url(), &redis, &["job"], "trap '' TERM; read line; exit 0");
+    let mut holder = start_holding(&redis.url(), &redis, &["job"], "trap '' TERM; echo ready; read line; exit 0");
+    begun(&mut holder);
     redis.pause().unwrap();
     let began = Instant::now();
     drop(holder.stdin.take());
@@ -257,6 +256,15 @@ pub(crate) fn start_holding(store: &str, redis: &Server, options: &[&str], scrip
     let child = command.env("BELLWETHER_STORE", store).stdin(std::process::Stdio::piped()).spawn().expect("the program starts");
     until("the lock is held", || has(redis, "job"));
     child
+}
+
+/// Waits until the command prints its first line, and returns the rest of the output.
+pub(crate) fn begun(program: &mut std::process::Child) -> BufReader<std::process::ChildStdout> {
+    let mut printed = BufReader::new(program.stdout.take().expect("it is piped"));
+    let mut line = String::new();
+    printed.read_line(&mut line).unwrap();
+    assert_eq!(line, "ready\n");
+    printed
 }
 
 pub(crate) fn signal(child: &std::process::Child, name: &str) {

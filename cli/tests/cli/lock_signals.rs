@@ -1,20 +1,11 @@
 //! Signals that `lock` and its command receive, and signals that were ignored at their start.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::process::{Child, Command, Stdio};
 
-use crate::lock::{lock, signal, start_holding};
+use crate::lock::{begun, lock, signal, start_holding};
 use crate::support::{PROGRAM, finish, has, redis, until};
-
-/// Waits until the command prints its first line, and returns the rest of the output.
-fn begun(program: &mut Child) -> BufReader<std::process::ChildStdout> {
-    let mut printed = BufReader::new(program.stdout.take().expect("it is piped"));
-    let mut line = String::new();
-    printed.read_line(&mut line).unwrap();
-    assert_eq!(line, "ready\n");
-    printed
-}
 
 #[test]
 fn ignored_signals_stay_ignored_by_program_and_command() {

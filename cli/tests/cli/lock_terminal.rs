@@ -77,13 +77,13 @@ fn ctrl_z_stops_program_and_command_and_fg_continues_both() {
 #[test]
 fn lease_that_ended_while_the_command_was_stopped_is_reported() {
     let shown = at_terminal(&[
-        "LOCK job --lease 500ms -- bash -c 'echo begun; read -r word'\n",
+        "LOCK job --lease 3s -- bash -c 'echo begun; read -r word'\n",
         "begun",
         "\x1a",
         "Stopped",
         "",
         "$> ",
-        "sleep 1; fg; echo \"status $?\"; exit\n",
+        "sleep 4; fg; echo \"status $?\"; exit\n",
     ]);
     assert!(shown.contains("was lost while the command ran") && shown.contains("status 79"), "{shown}");
 }

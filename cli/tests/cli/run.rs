@@ -196,8 +196,9 @@ fn signal_ends_the_guest_and_the_program() {
 #[test]
 fn guest_with_closed_output_pipe_is_ended_silently() {
     let guest = compiled(WRITER);
-    let mut child = bellwether(&["run", guest.path().to_str().unwrap()]).spawn().unwrap();
-    drop(child.stdout.take());
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let child = bellwether(&["run", guest.path().to_str().unwrap()]).stdout(writer).spawn().unwrap();
     // The status after SIGPIPE.
     let ended = finish(child);
     assert_eq!((ended.status, ended.stderr.as_str()), (128 + 13, ""));

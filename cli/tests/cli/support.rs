@@ -1,6 +1,6 @@
 //! Runs the program and checks the outcome.
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
@@ -98,7 +98,9 @@ pub(crate) fn on(store: &str, args: &[&str]) -> Ended {
 pub(crate) fn feed(store: &str, args: &[&str], input: &[u8]) -> Output {
     let mut child = bellwether(args).env("BELLWETHER_STORE", store).stdin(Stdio::piped()).spawn().expect("the program starts");
     let mut stdin = child.stdin.take().expect("it is piped");
-    stdin.write_all(input).expect("the program reads");
+    // A program that does not read its input may have ended already.
+    let written = stdin.write_all(input).map_err(|why| why.kind());
+    assert!(matches!(written, Ok(()) | Err(ErrorKind::BrokenPipe)), "{written:?}");
     drop(stdin);
     child.wait_with_output().expect("the program ends")
 }
