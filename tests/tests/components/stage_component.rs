@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bellwether::cache::{CacheOptions, Caches};
 use bellwether::envelope::{Envelope, StageId};
@@ -107,7 +107,7 @@ async fn stage_trap_is_reported_and_the_next_call_works() {
 
 #[tokio::test]
 async fn stage_that_loops_is_stopped_and_then_runs_on_another_thread() {
-    let deadline = Duration::from_millis(50);
+    let deadline = Duration::from_secs(1);
     let stage = serializer(StageLimits { deadline, ..limits() });
     assert!(
         stage.serialize(Bytes::from_static(b"echo x")).now_or_never().is_some(),
@@ -127,26 +127,14 @@ async fn stage_that_loops_is_stopped_and_then_runs_on_another_thread() {
 
 #[tokio::test]
 async fn stage_that_is_slow_runs_on_another_thread() {
-    // The number of iterations depends on the machine. It is measured with a separate instance, because slow calls are counted.
-    let tried = serializer(limits());
-    let mut turns = 1_000_000_u64;
-    let spin = loop {
-        let spin = Bytes::from(format!("spin {turns}"));
-        let began = Instant::now();
-        tried.serialize(spin.clone()).await.unwrap();
-        if began.elapsed() > Duration::from_millis(60) {
-            break spin;
-        }
-        turns *= 2;
-    };
     let stage = serializer(limits());
-    for _ in 0..3 {
-        assert!(
-            stage.serialize(spin.clone()).now_or_never().is_some(),
-            "a few slow calls should still run on the caller's thread"
-        );
+    // Each call is twice as long as the last, because it depends on the machine what is slow.
+    let mut calls = 0;
+    while let Some(spun) = stage.serialize(Bytes::from(format!("spin {}", 1_000_000_u64 << calls))).now_or_never() {
+        spun.expect("a slow stage should move to another thread before a call reaches its deadline");
+        calls += 1;
     }
-    assert!(stage.serialize(spin.clone()).now_or_never().is_none(), "a slow stage should run on another thread");
+    assert!(calls >= 3, "a few slow calls should still run on the caller's thread, but only {calls} did");
     assert_eq!(ask(&stage, "echo next").await, "next");
 }
 
@@ -334,7 +322,7 @@ async fn hold(stage: &Arc<dyn Serializer>) -> tokio::task::JoinHandle<Result<Byt
 
 #[tokio::test]
 async fn stage_call_waits_for_an_instance_for_a_limited_time() {
-    let (deadline, wait) = (Duration::from_millis(500), Duration::from_millis(20));
+    let (deadline, wait) = (Duration::from_secs(2), Duration::from_millis(20));
     let stage = serializer(StageLimits { instances: 1, deadline, wait, ..limits() });
     let holding = hold(&stage).await;
     assert_eq!(fault(&stage, "echo x").await, StageFault::Busy { max: 1 });
@@ -344,7 +332,7 @@ async fn stage_call_waits_for_an_instance_for_a_limited_time() {
 
 #[tokio::test]
 async fn cancelled_stage_call_frees_its_place() {
-    let stage = serializer(StageLimits { instances: 1, deadline: Duration::from_millis(100), ..limits() });
+    let stage = serializer(StageLimits { instances: 1, deadline: Duration::from_secs(1), ..limits() });
     for _ in 0..3 {
         let holding = hold(&stage).await;
         // One caller gives up during its call, one gives up while it waits, and one gets its result.

@@ -124,6 +124,13 @@ mod tests {
     }
 
     #[test]
+    fn slowness_is_too_much_with_the_third_slow_call() {
+        let slowness = Slowness::default();
+        assert_eq!([(); 4].map(|()| slowness.count_call(SLOW_TICKS, false)), [false, false, true, false]);
+        assert!(slowness.is_too_slow());
+    }
+
+    #[test]
     fn slowness_of_a_tenant_grows_with_calls_of_a_millisecond() {
         for (calls_in_a_tick, is_tenant, expected) in [(5, true, 1), (50, true, 0), (5, false, 0)] {
             let slowness = Slowness::default();

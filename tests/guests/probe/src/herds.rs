@@ -157,10 +157,16 @@ async fn leave(name: &str) {
 async fn stale(name: &str) {
     let cache = Cache::open(name, Some(&herded(60_000, 60_000))).unwrap();
     let get = async || cache.get("key".to_owned(), None).await.unwrap();
-    cache.set("key".to_owned(), vec![1], None, None).await.unwrap();
     let mut hits = 0;
-    while get().await.is_some() {
-        hits += 1;
+    // On a busy machine, the value can expire before its first read.
+    for _ in 0..100 {
+        cache.set("key".to_owned(), vec![1], None, None).await.unwrap();
+        while get().await.is_some() {
+            hits += 1;
+        }
+        if hits > 0 {
+            break;
+        }
     }
     println!("{}, then none", if hits > 0 { "the value" } else { "nothing" });
     println!("others {:?}", get().await);
