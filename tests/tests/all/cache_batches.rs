@@ -83,6 +83,7 @@ async fn batches_that_overlap_compute_each_entry_once_on_a_server() -> Result<()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_that_overlap_compute_each_entry_once_on_a_cluster() -> Result<()> {
     let cluster = spawn_blocking(Cluster::start).await??;
+    cluster.forbid_failovers()?;
     overlap(&cluster.url()).await
 }
 

@@ -45,10 +45,7 @@ async fn silent_connection_ends_copies_until_there_is_another() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_node_does_not_hide_changes_on_other_nodes() {
     let cluster = Cluster::start().unwrap();
-    for node in cluster.nodes() {
-        // No replica is to replace the silent node.
-        node.command::<()>(&["CONFIG", "SET", "cluster-node-timeout", "600000"]).unwrap();
-    }
+    cluster.forbid_failovers().unwrap();
     // The response timeout is longer than this test, so the silent node never causes an error.
     let options = StoreOptions { response_timeout: 3 * SOON, ..StoreOptions::default() };
     let store = store::open(&cluster.url(), &options).await.unwrap();
@@ -81,10 +78,7 @@ async fn silent_node_does_not_hide_changes_on_other_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_node_stops_copying_even_when_another_reports_a_flush() {
     let cluster = Cluster::start().unwrap();
-    for node in cluster.nodes() {
-        // No replica is to replace the silent node.
-        node.command::<()>(&["CONFIG", "SET", "cluster-node-timeout", "600000"]).unwrap();
-    }
+    cluster.forbid_failovers().unwrap();
     let (here, there) = near_and_plain(&cluster.url()).await;
     there.set("a", &1, None).await.unwrap();
     wait_for_copy(&here, "a", &cluster.primaries().unwrap()).await;

@@ -73,7 +73,8 @@ async fn copies_stand_in_for_a_server_that_is_gone() {
     let caches = caches(&server).await.with_resilience(Resilience::default().stale_copies(Duration::from_hours(1)));
     let cache = caches.open("pages", Some(CacheOptions { near: Some(true), ..CacheOptions::default() })).unwrap();
     let computed = AtomicUsize::new(0);
-    assert_eq!(get(&cache, 1, &computed).await, 1);
+    // Not by the near cache: the server would report this write to it, perhaps after the copy is made.
+    assert_eq!(get(&caches.open("pages", None).unwrap(), 1, &computed).await, 1);
     // A hit in the near cache sends no request.
     let begun = Instant::now();
     loop {

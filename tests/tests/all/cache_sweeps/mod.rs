@@ -11,6 +11,7 @@ use bellwether::error::Error;
 use bellwether::glob::Glob;
 use bellwether::store::browse::{Browse, ScannedEntry};
 use bellwether::store::{self, Entry, Store, StoreOptions};
+use bellwether_tests::commands::Counting;
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 
 mod failovers;
@@ -18,21 +19,16 @@ mod slot_moves;
 
 const ENTRIES: usize = 100_000;
 
-/// No command of a sweep may take longer, even on a busy machine.
-const LONG: Duration = Duration::from_millis(50);
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sweep_of_a_hundred_thousand_entries_does_not_block_other_clients() {
-    let slow = LONG.as_micros().to_string();
-    let options = ServerOptions::default().with(&["slowlog-log-slower-than", &slow]);
-    let server = tokio::task::spawn_blocking(|| Server::start_with(options)).await.unwrap().unwrap();
+    let server = tokio::task::spawn_blocking(Server::start).await.unwrap().unwrap();
     let caches = Caches::new(store::open(&server.url(), &StoreOptions::default()).await.unwrap());
     let (swept, kept) = (caches.open("swept", None).unwrap(), caches.open("kept", None).unwrap());
     for batch in 0..ENTRIES / 5_000 {
         swept.set_many((0..5_000).map(|n| (format!("{batch}/{n}"), n)), None).await.unwrap();
     }
     kept.set("a", &1, None).await.unwrap();
-    server.command::<()>(&["SLOWLOG", "RESET"]).unwrap();
+    let mut counting = Counting::on(&server).unwrap();
 
     let over = Arc::new(AtomicBool::new(false));
     let mut connection = server.connection().unwrap();
@@ -61,8 +57,10 @@ async fn sweep_of_a_hundred_thousand_entries_does_not_block_other_clients() {
     assert_eq!(kept.get::<u8>("a").await.unwrap(), Some(1));
     // The other client gets at least one reply between any two batches of the sweep.
     assert!(times.len() > ENTRIES / 500, "{} answers", times.len());
-    let slow: u64 = server.command(&["SLOWLOG", "LEN"]).unwrap();
-    assert_eq!(slow, 0, "{slow} commands took over {LONG:?}");
+    // No command is long, because each has little to do. The server's slow log would also count the time in which it did not run.
+    let commands = counting.so_far().unwrap();
+    assert_eq!(commands.of("keys"), 0, "{commands}");
+    assert!(commands.of("scan") >= deleted / 1_000 && commands.of("evalsha") >= deleted, "{commands}");
 }
 
 /// Opens a store with a response timeout that is long enough for a failover.

@@ -1,5 +1,7 @@
 //! Tags after `clear` and `delete_pattern`.
 
+use std::sync::Arc;
+
 use bellwether::names::{Prefix, entry_prefix, tag_key};
 use bellwether::store::{Entry, Store};
 

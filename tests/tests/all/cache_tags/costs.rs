@@ -87,7 +87,8 @@ async fn cost_of_recomputed_values(server: &Server, tags: &[&str], old_tags: &[&
         }
         commands = costs(&mut counting, tagged.set_many(keys.iter().map(|key| (key, 2)), Some(LONG))).await;
         assert_eq!(cache.get_many::<u8, _>(&keys).await.unwrap(), vec![Some(2); RECOMPUTED]);
-        assert_eq!(cache.clear().await.unwrap(), RECOMPUTED as u64);
+        // `clear` would invalidate the tags, and a value whose computation begins right after that is not always stored.
+        assert_eq!(cache.delete_pattern("*").await.unwrap(), RECOMPUTED as u64);
     }
     (commands.of("evalsha"), commands.of("get"))
 }

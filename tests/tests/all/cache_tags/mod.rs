@@ -5,7 +5,6 @@ mod costs;
 mod failovers;
 mod many;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -62,15 +61,20 @@ async fn invalidation_removes_entries_on_all_nodes_of_a_cluster() {
 async fn no_read_returns_a_row_older_than_the_last_invalidation(url: &str, herd: bool, known: bool) {
     let herd = herd.then_some(Herd { herd_timeout: Duration::from_secs(20), extend_timeout: Duration::from_secs(20) });
     let options = CacheOptions { herd, expire: herd.map(|_| Duration::from_millis(15)), ..CacheOptions::default() };
-    let (row, invalidated) = (Arc::new(AtomicU64::new(1)), Arc::new(AtomicU64::new(1)));
-    let end = Instant::now() + Duration::from_millis(1_500);
+    let (row, invalidated) = (&AtomicU64::new(1), &AtomicU64::new(1));
+    let (filled, begun) = (&AtomicU64::new(0), Instant::now());
+    // A busy machine gets more time for enough values and rows.
+    let goes_on = &|| {
+        let (filled, written) = (filled.load(Ordering::SeqCst), invalidated.load(Ordering::SeqCst));
+        assert!(begun.elapsed() < Duration::from_mins(1), "{filled} were stored, {written} written");
+        begun.elapsed() < Duration::from_millis(1_500) || filled <= 10 || written <= 10
+    };
     let readers = (0..4_u64).map(|number| {
-        let (row, invalidated, options) = (row.clone(), invalidated.clone(), options.clone());
+        let options = options.clone();
         async move {
             let cache = cache(url, options).await;
             let tagged = if known { cache.with_tags(["row", "table"]).unwrap() } else { cache };
-            let mut filled = 0;
-            while Instant::now() < end {
+            while goes_on() {
                 let least = invalidated.load(Ordering::SeqCst);
                 let value = match tagged.lookup::<u64>("row", Duration::from_millis(50)).await.unwrap() {
                     Found::Hit(value) => value,
@@ -79,7 +83,7 @@ async fn no_read_returns_a_row_older_than_the_last_invalidation(url: &str, herd:
                         // Some computations take longer than an invalidation.
                         sleep(Duration::from_millis(read % 4)).await;
                         let tags: &[&str] = if known { &[] } else { &["row", "table"] };
-                        filled += u64::from(vacancy.fill_tagged(&read, None, tags).await.unwrap());
+                        filled.fetch_add(vacancy.fill_tagged(&read, None, tags).await.unwrap().into(), Ordering::SeqCst);
                         read
                     }
                     _ => continue,
@@ -95,24 +99,20 @@ async fn no_read_returns_a_row_older_than_the_last_invalidation(url: &str, herd:
                     );
                 }
             }
-            filled
         }
     });
     let writer = async {
         let cache = plain(url).await;
         let mut written = 1;
-        while Instant::now() < end {
+        while goes_on() {
             written += 1;
             row.store(written, Ordering::SeqCst);
             cache.invalidate_tag(if written % 2 == 0 { "row" } else { "table" }).await.unwrap();
             invalidated.store(written, Ordering::SeqCst);
             sleep(Duration::from_millis(written % 7)).await;
         }
-        written
     };
-    let (filled, written) = tokio::join!(join_all(readers), writer);
-    let filled: u64 = filled.into_iter().sum();
-    assert!(filled > 10 && written > 10, "{filled} were stored, {written} written");
+    tokio::join!(join_all(readers), writer);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -50,12 +50,11 @@ fn entry_is_due_by_the_clock_of_the_server_and_computed_by_one() {
     let mut clients = clients(&server);
     // Each sets one, and each finds it due by itself: they go by the server's clock.
     for (setter, finder) in [(0, 0), (1, 0), (2, 0), (0, 1), (2, 1), (0, 2), (1, 2), (2, 2)] {
-        let key = format!("{setter}-{finder}");
+        let (key, began) = (format!("{setter}-{finder}"), Instant::now());
         assert_eq!(clients[setter].ask(&format!("set {key} 1")), "done");
         let left: u64 = clients[finder].ask(&format!("ttl {key}")).parse().unwrap();
         assert!((30_000..=client::EXPIRES + 60_000).contains(&left), "{left} ms are left");
         let get = format!("get {key}");
-        let began = Instant::now();
         until(&mut clients[finder], &get, "none", "1");
         assert!(began.elapsed() > Duration::from_millis(client::EXPIRES / 2), "it was due after {:?}", began.elapsed());
         for client in &mut clients {

@@ -85,10 +85,14 @@ async fn open_connection_authenticates_again_before_its_token_expires() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn password_command_that_is_slow_is_named_and_waited_for() {
     let server = guarded();
-    let command = CredentialsProvider::password_command(["sh", "-c", &format!("sleep 1.5; echo '{PASSWORD}'")]);
+    // The first run cannot end before its refusal, however late that is. Later runs are slower than the time-out too.
+    let gate = server.file("gate");
+    let script = format!("for n in $(seq 400); do [ -e '{gate}' ] && break; sleep 0.05; done; sleep 1.5; echo '{PASSWORD}'");
+    let command = CredentialsProvider::password_command(["sh", "-c", &script]);
     let slow = builder(&url(&server)).connect_timeout(Duration::from_secs(1)).credentials(command);
     let why = refusal(slow.clone()).await.to_string();
     assert!(why.contains("password command \"sh\"") && why.contains("connect_timeout"), "{why}");
+    std::fs::write(gate, "").unwrap();
     tokio::time::timeout(SOON, works(slow.lazy(true))).await.unwrap();
 }
 

@@ -67,5 +67,10 @@ fn primary_with(replicas: usize) -> (Server, Vec<Server>) {
         Ok((role.2.len() == replicas.len()).then_some(()))
     })
     .unwrap();
+    // The primary lists a replica up to a second before it passes writes on.
+    primary.command::<()>(&["SET", "followed", "1"]).unwrap();
+    for replica in &replicas {
+        until("a write to arrive", || Ok(replica.command::<String>(&["GET", "followed"]).ok())).unwrap();
+    }
     (primary, replicas)
 }

@@ -160,8 +160,11 @@ async fn waiter_that_does_not_respond_delays_the_others_only_briefly() {
     let holder = fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
     let still = fair(&there, 20 * SECOND);
     let mut still = Box::pin(still.acquire(Wait::Forever));
+    while places(&server) == 0 {
+        assert!(tokio::time::timeout(10 * MS, &mut still).await.is_err());
+    }
+    // It is polled until the reply has arrived too.
     assert!(tokio::time::timeout(300 * MS, &mut still).await.is_err());
-    places_are_taken(&server, 1);
     let (acquired, mut turns) = mpsc::unbounded_channel();
     wait(fair(&here, 20 * SECOND), 0, &acquired);
     places_are_taken(&server, 2);

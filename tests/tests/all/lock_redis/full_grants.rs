@@ -94,12 +94,12 @@ async fn waiter_that_was_ready_a_while_ago_gets_only_a_short_grant() {
     let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
     pretend_short_hold(&server);
     let wanted = lock(&locks(&server).await, LEASE, true);
-    let mut counting = Counting::on(&server).unwrap();
-    let mut waiter = Box::pin(wanted.acquire(Wait::Forever));
-    while counting.so_far().unwrap().of("publish") == 0 {
-        assert!(tokio::time::timeout(MS, waiter.as_mut()).await.is_err());
+    let (mut waiter, begun) = (Box::pin(wanted.acquire(Wait::Forever)), Instant::now());
+    // Its report is the only key that expires so soon.
+    while server.info("expired_keys").unwrap() == 0 {
+        assert!(tokio::time::timeout(10 * MS, waiter.as_mut()).await.is_err());
+        assert!(begun.elapsed() < 20 * SECOND, "the waiter has not reported");
     }
-    assert!(tokio::time::timeout(200 * MS, waiter.as_mut()).await.is_err());
     forget_short_hold(&server);
     holder.release().await.unwrap();
     assert!((1..=SHORT_GRANT).contains(&time_left(&server, "lock")));

@@ -49,8 +49,11 @@ fn lock(locks: &Locks, lease: Duration, renew: bool) -> Lock {
 
 /// Waits until the wait queue of the lock `lock` has this many places.
 fn places_are_taken(server: &Server, count: u64) {
-    let places = || server.command::<u64>(&["ZCARD", "{lock}:bellwether:queue"]);
-    until("the waiters to have places in the queue", || Ok((places()? == count).then_some(()))).unwrap();
+    until("the waiters to have places in the queue", || Ok((places(server) == count).then_some(()))).unwrap();
+}
+
+fn places(server: &Server) -> u64 {
+    server.command(&["ZCARD", "{lock}:bellwether:queue"]).unwrap()
 }
 
 /// Waits until the wait queue of the lock `lock` has one place.

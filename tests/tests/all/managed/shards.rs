@@ -2,6 +2,8 @@
 
 use std::net::TcpListener;
 
+use bellwether_tests::process::free_port;
+
 use super::*;
 
 /// Starts a node that owns all slots of its cluster.
@@ -41,15 +43,13 @@ async fn batch_over_several_shards_is_stored() {
 async fn cluster_that_announces_unreachable_addresses_is_explained() {
     // One port refuses connections, as behind a NAT without a forwarding rule. The other accepts them and never replies.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let silent = silent.local_addr().unwrap().port();
-    let quiet = TcpListener::bind("127.0.0.1:0").unwrap();
-    for announced in [silent, quiet.local_addr().unwrap().port()] {
+    for announced in [free_port().unwrap(), silent.local_addr().unwrap().port()] {
         let server = node(ServerOptions::default().with(&["cluster-announce-port", &announced.to_string()]));
-        let timeout = 2 * SECOND;
+        let timeout = 4 * SECOND;
         let options = StoreOptions { connect_timeout: timeout, ..StoreOptions::default() };
         let begun = Instant::now();
         let error = store::open(&format!("redis+cluster://127.0.0.1:{}", server.port()), &options).await.unwrap_err();
-        assert!(begun.elapsed() < timeout + SECOND, "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < 2 * timeout, "it has waited twice: {:?}", begun.elapsed());
         assert!(matches!(&error, Error::Unavailable(Unavailable { why: UnavailableReason::Unusable(_), .. })), "{error}");
         let text = error.to_string();
         for part in

@@ -15,7 +15,7 @@ use bellwether::names::{LockKeys, LockMode, Prefix};
 use bellwether::store::{
     self, Attempt, Entry, LeaseStatus, Notification, Release, ReleaseOutcome, Renewal, Store, StoreOptions, Token,
 };
-use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions};
+use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions, until};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -88,9 +88,9 @@ async fn paused_writes_cost_one_timeout_and_reads_continue() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_cluster_node_does_not_affect_calls_to_other_nodes() {
     let mut cluster = Cluster::start().unwrap();
+    cluster.forbid_failovers().unwrap();
     for node in cluster.nodes() {
-        // No replica replaces the dead node, and the other nodes keep serving.
-        node.command::<()>(&["CONFIG", "SET", "cluster-node-timeout", "600000"]).unwrap();
+        // The other nodes keep serving.
         node.command::<()>(&["CONFIG", "SET", "cluster-require-full-coverage", "no"]).unwrap();
     }
     let store = open(&cluster.url()).await;
