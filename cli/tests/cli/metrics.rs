@@ -41,11 +41,12 @@ fn metrics_of_caches_are_served_while_a_guest_runs() {
         .stderr(std::process::Stdio::null())
         .spawn()
         .unwrap();
-    let written = "bellwether_cache_writes_total{cache=\"other\"} ";
-    until("an entry was written", || scrape(port).contains(written));
+    // A metric appears before it has counted, and the time of a call is the last one.
+    until("a call has ended", || scrape(port).contains("bellwether_cache_operation_seconds_count"));
     let answer = scrape(port);
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     for line in [
+        "bellwether_cache_writes_total{cache=\"other\"} ",
         "# TYPE bellwether_cache_operation_seconds histogram",
         "bellwether_cache_operation_seconds_bucket{cache=\"other\",operation=\"set\",le=\"+Inf\"} ",
         "# HELP bellwether_cache_written_bytes_total bytes of entries that went to the store",

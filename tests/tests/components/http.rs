@@ -208,7 +208,8 @@ async fn served(guest: &HttpGuest) -> u32 {
 #[tokio::test]
 async fn http_guest_with_reuse_serves_a_thousand_requests_in_one_instance() {
     let (_runtime, guests) = both_reused().await;
-    for guest in &guests {
+    // Each guest is finished before the next, because an instance ends after 10 s without a request.
+    for (guest, is_0_3) in guests.iter().zip([true, false, true, false]) {
         for count in 1..=1_000 {
             assert_eq!(served(guest).await, count);
         }
@@ -219,12 +220,15 @@ async fn http_guest_with_reuse_serves_a_thousand_requests_in_one_instance() {
         let unread = guest.handle(Request::post("http://example.com/hello").body("unread".to_owned()).unwrap()).await;
         unread.collect().await.unwrap();
         assert_eq!(served(guest).await, 1_001);
+        if is_0_3 {
+            let echo = guest.handle(Request::post("http://example.com/echo").body("read".to_owned()).unwrap()).await;
+            assert_eq!(echo.collect().await.unwrap().to_bytes(), "read");
+        } else {
+            // A guard that was released holds nothing.
+            assert_eq!(get(guest, "/keep-released/job").await, ok("kept"));
+        }
+        assert_eq!(served(guest).await, 1_002);
     }
-    let echo = guests[0].handle(Request::post("http://example.com/echo").body("read".to_owned()).unwrap()).await;
-    assert_eq!(echo.collect().await.unwrap().to_bytes(), "read");
-    assert_eq!(served(&guests[0]).await, 1_002);
-    assert_eq!(get(&guests[1], "/keep-released/job").await, ok("kept"));
-    assert_eq!(served(&guests[1]).await, 1_002, "a guard that was released holds nothing");
 }
 
 #[tokio::test]

@@ -161,7 +161,8 @@ async fn stage_memory_is_limited() {
 
 #[tokio::test]
 async fn stage_output_is_limited_before_it_is_copied() {
-    let stage = serializer(StageLimits { memory: 3 << 30, ..limits() });
+    // A virtual machine can take many seconds for a gigabyte that it has never touched.
+    let stage = serializer(StageLimits { memory: 3 << 30, deadline: Duration::from_mins(3), ..limits() });
     let max = limits().output;
     assert_eq!(fault(&stage, "zeros 1073741824").await, StageFault::Output { size: max + 1, max });
     assert_eq!(ask(&stage, "echo next").await, "next");
