@@ -91,6 +91,12 @@ impl Proxy {
         self.network.state().lines.iter().map(|line| line.near.strong_count() > 0).collect()
     }
 
+    /// How many bytes of clients it has forwarded.
+    #[must_use]
+    pub fn bytes_sent(&self) -> usize {
+        self.network.state().lines.iter().map(|line| line.sent.len()).sum()
+    }
+
     /// Stops forwarding on all connections over which a client has sent this text, as if the other end had disappeared. New
     /// connections work.
     ///

@@ -13,7 +13,13 @@ async fn abandoned_write_does_not_overtake_the_next_one() {
         let (server, proxy, store) = behind_proxy().await;
         proxy.throttle(2_000_000);
         if cancels {
-            tokio::time::timeout(LIMIT / 5, store.set(&large(12), None)).await.unwrap_err();
+            // A write that is cancelled before it has begun is never sent.
+            let value = large(12);
+            let mut write = store.set(&value, None);
+            while proxy.bytes_sent() < 100_000 {
+                tokio::time::timeout(LIMIT / 100, &mut write).await.unwrap_err();
+            }
+            drop(write);
             // This read is behind the write, and moves the store to a new connection.
             let _ = store.get("other").await;
         } else {

@@ -137,9 +137,9 @@ async fn guest_is_replaced_while_it_runs() {
         wat::parse_str(text).unwrap()
     };
     let limits = GuestLimits { deadline: Some(Duration::from_secs(2)), ..GuestLimits::default() };
-    let runtime = builder().guest_limits(limits).build().await.unwrap();
+    let runtime = builder().build().await.unwrap();
     let guest = runtime.load(build("(loop (br 0))")).unwrap();
-    let mut running = Box::pin(guest.run(GuestRun::default()));
+    let mut running = Box::pin(guest.run(GuestRun::default().limits(limits)));
     assert!(tokio::time::timeout(Duration::from_millis(100), running.as_mut()).await.is_err());
 
     assert!(guest.replace(&b"no component"[..]).is_err());
