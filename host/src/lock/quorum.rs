@@ -86,8 +86,11 @@ pub(super) struct QuorumConfirmation {
 /// is long compared to the time that a write needs to arrive.
 const EAGER: (Duration, u32) = (Duration::from_millis(2), 64);
 
-/// The first and the longest of the pauses, which double. While no replica answers, they are asked after the longest.
+/// The first and the longest of the pauses, which double.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(20));
+
+/// The pause while there is nobody to ask again, because all replicas have yet to answer or hold the lock.
+const FOR_ANSWERS: Duration = Duration::from_secs(1);
 
 impl QuorumConfirmation {
     /// A confirmation that begins at `now` and has until `limit`. Its first action is to ask.
@@ -220,8 +223,9 @@ async fn poll_replicas(
         let until = match action {
             Action::Ask { doubtful, until } => {
                 poll.ask(doubtful);
-                // The answers decide what comes next. A timer of a millisecond would cost as much as one of them.
-                until.max(after(Instant::now(), PAUSES.1)).min(limit)
+                // The answers decide what comes next. For a short timer, tokio would have to wake its driver.
+                let pause = if !doubtful && poll.awaits_all() { FOR_ANSWERS } else { PAUSES.1 };
+                until.max(after(Instant::now(), pause)).min(limit)
             }
             Action::Listen { until } => until,
             Action::Reached => return Ok(Ok(())),

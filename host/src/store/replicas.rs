@@ -36,6 +36,11 @@ pub trait ReplicaPoll: Send {
     /// for their list of replicas. Returns at once; [`ReplicaPoll::news`] gives the results.
     fn ask(&mut self, doubtful: bool);
 
+    /// Whether there are replicas that have not confirmed, and each of them has yet to answer. Then asking again would do nothing.
+    fn awaits_all(&self) -> bool {
+        false
+    }
+
     /// Waits until a replica has answered or a new one is known. Cancel-safe: a dropped call loses nothing.
     ///
     /// Errors are permanent. For example, the user may lack the right to list the replicas.

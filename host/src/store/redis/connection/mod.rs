@@ -338,7 +338,13 @@ impl OpenConnection {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<Value>, RequestError> {
-        self.settle(self.socket.driver.in_time(deadline, pin!(self.replies_to(commands, count))).await)
+        let mut replies = pin!(self.replies_to(commands, count));
+        // The same first timer as for other requests: tokio wakes its driver by a system call for each one that is shorter.
+        let overdue = deadline.min(Instant::now() + self.overdue_after);
+        if let Ok(replies) = timeout_at(overdue, replies.as_mut()).await {
+            return self.settle(Ok(replies));
+        }
+        self.settle(self.socket.driver.in_time(deadline + own_delay(overdue), replies).await)
     }
 
     /// Like [`Self::send`], for a request that began at `begun` and has the full time for its reply. A late reply is investigated

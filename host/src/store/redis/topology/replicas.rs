@@ -129,6 +129,10 @@ impl ReplicaPoll for Poll<'_> {
         }
     }
 
+    fn awaits_all(&self) -> bool {
+        !self.answers.is_empty() && self.seen.iter().all(|seen| matches!(seen.state, State::Asked | State::Holding))
+    }
+
     fn news(&mut self) -> Reply<'_, ReplicaAcks> {
         async move {
             tokio::select! {
