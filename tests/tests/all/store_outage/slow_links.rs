@@ -25,6 +25,8 @@ async fn abandoned_write_does_not_overtake_the_next_one() {
         } else {
             assert_eq!(outage(store.set(&large(12), None).await), UnavailableReason::TimedOut(LIMIT));
         }
+        // Loopback buffers megabytes, so the write may have shown no progress in its time, which counts as an outage for a moment.
+        wait_until_available(&*store, "other").await;
         store.set(&entry("key"), None).await.unwrap();
         proxy.throttle(u32::MAX);
         until("the first connection to end", || Ok((!proxy.connections()[0]).then_some(()))).unwrap();
