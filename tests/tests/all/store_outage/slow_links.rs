@@ -11,21 +11,22 @@ fn large(megabytes: usize) -> Entry {
 async fn abandoned_write_does_not_overtake_the_next_one() {
     for cancels in [false, true] {
         let (server, proxy, store) = behind_proxy().await;
-        proxy.throttle(2_000_000);
+        // The value fits into the system's buffer, so it would arrive even after its connection was closed.
+        proxy.throttle(200_000);
         if cancels {
             // A write that is cancelled before it has begun is never sent.
-            let value = large(12);
+            let value = large(2);
             let mut write = store.set(&value, None);
-            while proxy.bytes_sent() < 100_000 {
+            while proxy.bytes_sent() < 10_000 {
                 tokio::time::timeout(LIMIT / 100, &mut write).await.unwrap_err();
             }
             drop(write);
             // This read is behind the write, and moves the store to a new connection.
             let _ = store.get("other").await;
         } else {
-            assert_eq!(outage(store.set(&large(12), None).await), UnavailableReason::TimedOut(LIMIT));
+            assert_eq!(outage(store.set(&large(2), None).await), UnavailableReason::TimedOut(LIMIT));
         }
-        // Loopback buffers megabytes, so the write may have shown no progress in its time, which counts as an outage for a moment.
+        // A write in that buffer shows no progress, so the server counts as down for a moment.
         wait_until_available(&*store, "other").await;
         store.set(&entry("key"), None).await.unwrap();
         proxy.throttle(u32::MAX);
