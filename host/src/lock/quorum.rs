@@ -224,8 +224,9 @@ async fn poll_replicas(
             Action::Ask { doubtful, until } => {
                 poll.ask(doubtful);
                 // The answers decide what comes next. For a short timer, tokio would have to wake its driver.
-                let pause = if !doubtful && poll.awaits_all() { FOR_ANSWERS } else { PAUSES.1 };
-                until.max(after(Instant::now(), pause)).min(limit)
+                let now = Instant::now();
+                let pause = if !doubtful && poll.only_waits(after(now, FOR_ANSWERS)) { FOR_ANSWERS } else { PAUSES.1 };
+                until.max(after(now, pause)).min(limit)
             }
             Action::Listen { until } => until,
             Action::Reached => return Ok(Ok(())),

@@ -36,8 +36,8 @@ pub trait ReplicaPoll: Send {
     /// for their list of replicas. Returns at once; [`ReplicaPoll::news`] gives the results.
     fn ask(&mut self, doubtful: bool);
 
-    /// Whether there are replicas that have not confirmed, and each of them has yet to answer. Then asking again would do nothing.
-    fn awaits_all(&self) -> bool {
+    /// Whether only answers are missing, so that there is nothing to ask before this time unless there is news.
+    fn only_waits(&self, _until: Instant) -> bool {
         false
     }
 

@@ -124,9 +124,11 @@ fn origin(shown: u64, monotonic: u64) -> i64 {
 }
 
 /// The origin nearest to `estimate` with which the server can have shown this time between `sent` and `received`. The middle of
-/// the two would let one slow reply spoil a good estimate for a whole period.
+/// the two is only for an estimate that is far off: one slow reply would otherwise spoil a good one for a whole period.
 fn corrected(estimate: i64, shown: u64, sent: u64, received: u64) -> i64 {
-    estimate.max(origin(shown, received)).min(origin(shown, sent))
+    let (earliest, latest) = (origin(shown, received), origin(shown, sent));
+    let nearest = estimate.max(earliest).min(latest);
+    if nearest.abs_diff(estimate) > latest.abs_diff(earliest) { earliest.midpoint(latest) } else { nearest }
 }
 
 /// Whether the wall clock was set since it showed `compared` at the origin, or the monotonic clock stopped.
@@ -184,7 +186,8 @@ mod tests {
         let after = |estimate, sent, looked: u64, received| corrected(estimate, 1_000_000 + looked, sent, received) - 1_000_000;
         assert_eq!(after(1_000_000, 5_000, 5_001, 7_000), 0, "the reply was slow");
         assert_eq!(after(1_000_000, 5_000, 6_999, 7_000), 0, "the request was slow");
-        assert_eq!([after(0, 5_000, 5_001, 5_002), after(i64::MAX, 5_000, 5_001, 5_002)], [-1, 1]);
+        assert_eq!(after(1_000_020, 5_000, 5_001, 7_000), 1, "the clocks have drifted");
+        assert_eq!([after(0, 5_000, 6_000, 7_000), after(i64::MAX, 5_000, 6_000, 7_000)], [0, 0]);
     }
 
     #[test]

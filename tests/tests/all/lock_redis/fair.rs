@@ -160,7 +160,9 @@ async fn waiter_that_does_not_respond_delays_the_others_only_briefly() {
     let holder = fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
     let still = fair(&there, 20 * SECOND);
     let mut still = Box::pin(still.acquire(Wait::Forever));
+    let begun = Instant::now();
     while places(&server) == 0 {
+        assert!(begun.elapsed() < 20 * SECOND, "the waiter takes no place");
         assert!(tokio::time::timeout(10 * MS, &mut still).await.is_err());
     }
     // It is polled until the reply has arrived too.

@@ -49,7 +49,7 @@ async fn cluster_that_announces_unreachable_addresses_is_explained() {
         let options = StoreOptions { connect_timeout: timeout, ..StoreOptions::default() };
         let begun = Instant::now();
         let error = store::open(&format!("redis+cluster://127.0.0.1:{}", server.port()), &options).await.unwrap_err();
-        assert!(begun.elapsed() < 2 * timeout, "it has waited twice: {:?}", begun.elapsed());
+        assert!(begun.elapsed() < timeout * 3 / 2, "it has waited twice: {:?}", begun.elapsed());
         assert!(matches!(&error, Error::Unavailable(Unavailable { why: UnavailableReason::Unusable(_), .. })), "{error}");
         let text = error.to_string();
         for part in

@@ -1,5 +1,7 @@
 //! Servers that answer but cannot serve requests for the moment.
 
+use bellwether_tests::wait::PATIENCE;
+
 use super::*;
 
 /// Opens a store with a long response timeout.
@@ -60,13 +62,15 @@ async fn host_name_that_still_leads_to_the_old_primary_is_waited_for() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_that_loads_its_data_is_waited_for_once() {
     let config = ServerOptions::default().with(&["enable-debug-command", "local"]).with(&["key-load-delay", "1000"]);
-    let server = Arc::new(Server::start_with(config.with(&["loading-process-events-interval-bytes", "1024"])).unwrap());
+    let server = Server::start_with(config.with(&["loading-process-events-interval-bytes", "1024"])).unwrap();
     let (store, impatient_store) = (store_with_long_timeout(&server.url()).await, open(&server.url()).await);
     let entries: Vec<_> = (0..3000).map(|n| entry(&format!("key-{n}"))).collect();
     store.set_many(&entries, None).await.unwrap();
     let mut connection = server.connection().unwrap();
-    let theirs = server.clone();
-    let reload = later(Duration::ZERO, move || theirs.command::<()>(&["DEBUG", "RELOAD"]).unwrap());
+    let mut reloading = server.connection().unwrap();
+    // That takes 3 s, and several times as long on a busy machine.
+    reloading.set_read_timeout(Some(PATIENCE)).unwrap();
+    let reload = later(Duration::ZERO, move || redis::cmd("DEBUG").arg("RELOAD").exec(&mut reloading).unwrap());
     until("the server to load its data", || Ok(redis::cmd("PING").query::<String>(&mut connection).err())).unwrap();
     assert!(matches!(outage(impatient_store.get("key-1").await), UnavailableReason::Passing(_)));
     let begun = Instant::now();

@@ -338,13 +338,16 @@ impl OpenConnection {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<Value>, RequestError> {
-        let mut replies = pin!(self.replies_to(commands, count));
+        let (mut replies, mut deadline) = (pin!(self.replies_to(commands, count)), deadline);
         // The same first timer as for other requests: tokio wakes its driver by a system call for each one that is shorter.
-        let overdue = deadline.min(Instant::now() + self.overdue_after);
-        if let Ok(replies) = timeout_at(overdue, replies.as_mut()).await {
-            return self.settle(Ok(replies));
+        let overdue = Instant::now() + self.overdue_after;
+        if overdue < deadline {
+            if let Ok(replies) = timeout_at(overdue, replies.as_mut()).await {
+                return self.settle(Ok(replies));
+            }
+            deadline += own_delay(overdue);
         }
-        self.settle(self.socket.driver.in_time(deadline + own_delay(overdue), replies).await)
+        self.settle(self.socket.driver.in_time(deadline, replies).await)
     }
 
     /// Like [`Self::send`], for a request that began at `begun` and has the full time for its reply. A late reply is investigated
@@ -447,16 +450,18 @@ impl OpenConnection {
             reply = self.socket.driver.in_time(deadline, reply.as_mut()) => return self.settle(reply),
             () = self.silent.wait() => {}
         }
-        let second = async { again(owner.connect(deadline).await?).await };
+        let mut second = pin!(async { again(owner.connect(deadline).await?).await });
         let mut first = pin!(self.socket.driver.in_time(deadline, reply));
         tokio::select! {
-            // Both run out of time together. The second has to notice that, so that no request waits behind its reply.
-            biased;
-            reply = second => match reply {
+            reply = first.as_mut() => match self.settle(reply) {
+                // The second has the same deadline. It has to close its connection too, or requests would wait behind its reply.
+                Err(fault @ RequestError::TimedOut(_)) => second.await.or(Err(fault)),
+                reply => reply,
+            },
+            reply = second.as_mut() => match reply {
                 Ok(reply) => Ok(reply),
                 Err(_) => self.settle(first.await),
             },
-            reply = first.as_mut() => self.settle(reply),
         }
     }
 

@@ -129,8 +129,10 @@ impl ReplicaPoll for Poll<'_> {
         }
     }
 
-    fn awaits_all(&self) -> bool {
-        !self.answers.is_empty() && self.seen.iter().all(|seen| matches!(seen.state, State::Asked | State::Holding))
+    fn only_waits(&self, until: Instant) -> bool {
+        !self.answers.is_empty()
+            && self.seen.iter().all(|seen| matches!(seen.state, State::Asked | State::Holding))
+            && matches!(self.replicas.topology.replica_set(self.lock.key()), Some(Ok(replica_set)) if !replica_set.is_stale(until))
     }
 
     fn news(&mut self) -> Reply<'_, ReplicaAcks> {
