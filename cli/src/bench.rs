@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bellwether::runtime::{ComponentInfo, ComponentKind};
+use bellwether::stage::component::StageLimits;
 use clap::Args;
 use serde_json::json;
 
@@ -16,7 +17,8 @@ use crate::{output, stages};
 
 /// Measures a stage with values of several sizes, each call next to that of the built-in stage.
 ///
-/// Times differ between machines. The factors are comparable, because both stages are measured in turn.
+/// Times differ between machines. The factors are comparable, because both stages are measured in turn. Calls that fail or
+/// take over 20 s are left out.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  bellwether bench lz4.wasm\n  bellwether bench lz4.wasm --svg lz4.svg")]
 pub(crate) struct Options {
@@ -38,13 +40,17 @@ pub(crate) struct Options {
 /// The sizes of the values, in bytes.
 const SIZES: [usize; 5] = [64, 1 << 10, 16 << 10, 256 << 10, 1 << 20];
 
+/// Longer than the default, so that a slow call shows its time.
+const DEADLINE: Duration = Duration::from_secs(20);
+
 /// Performs [`Options`].
 pub(crate) async fn bench(options: &Options) -> Result<u8, Failure> {
     stages::check(&options.file)?;
     if ComponentInfo::read(&options.file)?.kind() != ComponentKind::Stage {
         return Err(Failure::usage(format!("{} is no stage: `bellwether inspect` tells what it is", options.file.display())));
     }
-    let (component, ..) = load_stage(&options.file, &options.input).await?;
+    let limits = StageLimits { deadline: DEADLINE, ..StageLimits::default() };
+    let (component, ..) = load_stage(&options.file, &options.input, limits).await?;
     let mut times: Vec<CallTime> = Vec::new();
     let values = match options.input.values.as_slice() {
         [] => SIZES.map(document).to_vec(),

@@ -29,7 +29,7 @@ fn json(text: &str) -> Result<Value, String> {
 }
 
 pub(super) async fn check(options: &Options, report: &mut Report) -> Result<(), Failure> {
-    let (component, fresh, load) = load(&options.file, &options.input).await?;
+    let (component, fresh, load) = load(&options.file, &options.input, StageLimits::default()).await?;
     report.load = Some(load);
     if let Some(stage) = component.serializer() {
         serializer::check(stage.as_ref(), &options.input.values, options.may_refuse, report).await;
@@ -47,14 +47,18 @@ pub(super) async fn check(options: &Options, report: &mut Report) -> Result<(), 
 }
 
 /// Loads the stage twice, so that the second one has seen none of the calls of the first. The time is that with the code in the cache.
-pub(crate) async fn load(file: &Path, input: &StageInput) -> Result<(StageComponent, StageComponent, Duration), Failure> {
+pub(crate) async fn load(
+    file: &Path,
+    input: &StageInput,
+    limits: StageLimits,
+) -> Result<(StageComponent, StageComponent, Duration), Failure> {
     let wasm = std::fs::read(file).map_err(|why| Failure::system("cannot read the component", &why))?;
     let (name, settings) = (file.display().to_string(), input.settings.of_only(&stages::name_of(file))?);
     let loading = tokio::task::spawn_blocking(move || {
         let engine = StageEngine::new(&StageEngineOptions::default())?;
-        let component = engine.load_with_settings(&name, &wasm, StageLimits::default(), &settings)?;
+        let component = engine.load_with_settings(&name, &wasm, limits, &settings)?;
         let began = Instant::now();
-        let fresh = engine.load_with_settings(&name, &wasm, StageLimits::default(), &settings)?;
+        let fresh = engine.load_with_settings(&name, &wasm, limits, &settings)?;
         Ok::<_, bellwether::Error>((component, fresh, began.elapsed()))
     });
     Ok(loading.await.map_err(|why| Failure::system("cannot load the component", &why))??)
