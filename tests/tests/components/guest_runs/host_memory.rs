@@ -19,6 +19,9 @@ const MAX_PEAK: usize = 700 * MIB;
 /// What the child process reads from its environment: the store, the command of the guest, and its deadline in milliseconds.
 const TASK: [&str; 3] = ["BELLWETHER_TEST_STORE", "BELLWETHER_TEST_GUEST", "BELLWETHER_TEST_DEADLINE"];
 
+/// Ends a guest that hangs. One that computes has a low priority, and can get a hundredth of a core on a busy machine.
+const LONG: Duration = Duration::from_mins(5);
+
 /// How a guest ended in a process of its own.
 #[derive(Debug)]
 struct Measured {
@@ -98,10 +101,10 @@ async fn thousand_large_results_use_little_memory_and_do_not_delay_the_deadline(
             assert!(measured.took < deadline + Duration::from_secs(2), "{key}: {measured:?}");
         }
         // On a busy machine the deadline above comes before the peak.
-        let whole = measure(&server, &format!("cache flood large {key} 100 1000"), Duration::from_secs(100));
+        let whole = measure(&server, &format!("cache flood large {key} 100 1000"), LONG);
         println!("{key}: {whole:?}");
         assert!(whole.was_flooded(100) && whole.peak < MAX_PEAK, "{key}: {whole:?}");
-        let few = measure(&server, &format!("cache flood large {key} 20 0"), Duration::from_mins(1));
+        let few = measure(&server, &format!("cache flood large {key} 20 0"), LONG);
         assert!(few.end.contains("20 values of Some(Ok(Some(15728645)))"), "{key}: {few:?}");
     }
 }
