@@ -56,7 +56,7 @@ pub(crate) async fn load(
     let (name, settings) = (file.display().to_string(), input.settings.of_only(&stages::name_of(file))?);
     let loading = tokio::task::spawn_blocking(move || {
         let engine = StageEngine::new(&StageEngineOptions::default())?;
-        let component = engine.load_with_settings(&name, &wasm, limits, &settings)?;
+        let component = engine.load_with_settings(&name, &wasm, limits.clone(), &settings)?;
         let began = Instant::now();
         let fresh = engine.load_with_settings(&name, &wasm, limits, &settings)?;
         Ok::<_, bellwether::Error>((component, fresh, began.elapsed()))
