@@ -80,7 +80,7 @@ impl RedisStore {
         let renewals = Self::unconnected(connector.driven_by(renewal_thread::runtime()), address, &builder.options)?;
         let mut store = Self::unconnected(connector, address, &builder.options)?;
         if let (Topology::One(shared), Topology::One(separate)) = (store.executor.topology(), renewals.executor.topology()) {
-            shared.share_seen_replicas(separate);
+            shared.replicas().share_seen_replicas(separate.replicas());
         }
         store.renewals = Some(Box::new(renewals));
         let deadline = tokio::time::Instant::now() + builder.options.connect_timeout;

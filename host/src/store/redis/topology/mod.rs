@@ -13,6 +13,7 @@ use crate::store::address::Endpoint;
 
 pub(super) mod cluster;
 pub(super) mod primary;
+pub(super) mod replica_list;
 pub(super) mod replicas;
 pub(super) mod role;
 pub(super) mod slots;
@@ -145,7 +146,7 @@ impl Topology {
     /// The replicas of the server that has a key, if they are known, or why they are not.
     pub(super) fn replica_set(&self, key: &str) -> Option<Result<ReplicaSet, RequestError>> {
         match self {
-            Self::One(primary) => primary.replica_set(),
+            Self::One(primary) => primary.replicas().replica_set(),
             Self::Many(cluster) => cluster.replica_set(key).map(Ok),
         }
     }
@@ -153,7 +154,7 @@ impl Topology {
     /// Refreshes the topology in the background.
     pub(super) fn request_refresh(&self) {
         match self {
-            Self::One(primary) => primary.request_refresh(),
+            Self::One(primary) => primary.replicas().request_refresh(),
             Self::Many(cluster) => cluster.request_refresh(),
         }
     }
@@ -161,7 +162,7 @@ impl Topology {
     /// Changes when a key may have other replicas than before.
     pub(super) fn refreshed(&self) -> watch::Receiver<()> {
         match self {
-            Self::One(primary) => primary.refreshed(),
+            Self::One(primary) => primary.replicas().refreshed(),
             Self::Many(cluster) => cluster.changes(),
         }
     }
