@@ -338,6 +338,7 @@ impl Executor {
                 pending.to = Some(to);
                 pending.asking = true;
             }
+            RetryAction::Wait if fault.code() == "TRYAGAIN" && pending.request.has_steps() => pending.answer = Some(Err(fault)),
             // Requests for entries do not all wait for a state that lasts.
             RetryAction::Endure if !connection.health().waits(Instant::now(), self.timeout) && pending.request.is_refusable() => {
                 pending.answer = Some(Err(fault));

@@ -162,6 +162,15 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Whether its caller can do the same key by key. Then it does not wait for the end of a slot's move, but fails at once.
+    pub(crate) fn has_steps(&self) -> bool {
+        match self {
+            Self::Run(_, lock, _, Argument::Queueing(_, mode, _)) => lock.share().is_alone() && !mode.fair,
+            Self::Run(_, _, _, Argument::Time(_) | Argument::Next(..)) => true,
+            _ => false,
+        }
+    }
+
     /// Whether it fails at once while the server holds back writes and scripts. Renewals wait, to run as soon as the pause ends.
     pub(crate) fn fails_during_pause(&self) -> bool {
         let renews = matches!(self, Self::Run(.., Argument::Time(_)) | Self::Entry(EntryScript::Renew(_)));
