@@ -186,6 +186,10 @@ fn code(error: &ServerError) -> &str {
     if cause.starts_with("ACL failure in script") || cause.starts_with("The user executing the script can't") {
         return "NOPERM";
     }
+    // A node that gives a slot away refuses a script's command on a key that has expired since the script was let in.
+    if cause.contains("access a non local key in a cluster node") || cause.contains("during rehashing of the slot") {
+        return "TRYAGAIN";
+    }
     let first = cause.split(' ').next().unwrap_or_default();
     let is_code = first.len() > 1 && first.bytes().all(|byte| byte.is_ascii_uppercase());
     if is_code && error.details().is_some_and(|details| details.starts_with(WRAPPED)) { first } else { "ERR" }
@@ -263,6 +267,8 @@ mod tests {
         ] {
             assert_eq!(reason_of(reply), UnavailableReason::Passing(reply.into()));
         }
+        let expired = "ERR Script attempted to access a non local key in a cluster node script: a4a3, on @user_script:1.";
+        assert!(matches!(reason_of(expired), UnavailableReason::Passing(why) if why.starts_with("TRYAGAIN")));
         for reply in ["ERR syntax error", "ERR unknown command 'EVALSHA'"] {
             assert_eq!(reason_of(reply), UnavailableReason::Failed(reply.into()));
         }
