@@ -20,6 +20,9 @@ pub(crate) enum Fallback {
     /// A connection logged in with earlier credentials, because their source was slow or failed.
     #[cfg(feature = "redis")]
     LastCredentials,
+    /// An operation on a lock went key by key, because its slot was half moved.
+    #[cfg(feature = "redis")]
+    MovingSlot,
     /// A waiter got a lock by polling, and no notification came.
     LockPoll,
     /// A waiter found a value by polling, and no notification came.
@@ -43,6 +46,8 @@ impl Fallback {
             Self::SharedRenewal => "shared_renewal",
             #[cfg(feature = "redis")]
             Self::LastCredentials => "last_credentials",
+            #[cfg(feature = "redis")]
+            Self::MovingSlot => "moving_slot",
             Self::LockPoll => "lock_poll",
             Self::CachePoll => "cache_poll",
             Self::ComputeWithoutStore => "compute_without_store",

@@ -1,12 +1,12 @@
 //! The operations on locks.
 
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::{BoxFuture, FutureExt, join_all};
 use redis::Value;
 
 use super::RedisStore;
 use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
 use super::scripts::lock_batch::Operation;
-use super::scripts::request::{Argument, Request};
+use super::scripts::request::{Argument, Request, may_overtake};
 use super::scripts::{self, LockScript};
 use super::topology::{Topology, slots};
 use crate::clock::Millis;
@@ -21,6 +21,9 @@ pub(super) mod batching;
 mod eviction;
 mod inspect;
 pub(super) mod messages;
+mod moving_slot;
+
+use moving_slot::{MovingSlot, is_half_moved};
 
 impl LockStore for RedisStore {
     fn attempt<'a>(&'a self, lock: &'a LockKeys, request: &'a AcquireRequest, queueing: QueueMode) -> Reply<'a, Attempt> {
@@ -28,7 +31,12 @@ impl LockStore for RedisStore {
             let argument = Argument::Queueing(self.waiter(), queueing, request);
             let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
             let operation = lease.map(|lease| Operation::Acquire { lease });
-            let reply = self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await?;
+            let reply = match self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await {
+                Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
+                    return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
+                }
+                reply => reply?,
+            };
             if let Some(fence) = inspect::digits(&reply) {
                 self.after_acquire();
                 return Ok(Attempt::Acquired { fence });
@@ -60,7 +68,10 @@ impl LockStore for RedisStore {
     fn adopt<'a>(&'a self, lock: &'a LockKeys, old: &'a Token, new: &'a Token) -> Reply<'a, Option<Adopted>> {
         async move {
             check_adoptable(lock)?;
-            let reply = self.ask(Request::Run(&scripts::ADOPT, lock, old, Argument::Token(new))).await?;
+            let reply = match self.ask(Request::Run(&scripts::ADOPT, lock, old, Argument::Token(new))).await {
+                Err(error) if is_half_moved(&error) => return MovingSlot::begin(self).adopt(lock, old, new).boxed().await,
+                reply => reply?,
+            };
             match numbers(&reply).as_deref() {
                 Some([]) => Ok(None),
                 Some([fence, left]) => Ok(Some(Adopted { fence: fence.unsigned_abs(), lease_left: time_left(*left) })),
@@ -74,7 +85,10 @@ impl LockStore for RedisStore {
         async move {
             let operation = (release.withdraws.is_none() && release.next.is_none()).then_some(Operation::Release);
             let argument = Argument::Next(self.waiter(), release);
-            let reply = self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await?;
+            let reply = match self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await {
+                Err(error) if is_half_moved(&error) => return MovingSlot::begin(self).release(lock, release).boxed().await,
+                reply => reply?,
+            };
             if matches!(reply, Value::Int(1)) {
                 return Ok(ReleaseOutcome::Now);
             }
@@ -90,9 +104,15 @@ impl LockStore for RedisStore {
     }
 
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus> {
-        self.number(Request::Run(LockScript::Extend.script(lock), lock, token, Argument::Time(Some(by))))
-            .map(|left| left.map(lease_status))
-            .boxed()
+        async move {
+            match self.number(Request::Run(LockScript::Extend.script(lock), lock, token, Argument::Time(Some(by)))).await {
+                Err(error) if is_half_moved(&error) => {
+                    MovingSlot::begin(self).change_lease(LockScript::ExtendKey, lock, token, Some(by)).boxed().await
+                }
+                left => left.map(lease_status),
+            }
+        }
+        .boxed()
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
@@ -110,7 +130,15 @@ impl LockStore for RedisStore {
                 let left = reply.and_then(|reply| integer(&reply));
                 left.map(lease_status).map_err(|fault| self.error(fault, renewal.lock.key()))
             };
-            renewals.iter().zip(replies).map(outcome).collect()
+            let mut outcomes: Vec<_> = renewals.iter().zip(replies).map(outcome).collect();
+            let refused = renewals.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.as_ref().is_err_and(is_half_moved));
+            let repetitions: Vec<_> = refused
+                .map(|(Renewal { lock, token, lease }, outcome)| {
+                    MovingSlot::begin(self).change_lease(LockScript::RenewKey, lock, token, *lease).map(|now| *outcome = now)
+                })
+                .collect();
+            join_all(repetitions).await;
+            outcomes
         }
         .boxed()
     }
@@ -252,7 +280,12 @@ fn lease_status(left: i64) -> LeaseStatus {
 /// See [`crate::store::LockStore::attempt_all`].
 async fn attempt_all(store: &RedisStore, locks: &[LockKeys], request: &AcquireRequest, fair: bool) -> Result<AttemptAll, Error> {
     let (token, lease) = (&request.token, request.lease);
-    let reply = store.ask(Request::AcquireAll { locks, token, lease, fair }).await?;
+    let reply = match store.ask(Request::AcquireAll { locks, token, lease, fair }).await {
+        Err(error) if is_half_moved(&error) && !fair => {
+            return MovingSlot::begin(store).attempt_all(locks, request).boxed().await;
+        }
+        reply => reply?,
+    };
     let Value::Array(parts) = &reply else { return Err(store.unexpected_reply("an attempt's outcome", &reply)) };
     let which = |which: &i64| usize::try_from(*which).ok().and_then(|which| which.checked_sub(1)).filter(|at| *at < locks.len());
     match parts.as_slice() {

@@ -1,6 +1,6 @@
 -- Uses extend_fence_ttl.lua, which runs before this.
 -- Extends the lease of the lock if this token holds it.
--- KEYS: the lock, its fence.  ARGV: the token, the time to add in ms.
+-- KEYS: as for renew.lua.  ARGV: the token, the time to add in ms.
 -- Returns the remaining time in ms, -1 for a lock without lease, -2 if the token does not hold the lock.
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then
   return -2

@@ -3,7 +3,7 @@
 local function extend_fence_ttl(fence, lease)
   local retention = 300000
   -- The value of another program must not get an expiry.
-  if redis.call('PTTL', fence) < retention / 2 + lease and type(redis.pcall('GET', fence)) == 'string' then
+  if fence and redis.call('PTTL', fence) < retention / 2 + lease and type(redis.pcall('GET', fence)) == 'string' then
     redis.call('PEXPIRE', fence, string.format('%.0f', retention + lease))
   end
 end

@@ -73,6 +73,13 @@ script!(SHARED_BREAK, "shared_break.lua" after "clock.lua" "fence.lua" "queue.lu
 script!(SERVER_ID, "server_id.lua", 1, true);
 script!(FIND_WRONG_TYPE, "find_wrong_type.lua", 6, true);
 
+// For a slot that is half moved, where a script can have only one key.
+script!(STEP, "step.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua" "extend_fence_ttl.lua", 1, true);
+script!(EXTEND_KEY, "extend.lua" after "extend_fence_ttl.lua", 1, false);
+script!(RENEW_KEY, "renew.lua" after "extend_fence_ttl.lua", 1, true);
+script!(SHARED_EXTEND_KEY, "shared_extend.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1, false);
+script!(SHARED_RENEW_KEY, "shared_renew.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1, true);
+
 script!(ENTRY_CLAIM, "entry_claim.lua" after "clock.lua" "entry.lua", 1, true);
 script!(ENTRY_FILL, "entry_fill.lua" after "entry_fill_fast.lua" "clock.lua" "entry.lua", 1, true);
 script!(ENTRY_FILL_MANY, "entry_fill_many.lua" after "clock.lua" "entry.lua", 1, true);
@@ -92,7 +99,11 @@ pub(super) enum LockScript {
     Acquire,
     Release,
     Extend,
+    /// The same on the lock's key only, without its companions.
+    ExtendKey,
     Renew,
+    /// The same on the lock's key only.
+    RenewKey,
     Holding,
     Inspect,
     Break,
@@ -108,8 +119,12 @@ impl LockScript {
             (Self::Release, false) => &SHARED_RELEASE,
             (Self::Extend, true) => &EXTEND,
             (Self::Extend, false) => &SHARED_EXTEND,
+            (Self::ExtendKey, true) => &EXTEND_KEY,
+            (Self::ExtendKey, false) => &SHARED_EXTEND_KEY,
             (Self::Renew, true) => &RENEW,
             (Self::Renew, false) => &SHARED_RENEW,
+            (Self::RenewKey, true) => &RENEW_KEY,
+            (Self::RenewKey, false) => &SHARED_RENEW_KEY,
             (Self::Holding, true) => &HOLDING,
             (Self::Holding, false) => &SHARED_HOLDING,
             (Self::Inspect, true) => &INSPECT,

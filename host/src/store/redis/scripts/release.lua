@@ -19,6 +19,11 @@ if withdrawn ~= '' then
 end
 
 if holder ~= token then
+  -- An attempt began while the slot moved, and its last step may still be in transit; see step.lua.
+  if holder and string.sub(holder, 1, #token + 1) == token .. ' ' then
+    redis.call('DEL', KEYS[1])
+    holder = false
+  end
   if is_noted(notes, '-', token) then
     -- A repetition after a lost reply.
     if place ~= '' and holder == read_place(place) then
@@ -59,7 +64,8 @@ end
 if passes then
   leave(KEYS[3], place)
   local next_token, lease, kept = read_place(place)
-  grant(KEYS[1], next_token, lease, tonumber(kept))
+  -- A node that gives the slot away does not create the key again. The lock stays released, and the waiter asks for it.
+  passes = pcall(grant, KEYS[1], next_token, lease, tonumber(kept))
   fence = next_fence(fence)
 else
   local last_announced, _, failure = hand_on_if_possible(KEYS[1], KEYS[3], KEYS[4], KEYS[5], ARGV[2], fence, unreachable)

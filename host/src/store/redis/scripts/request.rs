@@ -39,6 +39,8 @@ pub(crate) enum Request<'a> {
     Probe,
     /// Runs a script on a lock.
     Run(&'static Script, &'a LockKeys, &'a Token, Argument<'a>),
+    /// Runs a step of `step.lua` on one key of a lock. The last part is the name of the step and its arguments.
+    Step(&'a str, &'a [&'a str]),
     /// Takes many locks of one slot. Overtakes waiters unless it is fair.
     AcquireAll { locks: &'a [LockKeys], token: &'a Token, lease: Option<Millis>, fair: bool },
     /// Runs the attempts or the releases of several callers.
@@ -83,7 +85,7 @@ pub(crate) struct Waiter<'a> {
 
 impl Waiter<'_> {
     /// A place in the queue, in the format of `queue.lua`. Empty without a request.
-    fn place(self, lock: &LockKeys, request: Option<&AcquireRequest>) -> String {
+    pub(crate) fn place(self, lock: &LockKeys, request: Option<&AcquireRequest>) -> String {
         let Some(AcquireRequest { token, lease, kept }) = request else { return String::new() };
         let (token, kept, share) = (token.as_str(), kept.millis(), share(lock));
         match lease {
@@ -94,13 +96,18 @@ impl Waiter<'_> {
 }
 
 /// The share of a lock that is requested, in the format of `queue.lua` and `shared.lua`.
-fn share(lock: &LockKeys) -> Cow<'static, str> {
+pub(crate) fn share(lock: &LockKeys) -> Cow<'static, str> {
     match lock.share() {
         LockMode::Alone => "-".into(),
         LockMode::Reader => "r".into(),
         LockMode::Writer => "w".into(),
         LockMode::Permit { of } => of.to_string().into(),
     }
+}
+
+/// Whether an attempt gets a free lock whoever waits for it.
+pub(crate) fn may_overtake(lock: &LockKeys, mode: QueueMode) -> bool {
+    lock.share().is_alone() && !mode.fair
 }
 
 /// No lock can have this name, because it begins like a companion key, and no entry either, because it is in no cache.
@@ -123,6 +130,7 @@ impl<'a> Request<'a> {
             | Self::Length(key)
             | Self::SetNew(key, ..)
             | Self::Publish(key, ..)
+            | Self::Step(key, _)
             | Self::Exists(key) => key,
             Self::Entry(script) => script.key(),
             Self::Set(entry, _) => &entry.key,
@@ -165,8 +173,9 @@ impl<'a> Request<'a> {
     /// Whether its caller can do the same key by key. Then it does not wait for the end of a slot's move, but fails at once.
     pub(crate) fn has_steps(&self) -> bool {
         match self {
-            Self::Run(_, lock, _, Argument::Queueing(_, mode, _)) => lock.share().is_alone() && !mode.fair,
-            Self::Run(_, _, _, Argument::Time(_) | Argument::Next(..)) => true,
+            Self::Run(_, lock, _, Argument::Queueing(_, mode, _)) => may_overtake(lock, *mode),
+            Self::Run(script, _, _, Argument::Time(_) | Argument::Next(..) | Argument::Token(_)) => script.keys > 1,
+            Self::AcquireAll { fair, .. } => !fair,
             _ => false,
         }
     }
@@ -213,6 +222,7 @@ impl<'a> Request<'a> {
     pub(crate) fn script(&self) -> Option<&'static Script> {
         match self {
             Self::Run(script, ..) => Some(script),
+            Self::Step(..) => Some(&super::STEP),
             Self::AcquireAll { .. } => Some(&super::ACQUIRE_ALL),
             Self::Batch(batch) => Some(batch.script()),
             Self::Count(_) => Some(&super::SHARED_HOLDERS),
@@ -250,6 +260,11 @@ impl<'a> Request<'a> {
             }
             Self::Probe => set(PROBE, &Bytes::new(), Some(1)),
             Self::Run(script, lock, token, argument) => run(script, lock, token, *argument),
+            Self::Step(key, step) => {
+                let mut command = simple("EVALSHA", super::STEP.digest());
+                command.arg(1).arg(key).arg(step);
+                command
+            }
             Self::AcquireAll { locks, token, lease, fair } => {
                 let mut command = evaluate(&super::ACQUIRE_ALL, locks);
                 command.arg(token.as_str());

@@ -53,9 +53,9 @@ local function update_ttl(lock, fences, answer)
 end
 
 -- Without a fence, the holder keeps the one that it has. The fence is written first: if its key holds something else, the lock must
--- not be granted.
+-- not be granted. A renewal in a slot that is half moved has no key of fences.
 local function set_holder(lock, fences, member, ends, fence)
-  local answer = fence and redis.call('HSET', fences, member, digits(fence)) or redis.pcall('HGET', fences, member)
+  local answer = fence and redis.call('HSET', fences, member, digits(fence)) or fences and redis.pcall('HGET', fences, member)
   redis.call('ZADD', lock, string.format('%.0f', ends), member)
   update_ttl(lock, fences, answer)
 end
