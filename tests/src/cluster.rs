@@ -327,15 +327,43 @@ impl Move<'_> {
     /// # Errors
     /// If a node refuses.
     pub fn move_keys(&self) -> Result<()> {
-        let (slot, port) = (self.slot.to_string(), self.to.announced().to_string());
+        let slot = self.slot.to_string();
         loop {
             let keys: Vec<String> = self.from.command(&["CLUSTER", "GETKEYSINSLOT", &slot, "100"])?;
             if keys.is_empty() {
                 return Ok(());
             }
-            let words = ["MIGRATE", "127.0.0.1", &port, "", "0", "5000", "KEYS"];
-            let words: Vec<_> = words.into_iter().chain(keys.iter().map(String::as_str)).collect();
+            self.move_only(keys.iter().map(String::as_str))?;
+        }
+    }
+
+    /// Moves those of these keys that exist.
+    ///
+    /// # Errors
+    /// If a node refuses, for example because both have one of the keys.
+    pub fn move_only<'k>(&self, keys: impl IntoIterator<Item = &'k str>) -> Result<()> {
+        let port = self.to.announced().to_string();
+        let (mut words, keys) = (vec!["MIGRATE", "127.0.0.1", &port, "", "0", "5000", "KEYS"], Vec::from_iter(keys));
+        if !keys.is_empty() {
+            words.extend(keys);
             self.from.command::<String>(&words)?;
+        }
+        Ok(())
+    }
+
+    /// Runs a command with one key of the slot, on the node that serves the key.
+    ///
+    /// # Errors
+    /// If that node refuses.
+    pub fn command<T: redis::FromRedisValue>(&self, words: &[&str]) -> Result<T> {
+        let mut command = redis::Cmd::new();
+        command.arg(words);
+        match command.query(&mut self.from.connection()?) {
+            Err(error) if error.code() == Some("ASK") => {
+                let (reply,) = redis::pipe().cmd("ASKING").ignore().add_command(command).query(&mut self.to.connection()?)?;
+                Ok(reply)
+            }
+            reply => Ok(reply?),
         }
     }
 

@@ -21,6 +21,7 @@ mod lock_quorum;
 mod lock_redis;
 mod lock_scripts;
 mod managed;
+mod resharding;
 mod rights;
 mod store_faults;
 mod store_outage;
