@@ -1,4 +1,4 @@
-//! Locks under faults.
+//! Locks and caches under faults.
 
 use std::path::PathBuf;
 
@@ -13,10 +13,11 @@ use crate::system_packages;
 /// The program that does it.
 const PROGRAM: &str = "bellwether-chaos";
 
-/// What the short run of `release-check` is started with: always the same faults, and about two minutes in all.
-const SHORT: [&str; 4] = ["--seed", "11", "--seconds", "75"];
+/// What the short run of `release-check` is started with: always the same faults, and about two minutes in all. The seed has
+/// failovers, a split, a slow link, a half-moved slot, a moving address and a starved client.
+const SHORT: [&str; 4] = ["--seed", "122", "--seconds", "68"];
 
-/// Uses locks from many processes while servers, network and clients are made to fail, and checks what happened.
+/// Uses locks and caches from many processes while servers, network and clients are made to fail, and checks what happened.
 ///
 /// Prints a table for each topology: what was acquired, how often two held at once, which writes came with an old fence, how long
 /// anybody waited. Fails if a promise was broken; docs/locks.md says which kind of lock promises what. The seed is printed, and
@@ -32,7 +33,7 @@ pub(crate) struct Options {
     /// A kind of lock, as `simple`; can be given again. All kinds if none is given.
     #[arg(long)]
     kind: Vec<String>,
-    /// `single`, `sentinel` or `cluster`; can be given again. All three if none is given.
+    /// `single`, `sentinel`, `cluster` or `managed`; can be given again. All if none is given.
     #[arg(long)]
     topology: Vec<String>,
     /// A fault of servers by its name in the report, as `split`; can be given again. All if none is given.

@@ -12,7 +12,7 @@ use crate::test_run::{self, TestRun};
 use crate::{check, client, report};
 
 #[derive(Debug, Parser)]
-#[command(version, about = "Tests locks under faults, and checks what each kind of lock promises")]
+#[command(version, about = "Tests locks and caches under faults, and checks what they promise")]
 struct Args {
     #[command(subcommand)]
     command: Command,
@@ -30,7 +30,7 @@ enum Command {
         /// File with the history.
         history: PathBuf,
     },
-    /// Uses locks and records what happens. `run` starts it.
+    /// Uses locks and caches, and records what happens. `run` starts it.
     #[command(hide = true)]
     Client(client::Options),
 }

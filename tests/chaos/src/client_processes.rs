@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bellwether_tests::clock::{faketime, preload};
 use bellwether_tests::process::{self, Process};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::clock::now;
-use crate::history::{Event, Span};
+use crate::history::{Record, Span};
 use crate::lock_kind::LockKind;
 
 #[cfg(test)]
@@ -20,6 +21,12 @@ mod tests;
 
 /// How long clients may take to exit.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(25);
+
+/// For how long at a time a client that is short of processor time is stopped, in milliseconds.
+const STARVED_PAUSE_MS: std::ops::Range<u64> = 30..180;
+
+/// For how long it runs in between.
+const STARVED_TURN: Duration = Duration::from_millis(15);
 
 /// What all clients are started with.
 #[derive(Debug, Clone)]
@@ -32,17 +39,21 @@ pub(crate) struct ClientSettings {
     pub(crate) seed: u64,
     /// Kinds of locks to use.
     pub(crate) kinds: Vec<LockKind>,
+    /// Whether every other client starts to work on a lock that is handed on, before the store has confirmed it.
+    pub(crate) some_trust_grants: bool,
 }
 
 /// The running clients, and the events of all clients.
 #[derive(Debug)]
 pub(crate) struct ClientProcesses {
     settings: ClientSettings,
-    events: Arc<Mutex<Vec<Event>>>,
+    records: Arc<Mutex<Vec<Record>>>,
     clients: Vec<Client>,
     started: u32,
     /// When clients were stopped, and which.
     pub(crate) stops: Vec<(u32, Span)>,
+    /// When clients were short of processor time, and which.
+    pub(crate) starved: Vec<(u32, Span)>,
     /// Clients that the harness killed.
     pub(crate) killed: Vec<u32>,
     /// Clients that exited without being told to.
@@ -62,9 +73,9 @@ struct Client {
 impl ClientProcesses {
     /// Starts `count` clients. The first one gets a clock that can be set, if libfaketime is installed.
     pub(crate) fn start(settings: ClientSettings, count: usize) -> Result<Self> {
-        let events = Arc::default();
+        let (records, starved) = (Arc::default(), Vec::new());
         let (clients, stops, killed, crashed) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let mut processes = Self { settings, events, clients, started: 0, stops, killed, crashed };
+        let mut processes = Self { settings, records, clients, started: 0, stops, starved, killed, crashed };
         let faketime = faketime();
         for index in 0..count {
             let client = processes.spawn_client(faketime.filter(|_| index == 0))?;
@@ -75,12 +86,23 @@ impl ClientProcesses {
 
     /// Stops a client with a signal, and resumes it after `time`.
     pub(crate) fn stop(&mut self, index: usize, time: Duration) -> Result<()> {
-        let Some(client) = self.client_at(index) else { return Ok(()) };
-        let (number, from) = (client.number, now());
-        client.process.signal("STOP")?;
-        std::thread::sleep(time);
-        client.process.signal("CONT")?;
+        let Some((number, pid)) = self.client_at(index) else { return Ok(()) };
+        let from = now();
+        pause(pid, time)?;
         self.stops.push((number, Span { from, to: now() }));
+        Ok(())
+    }
+
+    /// Gives a client about an eighth of the time, in short turns. Unlike busy loops, that takes nothing from the others.
+    pub(crate) fn starve(&mut self, index: usize, time: Duration) -> Result<()> {
+        let Some((number, pid)) = self.client_at(index) else { return Ok(()) };
+        let (from, end) = (now(), Instant::now() + time);
+        let mut random = fastrand::Rng::with_seed(self.settings.seed);
+        while Instant::now() < end {
+            pause(pid, Duration::from_millis(random.u64(STARVED_PAUSE_MS)))?;
+            std::thread::sleep(STARVED_TURN);
+        }
+        self.starved.push((number, Span { from, to: now() }));
         Ok(())
     }
 
@@ -112,9 +134,9 @@ impl ClientProcesses {
         Ok(true)
     }
 
-    /// Tells all clients to exit, and waits for them. Returns all events, and the numbers of the clients that did not
+    /// Tells all clients to exit, and waits for them. Returns all records, and the numbers of the clients that did not
     /// exit cleanly.
-    pub(crate) fn shut_down(&mut self) -> Result<(Vec<Event>, Vec<u32>)> {
+    pub(crate) fn shut_down(&mut self) -> Result<(Vec<Record>, Vec<u32>)> {
         for client in &mut self.clients {
             if has_ended(client)? {
                 self.crashed.push(client.number);
@@ -139,21 +161,24 @@ impl ClientProcesses {
             drop(client.process);
             _ = client.reader.join();
         }
-        Ok((std::mem::take(&mut *self.events.lock().unwrap_or_else(PoisonError::into_inner)), stuck))
+        Ok((std::mem::take(&mut *self.records.lock().unwrap_or_else(PoisonError::into_inner)), stuck))
     }
 
-    fn client_at(&self, index: usize) -> Option<&Client> {
-        self.clients.get(index.checked_rem(self.clients.len())?)
+    /// The number and the process of a client.
+    fn client_at(&mut self, index: usize) -> Option<(u32, Pid)> {
+        let index = index.checked_rem(self.clients.len())?;
+        self.clients.get_mut(index).map(|client| (client.number, Pid::from_child(client.process.child())))
     }
 
     fn spawn_client(&mut self, faketime: Option<&Path>) -> Result<Client> {
         let number = self.started;
         self.started += 1;
-        let ClientSettings { store, register, seed, kinds } = &self.settings;
+        let ClientSettings { store, register, seed, kinds, some_trust_grants } = &self.settings;
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("client").args(["--store", store, "--register", &register.to_string(), "--process", &number.to_string()]);
         command.args(["--seed", &seed.wrapping_add(number.into()).to_string()]);
         command.args(kinds.iter().flat_map(|kind| ["--kind", kind.name()]));
+        command.args((*some_trust_grants && number % 2 == 1).then_some("--trust-grants"));
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let clock = match faketime {
             None => None,
@@ -169,17 +194,25 @@ impl ClientProcesses {
         let mut process = Process::spawn(&mut command)?;
         let input = process.child().stdin.take();
         let output = process.child().stdout.take().context("a client has no output")?;
-        let events = Arc::clone(&self.events);
+        let records = Arc::clone(&self.records);
         let reader = std::thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
                 // The last line of a killed client may be incomplete.
-                if let Ok(event) = serde_json::from_str(&line) {
-                    events.lock().unwrap_or_else(PoisonError::into_inner).push(event);
+                if let Ok(record) = serde_json::from_str(&line) {
+                    records.lock().unwrap_or_else(PoisonError::into_inner).push(record);
                 }
             }
         });
         Ok(Client { number, process, input, reader, clock })
     }
+}
+
+/// Stops a process for `time`. No shell sends the signals: that is slow, and its exit can interrupt a request to a server
+/// on another thread.
+fn pause(pid: Pid, time: Duration) -> Result<()> {
+    kill_process(pid, Signal::STOP)?;
+    std::thread::sleep(time);
+    Ok(kill_process(pid, Signal::CONT)?)
 }
 
 /// Whether a client has exited by itself. Prints its status, because a client that something else killed has not

@@ -6,6 +6,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::lock_kind::LockKind;
 
+/// A line of a client's output.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Record {
+    /// Something happened to a lock.
+    Lock(Event),
+    /// The client has read cached values.
+    Read(Read),
+    /// The client stood still.
+    Stall(u32, Span),
+}
+
+/// A read of cached values that are all in the store.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Read {
+    /// Process that read.
+    pub process: u32,
+    /// Hash tag of the keys.
+    pub tag: String,
+    /// From the call until it returned.
+    #[serde(flatten)]
+    pub span: Span,
+    /// How many values it asked for.
+    pub asked: usize,
+    /// How many of them it had to compute.
+    pub computed: usize,
+    /// Why it did not get the right values, if it did not.
+    pub error: Option<String>,
+}
+
 /// An event in a client process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
@@ -142,14 +171,30 @@ impl Span {
     }
 }
 
-/// A fault of servers or of the network.
+/// A fault of servers or of the network, or a phase of one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     /// Name of the fault.
     pub fault: String,
-    /// From the beginning of the fault until all servers were healthy again.
+    /// How the store served its clients meanwhile.
+    #[serde(default)]
+    pub service: Service,
+    /// From the beginning of the phase until the next one, or until all servers were healthy again.
     #[serde(flatten)]
     pub span: Span,
+}
+
+/// How the store serves its clients during a fault.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Service {
+    /// It may not serve them at all.
+    #[default]
+    Failing,
+    /// Each primary has its data and answers, but an answer can take longer than the time limit of a request.
+    Slow,
+    /// Each primary has its data and answers at once.
+    Prompt,
 }
 
 /// A span in which a replica replaced its primary, or may have.
@@ -177,6 +222,21 @@ pub struct History {
     pub failovers: Vec<Failover>,
     /// When clients were stopped, and which.
     pub stops: Vec<(u32, Span)>,
+    /// When clients were short of processor time, and which.
+    #[serde(default)]
+    pub starved: Vec<(u32, Span)>,
+    /// When clients stood still for whatever reason, and which.
+    #[serde(default)]
+    pub client_stalls: Vec<(u32, Span)>,
+    /// When any server was silent for whatever reason.
+    #[serde(default)]
+    pub server_stalls: Vec<Span>,
+    /// Reads of cached values by all clients.
+    #[serde(default)]
+    pub reads: Vec<Read>,
+    /// Keys that clients wrote to servers of other applications.
+    #[serde(default)]
+    pub keys_at_strangers: Vec<String>,
     /// When clients were told to exit.
     #[serde(rename = "until")]
     pub shutdown_at: Option<u64>,

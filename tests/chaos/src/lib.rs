@@ -1,7 +1,8 @@
-//! Tests locks under faults.
+//! Tests locks and caches under faults.
 //!
-//! Many client processes take locks on real Redis servers, and write while they hold them. Meanwhile, servers, network
-//! and clients are made to fail. The program records a history, and checks it against what each kind of lock promises.
+//! Many client processes take locks on real Redis servers, and write while they hold them. They also read cached values.
+//! Meanwhile, servers, network and clients are made to fail. The program records a history, and checks it against what
+//! caches and each kind of lock promise.
 //!
 //! `cargo xtask chaos` runs the program. `cargo xtask soak` uses the servers, the history and the checks too.
 
@@ -17,7 +18,9 @@ mod network;
 mod register;
 mod report;
 mod servers;
+mod stalls;
 mod test_run;
+mod values;
 
 pub use lock_kind::LockKind;
 pub use servers::{Servers, Topology};

@@ -32,6 +32,9 @@ const LONG_RETRY: Duration = Duration::from_secs(1);
 /// all kinds meet the same faults there.
 pub(crate) const TAGS: [&str; 3] = ["{a}", "{b}", LONG_LEASE_TAG];
 
+/// The index of the tag whose locks have the long lease.
+pub(crate) const LONG_LEASE_INDEX: usize = TAGS.len() - 1;
+
 /// How many permits a semaphore has.
 pub(crate) const PERMITS: u32 = 2;
 
@@ -134,7 +137,7 @@ impl LockKind {
     /// Whether the kind works on a topology.
     #[must_use]
     pub fn works_on(self, topology: Topology) -> bool {
-        self != Self::Quorum || topology != Topology::Single
+        self != Self::Quorum || matches!(topology, Topology::Sentinel | Topology::Cluster)
     }
 
     /// Whether two attempts can never hold a lock at once on a topology, whatever fails. Elsewhere, a failover excuses

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::check::{Figures, Verdict};
+use crate::check::{Figures, ReadFigures, Verdict};
 use crate::test_run::{RunResult, TestRun};
 
 /// How many broken promises are printed in full.
@@ -28,6 +28,7 @@ fn write(text: &mut String, run: &TestRun, result: &RunResult) -> std::fmt::Resu
     writeln!(text, "\n{} · seed {seed} · {} s of faults", topology.name(), time.as_secs())?;
     let faults: Vec<_> = result.faults.iter().map(|(name, count)| format!("{name} {count}")).collect();
     writeln!(text, "  faults: {}", faults.join(", "))?;
+    writeln!(text, "  stalls of servers, with or without a fault: {}", result.history.server_stalls.len())?;
     write_verdict(text, &result.verdict)
 }
 
@@ -60,6 +61,8 @@ fn write_verdict(text: &mut String, verdict: &Verdict) -> std::fmt::Result {
             figures.overlaps_by_fault.iter().map(|(fault, count)| format!("{fault} {count}")).collect();
         writeln!(text, "  overlaps of {kind}: {}", overlaps_by_fault.join(", "))?;
     }
+    let ReadFigures { reads, judged, computed } = verdict.reads;
+    writeln!(text, "  reads of cached values: {reads}, judged {judged}, computed {computed}")?;
     let violations = &verdict.violations;
     writeln!(text, "  promises broken: {}", violations.len())?;
     for line in violations.iter().take(MAX_PRINTED) {

@@ -12,11 +12,13 @@ use crate::check::{Rules, Verdict, check};
 use crate::client::{WORKERS, is_held};
 use crate::client_processes::{ClientProcesses, ClientSettings};
 use crate::clock::{millis, now};
-use crate::history::History;
-use crate::lock_kind::{LockKind, lease, retry};
+use crate::history::{History, Record};
+use crate::lock_kind::{LockKind, TAGS, lease, retry};
 use crate::nemesis::{self, FaultLog, schedule};
 use crate::register::Register;
 use crate::servers::{Servers, Topology};
+use crate::stalls::ServerWatch;
+use crate::values;
 
 /// How many clients run at once.
 const CLIENTS: usize = 4;
@@ -38,6 +40,10 @@ const MAX_OVERTAKEN: usize = 2 * (CLIENTS * WORKERS - 1);
 
 /// How long clients may take to find servers that have recovered.
 const RECOVERY_TIME: u64 = millis(1500);
+
+/// How long caches may take to use them again. A probe follows up to a second after the last one, which may have taken the
+/// time limit of a connection. The rest is for busy machines.
+const CACHE_RECOVERY_TIME: u64 = millis(3000);
 
 /// The shortest lease that outlasts the stalls of a busy machine.
 const MIN_JUDGED_LEASE: u64 = millis(2000);
@@ -90,7 +96,13 @@ impl TestRun {
         let port = runtime.block_on(register.serve())?;
         let locks: Vec<_> = self.kinds.iter().flat_map(|kind| kind.locks()).collect();
         let url = servers.url();
-        let settings = ClientSettings { store: url.clone(), register: port, seed: self.seed, kinds: self.kinds.clone() };
+        runtime.block_on(values::store_all(&url))?;
+        TAGS.iter().try_for_each(|tag| servers.wait_until_replicated(tag))?;
+        let watch = ServerWatch::start(&servers.ports(), runtime);
+        // Where an address moves, a grant can arrive through an old primary.
+        let some_trust_grants = self.topology == Topology::Managed;
+        let settings =
+            ClientSettings { store: url.clone(), register: port, seed: self.seed, kinds: self.kinds.clone(), some_trust_grants };
         let mut clients = ClientProcesses::start(settings, CLIENTS)?;
 
         let end = Instant::now() + self.time;
@@ -107,24 +119,36 @@ impl TestRun {
         log.detect_failovers(&mut servers);
 
         let shutdown_at = Some(now());
-        let (events, stuck) = clients.shut_down()?;
+        let (records, stuck) = clients.shut_down()?;
+        // Clients still hold locks and read while they exit.
+        log.detect_failovers(&mut servers);
         let still_held = if log.aborted.is_some() { Vec::new() } else { runtime.block_on(still_held(&url, &locks))? };
-        let (kinds, writes, FaultLog { outages, failovers, aborted, .. }) = (self.kinds.clone(), register.take_writes(), log);
-        let ClientProcesses { stops, killed, crashed, .. } = clients;
-        let history = History {
-            kinds,
-            events,
-            writes,
+        let FaultLog { outages, failovers, keys_at_strangers, aborted, .. } = log;
+        let ClientProcesses { stops, starved, killed, crashed, .. } = clients;
+        let mut history = History {
+            kinds: self.kinds.clone(),
+            writes: register.take_writes(),
+            server_stalls: watch.finish(),
             outages,
             failovers,
             stops,
+            starved,
+            keys_at_strangers,
             shutdown_at,
             killed,
             crashed,
             stuck,
             still_held,
             aborted,
+            ..History::default()
         };
+        for record in records {
+            match record {
+                Record::Lock(event) => history.events.push(event),
+                Record::Read(read) => history.reads.push(read),
+                Record::Stall(process, span) => history.client_stalls.push((process, span)),
+            }
+        }
         Ok(RunResult { verdict: check(&history, &rules(self.topology)), history, faults: counts })
     }
 }
@@ -137,6 +161,7 @@ pub(crate) fn rules(topology: Topology) -> Rules {
         max_overrun: MAX_OVERRUN,
         max_overtaken: MAX_OVERTAKEN,
         recovery_time: RECOVERY_TIME,
+        cache_recovery_time: CACHE_RECOVERY_TIME,
         min_judged_lease: MIN_JUDGED_LEASE,
         polls_rarely: |lock| retry(lock) >= 10 * Duration::from_nanos(MAX_MEDIAN_HAND_OFF),
         max_median_hand_off: MAX_MEDIAN_HAND_OFF,

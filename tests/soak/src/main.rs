@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use bellwether_chaos::Topology;
-use clap::{Args, Parser, ValueEnum};
+use clap::{Args, Parser};
 
 mod check;
 mod fleet;
@@ -43,7 +43,7 @@ struct Options {
     /// How long each topology is used.
     #[arg(long, default_value_t = 15)]
     seconds: u32,
-    /// A topology; can be given again. All topologies by default, one after the other.
+    /// A topology; can be given again. `single`, `sentinel` and `cluster` by default, one after the other.
     #[arg(long)]
     topology: Vec<Topology>,
     /// Seed of all random choices. By default, a new seed is chosen and printed.
@@ -76,7 +76,9 @@ fn main() -> Result<()> {
 fn run(options: &Options) -> Result<usize> {
     let seed = options.seed.unwrap_or_else(|| fastrand::u64(..1_000_000));
     let installation = Installation::new(options.beside.as_deref(), options.components.as_deref())?;
-    let topologies = if options.topology.is_empty() { Topology::value_variants() } else { &options.topology };
+    // Without faults, a managed store is like a single server.
+    let distinct = [Topology::Single, Topology::Sentinel, Topology::Cluster];
+    let topologies = if options.topology.is_empty() { &distinct } else { options.topology.as_slice() };
     let mut all = 0;
     for topology in topologies {
         println!("\n{} · seed {seed} · {} s", topology.name(), options.seconds);

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{Attempt, Outcome, Rules, stopped_time};
-use crate::history::{History, Span};
+use crate::history::{History, Outage, Service, Span};
 use crate::lock_kind::LockKind;
 
 /// At most one of this many attempts may fail while all servers are healthy. Requests can time out on a busy machine.
 const ATTEMPTS_PER_FAILURE: usize = 10;
+
+/// Fewer failures of one lock during one fault may be chance.
+const MIN_FAILURES: usize = 3;
 
 /// While servers are healthy, somebody acquires a lock of each kind within a time limit, and almost no attempt fails.
 /// At any time, attempts fail only with errors that a fault can cause.
@@ -32,6 +35,35 @@ pub(super) fn check(
         held.sort_unstable_by_key(|span| span.from);
         for span in healthy.iter().filter_map(|span| span.intersection(used)) {
             check_idle(*kind, span, &held, rules, violations);
+        }
+    }
+}
+
+/// Almost no acquire or release of a plain lock fails during a fault in which the store answers at once. Each lock is
+/// judged alone, because a slot that moves has only one of them. `prompt` is when the store answered at once.
+pub(super) fn check_plain_lock(
+    lock: &str,
+    attempts: &[Attempt],
+    history: &History,
+    prompt: &[Span],
+    violations: &mut Vec<String>,
+) {
+    let mut calls = Vec::new();
+    for attempt in attempts {
+        let acquire = attempt.outcome.map(|(to, outcome)| (Span { from: attempt.asked, to }, outcome == Outcome::Failed));
+        let release =
+            attempt.release_began.zip(attempt.release_answered).map(|(from, (to, ok))| (Span { from, to }, ok.is_none()));
+        calls.extend(acquire.into_iter().chain(release).filter(|(span, _)| {
+            prompt.iter().any(|prompt| prompt.covers(*span))
+                && stopped_time(history, attempt.process, *span) == 0
+                && history.server_stalls.iter().all(|stall| stall.overlap(*span) == 0)
+        }));
+    }
+    for Outage { fault, span: during, .. } in history.outages.iter().filter(|outage| outage.service == Service::Prompt) {
+        let calls = || calls.iter().filter(|(span, _)| during.covers(*span));
+        let (all, failed) = (calls().count(), calls().filter(|(_, failed)| *failed).count());
+        if failed >= MIN_FAILURES && failed * ATTEMPTS_PER_FAILURE > all {
+            violations.push(format!("{lock}: {failed} of {all} acquires and releases failed while the store served ({fault})"));
         }
     }
 }

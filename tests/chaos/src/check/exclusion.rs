@@ -1,7 +1,7 @@
 //! No two attempts hold a lock at once unless their modes allow it, and no release deletes the lock of another holder.
 
-use super::{Attempt, Figures, Rules};
-use crate::history::{History, LockMode, Outage, Span};
+use super::{Attempt, Figures, Rules, fault_at};
+use crate::history::{History, LockMode, Span};
 
 /// Counts overlaps by fault. If the kind excludes overlaps whatever fails, each one is a violation. For other kinds, an
 /// overlap is a violation unless a replica took over after, or shortly before, the first of the two attempts acquired
@@ -46,17 +46,6 @@ pub(super) fn check(
 pub(super) fn may_have_failed_over(history: &History, lock: &str, within: Span, recovery_time: u64) -> bool {
     let within = Span { from: within.from.saturating_sub(recovery_time), ..within };
     history.failovers.iter().any(|failover| lock.ends_with(&failover.tag) && failover.span.intersection(within).is_some())
-}
-
-/// The fault at this time, or the last one before it.
-fn fault_at(history: &History, at: u64, recovery_time: u64) -> String {
-    let before = history.outages.iter().rfind(|outage| outage.span.from <= at);
-    before.map_or_else(
-        || "no fault".to_owned(),
-        |Outage { fault, span }| {
-            if at <= span.to.saturating_add(recovery_time) { fault.clone() } else { format!("long after {fault}") }
-        },
-    )
 }
 
 fn are_compatible(one: LockMode, other: LockMode, count: u32) -> bool {

@@ -9,17 +9,18 @@ use std::collections::BTreeMap;
 
 use clap::ValueEnum;
 
-use crate::history::{History, Outage, Span};
+use crate::history::{History, Outage, Service, Span};
 use crate::lock_kind::LockKind;
 use crate::servers::Topology;
 
 mod attempts;
 mod availability;
+mod cache;
 mod exclusion;
 mod fairness;
 mod fences;
 mod free_time;
-mod renewal;
+mod loss;
 #[cfg(test)]
 mod tests;
 mod waiting;
@@ -40,6 +41,8 @@ pub(crate) struct Rules {
     pub(crate) max_overtaken: usize,
     /// How long servers still count as unhealthy after a fault has ended.
     pub(crate) recovery_time: u64,
+    /// How long a client has to run after the store has failed, until its caches use the store again.
+    pub(crate) cache_recovery_time: u64,
     /// The shortest lease whose renewal is judged. Shorter ones may end while a busy machine stalls.
     pub(crate) min_judged_lease: u64,
     /// Whether waiters for a lock poll so rarely that a missed wake-up shows as a delay.
@@ -55,8 +58,20 @@ pub(crate) struct Rules {
 pub(crate) struct Verdict {
     /// Figures for each kind of lock.
     pub(crate) kinds: BTreeMap<&'static str, Figures>,
+    /// Figures for the reads of cached values.
+    pub(crate) reads: ReadFigures,
     /// Broken promises that no fault excuses.
     pub(crate) violations: Vec<String>,
+}
+
+/// Figures for the reads of cached values.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ReadFigures {
+    pub(crate) reads: usize,
+    /// Reads whose values the store could surely deliver.
+    pub(crate) judged: usize,
+    /// Reads that computed a value, with or without a reason.
+    pub(crate) computed: usize,
 }
 
 /// Figures for one kind of lock. Times are in nanoseconds.
@@ -100,7 +115,9 @@ pub(crate) struct Figures {
 /// Judges a history.
 pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
     let mut verdict = Verdict::default();
-    let healthy = healthy_spans(&history.outages, rules.recovery_time);
+    let healthy = spans_between(&history.outages, rules.recovery_time);
+    let serving = spans_between(history.outages.iter().filter(|outage| outage.service == Service::Failing), rules.recovery_time);
+    let prompt = spans_between(history.outages.iter().filter(|outage| outage.service != Service::Prompt), rules.recovery_time);
     let mut locks: BTreeMap<&str, Vec<Attempt>> = BTreeMap::new();
     for attempt in attempts::attempts(history) {
         locks.entry(attempt.lock).or_default().push(attempt);
@@ -114,16 +131,11 @@ pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
         count_outcomes(attempts, figures);
         let excludes = kind.excludes_on(rules.topology);
         exclusion::check(attempts, excludes, history, rules, figures, &mut verdict.violations);
-        // Servers write every change to disk. Without a failover, only the end of the lease may therefore take a lock
-        // away.
-        let is_unexplained = |attempt: &&Attempt| {
-            let (Some((from, _)), Some((to, true))) = (attempt.acquired(), attempt.lost) else { return false };
-            !exclusion::may_have_failed_over(history, lock, Span { from, to }, rules.recovery_time)
-        };
-        let gone = attempts.iter().filter(is_unexplained);
-        verdict.violations.extend(gone.map(|attempt| format!("{attempt}: the store lost the lock before its lease ended")));
         fences::check(attempts, excludes, &mut verdict.violations);
-        renewal::check(attempts, history, &healthy, rules, &mut verdict.violations);
+        if kind == LockKind::Simple {
+            availability::check_plain_lock(lock, attempts, history, &prompt, &mut verdict.violations);
+        }
+        loss::check(attempts, history, &serving, rules, &mut verdict.violations);
     }
     for kind in LockKind::value_variants() {
         let Some(figures) = verdict.kinds.get_mut(kind.name()) else { continue };
@@ -133,10 +145,17 @@ pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
     }
     for (kind, attempts) in lock_groups(&locks) {
         let figures = verdict.kinds.entry(kind.name()).or_default();
-        waiting::check(kind, &attempts, history, &healthy, rules, figures, &mut verdict.violations);
+        // While a slot moves, only plain locks have to be granted, and in any order.
+        let granting = if kind == LockKind::Simple { &prompt } else { &healthy };
+        waiting::check(kind, &attempts, history, granting, rules, figures, &mut verdict.violations);
     }
     fences::check_register(&history.writes, &mut verdict);
     availability::check(&locks, history, &healthy, rules, &mut verdict.violations);
+    verdict.reads = cache::check(history, rules, &mut verdict.violations);
+    if let [key, others @ ..] = history.keys_at_strangers.as_slice() {
+        let others = others.len();
+        verdict.violations.push(format!("{key}: was written to a server of another application, as were {others} other keys"));
+    }
     let crashed = history.crashed.iter().map(|process| format!("process {process} exited by itself"));
     let stuck = history.stuck.iter().map(|process| format!("process {process} did not exit cleanly"));
     let still_held = history.still_held.iter().map(|lock| format!("{lock}: still held after all clients had exited"));
@@ -178,13 +197,29 @@ fn count_outcomes(attempts: &[Attempt], figures: &mut Figures) {
     }
 }
 
-/// How long a process was stopped within a span.
+/// How long a process was stopped or short of processor time within a span.
 fn stopped_time(history: &History, process: u32, within: Span) -> u64 {
-    history.stops.iter().filter(|(stopped, _)| *stopped == process).map(|(_, span)| span.overlap(within)).sum()
+    time_within(&history.stops, process, within) + time_within(&history.starved, process, within)
 }
 
-/// The spans in which all servers were healthy.
-fn healthy_spans(outages: &[Outage], recovery_time: u64) -> Vec<Span> {
+/// How much of a span those of a process take.
+fn time_within(spans: &[(u32, Span)], process: u32, within: Span) -> u64 {
+    spans.iter().filter(|(of, _)| *of == process).map(|(_, span)| span.overlap(within)).sum()
+}
+
+/// The fault at this time, or the last one before it.
+fn fault_at(history: &History, at: u64, recovery_time: u64) -> String {
+    let before = history.outages.iter().rfind(|outage| outage.span.from <= at);
+    before.map_or_else(
+        || "no fault".to_owned(),
+        |Outage { fault, span, .. }| {
+            if at <= span.to.saturating_add(recovery_time) { fault.clone() } else { format!("long after {fault}") }
+        },
+    )
+}
+
+/// The spans in which clients had recovered from all of these outages.
+fn spans_between<'a>(outages: impl IntoIterator<Item = &'a Outage>, recovery_time: u64) -> Vec<Span> {
     let mut from = 0;
     let mut healthy = Vec::new();
     for Outage { span: outage, .. } in outages {

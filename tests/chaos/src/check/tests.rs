@@ -5,8 +5,9 @@ use crate::clock::millis;
 use crate::history::{Event, EventKind, Failover, LockMode, Write};
 
 mod availability;
+mod cache;
 mod failovers;
-mod renewal;
+mod loss;
 mod waiting;
 mod wakeups;
 
@@ -16,6 +17,7 @@ const RULES: Rules = Rules {
     max_overrun: millis(1000),
     max_overtaken: 2,
     recovery_time: millis(100),
+    cache_recovery_time: millis(300),
     min_judged_lease: millis(1000),
     polls_rarely: |lock| lock.ends_with("{c}"),
     max_median_hand_off: millis(100),
@@ -65,6 +67,31 @@ impl HistoryBuilder {
         self
     }
 
+    /// A fault during which the store serves.
+    fn serves(self, from: u64, to: u64) -> Self {
+        self.fault(Service::Slow, from, to)
+    }
+
+    fn fault(mut self, service: Service, from: u64, to: u64) -> Self {
+        self.0.outages.push(Outage { fault: "slow link".into(), service, span: span(from, to) });
+        self
+    }
+
+    fn starved(mut self, process: u32, from: u64, to: u64) -> Self {
+        self.0.starved.push((process, span(from, to)));
+        self
+    }
+
+    fn client_stall(mut self, process: u32, from: u64, to: u64) -> Self {
+        self.0.client_stalls.push((process, span(from, to)));
+        self
+    }
+
+    fn server_stall(mut self, from: u64, to: u64) -> Self {
+        self.0.server_stalls.push(span(from, to));
+        self
+    }
+
     fn violations_on(&self, topology: Topology) -> Vec<String> {
         check(&self.0, &Rules { topology, ..RULES }).violations
     }
@@ -83,8 +110,19 @@ impl HistoryBuilder {
 
 const LOCK: &str = "simple-0";
 
+fn span(from: u64, to: u64) -> Span {
+    Span { from: millis(from), to: millis(to) }
+}
+
 fn new_history() -> HistoryBuilder {
     HistoryBuilder::default()
+}
+
+#[test]
+fn key_at_a_stranger_is_reported() {
+    let mut history = new_history().outage(0, 100).failover("{a}", 0, 100);
+    history.0.keys_at_strangers.push("simple-{a}".into());
+    history.assert_violation("simple-{a}: was written to a server of another application");
 }
 
 #[test]
@@ -209,7 +247,7 @@ fn release_deletes_only_its_own_lock() {
     new_history()
         .holds(1, LOCK, 10, 20, 1)
         .event(1, LOCK, 21, EventKind::Lost { gone: true })
-        .assert_violation("the store lost the lock");
+        .assert_violation("was reported gone");
 }
 
 #[test]

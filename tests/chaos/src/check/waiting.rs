@@ -1,7 +1,7 @@
 //! No waiter waits for longer than its time limit, or for a lock that is free.
 
 use super::free_time::free_spans;
-use super::{Attempt, Figures, Outcome, Rules, fairness, stopped_time};
+use super::{Attempt, Figures, Outcome, Rules, fairness, fault_at, stopped_time};
 use crate::history::{History, LockMode, Outage, Span};
 use crate::lock_kind::LockKind;
 
@@ -45,7 +45,8 @@ pub(super) fn check(
                 let bound = rules.max_lateness + if kind == LockKind::Quorum { attempt.lease } else { 0 };
                 if late > bound && late > bound + abandoned_place_delay(attempts, history, free) {
                     let (ms, what) = (late / 1_000_000, describe(mode));
-                    violations.push(format!("{attempt}: waited {ms} ms for {what} while all servers were healthy"));
+                    let fault = fault_at(history, time.from, rules.recovery_time);
+                    violations.push(format!("{attempt}: waited {ms} ms for {what} while all servers were healthy ({fault})"));
                 }
             }
         }
@@ -108,7 +109,7 @@ fn stopped_waiter_time(attempts: &[Attempt], history: &History, time: Span) -> u
         let answered = |attempt: &Attempt| attempt.outcome.map(|(at, _)| at).or(attempt.died).unwrap_or(u64::MAX);
         attempts.iter().take(asked).any(|attempt| attempt.process == process && answered(attempt) >= stop.from)
     };
-    let stops = history.stops.iter().filter(|(process, stop)| waits(*process, *stop));
+    let stops = history.stops.iter().chain(&history.starved).filter(|(process, stop)| waits(*process, *stop));
     let stops = stops.filter_map(|(_, stop)| Span { to: stop.to.saturating_add(RESUME_TIME), ..*stop }.intersection(time));
     let mut silent: Vec<_> = stops.collect();
     silent.sort_unstable_by_key(|stop| stop.from);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::clock::now;
-use crate::history::{Event, EventKind};
+use crate::history::{Event, EventKind, Record};
 
 /// Starts the logs of all attempts of one process. Clones share the numbers of the attempts.
 #[derive(Debug, Clone)]
@@ -39,18 +39,11 @@ impl AttemptLog {
         self.record_at(now(), kind);
     }
 
-    /// Records an event that happened at `at`: a line for each lock, and all lines in one write. A killed process
-    /// therefore leaves at most one incomplete line behind.
+    /// Records an event that happened at `at`, once for each lock.
     pub(super) fn record_at(&self, at: u64, kind: &EventKind) {
-        let mut lines = Vec::new();
-        for lock in &self.locks {
-            let event = Event { at, process: self.process, attempt: self.attempt, lock: lock.clone(), kind: kind.clone() };
-            if serde_json::to_writer(&mut lines, &event).is_ok() {
-                lines.push(b'\n');
-            }
-        }
-        // A write fails only if the harness is gone. This process is then about to exit too.
-        let _ = std::io::stdout().lock().write_all(&lines);
+        let event =
+            |lock: &String| Event { at, process: self.process, attempt: self.attempt, lock: lock.clone(), kind: kind.clone() };
+        record(self.locks.iter().map(event).map(Record::Lock));
     }
 
     pub(super) fn locks(&self) -> &[String] {
@@ -61,4 +54,17 @@ impl AttemptLog {
     pub(super) fn register_requests(&self, fence: u64) -> impl Iterator<Item = String> {
         self.locks.iter().map(move |lock| format!("{} {} {lock} {fence}\n", self.process, self.attempt))
     }
+}
+
+/// Writes a line for each record, and all lines at once. A killed process therefore leaves at most one incomplete line
+/// behind.
+pub(super) fn record(records: impl IntoIterator<Item = Record>) {
+    let mut lines = Vec::new();
+    for record in records {
+        if serde_json::to_writer(&mut lines, &record).is_ok() {
+            lines.push(b'\n');
+        }
+    }
+    // A write fails only if the harness is gone. This process is then about to exit too.
+    let _ = std::io::stdout().lock().write_all(&lines);
 }

@@ -1,5 +1,5 @@
-//! The client process: it acquires locks, writes to the register while it holds them, releases them, and records what
-//! happens.
+//! The client process: it acquires locks, writes to the register while it holds them, releases them, reads cached
+//! values, and records what happens.
 //!
 //! Events go to standard output, one line of JSON each. The process exits when its standard input ends.
 
@@ -7,21 +7,25 @@ use std::io::Read;
 use std::time::Duration;
 
 use anyhow::Result;
+use bellwether::cache::Caches;
 use bellwether::lock::Locks;
 use bellwether::store::{self, StoreOptions};
 use clap::Args;
 use tokio::sync::watch;
 
+use crate::history::Record;
 use crate::lock_kind::LockKind;
+use crate::stalls;
 
 mod any_lock;
 mod behavior;
 mod event_log;
 mod hold;
+mod reader;
 mod worker;
 
 pub(crate) use any_lock::is_held;
-use event_log::EventLog;
+use event_log::{EventLog, record};
 use worker::Worker;
 
 /// Time limit for a connection, and for an operation.
@@ -54,11 +58,15 @@ pub(crate) struct Options {
     /// Kinds of locks to use.
     #[arg(long)]
     pub(crate) kind: Vec<LockKind>,
+    /// Starts to work on a lock that is handed on, before the store has confirmed it.
+    #[arg(long)]
+    pub(crate) trust_grants: bool,
 }
 
-/// Uses locks until standard input ends.
+/// Uses locks and caches until standard input ends.
 pub(crate) async fn run(options: &Options) -> Result<()> {
-    let stop = watch_input();
+    let (stop, process) = (watch_input(), options.process);
+    stalls::watch_this_process(move |stall| record([Record::Stall(process, stall)]));
     let store_options = StoreOptions { connect_timeout: STORE_TIMEOUT, response_timeout: STORE_TIMEOUT };
     let store = loop {
         // The process may start during a fault.
@@ -68,9 +76,10 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     };
-    let locks = Locks::new(store);
+    let locks = Locks::new(store.clone()).with_full_lease(!options.trust_grants);
     let log = EventLog::new(options.process);
     let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(reader::run(Caches::new(store), process, fastrand::Rng::with_seed(!options.seed), stop.clone()));
     for (number, kind) in options.kind.iter().flat_map(|kind| (0..options.workers).map(move |_| *kind)).enumerate() {
         let seed = options.seed.wrapping_mul(1_000_003).wrapping_add(u64::try_from(number)?);
         let worker = Worker::new(kind, &locks, log.clone(), options.register, fastrand::Rng::with_seed(seed)).await?;

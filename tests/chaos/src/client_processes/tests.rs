@@ -6,7 +6,7 @@ use super::*;
 
 /// One client, which is a shell command.
 fn one_client(program: &str) -> ClientProcesses {
-    let settings = ClientSettings { store: String::new(), register: 0, seed: 0, kinds: Vec::new() };
+    let settings = ClientSettings { store: String::new(), register: 0, seed: 0, kinds: Vec::new(), some_trust_grants: false };
     let mut one_client = ClientProcesses::start(settings, 0).unwrap();
     let mut process = Process::spawn(Command::new("sh").args(["-c", program]).stdin(Stdio::piped())).unwrap();
     let input = process.child().stdin.take();

@@ -1,17 +1,20 @@
 //! Injects the faults of a schedule.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use crate::client_processes::ClientProcesses;
 use crate::clock::now;
-use crate::history::{Failover, Outage, Span};
+use crate::history::{Failover, Outage, Service, Span};
 use crate::lock_kind::TAGS;
 use crate::network::{Effect, Traffic};
 use crate::servers::Servers;
 
+mod address;
+mod migration;
 pub(crate) mod schedule;
 
 use schedule::{ClientFault, Role, ScheduledFault, ServerFault};
@@ -25,6 +28,8 @@ pub(crate) struct FaultLog {
     pub(crate) outages: Vec<Outage>,
     /// When primaries were replaced.
     pub(crate) failovers: Vec<Failover>,
+    /// Keys that clients wrote to servers of other applications.
+    pub(crate) keys_at_strangers: Vec<String>,
     /// Why the run ended early, if it did.
     pub(crate) aborted: Option<String>,
     /// When the primaries were last checked, and their epochs.
@@ -32,6 +37,46 @@ pub(crate) struct FaultLog {
 }
 
 impl FaultLog {
+    /// Records the beginning of a fault. It lasts for ever unless it is ended.
+    fn begin(&mut self, fault: ServerFault) {
+        let service = match fault {
+            ServerFault::MoveSlot(_) => Service::Prompt,
+            ServerFault::SlowLink(..) => Service::Slow,
+            _ => Service::Failing,
+        };
+        self.outages.push(Outage { fault: fault.name().to_owned(), service, span: Span { from: now(), to: u64::MAX } });
+    }
+
+    /// Records that the store serves its clients from now on, although the fault lasts.
+    fn store_serves(&mut self) {
+        self.next_phase(Service::Prompt);
+    }
+
+    /// Records that the store may fail its clients from now on.
+    fn store_fails(&mut self) {
+        self.next_phase(Service::Failing);
+    }
+
+    fn next_phase(&mut self, service: Service) {
+        let Some(phase) = self.outages.last_mut() else { return };
+        phase.span.to = now();
+        let next = Outage { fault: phase.fault.clone(), service, span: Span { from: phase.span.to, to: u64::MAX } };
+        self.outages.push(next);
+    }
+
+    /// Records that all servers are healthy again.
+    fn end(&mut self) {
+        if let Some(phase) = self.outages.last_mut() {
+            phase.span.to = now();
+        }
+    }
+
+    /// Takes the current primaries as those with which the next check compares.
+    fn accept_primaries(&mut self, servers: &mut Servers) {
+        self.last_epochs = None;
+        self.detect_failovers(servers);
+    }
+
     /// Records the failovers since the last check. They can happen without a fault, because a busy machine can be
     /// silent for as long as a failed one.
     pub(crate) fn detect_failovers(&mut self, servers: &mut Servers) {
@@ -57,16 +102,18 @@ pub(crate) fn inject_server_faults(servers: &mut Servers, steps: &[ScheduledFaul
         }
         let lock = TAGS.get(step.target % TAGS.len()).copied().unwrap_or_default();
         log.detect_failovers(servers);
-        let from = now();
-        let result = inject_and_recover(servers, step, lock, end);
-        let fault = step.fault.name().to_owned();
-        log.outages.push(Outage { fault: fault.clone(), span: Span { from, to: now() } });
+        log.begin(step.fault);
+        let result = inject_and_recover(servers, step, lock, end, &mut log);
+        // After an error, nothing shows when the servers will be healthy again.
+        if result.is_ok() {
+            log.end()
+        } else {
+            log.store_fails()
+        }
         log.detect_failovers(servers);
         *log.counts.entry(step.fault.name()).or_default() += 1;
         if let Err(error) = result {
             log.aborted = Some(format!("after {}: {error:#}", step.fault.name()));
-            // Nothing shows when the servers will be healthy again.
-            log.outages.push(Outage { fault, span: Span { from: now(), to: u64::MAX } });
             break;
         }
     }
@@ -86,6 +133,7 @@ pub(crate) fn inject_client_faults(
         }
         let injected = match step.fault {
             ClientFault::Stop => clients.stop(step.target, step.duration).map(|()| true),
+            ClientFault::Starve => clients.starve(step.target, step.duration).map(|()| true),
             ClientFault::Kill => clients.replace(step.target).map(|()| true),
             ClientFault::StepClock(seconds) => clients.step_clock(seconds),
         }?;
@@ -95,7 +143,13 @@ pub(crate) fn inject_client_faults(
 }
 
 /// Injects a fault, ends it after its duration, and waits until all servers are healthy again.
-fn inject_and_recover(servers: &mut Servers, step: &ScheduledFault<ServerFault>, lock: &str, end: Instant) -> Result<()> {
+fn inject_and_recover(
+    servers: &mut Servers,
+    step: &ScheduledFault<ServerFault>,
+    lock: &str,
+    end: Instant,
+    log: &mut FaultLog,
+) -> Result<()> {
     let shard = servers.shard(lock)?;
     let sentinel = Servers::sentinel_index(step.target);
     // The last replica, because a requested failover promotes the first one.
@@ -105,6 +159,7 @@ fn inject_and_recover(servers: &mut Servers, step: &ScheduledFault<ServerFault>,
         Role::Sentinel => sentinel,
     };
     let network_index = |role| u8::try_from(index(role));
+    let mut rest = step.duration;
     match step.fault {
         ServerFault::Kill(role) => servers.server(index(role))?.kill(),
         ServerFault::Pause(role) => servers.server(index(role))?.pause()?,
@@ -147,8 +202,16 @@ fn inject_and_recover(servers: &mut Servers, step: &ScheduledFault<ServerFault>,
             servers.network().set(&[(Traffic::FromClientsTo(network_index(role)?), Effect::Reset(bytes))]);
         }
         ServerFault::Full => servers.server(index(Role::Primary))?.command(&["CONFIG", "SET", "maxmemory", "1"])?,
+        ServerFault::SlowLink(delay, rate) => servers.network().set(&[(Traffic::FromClients, Effect::Narrow(delay, rate))]),
+        ServerFault::MoveAddress(old) => {
+            let began = Instant::now();
+            address::move_address(servers, old, log)?;
+            rest = rest.saturating_sub(began.elapsed());
+        }
+        ServerFault::Stranger => address::lend_to_stranger(servers, lock, take(&mut rest), end, log)?,
+        ServerFault::MoveSlot(pace) => migration::move_slot(servers, lock, pace, take(&mut rest), end, log)?,
     }
-    sleep_within(step.duration, end);
+    sleep_within(rest, end);
     let touched: Vec<_> = shard.into_iter().chain(servers.sentinel_indexes()).collect();
     servers.recover(&touched)
 }

@@ -3,8 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::lock_kind::{LEASE, TAGS};
+use crate::lock_kind::{LEASE, LONG_LEASE_INDEX, TAGS};
 use crate::servers::{FailoverMode, Topology};
+
+/// How long clients may use an old primary that does not know of its successor: the 10 s that the library promises, and
+/// more for a client that is stopped meanwhile.
+pub(crate) const FOLLOW_TIME: Duration = Duration::from_secs(12);
+
+/// How long the store has to serve during a fault, in milliseconds. A long lease can then begin and end within it.
+const SERVING_MS: std::ops::Range<u64> = 5500..7500;
 
 /// A fault of servers or of the network. The affected server is the one that has the role when the fault begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +40,34 @@ pub(crate) enum ServerFault {
     Reset(Role, u32),
     /// The server has no memory for new data.
     Full,
+    /// The replica takes over, and the address of the store moves to it. Open connections stay with the old primary.
+    MoveAddress(OldPrimary),
+    /// A primary of a cluster is killed, and its address goes to a server of another application.
+    Stranger,
+    /// A slot moves to another primary.
+    MoveSlot(Pace),
+    /// Each connection of a client has this delay, and carries this many bytes a second.
+    SlowLink(Duration, u32),
+}
+
+/// What becomes of a primary whose address has moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OldPrimary {
+    /// It is a replica, and gets changes after this delay.
+    Follows(Duration),
+    /// It is a replica, and gets no changes.
+    FallsBehind,
+    /// It keeps accepting writes.
+    StaysPrimary,
+}
+
+/// How the keys of a slot move. The number is the seed of their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// One after the other.
+    Steady(u64),
+    /// Half of them at once, and the others at the end of the fault.
+    Interrupted(u64),
 }
 
 /// The role of a server.
@@ -51,6 +86,8 @@ pub(crate) enum Role {
 pub(crate) enum ClientFault {
     /// The client is stopped, usually for longer than a lease, and resumed.
     Stop,
+    /// The client is short of processor time.
+    Starve,
     /// The client is killed, and a new one is started.
     Kill,
     /// The clock of the client is set to the true time plus this many seconds.
@@ -83,6 +120,9 @@ pub(crate) fn server_faults(seed: u64, topology: Topology, time: Duration, names
         let duration = match fault {
             // A failover begins at once. This is the time that it gets.
             ServerFault::Failover(..) => 500,
+            ServerFault::MoveAddress(_) | ServerFault::Stranger | ServerFault::MoveSlot(_) | ServerFault::SlowLink(..) => {
+                random.u64(SERVING_MS)
+            }
             _ if topology == Topology::Single => random.u64(50..1500),
             // It takes some time until there are two primaries.
             ServerFault::Split => random.u64(1500..5000),
@@ -90,7 +130,12 @@ pub(crate) fn server_faults(seed: u64, topology: Topology, time: Duration, names
         };
         // Some pauses are so long that a waiter that never gets its lock can be distinguished from a late one.
         let pause = if random.u8(..4) == 0 { random.u64(4000..8000) } else { random.u64(200..1200) };
-        Some(ScheduledFault { pause: ms(pause), fault, target: random.usize(..TAGS.len()), duration: ms(duration) })
+        let duration =
+            ms(duration) + if fault == ServerFault::MoveAddress(OldPrimary::StaysPrimary) { FOLLOW_TIME } else { ms(0) };
+        // Only the renewal of a long lease is judged.
+        let is_half_moved = matches!(fault, ServerFault::MoveSlot(Pace::Interrupted(_)));
+        let target = if is_half_moved { LONG_LEASE_INDEX } else { random.usize(..TAGS.len()) };
+        Some(ScheduledFault { pause: ms(pause), fault, target, duration })
     })
 }
 
@@ -103,11 +148,16 @@ pub(crate) fn client_faults(seed: u64, time: Duration) -> Vec<ScheduledFault<Cli
         if bag.is_empty() {
             let step = ClientFault::StepClock(if random.bool() { random.i32(1..4000) } else { -random.i32(1..4000) });
             bag = [[ClientFault::Stop; 3], [ClientFault::Kill; 3], [ClientFault::Stop, ClientFault::Stop, step]].concat();
+            bag.push(ClientFault::Starve);
             random.shuffle(&mut bag);
         }
         let fault = bag.pop()?;
         let lease = u64::try_from(LEASE.as_millis()).unwrap_or(0);
-        let duration = if fault == ClientFault::Stop { random.u64(lease / 5..lease * 5 / 2) } else { 0 };
+        let duration = match fault {
+            ClientFault::Stop => random.u64(lease / 5..lease * 5 / 2),
+            ClientFault::Starve => random.u64(3 * lease..6 * lease),
+            ClientFault::Kill | ClientFault::StepClock(_) => 0,
+        };
         Some(ScheduledFault { pause: ms(random.u64(200..1500)), fault, target: random.usize(..64), duration: ms(duration) })
     })
 }
@@ -115,6 +165,11 @@ pub(crate) fn client_faults(seed: u64, time: Duration) -> Vec<ScheduledFault<Cli
 /// The faults of a topology. A fault that is listed twice happens twice as often.
 fn server_fault_bag(random: &mut fastrand::Rng, topology: Topology) -> Vec<ServerFault> {
     let mut delay = || ms(random.u64(5..400));
+    if topology == Topology::Managed {
+        // Other faults would be the same as with a single server.
+        let old = [OldPrimary::Follows(ms(0)), OldPrimary::Follows(delay()), OldPrimary::FallsBehind, OldPrimary::StaysPrimary];
+        return old.map(ServerFault::MoveAddress).into();
+    }
     let mut faults = vec![
         ServerFault::Kill(Role::Primary),
         ServerFault::Pause(Role::Primary),
@@ -124,6 +179,7 @@ fn server_fault_bag(random: &mut fastrand::Rng, topology: Topology) -> Vec<Serve
     ];
     let (slow, ahead, forced, takeover) = (delay(), delay(), delay(), delay());
     faults.push(ServerFault::Reset(Role::Primary, random.u32(..200)));
+    faults.push(ServerFault::SlowLink(ms(random.u64(5..40)), random.u32(400_000..700_000)));
     if topology == Topology::Single {
         faults.extend([ServerFault::Kill(Role::Primary), ServerFault::Reset(Role::Primary, random.u32(..2000))]);
         return faults;
@@ -146,6 +202,9 @@ fn server_fault_bag(random: &mut fastrand::Rng, topology: Topology) -> Vec<Serve
         faults.extend([
             ServerFault::Failover(FailoverMode::Forced, forced),
             ServerFault::Failover(FailoverMode::Takeover, takeover),
+            ServerFault::Stranger,
+            ServerFault::MoveSlot(Pace::Steady(random.u64(..1000))),
+            ServerFault::MoveSlot(Pace::Interrupted(random.u64(..1000))),
         ]);
     }
     faults
@@ -188,6 +247,12 @@ impl ServerFault {
             Self::Blind => "blind sentinels",
             Self::Reset(..) => "reset",
             Self::Full => "full memory",
+            Self::MoveAddress(OldPrimary::Follows(_) | OldPrimary::FallsBehind) => "move address",
+            Self::MoveAddress(OldPrimary::StaysPrimary) => "two primaries",
+            Self::Stranger => "stranger",
+            Self::MoveSlot(Pace::Steady(_)) => "move slot",
+            Self::MoveSlot(Pace::Interrupted(_)) => "half-moved slot",
+            Self::SlowLink(..) => "slow link",
         }
     }
 }
@@ -197,6 +262,7 @@ impl ClientFault {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Stop => "stop client",
+            Self::Starve => "starve client",
             Self::Kill => "kill client",
             Self::StepClock(_) => "step clock",
         }
@@ -217,7 +283,7 @@ mod tests {
 
     #[test]
     fn seed_repeats_the_same_faults() {
-        for topology in [Topology::Single, Topology::Sentinel, Topology::Cluster] {
+        for topology in [Topology::Single, Topology::Sentinel, Topology::Cluster, Topology::Managed] {
             assert_eq!(server_faults(7, topology, MINUTE, &[]), server_faults(7, topology, MINUTE, &[]));
             assert_ne!(server_faults(7, topology, MINUTE, &[]), server_faults(8, topology, MINUTE, &[]));
             let (short, long) = (server_faults(7, topology, MINUTE, &[]), server_faults(7, topology, 2 * MINUTE, &[]));
@@ -232,7 +298,12 @@ mod tests {
         let mut names: Vec<_> = server_faults(1, Topology::Cluster, hour, &[]).iter().map(|step| step.fault.name()).collect();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), 15);
+        assert_eq!(names.len(), 19);
+        let managed = server_faults(1, Topology::Managed, hour, &[]);
+        for name in ["move address", "two primaries"] {
+            assert!(managed.iter().any(|step| step.fault.name() == name) && !names.contains(&name), "{name}");
+        }
+        assert!(client_faults(1, hour).iter().any(|step| step.fault == ClientFault::Starve));
         let sentinel = server_faults(1, Topology::Sentinel, hour, &[]);
         for name in ["kill sentinel", "stop sentinel", "kill primary and sentinel", "blind sentinels"] {
             assert!(sentinel.iter().any(|step| step.fault.name() == name) && !names.contains(&name), "{name}");

@@ -1,5 +1,5 @@
-//! The network between clients, servers and Sentinels: a TCP proxy in front of every server, which can delay, hold back
-//! or reset connections.
+//! The network between clients, servers and Sentinels: a TCP proxy in front of every server, which can delay, slow down,
+//! hold back, reset or redirect connections.
 //!
 //! Everything runs on one machine, so a proxy identifies who connects by the source address. Clients connect from
 //! 127.0.0.1, and the servers and the Sentinels from addresses of their own. A server can therefore be cut off from its
@@ -37,6 +37,8 @@ pub(crate) enum Effect {
     Hold,
     /// Data is delayed. For clients, a connection gets the whole delay, half of it, or none.
     Delay(Duration),
+    /// Each direction of a connection has this delay, and carries this many bytes a second.
+    Narrow(Duration, u32),
     /// The connection is reset after this many more bytes of replies, usually in the middle of one.
     Reset(u32),
     /// About half of the connections are reset. The others continue, and new ones are held back.
@@ -52,6 +54,8 @@ pub(crate) enum Traffic {
     FromPeersTo(u8),
     /// Connections from clients to this server.
     FromClientsTo(u8),
+    /// Connections from clients to any server.
+    FromClients,
     /// Connections from this server to others.
     From(u8),
     /// Connections from Sentinels to any server.
@@ -66,11 +70,23 @@ impl Traffic {
             Self::To(server) => server == to,
             Self::FromPeersTo(server) => server == to && from != Endpoint::Client,
             Self::FromClientsTo(server) => server == to && from == Endpoint::Client,
+            Self::FromClients => from == Endpoint::Client,
             Self::From(server) => from == Endpoint::Server(server),
             Self::FromSentinels => from == Endpoint::Sentinel,
             Self::FromServersTo(server) => server == to && matches!(from, Endpoint::Server(_)),
         }
     }
+}
+
+/// An address that leads clients to another server than its own. Open connections stay where they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Redirect {
+    /// The port of a proxy.
+    pub(crate) address: u16,
+    /// The index of the server whose effects apply.
+    pub(crate) server: u8,
+    /// The port on which the other server listens.
+    pub(crate) port: u16,
 }
 
 /// The current effects. The first one that applies to a connection counts.
@@ -87,22 +103,31 @@ impl NetworkConditions {
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     conditions: watch::Sender<NetworkConditions>,
+    redirect: watch::Sender<Option<Redirect>>,
 }
 
 impl Network {
     /// A network without effects.
     pub(crate) fn new() -> Self {
-        Self { conditions: watch::Sender::new(NetworkConditions::default()) }
+        Self { conditions: watch::Sender::new(NetworkConditions::default()), redirect: watch::Sender::new(None) }
     }
 
     /// Starts the proxy of a server at `announced_port`, and another one for the port of its cluster bus.
     pub(crate) async fn add_proxy(&self, server: u8, announced_port: u16, server_port: u16) -> Result<()> {
         for offset in [0, BUS] {
             let listener = TcpListener::bind(("127.0.0.1", announced_port + offset)).await?;
-            let proxy = proxy::Proxy { server, server_port: server_port + offset, conditions: self.conditions.subscribe() };
-            tokio::spawn(proxy.serve(listener));
+            tokio::spawn(self.proxy(server, server_port + offset).serve(listener));
         }
         Ok(())
+    }
+
+    fn proxy(&self, server: u8, server_port: u16) -> proxy::Proxy {
+        proxy::Proxy { server, server_port, conditions: self.conditions.subscribe(), redirect: self.redirect.subscribe() }
+    }
+
+    /// Replaces the current redirect. It is no effect, so it outlasts [`Self::clear`].
+    pub(crate) fn redirect(&self, redirect: Option<Redirect>) {
+        self.redirect.send_replace(redirect);
     }
 
     /// Replaces the current effects.
@@ -166,7 +191,7 @@ mod tests {
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let announced_port = listener.local_addr().unwrap().port();
-        tokio::spawn(proxy::Proxy { server: 0, server_port, conditions: network.conditions.subscribe() }.serve(listener));
+        tokio::spawn(network.proxy(0, server_port).serve(listener));
         announced_port
     }
 
@@ -201,6 +226,31 @@ mod tests {
         // A reset may discard the data before it.
         let ended = stream.read_to_end(&mut got).await;
         assert!(ended.is_err() || got == b"twelv", "{got:?}");
+    }
+
+    #[tokio::test]
+    async fn narrow_link_delivers_all_bytes_at_its_rate() {
+        let network = Network::new();
+        let mut stream = TcpStream::connect(("127.0.0.1", echo(&network).await)).await.unwrap();
+        network.set(&[(Traffic::FromClients, Effect::Narrow(Duration::from_millis(20), 200_000))]);
+        let (began, bytes) = (std::time::Instant::now(), (0..=250).cycle().take(40_000).collect::<Vec<u8>>());
+        assert_eq!(call(&mut stream, &bytes).await.unwrap(), bytes);
+        assert!(began.elapsed() >= Duration::from_millis(240), "{:?}", began.elapsed());
+    }
+
+    #[tokio::test]
+    async fn redirect_moves_new_connections_and_leaves_open_ones() {
+        let network = Network::new();
+        let address = echo(&network).await;
+        let mut open = TcpStream::connect(("127.0.0.1", address)).await.unwrap();
+        call(&mut open, b"one").await.unwrap();
+        let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        network.redirect(Some(Redirect { address, server: 1, port: other.local_addr().unwrap().port() }));
+        let mut new = TcpStream::connect(("127.0.0.1", address)).await.unwrap();
+        let (mut accepted, _) = other.accept().await.unwrap();
+        accepted.write_all(b"new").await.unwrap();
+        assert_eq!(call(&mut new, b"two").await.unwrap(), b"new");
+        assert_eq!(call(&mut open, b"two").await.unwrap(), b"two");
     }
 
     #[tokio::test]

@@ -6,9 +6,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Effect, Endpoint, NetworkConditions, endpoint};
+use super::{Effect, Endpoint, NetworkConditions, Redirect, endpoint};
 
 /// A proxy in front of one port of one server.
 #[derive(Debug)]
@@ -16,6 +16,7 @@ pub(super) struct Proxy {
     pub(super) server: u8,
     pub(super) server_port: u16,
     pub(super) conditions: watch::Receiver<NetworkConditions>,
+    pub(super) redirect: watch::Receiver<Option<Redirect>>,
 }
 
 /// One direction of a connection.
@@ -32,20 +33,25 @@ struct Direction {
 /// How many different numbers [`Direction::draw`] returns.
 const DRAWS: u32 = 1 << 16;
 
+/// How many bytes a narrow link delivers at a time. Larger pieces would make it look silent in between.
+const NARROW_PIECE: usize = 4096;
+
 /// The connection has ended, or must end.
 struct Closed;
 
 impl Proxy {
     pub(super) async fn serve(self, listener: TcpListener) {
-        let mut number = 0_u32;
+        let (mut number, address) = (0_u32, listener.local_addr().ok().map(|address| address.port()));
         loop {
             match listener.accept().await {
                 Ok((stream, source)) => {
                     number = number.wrapping_add(1);
                     let from = endpoint(source.ip());
-                    let direction =
-                        Direction { from, to: self.server, number, replies: false, conditions: self.conditions.clone() };
-                    tokio::spawn(direction.connect(stream, self.server_port));
+                    // Replicas would copy the data of the other server.
+                    let redirect = self.redirect.borrow().filter(|to| Some(to.address) == address && from == Endpoint::Client);
+                    let (to, port) = redirect.map_or((self.server, self.server_port), |to| (to.server, to.port));
+                    let direction = Direction { from, to, number, replies: false, conditions: self.conditions.clone() };
+                    tokio::spawn(direction.connect(stream, port));
                 }
                 // The process has no free file descriptors at the moment.
                 Err(_) => sleep(Duration::from_millis(20)).await,
@@ -89,7 +95,7 @@ impl Direction {
 
     async fn forward(mut self, mut read: OwnedReadHalf, mut write: OwnedWriteHalf) -> Result<(), Closed> {
         let mut buffer = vec![0; 16 * 1024];
-        let mut remaining = None;
+        let (mut remaining, mut streams) = (None, false);
         loop {
             let size = tokio::select! {
                 biased;
@@ -105,7 +111,14 @@ impl Direction {
                 return Err(Closed);
             }
             let (bytes, reset) = self.apply_effect(buffer.get(..size).unwrap_or_default(), &mut remaining).await?;
-            write.write_all(bytes).await.map_err(|_| Closed)?;
+            if let Effect::Narrow(delay, rate) = self.effect() {
+                // The delay of bytes that follow a full buffer has passed while that was delivered.
+                sleep(if streams { Duration::ZERO } else { delay }).await;
+                write_slowly(&mut write, bytes, rate).await?;
+            } else {
+                write.write_all(bytes).await.map_err(|_| Closed)?;
+            }
+            streams = size == buffer.len();
             if reset {
                 // The first half of the reply must arrive before the reset.
                 sleep(Duration::from_millis(1)).await;
@@ -146,4 +159,16 @@ impl Direction {
             }
         }
     }
+}
+
+/// Writes `rate` bytes a second.
+async fn write_slowly(write: &mut OwnedWriteHalf, bytes: &[u8], rate: u32) -> Result<(), Closed> {
+    // Each piece has its own time, so that a timer that fires late does not slow down the rest.
+    let mut due = Instant::now();
+    for piece in bytes.chunks(NARROW_PIECE) {
+        due += Duration::from_secs(piece.len() as u64) / rate.max(1);
+        sleep_until(due).await;
+        write.write_all(piece).await.map_err(|_| Closed)?;
+    }
+    Ok(())
 }

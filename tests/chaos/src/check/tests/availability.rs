@@ -2,7 +2,7 @@
 
 use super::{HistoryBuilder, LOCK, new_history};
 use crate::clock::millis;
-use crate::history::EventKind;
+use crate::history::{EventKind, Service};
 use crate::lock_kind::LockKind;
 
 /// A history with two kinds of locks. Only the simple lock is used, and it works all the time.
@@ -67,4 +67,22 @@ fn fault_excuses_only_what_it_can_cause() {
     answers(fails(false)).assert_violation(
         "fair-0, process 100, attempt 100: failed with an error that no fault can cause, as did 0 others: made up",
     );
+}
+
+#[test]
+fn plain_lock_does_not_fail_during_a_fault_in_which_the_store_answers_at_once() {
+    let fails = |history: HistoryBuilder, process| {
+        let failed = EventKind::Failed { transient: true, error: "TRYAGAIN".into() };
+        history.asks(process, LOCK, 1000, 0).event(process, LOCK, 1100, failed)
+    };
+    let twice = |service| fails(fails(new_history().fault(service, 500, 3000), 1), 2);
+    let unreleased = |service| {
+        let held = twice(service).holds(3, LOCK, 1200, 1300, 1).event(3, LOCK, 1300, EventKind::Releasing);
+        held.event(3, LOCK, 1400, EventKind::Released { ok: None })
+    };
+    twice(Service::Prompt).assert_valid();
+    unreleased(Service::Prompt).assert_violation("3 of 4 acquires and releases failed while the store served");
+    unreleased(Service::Slow).assert_valid();
+    unreleased(Service::Prompt).stopped(3, 1310, 1390).assert_valid();
+    unreleased(Service::Prompt).server_stall(1310, 1390).assert_valid();
 }

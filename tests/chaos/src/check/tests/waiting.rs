@@ -3,7 +3,7 @@
 use super::{HistoryBuilder, LOCK, RULES, new_history};
 use crate::check::check;
 use crate::clock::millis;
-use crate::history::{EventKind, LockMode, Outage, Span};
+use crate::history::{EventKind, LockMode, Outage, Service, Span};
 
 impl HistoryBuilder {
     pub(super) fn acquires(self, process: u32, lock: &str, at: u64, fence: u64) -> Self {
@@ -11,7 +11,11 @@ impl HistoryBuilder {
     }
 
     pub(super) fn outage(mut self, from: u64, to: u64) -> Self {
-        self.0.outages.push(Outage { fault: "split".into(), span: Span { from: millis(from), to: millis(to) } });
+        self.0.outages.push(Outage {
+            fault: "split".into(),
+            service: Service::Failing,
+            span: Span { from: millis(from), to: millis(to) },
+        });
         self
     }
 
@@ -231,4 +235,12 @@ fn waiter_is_overtaken_only_where_no_order_is_promised() {
     overtaken("fair-{a}", LockMode::Exclusive)
         .assert_violation("process 2, attempt 2 (acquired at 50000000, fence 60): was overtaken by 3");
     overtaken("semaphore-{a}", LockMode::Permit(1)).assert_violation("was overtaken by 3");
+}
+
+#[test]
+fn plain_lock_is_granted_during_a_fault_in_which_the_store_answers_at_once() {
+    let waits = |lock| new_history().asks(1, lock, 1000, 5000).acquires(1, lock, 2000, 1);
+    waits(LOCK).fault(Service::Prompt, 500, 3000).assert_violation("waited 1000 ms for a lock that nobody held");
+    waits(LOCK).fault(Service::Slow, 500, 3000).assert_valid();
+    waits("rw-0").fault(Service::Prompt, 500, 3000).assert_valid();
 }

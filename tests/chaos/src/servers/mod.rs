@@ -12,6 +12,14 @@ use tokio::runtime::Handle;
 
 use crate::network::{Endpoint, Network, source_address};
 
+mod managed;
+
+use managed::Managed;
+
+/// The indexes of the nodes that the address of a cluster under faults names. They begin as replicas, so that the first
+/// primaries are known to clients only from the cluster itself.
+pub(crate) const SEEDS: std::ops::Range<usize> = 3..6;
+
 /// How long to wait before a server is asked again after it closed the connection.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -25,6 +33,8 @@ pub enum Topology {
     Sentinel,
     /// A Redis Cluster of three primaries with two replicas each.
     Cluster,
+    /// A primary and a replica behind one address, which moves when the replica takes over.
+    Managed,
 }
 
 impl Topology {
@@ -35,6 +45,7 @@ impl Topology {
             Self::Single => "single",
             Self::Sentinel => "sentinel",
             Self::Cluster => "cluster",
+            Self::Managed => "managed",
         }
     }
 }
@@ -44,8 +55,8 @@ impl Topology {
 pub struct Servers {
     set: ServerSet,
     network: Network,
-    /// The port at which clients reach a single server.
-    client_port: u16,
+    /// URL of the store for clients.
+    url: String,
 }
 
 #[derive(Debug)]
@@ -53,6 +64,18 @@ enum ServerSet {
     Single(Box<Server>),
     Sentinel(Sentinel),
     Cluster(Cluster),
+    Managed(Box<Managed>),
+}
+
+impl ServerSet {
+    fn url(&self) -> String {
+        match self {
+            Self::Single(server) => format!("redis://127.0.0.1:{}", server.announced()),
+            Self::Sentinel(set) => set.url(),
+            Self::Cluster(cluster) => cluster.url(),
+            Self::Managed(managed) => format!("redis://127.0.0.1:{}", managed.address()),
+        }
+    }
 }
 
 /// How a replica replaces its primary.
@@ -74,14 +97,11 @@ impl Servers {
             Topology::Single => 1,
             Topology::Sentinel => sentinel::SERVERS,
             Topology::Cluster => cluster::NODES,
+            Topology::Managed => managed::SERVERS,
         };
         let mut options = Vec::new();
-        let mut client_port = 0;
         for index in 0..count {
             let (port, announced) = (free_port()?, free_port()?);
-            if index == 0 {
-                client_port = announced;
-            }
             let index = u8::try_from(index)?;
             runtime.block_on(network.add_proxy(index, announced, port))?;
             let server_options = ServerOptions { port: Some(port), announce: Some(announced), ..ServerOptions::default() };
@@ -109,8 +129,19 @@ impl Servers {
                 options.push(last);
                 ServerSet::Cluster(Cluster::start_each(options)?)
             }
+            (Topology::Managed, Some(last)) => {
+                options.push(last);
+                ServerSet::Managed(Box::new(Managed::start(options)?))
+            }
         };
-        Ok(Self { set, network, client_port })
+        let url = if let ServerSet::Cluster(cluster) = &set {
+            let seeds = cluster.nodes().get(SEEDS).unwrap_or_default();
+            let seeds: Vec<_> = seeds.iter().map(|node| format!("127.0.0.1:{}", node.announced())).collect();
+            format!("redis+cluster://{}", seeds.join(","))
+        } else {
+            set.url()
+        };
+        Ok(Self { set, network, url })
     }
 
     /// Starts servers that meet no faults. They have no proxies, write nothing to disk, and do not take the stall of a
@@ -122,6 +153,7 @@ impl Servers {
         const DOWN_AFTER_MS: &str = "60000";
         let set = match topology {
             Topology::Single => ServerSet::Single(Box::new(Server::start()?)),
+            Topology::Managed => ServerSet::Managed(Box::new(Managed::start(vec![ServerOptions::default(); managed::SERVERS])?)),
             Topology::Sentinel => {
                 let patient =
                     ServerOptions::default().with(&["sentinel", "down-after-milliseconds", sentinel::SERVICE, DOWN_AFTER_MS]);
@@ -137,8 +169,7 @@ impl Servers {
                 ServerSet::Cluster(cluster)
             }
         };
-        let client_port = if let ServerSet::Single(server) = &set { server.port() } else { 0 };
-        Ok(Self { set, network: Network::new(), client_port })
+        Ok(Self { url: set.url(), set, network: Network::new() })
     }
 
     /// The servers that accept writes.
@@ -150,17 +181,43 @@ impl Servers {
             ServerSet::Single(server) => Ok(vec![server]),
             ServerSet::Sentinel(set) => Ok(vec![set.primary()?]),
             ServerSet::Cluster(cluster) => cluster.primaries(),
+            ServerSet::Managed(managed) => Ok(vec![managed.primary()]),
         }
     }
 
     /// URL of the store for clients.
     #[must_use]
     pub fn url(&self) -> String {
-        match &self.set {
-            ServerSet::Single(_) => format!("redis://127.0.0.1:{}", self.client_port),
-            ServerSet::Sentinel(set) => set.url(),
-            ServerSet::Cluster(cluster) => cluster.url(),
+        self.url.clone()
+    }
+
+    pub(crate) fn cluster(&mut self) -> Result<&mut Cluster> {
+        let ServerSet::Cluster(cluster) = &mut self.set else { bail!("the servers are no cluster") };
+        Ok(cluster)
+    }
+
+    pub(crate) fn managed(&mut self) -> Result<&mut Managed> {
+        let ServerSet::Managed(managed) = &mut self.set else { bail!("the servers are no managed store") };
+        Ok(managed)
+    }
+
+    /// The ports on which the servers themselves listen, without Sentinels.
+    pub(crate) fn ports(&mut self) -> Vec<u16> {
+        match &mut self.set {
+            ServerSet::Single(server) => vec![server.port()],
+            ServerSet::Sentinel(set) => set.servers().iter().map(Server::port).collect(),
+            ServerSet::Cluster(cluster) => cluster.nodes().iter().map(Server::port).collect(),
+            ServerSet::Managed(managed) => managed.servers().iter().map(Server::port).collect(),
         }
+    }
+
+    /// Waits until the replicas of a key's primary have as many keys as it has. Nobody may write meanwhile.
+    pub(crate) fn wait_until_replicated(&mut self, key: &str) -> Result<()> {
+        let shard = self.shard(key)?;
+        until("the replicas to have all keys", || {
+            let sizes = shard.iter().map(|index| self.server(*index)?.command(&["DBSIZE"])).collect::<Result<Vec<u64>>>()?;
+            Ok((sizes.iter().min() == sizes.iter().max()).then_some(()))
+        })
     }
 
     pub(crate) fn network(&self) -> &Network {
@@ -177,6 +234,7 @@ impl Servers {
                 Ok(std::iter::once(index).chain((0..sentinel::SERVERS).filter(|other| *other != index)).collect())
             }
             ServerSet::Cluster(cluster) => cluster.shard_of(key),
+            ServerSet::Managed(managed) => Ok(managed.shard().into()),
         }
     }
 
@@ -189,7 +247,7 @@ impl Servers {
     pub(crate) fn sentinel_indexes(&self) -> Vec<usize> {
         match self.set {
             ServerSet::Sentinel(_) => (0..sentinel::SENTINELS).map(Self::sentinel_index).collect(),
-            ServerSet::Single(_) | ServerSet::Cluster(_) => Vec::new(),
+            ServerSet::Single(_) | ServerSet::Cluster(_) | ServerSet::Managed(_) => Vec::new(),
         }
     }
 
@@ -202,6 +260,7 @@ impl Servers {
                 Some(number) => set.sentinels().get_mut(number).context("no such Sentinel"),
             },
             ServerSet::Cluster(cluster) => cluster.nodes_mut().get_mut(index).context("no such node"),
+            ServerSet::Managed(managed) => managed.servers().get_mut(index).context("no such server"),
         }
     }
 
@@ -210,7 +269,8 @@ impl Servers {
     pub(crate) fn primary_epoch(&mut self, key: &str) -> Result<String> {
         let index = *self.shard(key)?.first().context("no primary")?;
         match &mut self.set {
-            ServerSet::Single(_) => Ok(String::new()),
+            // The primary of a managed store is replaced only by a fault, which knows whether that can lose anything.
+            ServerSet::Single(_) | ServerSet::Managed(_) => Ok(String::new()),
             ServerSet::Sentinel(set) => Ok(format!("{index} {}", set.epoch()?)),
             ServerSet::Cluster(cluster) => {
                 let info: String = cluster.nodes().get(index).context("no such node")?.command(&["CLUSTER", "INFO"])?;
@@ -224,7 +284,7 @@ impl Servers {
     pub(crate) fn failover(&mut self, key: &str, mode: FailoverMode) -> Result<()> {
         let shard = self.shard(key)?;
         match &mut self.set {
-            ServerSet::Single(_) => Ok(()),
+            ServerSet::Single(_) | ServerSet::Managed(_) => Ok(()),
             ServerSet::Sentinel(set) => {
                 let sentinel = set.sentinels().first().context("no Sentinel")?;
                 // Sentinels refuse if a failover is under way, or not needed.
@@ -288,6 +348,7 @@ impl Servers {
                 set.agree()
             }
             ServerSet::Cluster(cluster) => cluster.revive(),
+            ServerSet::Managed(managed) => managed.wait_until_replica_follows(),
         }
     }
 }
