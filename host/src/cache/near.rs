@@ -247,9 +247,10 @@ impl Cache {
         let Some(token) = self.begin_copy(near, key) else { return Ok((self.fetch(key, reserved).await?, None)) };
         // Both are one round trip.
         let prepaid = self.inner.store.prepaid();
-        let (stored, ttl) = try_join(self.fetch(key, reserved), prepaid.ttl(key)).await?;
+        // The value does not depend on its lifetime, which a server that pauses writes does not tell.
+        let (stored, ttl) = try_join(self.fetch(key, reserved), async { Ok(prepaid.ttl(key).await.ok()) }).await?;
         let lifetime = stored.as_deref().and_then(|stored| self.copyable_for(stored));
-        Ok((stored, lifetime.and_then(|fresh| CopyLifetime::new(token, fresh, ttl))))
+        Ok((stored, lifetime.and_then(|fresh| CopyLifetime::new(token, fresh, ttl?))))
     }
 
     /// Notes that these entries are about to be read for copies.

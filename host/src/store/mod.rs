@@ -7,7 +7,7 @@
 //! All operations promise:
 //! - They end within the store's time-outs, with [`Error::Unavailable`] if the store did not answer. The request may or may not have been
 //!   carried out then. Operations that are safe to repeat are first repeated once over a new connection.
-//!   An operation on entries that waits behind others of this process, while the store answers those, has its time afterwards.
+//!   An operation that waits behind others of this process, while the store answers those, has its time afterwards.
 //! - They can be dropped at any await. The request may or may not be carried out then.
 //! - Times to live run on the store's clock.
 
@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use crate::error::Error;
 
@@ -79,6 +80,12 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
         let _ = (key, patience);
         Box::pin(std::future::ready(None))
+    }
+
+    /// Whether the server of this key is known to have been started again after `time`. It explains the loss of a lock.
+    fn has_restarted_since(&self, key: &str, time: Instant) -> bool {
+        let _ = (key, time);
+        false
     }
 
     /// This process's estimate of the store's clock, in milliseconds since 1970.

@@ -93,10 +93,11 @@ impl ServerClock {
     async fn compare(&self) -> Result<(), RequestError> {
         let deadline = tokio::time::Instant::now() + self.0.timeout;
         let primaries = self.0.topology.known_primaries();
-        let Some(connection) = primaries.iter().find(|connection| connection.open().is_some()).or(primaries.first()) else {
+        let path = self.0.topology.path();
+        let Some(server) = primaries.iter().find(|server| server.open(path).is_some()).or(primaries.first()) else {
             return Err(RequestError::Unreachable("no node is known".into()));
         };
-        let live = connection.connect(deadline).await?;
+        let live = server.connect(path, deadline).await?;
         let sent = self.monotonic();
         let shown = read(&live.send(&redis::cmd("TIME"), deadline).await?)?;
         let estimate = corrected(self.0.server.load(Ordering::Relaxed), shown, sent, self.monotonic());

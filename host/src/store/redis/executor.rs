@@ -4,16 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use redis::{Pipeline, Value};
+use redis::{Cmd, Pipeline, Value};
 use tokio::time::{Instant, sleep_until};
 
-use super::breaker::Breaker;
-use super::connection::deadline::own_delay;
+use super::connection::backlog::Turn;
+use super::connection::deadline::has_passed;
+use super::connection::identity::{ServerKind, is_replica};
 use super::connection::request_error::RequestError;
-use super::connection::{Connection, Effect, OpenConnection, overdue_after};
-use super::metrics;
+use super::connection::{Effect, OpenConnection, Path};
 use super::scripts::request::Request;
+use super::server::{Server, WriteAdmission};
 use super::topology::{RetryAction, Topology};
+use super::{metrics, proxy};
 
 /// The shortest and the longest pause before a server that cannot serve for the moment is asked again; doubled each time.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(160));
@@ -24,10 +26,6 @@ const REDIRECTIONS: u32 = 4;
 /// The minimum age at which a connection that led to a replica is closed, so that many callers do not each open a new one.
 const RECONNECTING: Duration = Duration::from_millis(100);
 
-/// The largest pipeline that is repeated over a new connection when the old one is silent. A larger one may just be slow because of
-/// its size.
-const FEW: usize = 32;
-
 /// The largest pipeline. More requests go in several, all sent before the first is answered: the server works on one while the
 /// client builds the next, and the client parses replies while the server goes on. A third of what a cache asks for at a time fits
 /// in one, even if three nodes do not have the same number of keys each.
@@ -37,7 +35,7 @@ const PIPELINE: usize = 192;
 #[derive(Debug)]
 pub(super) struct Executor {
     topology: Topology,
-    breaker: Breaker,
+    path: Path,
     timeout: Duration,
 }
 
@@ -45,11 +43,12 @@ pub(super) struct Executor {
 struct Pending<'a> {
     request: Request<'a>,
     /// The server that a redirection named.
-    to: Option<Arc<Connection>>,
+    to: Option<Arc<Server>>,
     /// That server is still importing the slot and serves only requests that follow `ASKING`.
     asking: bool,
-    /// The server did not have the script, so it has to be loaded.
-    load: bool,
+    script: ScriptDelivery,
+    /// Its connection was silent, so its time begins again. That happens once.
+    has_moved: Option<Instant>,
     /// Why it was repeated over a new connection. That is done once.
     repeated: Option<RequestError>,
     redirections: u32,
@@ -58,6 +57,17 @@ struct Pending<'a> {
     /// The same while the request is tried again.
     earlier: Option<RequestError>,
     answer: Option<Result<Value, RequestError>>,
+}
+
+/// How a server gets the script of a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ScriptDelivery {
+    /// It probably has it.
+    Digest,
+    /// `SCRIPT LOAD` goes first.
+    Load,
+    /// The request has the source. A proxy may send `SCRIPT LOAD` to another server than the request.
+    Source,
 }
 
 /// Why requests were not sent.
@@ -69,30 +79,20 @@ enum Unsent {
 }
 
 impl Executor {
-    /// An executor for the servers of `topology`. A request may take `timeout`, and connecting `connect_timeout`.
-    pub(super) fn new(topology: Topology, timeout: Duration, connect_timeout: Duration) -> Self {
-        Self { breaker: Breaker::new(&topology, connect_timeout), topology, timeout }
-    }
-
-    /// Records that the first server cannot be reached yet. A connection is opened in the background.
-    pub(super) fn begins_without(&self, fault: &RequestError) {
-        self.breaker.failed(&self.topology.owner(""), fault, Instant::now());
+    /// An executor for the servers of `topology`. A request may take `timeout`.
+    pub(super) fn new(topology: Topology, timeout: Duration) -> Self {
+        Self { path: topology.path(), topology, timeout }
     }
 
     /// Fails if requests for this key would fail at once because the server is known to be down. Without a key, it checks a server
     /// that has all keys.
     pub(super) fn is_there(&self, key: Option<&str>) -> Result<(), RequestError> {
-        let refusal = |connection: &Arc<Connection>| match connection.open() {
-            Some(_) => None,
-            None => self.breaker.refusal(connection, Instant::now(), 1),
-        };
-        let refusal = match (&self.topology, key) {
-            (_, Some(key)) => refusal(&self.topology.owner(key)),
-            (Topology::One(primary), None) => refusal(primary.connection()),
+        let key = match (&self.topology, key) {
             // Another node may take over soon, or may have done so.
-            (Topology::Many(_), None) => None,
+            (Topology::Many(_), None) => return Ok(()),
+            (_, key) => key.unwrap_or_default(),
         };
-        refusal.map_or(Ok(()), Err)
+        self.topology.owner(key).refusal(Instant::now(), 1).map_or(Ok(()), Err)
     }
 
     /// The servers.
@@ -113,38 +113,17 @@ impl Executor {
     /// Executes one request. Nearly always this is one exchange with one server.
     pub(super) async fn call(&self, request: &Request<'_>) -> Result<Value, RequestError> {
         let owner = self.topology.owner(request.key());
-        let turn = match request.lane() {
-            Some(lane) => Some(owner.backlog(lane).turn(1, self.timeout).await?),
-            None => None,
-        };
-        let reply = self.call_owner(request, &owner, turn.as_ref().map_or_else(Instant::now, |turn| turn.begun)).await;
-        if let Some(turn) = turn {
-            turn.end(reply.is_err(), self.timeout);
+        let (_turn, begun) = self.turn(&owner, request, 1).await?;
+        let effect = request.effect();
+        let is_usual = !effect.can_be_paused || owner.admit_write(begun) == WriteAdmission::Sent;
+        let mut pending = [Pending::new(*request)];
+        if let Some(live) = self.open(&owner, effect).filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request))
+        {
+            match live.ask(&*owner, &request.command(), self.time_left(begun), effect).await {
+                Ok(reply) if !matches!(reply, Value::ServerError(_)) && !request.is_denied_by(&reply) => return Ok(reply),
+                reply => Box::pin(self.receive(&owner, &live, vec![(&mut pending[0], reply)])).await,
+            }
         }
-        reply
-    }
-
-    /// Executes one request whose time began at `begun`.
-    async fn call_owner(&self, request: &Request<'_>, owner: &Arc<Connection>, begun: Instant) -> Result<Value, RequestError> {
-        if let Some(fault) = write_refusal(owner, request, begun) {
-            return Err(fault);
-        }
-        if !request.repeatable() {
-            owner.close_if_ended();
-        }
-        let effect = if request.reads() { Effect::Reads } else { Effect::Writes };
-        let mut pending = match owner.open().filter(|live| !live.is_idle(begun)) {
-            None => [Pending::new(*request)],
-            Some(live) => match live.ask(owner, &request.command(), begun, effect).await {
-                Ok(reply) if !matches!(reply, Value::ServerError(_)) => return Ok(reply),
-                reply => {
-                    self.note_timeout(&reply, owner, begun);
-                    let mut pending = Pending::new(*request);
-                    self.settle(&mut pending, reply, owner, Some(&live));
-                    [pending]
-                }
-            },
-        };
         // Boxed, because nearly all calls do not need it.
         Box::pin(self.run(&mut pending, begun)).await;
         let [pending] = pending;
@@ -160,19 +139,37 @@ impl Executor {
         }
         // The first server stands for all: calls with many keys are spread evenly over the nodes of a cluster.
         let owner = self.topology.owner(first.key());
-        let turn = match first.lane() {
-            Some(lane) => match owner.backlog(lane).turn(pending.len(), self.timeout).await {
-                Ok(turn) => Some(turn),
-                Err(fault) => return vec![Err(fault); pending.len()],
-            },
-            None => None,
+        let (_turn, begun) = match self.turn(&owner, &first, pending.len()).await {
+            Ok(turn) => turn,
+            Err(fault) => return vec![Err(fault); pending.len()],
         };
-        self.run(&mut pending, turn.as_ref().map_or_else(Instant::now, |turn| turn.begun)).await;
-        let replies: Vec<_> = pending.into_iter().map(|pending| self.answer(pending)).collect();
-        if let Some(turn) = turn {
-            turn.end(replies.first().is_some_and(Result::is_err), self.timeout);
+        self.run(&mut pending, begun).await;
+        pending.into_iter().map(|pending| self.answer(pending)).collect()
+    }
+
+    /// The turn of this many requests like this one, if they need one, and when their time begins.
+    async fn turn(
+        &self,
+        server: &Arc<Server>,
+        like: &Request<'_>,
+        count: usize,
+    ) -> Result<(Option<Turn>, Instant), RequestError> {
+        let Some(lane) = like.lane() else { return Ok((None, Instant::now())) };
+        let (turn, begun) = server.turn(self.path, lane, count).await;
+        // A request that has hardly any time would only close the connection.
+        if server.is_down() && begun.elapsed() > self.timeout - self.timeout / 10 {
+            return Err(RequestError::TimedOut(self.timeout));
         }
-        replies
+        Ok((Some(turn), begun))
+    }
+
+    /// The open connection to a server, for a request with this effect.
+    fn open(&self, server: &Server, effect: Effect) -> Option<Arc<OpenConnection>> {
+        let live = server.open(self.path)?;
+        if !effect.is_repeatable {
+            live.close_if_ended();
+        }
+        Some(live).filter(|live| !live.is_closed())
     }
 
     fn answer(&self, pending: Pending<'_>) -> Result<Value, RequestError> {
@@ -182,127 +179,149 @@ impl Executor {
 
     /// Exchanges with the servers concerned until every request has its answer, or the time that began at `begun` is up.
     async fn run(&self, pending: &mut [Pending<'_>], begun: Instant) {
-        let deadline = begun + self.timeout;
         let mut pause = PAUSES.0;
         loop {
             let open = || pending.iter().filter(|pending| pending.answer.is_none());
             if open().next().is_none() {
                 return;
             }
-            if open().any(|pending| pending.last.is_some()) {
-                let until = Instant::now() + pause;
-                if until >= deadline {
+            let begun = open().filter_map(|pending| pending.has_moved).max().unwrap_or(begun);
+            // Requests that only follow a redirection or load a script do not wait for those that pause.
+            let is_over = Instant::now() + pause >= begun + self.timeout;
+            if open().all(|pending| pending.last.is_some()) {
+                if is_over {
                     return;
                 }
-                sleep_until(until).await;
+                sleep_until(Instant::now() + pause).await;
                 pause = PAUSES.1.min(pause * 2);
+                for pending in pending.iter_mut().filter(|pending| pending.answer.is_none()) {
+                    pending.earlier = pending.last.take();
+                }
             }
-            let mut groups: Vec<(Arc<Connection>, Vec<&mut Pending<'_>>)> = Vec::new();
-            for pending in pending.iter_mut().filter(|pending| pending.answer.is_none()) {
-                pending.earlier = pending.last.take();
-                let connection = pending.to.take().unwrap_or_else(|| self.topology.owner(pending.request.key()).clone());
-                if let Some(fault) = write_refusal(&connection, &pending.request, begun) {
-                    pending.answer = Some(Err(pending.first_cause(fault)));
+            let mut groups: Vec<(Arc<Server>, Vec<&mut Pending<'_>>)> = Vec::new();
+            for pending in pending.iter_mut().filter(|pending| pending.answer.is_none() && pending.last.is_none()) {
+                let server = pending.to.take().unwrap_or_else(|| self.topology.owner(pending.request.key()).clone());
+                if !self.admit(&server, pending, begun) {
                     continue;
                 }
-                match groups.iter_mut().rfind(|(known, _)| Arc::ptr_eq(known, &connection)) {
+                match groups.iter_mut().rfind(|(known, _)| Arc::ptr_eq(known, &server)) {
                     Some((_, group)) if group.len() < PIPELINE => group.push(pending),
-                    _ => groups.push((connection, vec![pending])),
+                    _ => groups.push((server, vec![pending])),
                 }
             }
-            join_all(groups.into_iter().map(|(connection, group)| self.exchange(connection, group, begun))).await;
+            join_all(groups.into_iter().map(|(server, group)| self.exchange(server, group, begun))).await;
         }
+    }
+
+    /// Whether to send a request now. If the server holds it back, it waits here or fails, so that reads go on.
+    fn admit(&self, server: &Server, pending: &mut Pending<'_>, begun: Instant) -> bool {
+        let (request, target) = (pending.request, &server.connector().target);
+        // The connection for renewals has no reads to hold up.
+        if !request.effect().can_be_paused || self.path == Path::Renewals {
+            return true;
+        }
+        let waits = match server.admit_write(begun) {
+            WriteAdmission::Sent => return true,
+            WriteAdmission::Waits => !request.reads(),
+            WriteAdmission::Refused => request.renews(),
+        };
+        let why = format!("{target} holds back writes, as during a failover or CLIENT PAUSE: try again");
+        let fault = pending.first_cause(RequestError::Unreachable(why));
+        if waits {
+            pending.last = Some(fault);
+        } else {
+            metrics::refused(target, 1);
+            pending.answer = Some(Err(fault));
+        }
+        false
     }
 
     /// Sends one pipeline to one server.
-    async fn exchange(&self, connection: Arc<Connection>, group: Vec<&mut Pending<'_>>, begun: Instant) {
-        if group.iter().any(|pending| !pending.request.repeatable()) {
-            connection.close_if_ended();
-        }
+    async fn exchange(&self, server: Arc<Server>, mut group: Vec<&mut Pending<'_>>, begun: Instant) {
+        let effect = group.iter().map(|pending| pending.request.effect()).reduce(Effect::and);
+        let Some(effect) = effect else { return };
         let refusable = group.iter().all(|pending| pending.request.is_refusable());
-        let begun = self.renewed(begun);
-        let live = match self.reach(&connection, begun, refusable.then_some(group.len())).await {
+        let live = match self.reach(&server, effect, begun, refusable.then_some(group.len())).await {
             Ok(live) => live,
             Err(Unsent::Refused(fault)) => {
-                return group.into_iter().for_each(|pending| pending.answer = Some(Err(fault.clone())));
+                return group.into_iter().for_each(|pending| pending.answer = Some(Err(pending.first_cause(fault.clone()))));
             }
             Err(Unsent::Failed(fault)) => {
-                return group.into_iter().for_each(|pending| self.settle(pending, Err(fault.clone()), &connection, None));
+                return group.into_iter().for_each(|pending| self.settle(pending, Err(fault.clone()), &server, None));
             }
         };
+        for pending in group.extract_if(.., |pending| !can_serve(&live, &pending.request)) {
+            pending.answer = Some(Err(proxy::apart()));
+        }
+        if group.is_empty() {
+            return;
+        }
         let loads = loads(&group);
-        let effect = match group.iter().all(|pending| pending.request.reads()) {
-            true if group.len() <= FEW => Effect::Reads,
-            true => Effect::ReadsMuch,
-            false => Effect::Writes,
+        let replies = match live.ask_all(&server, &pipeline(&group, &loads), self.time_left(begun), effect).await {
+            Ok(replies) => {
+                let mut replies = replies.into_iter();
+                // The replies to `SCRIPT LOAD` and `ASKING` come first. If a script was not loaded, its request tells.
+                let own = |(pending, loads): (&&mut Pending<'_>, bool)| {
+                    let reply = replies.nth(usize::from(loads) + usize::from(pending.asking));
+                    reply.ok_or_else(|| RequestError::Unexpected("there are fewer replies than requests".into()))
+                };
+                group.iter().zip(loads).map(own).collect()
+            }
+            Err(fault) => vec![Err(fault); group.len()],
         };
-        let sent = Instant::now();
-        let replies =
-            live.ask_all(&connection, &pipeline(&group, &loads), (sent, self.renewed(begun) + self.timeout), effect).await;
-        self.note_timeout(&replies, &connection, sent);
-        match replies {
-            Ok(mut replies) => {
-                // From the end, because the replies to `SCRIPT LOAD` and `ASKING` come before the reply to the request itself.
-                for (pending, loads) in group.into_iter().zip(loads).rev() {
-                    let reply =
-                        replies.pop().ok_or_else(|| RequestError::Unexpected("there are fewer replies than requests".into()));
-                    let asked = !pending.asking || replies.pop().is_some();
-                    let loaded = if loads { replies.pop() } else { None };
-                    let reply = match loaded {
-                        // The reason why the script could not be loaded says more than that it is missing.
-                        Some(Value::ServerError(error)) => Ok(Value::ServerError(error)),
-                        _ if !asked => Err(RequestError::Unexpected("there are fewer replies than requests".into())),
-                        _ => reply,
-                    };
-                    self.settle(pending, reply, &connection, Some(&live));
-                }
-            }
-            Err(fault) => {
-                for pending in group {
-                    self.settle(pending, Err(fault.clone()), &connection, Some(&live));
-                }
-            }
+        self.receive(&server, &live, group.into_iter().zip(replies).collect()).await;
+    }
+
+    /// Records the replies that came over one connection. Only a primary can end a lock or a claim: a demoted server serves its
+    /// connected clients from a copy that may be behind. The nodes of a cluster redirect them.
+    async fn receive(
+        &self,
+        server: &Arc<Server>,
+        live: &OpenConnection,
+        replies: Vec<(&mut Pending<'_>, Result<Value, RequestError>)>,
+    ) {
+        let denies =
+            |request: &Request<'_>, reply: &Result<Value, _>| reply.as_ref().is_ok_and(|reply| request.is_denied_by(reply));
+        let mut doubt = None;
+        if matches!(self.topology, Topology::One(_)) && replies.iter().any(|(pending, reply)| denies(&pending.request, reply)) {
+            doubt = match live.send(redis::cmd("HELLO").arg(3), self.deadline()).await {
+                Ok(hello) => is_replica(&hello).then(|| RequestError::as_if_answered("READONLY the server is a replica")),
+                Err(fault) => Some(fault),
+            };
+        }
+        for (pending, reply) in replies {
+            let reply = doubt.clone().filter(|_| denies(&pending.request, &reply)).map_or(reply, Err);
+            self.settle(pending, reply, server, Some(live));
         }
     }
 
-    /// When the time of a request begins that is about to be sent. An earlier step of it can only have succeeded after the deadline
-    /// because this process was late itself. The server then gets its full time again.
-    fn renewed(&self, begun: Instant) -> Instant {
-        if own_delay(begun + self.timeout).is_zero() { begun } else { Instant::now() }
+    /// How long the server has for a request that is about to be sent. An earlier step of it can only have succeeded after the
+    /// deadline because of a backlog, or because this process was late itself. The server then gets its full time again.
+    fn time_left(&self, begun: Instant) -> Duration {
+        if has_passed(begun + self.timeout) { self.timeout } else { self.timeout.saturating_sub(begun.elapsed()) }
     }
 
     /// A connection that still works. `refusable` is the number of requests if they may fail at once.
     async fn reach(
         &self,
-        connection: &Arc<Connection>,
+        server: &Arc<Server>,
+        effect: Effect,
         begun: Instant,
         refusable: Option<usize>,
     ) -> Result<Arc<OpenConnection>, Unsent> {
-        if let Some(live) = connection.open()
+        if let Some(live) = self.open(server, effect)
             && (!live.is_idle(begun) || live.is_there().await)
         {
             return Ok(live);
         }
-        if let Some(fault) = refusable.and_then(|requests| self.breaker.refusal(connection, begun, requests)) {
+        if let Some(fault) = refusable.and_then(|requests| server.refusal(begun, requests)) {
             return Err(Unsent::Refused(fault));
         }
-        let connected =
-            connection.connect(begun + self.timeout).await.map_err(|fault| self.topology.explained(fault, connection));
-        match &connected {
-            Ok(_) => connection.answered(),
-            Err(fault) => self.breaker.failed(connection, fault, begun),
-        }
-        connected.map_err(Unsent::Failed)
-    }
-
-    /// Records a reply that did not come in time, unless there was hardly any time left for it.
-    fn note_timeout<T>(&self, reply: &Result<T, RequestError>, connection: &Arc<Connection>, sent: Instant) {
-        let late = sent + overdue_after(self.timeout);
-        if let Err(fault @ RequestError::TimedOut(_)) = reply
-            && Instant::now() >= late
-        {
-            self.breaker.failed(connection, fault, late);
-        }
+        let connected = server.connect(self.path, Instant::now() + self.time_left(begun)).await;
+        connected
+            .map_err(|fault| self.topology.explained(fault, server))
+            .inspect_err(|fault| server.failed(fault))
+            .map_err(Unsent::Failed)
     }
 
     /// Records a reply or an error: either it is final, or it decides what to do next.
@@ -310,7 +329,7 @@ impl Executor {
         &self,
         pending: &mut Pending<'_>,
         reply: Result<Value, RequestError>,
-        connection: &Arc<Connection>,
+        server: &Arc<Server>,
         live: Option<&OpenConnection>,
     ) {
         let fault = match reply {
@@ -321,14 +340,22 @@ impl Executor {
             }
             Err(fault) => fault,
         };
-        if fault.code() == "NOSCRIPT" && pending.request.script().is_some() && !pending.load {
-            pending.load = true;
-            pending.to = Some(connection.clone());
+        if fault.code() == "NOSCRIPT" && pending.request.script().is_some() && pending.script != ScriptDelivery::Source {
+            pending.script = if pending.script == ScriptDelivery::Load { ScriptDelivery::Source } else { ScriptDelivery::Load };
+            pending.to = Some(server.clone());
             return;
         }
-        pending.asking = false;
-        pending.load = false;
-        match self.topology.advice(&fault, connection.connector()) {
+        (pending.asking, pending.script) = (false, ScriptDelivery::Digest);
+        let is_lost = matches!(fault, RequestError::Lost(_)) && pending.request.repeatable();
+        match self.topology.advice(&fault, server) {
+            // The server answers over a new connection. That may be silent too, behind a write that the server holds back.
+            _ if is_lost
+                && live.is_some_and(OpenConnection::is_silent)
+                && pending.has_moved.is_none_or(|moved| moved.elapsed() < self.timeout) =>
+            {
+                pending.has_moved.get_or_insert_with(Instant::now);
+                pending.repeated.get_or_insert(fault);
+            }
             RetryAction::Ask(to) if pending.redirections < REDIRECTIONS => {
                 pending.redirections += 1;
                 pending.to = Some(to);
@@ -340,7 +367,7 @@ impl Executor {
             }
             RetryAction::Wait if fault.code() == "TRYAGAIN" && pending.request.has_steps() => pending.answer = Some(Err(fault)),
             // Requests for entries do not all wait for a state that lasts.
-            RetryAction::Endure if !connection.health().waits(Instant::now(), self.timeout) && pending.request.is_refusable() => {
+            RetryAction::Endure if !server.waits() && pending.request.is_refusable() => {
                 pending.answer = Some(Err(fault));
             }
             RetryAction::Ask(_) | RetryAction::AskOnce(_) | RetryAction::Wait | RetryAction::Endure => {
@@ -348,11 +375,9 @@ impl Executor {
                 pending.last = Some(pending.first_cause(fault));
             }
             RetryAction::Reconnect => {
-                let waits = connection.health().waits(Instant::now(), self.timeout);
-                if let Some(live) = live
-                    && live.age() >= RECONNECTING
-                {
-                    live.close();
+                let waits = server.waits();
+                if live.is_some_and(|live| live.age() >= RECONNECTING && !live.is_closed()) {
+                    server.reconnect();
                 }
                 if pending.repeated.is_none() {
                     pending.repeated = Some(fault);
@@ -362,11 +387,7 @@ impl Executor {
                     pending.answer = Some(Err(fault));
                 }
             }
-            RetryAction::None
-                if matches!(fault, RequestError::Lost(_)) && pending.request.repeatable() && pending.repeated.is_none() =>
-            {
-                pending.repeated = Some(fault);
-            }
+            RetryAction::None if is_lost && pending.repeated.is_none() => pending.repeated = Some(fault),
             // During a failover the name may lead nowhere for a while.
             RetryAction::None
                 if matches!((&fault, &pending.repeated), (RequestError::Unreachable(_), Some(RequestError::Answer(_)))) =>
@@ -384,7 +405,8 @@ impl<'a> Pending<'a> {
             request,
             to: None,
             asking: false,
-            load: false,
+            script: ScriptDelivery::Digest,
+            has_moved: None,
             repeated: None,
             redirections: 0,
             last: None,
@@ -404,18 +426,16 @@ impl<'a> Pending<'a> {
     }
 }
 
-/// The error with which a request fails at once, if the server is known to hold it back.
-fn write_refusal(connection: &Connection, request: &Request<'_>, begun: Instant) -> Option<RequestError> {
-    let fault = connection.write_refusal(begun).filter(|_| request.fails_during_pause())?;
-    metrics::refused(&connection.connector().target, 1);
-    Some(fault)
+/// Whether a connection leads to a server that can serve a request.
+fn can_serve(live: &OpenConnection, request: &Request<'_>) -> bool {
+    !request.needs_all_keys() || live.identity().kind == ServerKind::Single
 }
 
 /// Which requests are preceded by `SCRIPT LOAD`. Each script is loaded once for all requests that need it.
 fn loads(group: &[&mut Pending<'_>]) -> Vec<bool> {
     let mut sent: Vec<&str> = Vec::new();
     let loads = group.iter().map(|pending| match pending.request.script() {
-        Some(script) if pending.load && !sent.contains(&script.digest()) => {
+        Some(script) if pending.script == ScriptDelivery::Load && !sent.contains(&script.digest()) => {
             sent.push(script.digest());
             true
         }
@@ -433,7 +453,23 @@ fn pipeline(group: &[&mut Pending<'_>], loads: &[bool]) -> Pipeline {
         if pending.asking {
             commands.cmd("ASKING");
         }
-        commands.add_command(pending.request.command());
+        let command = pending.request.command();
+        commands.add_command(match (pending.script, pending.request.script()) {
+            (ScriptDelivery::Source, Some(script)) => with_source(&command, script.source()),
+            _ => command,
+        });
     }
     commands
+}
+
+/// An `EVALSHA` as `EVAL`.
+fn with_source(command: &Cmd, source: &str) -> Cmd {
+    let mut with_source = redis::cmd("EVAL");
+    with_source.arg(source);
+    for argument in command.args_iter().skip(2) {
+        if let redis::Arg::Simple(bytes) = argument {
+            with_source.arg(bytes);
+        }
+    }
+    with_source
 }

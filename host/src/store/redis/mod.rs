@@ -1,7 +1,7 @@
 //! Stores on Redis: a single server, the primary that Sentinels watch, or a cluster.
 //!
-//! Each server that keeps data has one connection for requests, shared by all callers. Each server that has a watched lock has one
-//! more, for subscriptions, and each one that renews a lease or a claim has one for that. A lost connection is opened again.
+//! `server` has the connections to one server and its state, `topology` finds the server of a key, and `executor` sends
+//! requests there.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -10,27 +10,30 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt};
 use redis::Value;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use crate::error::Error;
+use crate::fallback::Fallback;
 use crate::names::LockKeys;
 use crate::store::address::{RedisAddress, Topology as Kind};
 use crate::store::{Replicas, Reply, Store, StoreBuilder, StoreOptions, Token, renewal_thread};
 
-mod breaker;
 mod clock;
 mod connection;
 mod entries;
 mod executor;
 mod locks;
 pub mod metrics;
-mod renewal_path;
+mod proxy;
 mod scripts;
 mod sentinel;
+mod server;
 mod subscribe;
 mod sweep;
 mod topology;
 
 use clock::ServerClock;
+use connection::Path;
 use connection::connector::{Connector, UNKNOWN_SERVICE};
 use connection::request_error::{RequestError, integer, unexpected_reply};
 use entries::tracking::Tracker;
@@ -59,7 +62,7 @@ pub struct RedisStore {
     eviction_checked: Arc<AtomicBool>,
     /// Whether a server has refused a script with keys of several slots, although the address is not that of a cluster.
     has_shards: AtomicBool,
-    /// The same servers over separate connections, which are opened when the first renewal is due.
+    /// The same store over the connections for renewals, which are opened when the first one is due.
     renewals: Option<Box<RedisStore>>,
 }
 
@@ -77,38 +80,35 @@ impl RedisStore {
     pub(super) async fn build(address: &RedisAddress, builder: &StoreBuilder) -> Result<Self, Error> {
         let connector = Connector::new(address, builder)?;
         metrics::describe();
-        let renewals = Self::unconnected(connector.driven_by(renewal_thread::runtime()), address, &builder.options)?;
-        let mut store = Self::unconnected(connector, address, &builder.options)?;
-        if let (Topology::One(shared), Topology::One(separate)) = (store.executor.topology(), renewals.executor.topology()) {
-            shared.replicas().share_seen_replicas(separate.replicas());
-        }
-        store.renewals = Some(Box::new(renewals));
-        let deadline = tokio::time::Instant::now() + builder.options.connect_timeout;
+        let StoreOptions { connect_timeout, response_timeout } = builder.options;
+        let topology = match address.topology {
+            Kind::Server | Kind::Sentinel { .. } => Topology::One(Primary::new(connector, response_timeout)),
+            Kind::Cluster => Topology::Many(Cluster::new(&connector, address.endpoints.clone(), response_timeout)),
+        };
+        let renewals = Self::unconnected(topology.over(Path::Renewals), address, &builder.options)?;
+        let store = Self { renewals: Some(Box::new(renewals)), ..Self::unconnected(topology, address, &builder.options)? };
+        let deadline = Instant::now() + connect_timeout;
         let reached = match store.executor.topology() {
-            Topology::One(primary) => primary.connection().connect(deadline).await.map(drop),
+            Topology::One(primary) => primary.server.connect(Path::Shared, deadline).await.map(drop),
             Topology::Many(cluster) => cluster.load(deadline).await,
         };
         match reached {
             Ok(()) => store.clock.ask().await,
-            Err(fault) if builder.lazy && may_come_up(&fault) => store.executor.begins_without(&fault),
+            Err(fault) if builder.lazy && may_come_up(&fault) => store.executor.topology().owner("").failed(&fault),
             Err(fault) => return Err(store.error(fault, "")),
         }
         Ok(store)
     }
 
     /// A store that connects when it is used.
-    fn unconnected(connector: Connector, address: &RedisAddress, options: &StoreOptions) -> Result<Self, Error> {
+    fn unconnected(topology: Topology, address: &RedisAddress, options: &StoreOptions) -> Result<Self, Error> {
         let shown = address.to_string();
-        let topology = match address.topology {
-            Kind::Server | Kind::Sentinel { .. } => Topology::One(Primary::new(connector, options.response_timeout)),
-            Kind::Cluster => Topology::Many(Cluster::new(connector, address.endpoints.clone(), options.response_timeout)),
-        };
         // The sign tells scripts that this client understands `call_next`.
         let client = format!("{}+", Token::random()?.as_str());
         let replicas = RedisReplicas::new(shown.clone(), topology.clone(), options.response_timeout);
         let tracker = Tracker::new(topology.clone(), options.response_timeout);
         let clock = ServerClock::new(topology.clone(), options.response_timeout);
-        let executor = Executor::new(topology, options.response_timeout, options.connect_timeout);
+        let executor = Executor::new(topology, options.response_timeout);
         let executor = Arc::new(executor);
         let subscriptions = Subscriptions::new(Arc::clone(&executor));
         let (batching, eviction_checked) = (Arc::new(Batching::new(Arc::clone(&executor))), Arc::default());
@@ -125,6 +125,24 @@ impl RedisStore {
             has_shards: AtomicBool::new(false),
             renewals: None,
         })
+    }
+
+    /// The store with the connections for renewals, unless only the shared one leads to the server of this key.
+    async fn renewal_path(&self, key: &str, patience: Duration) -> Option<&Self> {
+        let (renewals, server) = (self.renewals.as_deref()?, self.executor.topology().owner(key));
+        if server.open(Path::Renewals).is_some() || server.open(Path::Shared).is_none() {
+            return Some(renewals);
+        }
+        // A server can serve open connections and refuse new ones: it has no room for another client, or the password has changed.
+        // An attempt that is only slow continues, for the next renewal.
+        match server.connect(Path::Renewals, Instant::now() + patience.min(self.executor.timeout() / 2)).await {
+            Ok(_) => Some(renewals),
+            Err(fault) => {
+                tracing::debug!(%fault, "no connection for renewals yet: using the shared one");
+                Fallback::SharedRenewal.count();
+                None
+            }
+        }
     }
 
     /// This process as a waiter.
@@ -205,6 +223,10 @@ impl Store for RedisStore {
 
     fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
         self.renewal_path(key, patience).map(|store| store.map(|store| store as &dyn Store)).boxed()
+    }
+
+    fn has_restarted_since(&self, key: &str, time: Instant) -> bool {
+        self.executor.topology().owner(key).has_restarted_since(time)
     }
 
     fn now(&self) -> u64 {

@@ -17,9 +17,10 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::request_error::{RequestError, unexpected_reply};
-use super::connection::{ClosedFlag, Connection, OpenConnection};
+use super::connection::{ClosedFlag, OpenConnection, PushHandler};
 use super::executor::Executor;
 use super::locks::messages;
+use super::server::Server;
 use super::topology::{RetryAction, Topology};
 use crate::fallback::Fallback;
 use crate::migrating_task::{self, MigratingTask};
@@ -46,8 +47,6 @@ struct Inner {
     topology: Topology,
     timeout: Duration,
     topics: Mutex<HashMap<String, Arc<Topic>>>,
-    /// The subscribed connections, by server.
-    feeds: Mutex<HashMap<String, Arc<Connection>>>,
 }
 
 /// A watched channel.
@@ -80,7 +79,7 @@ impl Subscriptions {
     /// Without subscriptions at first. Subscribing may take as long as a request.
     pub(super) fn new(executor: Arc<Executor>) -> Self {
         let (topology, timeout) = (executor.topology().clone(), executor.timeout());
-        Self(Arc::new(Inner { executor, topology, timeout, topics: Mutex::default(), feeds: Mutex::default() }))
+        Self(Arc::new(Inner { executor, topology, timeout, topics: Mutex::default() }))
     }
 
     /// Watches a channel. Returns after the server has confirmed the subscription.
@@ -136,9 +135,9 @@ impl Subscriptions {
         };
         let mut last = None;
         for _ in 0..REDIRECTIONS {
-            let feed = self.feed(channel);
+            let server = Arc::clone(&self.0.topology.owner(channel));
             let attempt = async {
-                let live = feed.connect(deadline).await?;
+                let live = server.connect_subscriptions(self.push_handler(), deadline).await?;
                 match live.send(redis::cmd(commands.0).arg(channel), deadline).await? {
                     Value::Push { .. } => Ok(live),
                     Value::ServerError(error) => Err(RequestError::Answer(error)),
@@ -146,14 +145,14 @@ impl Subscriptions {
                 }
             };
             match attempt.await {
-                Ok(live) => return Ok(Subscription { feed, live, end: commands.1 }),
+                Ok(live) => return Ok(Subscription { server, live, end: commands.1 }),
                 // Servers before 7.0 have no sharded channels. There, a cluster forwards messages to every node.
                 Err(RequestError::Answer(error)) if error.details().is_some_and(|why| why.starts_with("unknown command")) => {
                     commands = ("SUBSCRIBE", "UNSUBSCRIBE");
                 }
                 // The connection was about to end, for example with its runtime. That says nothing about the server.
                 Err(fault @ RequestError::Lost(_)) if !matches!(last, Some(RequestError::Lost(_))) => last = Some(fault),
-                Err(fault) => match self.0.topology.advice(&fault, feed.connector()) {
+                Err(fault) => match self.0.topology.advice(&fault, &server) {
                     RetryAction::Ask(_) => last = Some(fault),
                     _ => return Err(fault),
                 },
@@ -163,37 +162,21 @@ impl Subscriptions {
     }
 
     /// Returns when another server has the channel.
-    async fn moved(&self, channel: &str, feed: &Arc<Connection>, changes: &mut Option<watch::Receiver<()>>) {
-        while Arc::ptr_eq(&self.feed(channel), feed) {
+    async fn moved(&self, channel: &str, server: &Arc<Server>, changes: &mut Option<watch::Receiver<()>>) {
+        while Arc::ptr_eq(&self.0.topology.owner(channel), server) {
             Topology::changed(changes).await;
         }
     }
 
-    /// The connection for subscriptions to the server that has the channel.
-    fn feed(&self, channel: &str) -> Arc<Connection> {
-        let connector = self.0.topology.connector(channel);
-        let mut feeds = self.0.feeds.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = || {
-            let subscriptions = Arc::downgrade(&self.0);
-            let connection = Connection::new(
-                connector.clone(),
-                self.0.timeout,
-                Some(Arc::new(move |push, closed| on_push(&subscriptions, push, closed))),
-            );
-            Arc::new(connection.with_monitor(self.0.topology.monitor()))
-        };
-        let server = connector.target.to_string();
-        if !feeds.contains_key(&server) {
-            // Nodes that are replaced often come back under another address.
-            feeds.retain(|_, feed| Arc::strong_count(feed) > 1 || feed.open().is_some());
-        }
-        feeds.entry(server).or_insert_with(new).clone()
+    fn push_handler(&self) -> PushHandler {
+        let subscriptions = Arc::downgrade(&self.0);
+        Arc::new(move |push, closed| on_push(&subscriptions, push, closed))
     }
 }
 
 /// A confirmed subscription: its connection, and the command that ends it.
 struct Subscription {
-    feed: Arc<Connection>,
+    server: Arc<Server>,
     live: Arc<OpenConnection>,
     end: &'static str,
 }
@@ -340,7 +323,7 @@ async fn keep_subscribed(subscriptions: Subscriptions, topic: Arc<Topic>) {
                     () = subscription.live.closed() => topic.count_loss(),
                     // The server does not always end the subscription: after a failover, the old primary goes on to serve clients
                     // that are subscribed.
-                    () = subscriptions.moved(&topic.channel, &subscription.feed, &mut changes) => {
+                    () = subscriptions.moved(&topic.channel, &subscription.server, &mut changes) => {
                         topic.count_loss();
                         tokio::spawn(subscription.end(topic.channel.clone(), subscriptions.0.timeout));
                     }

@@ -1,36 +1,38 @@
 //! Opens connections to a server, or to the server that the Sentinels name as the primary.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use futures_util::stream::{self as streams, FuturesUnordered};
+use futures_util::{FutureExt, StreamExt};
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, Pipeline, ProtocolVersion, PushInfo, RedisConnectionInfo, Value};
-use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use redis::{AsyncConnectionConfig, Pipeline, ProtocolVersion, PushInfo, PushKind, RedisConnectionInfo, Value};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::deadline::in_time;
+use super::identity::{Identity, Members};
 use super::login::{Authenticator, Renewals};
 use super::request_error::{RequestError, unexpected_reply};
 use super::socket::Socket;
 use super::stream::{self, Stream};
 use super::tls::TlsConnector;
+use super::{ClosedFlag, PushHandler};
 use crate::error::{Error, Invalid};
 use crate::fallback::Fallback;
 use crate::store::StoreBuilder;
 use crate::store::address::{Encryption, Endpoint, Login, RedisAddress, Security, Topology, Verify};
 use crate::store::redis::sentinel::discovery::{NamedPrimary, discover_primary};
 use crate::store::redis::sentinel::reply::PrimaryInfo;
-use crate::store::redis::topology::role::Role;
 
 /// Part of the error for a wrong service name. Waiting for the store does not help then.
 pub(in crate::store::redis) const UNKNOWN_SERVICE: &str = "knows no service";
 
-/// Handles push messages of a connection, including the message that it is closed. It must not block.
-pub(super) type OnPush = Arc<dyn Fn(PushInfo) + Send + Sync>;
+/// How long an address of a name has before the next one is tried too.
+const HEAD_START: Duration = Duration::from_millis(250);
 
 /// How long a login waits for the source of credentials before it tries the last ones.
 const SLOW_CREDENTIALS: Duration = Duration::from_millis(200);
@@ -43,10 +45,22 @@ const WRITE_BUFFER: usize = 64 * 1024;
 const QUEUED_REQUESTS: usize = 4096;
 
 /// A connection that has logged in.
-pub(super) struct Dialed {
+pub(crate) struct Dialed {
     pub(super) connection: MultiplexedConnection,
     pub(super) socket: Arc<Socket>,
     pub(super) endpoint: Endpoint,
+    pub(super) identity: Identity,
+    pub(super) closed: Arc<ClosedFlag>,
+}
+
+/// What one connection is opened for.
+#[derive(Default, Clone)]
+pub(crate) struct Purpose {
+    pub(crate) on_push: Option<PushHandler>,
+    /// The address of the name to try first.
+    pub(crate) preferred: Option<SocketAddr>,
+    /// It only checks the server, so the source of credentials is not asked while its last answer works.
+    pub(crate) is_probe: bool,
 }
 
 /// How to connect to the servers of a store. Cheap to clone.
@@ -54,11 +68,21 @@ pub(super) struct Dialed {
 pub(crate) struct Connector {
     /// The server to connect to.
     pub(crate) target: Target,
-    /// Whether to read from a replica. Nodes of a cluster refuse that unless the client sends `READONLY`.
-    replica: bool,
+    expected: Expected,
+    /// The only address of the target's name to use.
+    pinned: Option<SocketAddr>,
     access: Arc<Access>,
-    /// The runtime that drives the connections; `None`: that of the caller who needs one.
-    runtime: Option<&'static Handle>,
+}
+
+/// What a connection has to lead to.
+#[derive(Debug, Clone)]
+enum Expected {
+    /// A server with data. A primary is preferred.
+    Server,
+    /// A node of the cluster with these members. A replica serves reads only after `READONLY`.
+    Node { members: Arc<Members>, reads_replica: bool },
+    /// A Sentinel.
+    Sentinel,
 }
 
 /// The server to connect to.
@@ -137,35 +161,47 @@ impl Connector {
             (_, Some(endpoint)) => Target::Server(endpoint.clone()),
             (_, None) => return Err(unusable("names no host".into())),
         };
-        Ok(Self { target, replica: false, access: servers, runtime: None })
+        Ok(Self { target, expected: Expected::Server, pinned: None, access: servers })
     }
 
-    /// A connector to the same servers, whose connections this runtime drives.
-    pub(crate) fn driven_by(&self, runtime: Option<&'static Handle>) -> Self {
-        Self { runtime, ..self.clone() }
-    }
-
-    /// The runtime that drives the connections; `None`: that of the caller who needs one.
-    pub(super) fn runtime(&self) -> Option<&Handle> {
-        self.runtime
-    }
-
-    /// Starts a task that the connections depend on.
-    pub(crate) fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-        match self.runtime {
-            Some(runtime) => runtime.spawn(task),
-            None => tokio::spawn(task),
-        }
+    /// A connector that accepts only nodes of the cluster with these members.
+    pub(crate) fn within(&self, members: Arc<Members>) -> Self {
+        Self { expected: Expected::Node { members, reads_replica: false }, ..self.clone() }
     }
 
     /// A connector to another server of the same store.
     pub(crate) fn to(&self, endpoint: Endpoint) -> Self {
-        Self { target: Target::Server(endpoint), replica: false, access: self.access.clone(), runtime: self.runtime }
+        Self { target: Target::Server(endpoint), pinned: None, ..self.clone() }
     }
 
     /// A connector to a replica of the same cluster, to read from it.
     pub(crate) fn to_replica(&self, endpoint: Endpoint) -> Self {
-        Self { replica: true, ..self.to(endpoint) }
+        let mut connector = self.to(endpoint);
+        if let Expected::Node { reads_replica, .. } = &mut connector.expected {
+            *reads_replica = true;
+        }
+        connector
+    }
+
+    /// The address that it keeps to, if its name has several servers.
+    pub(crate) fn pinned(&self) -> Option<SocketAddr> {
+        self.pinned
+    }
+
+    /// One connector for each server that the name of its target leads to.
+    pub(crate) async fn for_each_server(&self) -> Result<Vec<Self>, RequestError> {
+        let Some(endpoint) = self.endpoint().filter(|endpoint| !self.access.is_socket(endpoint)) else {
+            return Ok(vec![self.clone()]);
+        };
+        let mut addresses = stream::resolve(endpoint, self.access.handshake_deadline()).await?;
+        // A server can have an address of each family, and must not count twice. The resolver puts the usable family first.
+        let family = addresses.first().map(SocketAddr::is_ipv4);
+        addresses.retain(|address| Some(address.is_ipv4()) == family);
+        if addresses.len() == 1 {
+            return Ok(vec![self.clone()]);
+        }
+        addresses.sort_unstable();
+        Ok(addresses.into_iter().map(|address| Self { pinned: Some(address), ..self.clone() }).collect())
     }
 
     /// The server, if it is always the same.
@@ -180,37 +216,30 @@ impl Connector {
     /// Sentinels.
     pub(crate) fn sentinels(&self) -> Option<(Vec<Self>, &Arc<str>, &Arc<AtomicU64>)> {
         let Target::Primary { sentinels, service, access, latest } = &self.target else { return None };
-        let to = |sentinel: &Endpoint| Self { access: access.clone(), ..self.to(sentinel.clone()) };
+        let to = |sentinel: &Endpoint| Self { access: access.clone(), expected: Expected::Sentinel, ..self.to(sentinel.clone()) };
         Some((sentinels.iter().map(to).collect(), service, latest))
     }
 
     /// Opens a connection within the time limit.
-    pub(super) async fn connect(&self, on_push: OnPush) -> Result<Dialed, RequestError> {
+    pub(crate) async fn connect(&self, purpose: &Purpose) -> Result<Dialed, RequestError> {
         let attempt = async {
-            match &self.target {
-                Target::Server(endpoint) => {
-                    let mut dialed = self.access.dial(endpoint, Some(on_push)).await?;
-                    if self.replica {
-                        allow_reading(endpoint, &mut dialed.connection).await?;
-                    }
-                    Ok(dialed)
-                }
-                Target::Primary { sentinels, service, access, latest } => {
-                    let asked = sentinels.iter().map(|sentinel| access.ask_sentinel(sentinel, service));
-                    let primary = discover_primary(asked, |primary| self.confirmed(primary), latest).await?;
-                    self.access.dial(&primary, Some(on_push)).await
-                }
-            }
+            let Some((names, service, latest)) = self.sentinels() else { return self.dial_name(purpose).await };
+            let sentinels = names.iter().map(|name| {
+                let found = name.for_each_server().map(|found| found.unwrap_or_else(|_| vec![name.clone()]));
+                found.map(streams::iter).flatten_stream().boxed()
+            });
+            let asked = streams::select_all(sentinels).map(|sentinel| sentinel.ask_for_primary(service)).boxed();
+            discover_primary(asked, |primary| self.dial_primary(primary, purpose), latest).await
         };
         // Kept until the error is made, which says what the attempt waits for.
         let mut attempt = pin!(attempt);
         in_time(Instant::now() + self.access.timeout, attempt.as_mut())
             .await
-            .unwrap_or_else(|_| Err(self.too_slow(self.access.timeout)))
+            .unwrap_or_else(|| Err(self.too_slow(self.access.timeout)))
     }
 
     /// The error of an attempt that takes longer than `limit`.
-    pub(super) fn too_slow(&self, limit: Duration) -> RequestError {
+    pub(crate) fn too_slow(&self, limit: Duration) -> RequestError {
         let delay = self.access.authenticator.delay().or_else(|| match &self.target {
             Target::Primary { access, .. } => access.authenticator.delay(),
             Target::Server(_) => None,
@@ -219,44 +248,159 @@ impl Connector {
         RequestError::Unreachable(format!("{}: no connection within {limit:?}{cause}", self.target))
     }
 
-    /// Checks that a server named as the primary considers itself one.
-    async fn confirmed(&self, primary: Endpoint) -> Result<Endpoint, RequestError> {
-        let mut connection = self.access.dial(&primary, None).await?.connection;
-        confirm_primary(&primary, &mut connection).await?;
-        Ok(primary)
+    /// Connects to a server that is named as the primary, and checks that it considers itself one.
+    async fn dial_primary(&self, primary: Endpoint, purpose: &Purpose) -> Result<Dialed, RequestError> {
+        let dialed = self.to(primary).dial_name(purpose).await?;
+        if dialed.identity.is_replica {
+            let why = "is named as the primary and is still a replica: a failover is in progress";
+            return Err(RequestError::Unreachable(format!("{} {why}", dialed.endpoint)));
+        }
+        Ok(dialed)
+    }
+
+    /// Connects to the first address of the target's name that leads to what is expected. An address that accepts connections can
+    /// still hang, or belong to another server, so each one is tried to the end of the handshake.
+    async fn dial_name(&self, purpose: &Purpose) -> Result<Dialed, RequestError> {
+        let endpoint = self.endpoint().ok_or_else(|| RequestError::Unreachable(format!("{} has no address", self.target)))?;
+        let deadline = self.access.handshake_deadline();
+        if self.pinned.is_some() || self.access.is_socket(endpoint) {
+            return self.dial(endpoint, self.pinned, purpose, deadline).await;
+        }
+        let mut addresses = stream::resolve(endpoint, deadline).await?;
+        addresses.sort_by_key(|address| Some(*address) != purpose.preferred);
+        let head_start = HEAD_START.min(self.access.timeout / 2 / u32::try_from(addresses.len()).unwrap_or(u32::MAX));
+        let (mut untried, mut attempts) = (addresses.iter(), FuturesUnordered::new());
+        let (mut best, mut patience) = (Err(RequestError::Unreachable(String::new())), pin!(sleep(self.access.timeout / 2)));
+        loop {
+            attempts.extend(untried.next().map(|address| self.dial(endpoint, Some(*address), purpose, deadline)));
+            let outcome = tokio::select! {
+                biased;
+                outcome = attempts.next() => outcome,
+                () = sleep(head_start), if untried.len() > 0 => continue,
+                () = &mut patience, if best.is_ok() => None,
+            };
+            match outcome {
+                Some(Ok(dialed)) => {
+                    let may_find_better = dialed.identity.is_replica && matches!(self.expected, Expected::Server);
+                    if !may_find_better {
+                        best = Ok(dialed);
+                        break;
+                    }
+                    best = best.or(Ok(dialed));
+                }
+                // The error of a server that has answered says more than that of an address without one.
+                Some(Err(fault)) if matches!(best, Err(RequestError::Unreachable(_))) => best = Err(fault),
+                Some(Err(_)) => {}
+                None => break,
+            }
+        }
+        drop(attempts);
+        best.map(|dialed| Dialed { identity: Identity { addresses, ..dialed.identity }, ..dialed })
+    }
+
+    /// Connects to one address, and asks whom it has reached.
+    async fn dial(
+        &self,
+        endpoint: &Endpoint,
+        address: Option<SocketAddr>,
+        purpose: &Purpose,
+        deadline: Instant,
+    ) -> Result<Dialed, RequestError> {
+        let mut dialed = self.access.dial(endpoint, address, purpose, deadline).await?;
+        let mut questions = Pipeline::with_capacity(4);
+        questions.cmd("HELLO").arg(3).cmd("INFO").arg("server");
+        match self.expected {
+            Expected::Sentinel => return Ok(dialed),
+            Expected::Server => &mut questions,
+            Expected::Node { reads_replica: false, .. } => questions.cmd("CLUSTER").arg("SLOTS"),
+            Expected::Node { reads_replica: true, .. } => questions.cmd("CLUSTER").arg("SLOTS").cmd("READONLY"),
+        };
+        let replies = dialed.connection.send_packed_commands(&questions, 0, questions.len()).await;
+        let replies = replies.map_err(|error| RequestError::connecting(endpoint, &error))?;
+        let reply = |at: usize| replies.get(at).unwrap_or(&Value::Nil);
+        dialed.identity = Identity { peer: address, ..Identity::read(reply(0), reply(1))? };
+        if let Expected::Node { members, .. } = &self.expected {
+            dialed.identity.nodes = members.admit(endpoint, reply(2))?;
+        }
+        match reply(3) {
+            Value::ServerError(error) => Err(RequestError::connecting(endpoint, &error.clone().into())),
+            _ => Ok(dialed),
+        }
+    }
+
+    /// Asks a Sentinel for the primary.
+    async fn ask_for_primary(self, service: &str) -> Result<NamedPrimary, RequestError> {
+        let (mut connection, sentinel) = (self.dial_name(&Purpose::default()).await?.connection, &self.target);
+        let mut questions = Pipeline::with_capacity(2);
+        // The second reply has the epoch. It still names the old primary for a while when the first already names the new one.
+        questions.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(service).cmd("SENTINEL").arg("MASTER").arg(service);
+        let replies = connection.send_packed_commands(&questions, 0, questions.len()).await;
+        let mut replies = replies.map_err(|error| RequestError::connecting(sentinel, &error))?.into_iter();
+        let primary = match replies.next().unwrap_or(Value::Nil) {
+            Value::Nil => {
+                return Err(RequestError::Unreachable(format!("the Sentinel {sentinel} {UNKNOWN_SERVICE} {service:?}")));
+            }
+            Value::ServerError(error) => return Err(RequestError::connecting(sentinel, &error.into())),
+            reply => address(&reply).ok_or_else(|| unexpected_reply("an address", &reply))?,
+        };
+        let epoch = replies.next().and_then(|reply| PrimaryInfo::read(&reply).ok()).map_or(0, |named| named.epoch());
+        Ok(NamedPrimary { primary, epoch })
+    }
+}
+
+impl Dialed {
+    /// Whom it has reached.
+    pub(crate) fn identity(&self) -> &Identity {
+        &self.identity
     }
 }
 
 impl Access {
-    /// Connects to a server and logs in.
-    async fn dial(&self, endpoint: &Endpoint, on_push: Option<OnPush>) -> Result<Dialed, RequestError> {
-        // Earlier than the limit for the whole attempt, so that the error names the step that hangs.
-        let handshake = Instant::now() + self.timeout.saturating_sub((self.timeout / 10).min(Duration::from_millis(100)));
-        let mut stream = self.open(endpoint, handshake).await?;
+    fn is_socket(&self, endpoint: &Endpoint) -> bool {
+        self.sockets && endpoint.socket().is_some()
+    }
+
+    /// It is earlier than the limit for the whole attempt, so that the error names the step that hangs.
+    fn handshake_deadline(&self) -> Instant {
+        Instant::now() + self.timeout.saturating_sub((self.timeout / 10).min(Duration::from_millis(100)))
+    }
+
+    /// Connects to an address of a server, or else to its Unix socket, and logs in.
+    async fn dial(
+        &self,
+        endpoint: &Endpoint,
+        address: Option<SocketAddr>,
+        Purpose { on_push, is_probe, .. }: &Purpose,
+        deadline: Instant,
+    ) -> Result<Dialed, RequestError> {
+        let mut stream = self.open(endpoint, address, deadline).await?;
         let mut fresh = pin!(self.authenticator.login(endpoint));
-        let early = timeout(SLOW_CREDENTIALS.min(self.timeout / 10), fresh.as_mut()).await;
+        let last = self.authenticator.last_login();
+        let early = match last {
+            Some(_) if *is_probe => None,
+            _ => timeout(SLOW_CREDENTIALS.min(self.timeout / 10), fresh.as_mut()).await.ok(),
+        };
         // While the source is slow or fails, its last answer is likely to be valid still.
-        if !matches!(early, Ok(Ok(_)))
-            && let Some(last) = self.authenticator.last_login()
-        {
+        if let (None | Some(Err(_)), Some(last)) = (&early, last) {
             match self.log_in(endpoint, stream, last, on_push.clone()).await {
-                Err(RequestError::Refused(_)) => stream = self.open(endpoint, handshake).await?,
+                Err(RequestError::Refused(_)) => stream = self.open(endpoint, address, deadline).await?,
+                done if *is_probe => return done,
                 done => return done.inspect(|_| Fallback::LastCredentials.count()),
             }
         }
         let login = match early {
-            Ok(login) => login?,
-            Err(_) => fresh.await?,
+            Some(login) => login?,
+            None => fresh.await?,
         };
-        self.log_in(endpoint, stream, login, on_push).await
+        self.log_in(endpoint, stream, login, on_push.clone()).await
     }
 
     /// Opens the transport to a server.
-    async fn open(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Stream, RequestError> {
-        match (endpoint.socket().filter(|_| self.sockets), &self.tls) {
-            (Some(path), _) => stream::unix(path).await.map_err(|why| no_socket(path, &why)),
-            (None, Some(tls)) => tls.connect(endpoint, deadline).await,
-            (None, None) => stream::tcp(endpoint, deadline).await.map(Stream::Tcp),
+    async fn open(&self, endpoint: &Endpoint, address: Option<SocketAddr>, deadline: Instant) -> Result<Stream, RequestError> {
+        match (address, &self.tls) {
+            (None, _) => stream::unix(&endpoint.host).await.map_err(|why| no_socket(&endpoint.host, &why)),
+            (Some(address), Some(tls)) => tls.connect(endpoint, address, deadline).await,
+            (Some(address), None) => stream::tcp(endpoint, address).await.map(Stream::Tcp),
         }
     }
 
@@ -265,20 +409,20 @@ impl Access {
         endpoint: &Endpoint,
         stream: Stream,
         (login, lifetime): (Login, Option<Duration>),
-        on_push: Option<OnPush>,
+        on_push: Option<PushHandler>,
     ) -> Result<Dialed, RequestError> {
+        let closed = Arc::new(ClosedFlag::default());
+        let pushes = Pushes { closed: Arc::clone(&closed), handler: on_push };
         // Callers enforce the time limits: one timer for an operation, not one for each of its steps.
         let mut config = AsyncConnectionConfig::new()
             .set_connection_timeout(None)
             .set_response_timeout(None)
             .set_write_backpressure_boundary(WRITE_BUFFER)
-            .set_pipeline_buffer_size(QUEUED_REQUESTS);
-        if let Some(on_push) = on_push {
-            config = config.set_push_sender(move |push| {
-                on_push(push);
+            .set_pipeline_buffer_size(QUEUED_REQUESTS)
+            .set_push_sender(move |push| {
+                pushes.handle(&push);
                 Ok::<_, std::convert::Infallible>(())
             });
-        }
         if let Some(lifetime) = lifetime {
             config = config.set_credentials_provider(Renewals::new(&self.authenticator, endpoint, &login, lifetime));
         }
@@ -306,7 +450,8 @@ impl Access {
                         () = watched.ended(stall_timeout) => {}
                     }
                 });
-                Ok(Dialed { connection, socket, endpoint: endpoint.clone() })
+                closed.socket.get_or_init(|| socket.clone());
+                Ok(Dialed { connection, socket, endpoint: endpoint.clone(), identity: Identity::default(), closed })
             }
             Err(error) => Err(match (&self.tls, socket.tls_failure()) {
                 (Some(tls), Some(why)) => tls.explain(endpoint, why),
@@ -321,24 +466,28 @@ impl Access {
             }),
         }
     }
+}
 
-    /// Asks a Sentinel for the primary.
-    async fn ask_sentinel(&self, sentinel: &Endpoint, service: &str) -> Result<NamedPrimary, RequestError> {
-        let mut connection = self.dial(sentinel, None).await?.connection;
-        let mut questions = Pipeline::with_capacity(2);
-        // The second reply has the epoch. It still names the old primary for a while when the first already names the new one.
-        questions.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(service).cmd("SENTINEL").arg("MASTER").arg(service);
-        let replies = connection.send_packed_commands(&questions, 0, questions.len()).await;
-        let mut replies = replies.map_err(|error| RequestError::connecting(sentinel, &error))?.into_iter();
-        let primary = match replies.next().unwrap_or(Value::Nil) {
-            Value::Nil => {
-                return Err(RequestError::Unreachable(format!("the Sentinel {sentinel} {UNKNOWN_SERVICE} {service:?}")));
-            }
-            Value::ServerError(error) => return Err(RequestError::connecting(sentinel, &error.into())),
-            reply => address(&reply).ok_or_else(|| unexpected_reply("an address", &reply))?,
-        };
-        let epoch = replies.next().and_then(|reply| PrimaryInfo::read(&reply).ok()).map_or(0, |named| named.epoch());
-        Ok(NamedPrimary { primary, epoch })
+/// Receives the push messages of a connection. It is dropped with the driver, which ends with the runtime where the connection was
+/// opened.
+struct Pushes {
+    closed: Arc<ClosedFlag>,
+    handler: Option<PushHandler>,
+}
+
+impl Pushes {
+    fn handle(&self, push: &PushInfo) {
+        if push.kind == PushKind::Disconnection {
+            self.closed.close();
+        } else if let Some(handler) = &self.handler {
+            handler(push, &self.closed);
+        }
+    }
+}
+
+impl Drop for Pushes {
+    fn drop(&mut self) {
+        self.closed.close();
     }
 }
 
@@ -356,26 +505,4 @@ fn address(reply: &Value) -> Option<Endpoint> {
     let Value::Array(parts) = reply else { return None };
     let [Value::BulkString(host), Value::BulkString(port)] = parts.as_slice() else { return None };
     Some(Endpoint { host: String::from_utf8_lossy(host).into_owned(), port: String::from_utf8_lossy(port).parse().ok()? })
-}
-
-/// Makes a replica in a cluster serve reads.
-async fn allow_reading(endpoint: &Endpoint, connection: &mut MultiplexedConnection) -> Result<(), RequestError> {
-    match connection.send_packed_command(&redis::cmd("READONLY")).await {
-        Ok(Value::ServerError(error)) => Err(RequestError::connecting(endpoint, &error.into())),
-        Ok(_) => Ok(()),
-        Err(error) => Err(RequestError::connecting(endpoint, &error)),
-    }
-}
-
-/// Checks that the server considers itself a primary.
-async fn confirm_primary(endpoint: &Endpoint, connection: &mut MultiplexedConnection) -> Result<(), RequestError> {
-    let reply =
-        connection.send_packed_command(&redis::cmd("ROLE")).await.map_err(|error| RequestError::connecting(endpoint, &error))?;
-    match Role::read(reply, None)? {
-        // A user without the right to ask has to trust the Sentinel. A write to a replica then fails with READONLY.
-        Role::Primary(_) | Role::Unknown(_) => Ok(()),
-        Role::Replica => Err(RequestError::Unreachable(format!(
-            "{endpoint} is named as the primary and is still a replica: a failover is in progress"
-        ))),
-    }
 }

@@ -1,37 +1,41 @@
 //! Time limits that count the time of the server, and not the time in which this process was late itself.
 
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::{Handle, Id};
 use tokio::sync::Notify;
-use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
+
+use super::Path;
 
 /// How long after its time a timer can fire without a sign that this process is short of processor time.
 const LATE: Duration = Duration::from_millis(10);
 
 /// After how long a wait checks whether this process is late.
-const STEP: Duration = Duration::from_millis(250);
+pub(super) const STEP: Duration = Duration::from_millis(250);
 
-/// How much longer a wait lasts that has ended late.
+/// How long a wait lasts that begins after its deadline.
 const TURN: Duration = Duration::from_millis(100);
 
-/// Sending a request, reading its reply and waking its caller each wait behind all other tasks of a busy runtime.
-const MAX_TURNS: u32 = 4;
+/// How long a caller waits for another task of this process at most. That task may be on a thread that is blocked.
+const MAX_EXCUSED: Duration = Duration::from_secs(30);
 
-/// How long after a deadline a caller waits for other tasks at most. They may be on a thread that is blocked.
-const MAX_BACKLOG: Duration = Duration::from_secs(30);
-
-/// A task that callers wait for, such as the driver of a connection.
-///
-/// A worker with too many tasks moves half of them to the end of the runtime's global queue. So this task can wait there for
-/// seconds, while the timers of its callers are on time.
+/// A task that callers wait for, such as the driver of a connection. It can wait behind other tasks for seconds, while the timers
+/// of its callers are on time.
 #[derive(Default)]
 pub(super) struct BackgroundTask {
     runtime: Option<Id>,
+    turns: AtomicU64,
     wanted: Notify,
-    had_turn: Notify,
+}
+
+/// The time that the other side has left. It passes in steps, so that a step in which this process was late can be left out.
+#[derive(Debug)]
+pub(super) struct Allowance {
+    left: Duration,
+    excused: Duration,
 }
 
 impl BackgroundTask {
@@ -41,97 +45,117 @@ impl BackgroundTask {
         Self { runtime, ..Self::default() }
     }
 
-    /// Does the work of the task, and reports its turns to callers that ask.
+    /// Does the work of the task, and counts its turns.
     pub(super) async fn run<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
+        let mut turn = std::future::poll_fn(|context| {
+            let polled = work.as_mut().poll(context);
+            self.turns.fetch_add(1, Ordering::Relaxed);
+            polled
+        });
         loop {
             tokio::select! {
                 biased;
-                done = work.as_mut() => return done,
-                () = self.wanted.notified() => self.had_turn.notify_waiters(),
+                done = &mut turn => return done,
+                () = self.wanted.notified() => {}
             }
         }
     }
 
-    /// As [`in_time`], for work that needs turns of this task.
-    pub(super) async fn in_time<F: Future>(&self, deadline: Instant, work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
-        wait(deadline, work, Some(self)).await
+    /// How many turns it has had.
+    pub(super) fn turns(&self) -> u64 {
+        self.turns.load(Ordering::Relaxed)
     }
 
-    /// Whether the task may be in the global queue of the caller's runtime. Another runtime may never run it.
-    fn may_be_queued(&self) -> bool {
-        Handle::try_current().is_ok_and(|own| Some(own.id()) == self.runtime) && has_backlog()
-    }
-
-    /// Returns after the next turn of the task, or when no queue can explain its delay.
-    async fn next_turn(&self, due: Instant) {
-        let had_turn = pin!(self.had_turn.notified());
+    /// Gives it another turn, which shows that it runs. Returns how many it has had.
+    pub(super) fn wake(&self) -> u64 {
+        let turns = self.turns();
         self.wanted.notify_one();
-        while_backlogged(due, had_turn).await;
+        turns
     }
-}
 
-/// Whether tasks wait in the global queue of the caller's runtime.
-fn has_backlog() -> bool {
-    Handle::try_current().is_ok_and(|runtime| runtime.metrics().global_queue_depth() > 0)
-}
+    /// Whether its runtime is known to run. That of another caller may never run again.
+    pub(super) fn will_run(&self) -> bool {
+        let is_its = |runtime: &Handle| Some(runtime.id()) == self.runtime;
+        Handle::try_current().is_ok_and(|own| is_its(&own)) || Path::Renewals.runtime().is_some_and(is_its)
+    }
 
-/// Waits for work of other tasks that was `due`, for as long as a backlog of the caller's runtime can explain its delay.
-pub(in crate::store::redis) async fn while_backlogged<F: Future>(due: Instant, mut work: Pin<&mut F>) -> Option<F::Output> {
-    while has_backlog() && due.elapsed() < MAX_BACKLOG {
-        if let Ok(done) = timeout(STEP, work.as_mut()).await {
-            return Some(done);
+    /// As [`in_time`], for work that needs turns of this task.
+    pub(super) async fn in_time<F: Future>(&self, deadline: Instant, mut work: Pin<&mut F>) -> Option<F::Output> {
+        let mut allowance = Allowance::until(deadline);
+        loop {
+            let turns = self.wake();
+            match allowance.step(STEP, work.as_mut(), || self.turns() == turns && self.will_run()).await {
+                Err(_) if !allowance.is_over() => {}
+                done => return done.ok(),
+            }
         }
     }
-    None
+}
+
+impl Allowance {
+    pub(super) fn of(left: Duration) -> Self {
+        Self { left, excused: Duration::ZERO }
+    }
+
+    pub(super) fn until(deadline: Instant) -> Self {
+        Self::of(at_least_a_turn(deadline).saturating_duration_since(Instant::now()))
+    }
+
+    pub(super) fn left(&self) -> Duration {
+        self.left
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.left.is_zero()
+    }
+
+    /// Waits for the work for at most `length`. The error is the time that counts. `is_behind` tells whether the work waits for
+    /// another task of this process.
+    pub(super) async fn step<F: Future>(
+        &mut self,
+        length: Duration,
+        work: Pin<&mut F>,
+        is_behind: impl FnOnce() -> bool,
+    ) -> Result<F::Output, Duration> {
+        let length = length.min(self.left);
+        let due = Instant::now() + length;
+        timeout_at(due, work).await.map_err(|_| self.count(length, due.elapsed(), is_behind()))
+    }
+
+    /// Counts a step whose end was noticed so much too late.
+    fn count(&mut self, length: Duration, delay: Duration, is_behind: bool) -> Duration {
+        let counted = if is_behind && self.excused < MAX_EXCUSED {
+            self.excused += length + delay;
+            Duration::ZERO
+        } else if delay > STEP {
+            // The other tasks are as late. If nothing counted, a silent server would keep a busy process waiting for ever.
+            length.min(STEP / 4)
+        } else {
+            length
+        };
+        self.left = self.left.saturating_sub(counted);
+        counted
+    }
 }
 
 /// The deadline of a step that begins now. The steps before it can only have succeeded after `deadline` if this process was late.
 pub(super) fn at_least_a_turn(deadline: Instant) -> Instant {
-    if own_delay(deadline).is_zero() { deadline } else { Instant::now() + TURN }
+    if has_passed(deadline) { Instant::now() + TURN } else { deadline }
 }
 
-/// How long this process has kept a timer waiting that was due. It may not even have sent the request meanwhile, so that time is
-/// not the server's.
-pub(in crate::store::redis) fn own_delay(due: Instant) -> Duration {
-    Some(due.elapsed()).filter(|delay| *delay > LATE).unwrap_or_default()
+/// Whether a deadline is longer ago than a timer would let it be.
+pub(in crate::store::redis) fn has_passed(deadline: Instant) -> bool {
+    deadline.elapsed() > LATE
 }
 
-/// Waits until the deadline, and longer by as much as this process was late itself. After it was stopped or starved of CPU time,
-/// timers and replies are due at the same moment, and the task that reads the reply may not have run yet.
-pub(in crate::store::redis) async fn in_time<F: Future>(deadline: Instant, work: Pin<&mut F>) -> Result<F::Output, Elapsed> {
-    wait(deadline, work, None).await
-}
-
-async fn wait<F: Future>(
-    mut deadline: Instant,
-    mut work: Pin<&mut F>,
-    task: Option<&BackgroundTask>,
-) -> Result<F::Output, Elapsed> {
-    let (due, mut turns, mut is_first) = (deadline, 0, true);
+/// Waits until the deadline, and longer by as much as this process was late itself. `None` if the work has not ended by then.
+pub(in crate::store::redis) async fn in_time<F: Future>(deadline: Instant, mut work: Pin<&mut F>) -> Option<F::Output> {
+    let mut allowance = Allowance::until(deadline);
     loop {
-        let step = deadline.min(Instant::now() + STEP);
-        let elapsed = match timeout_at(step, work.as_mut()).await {
-            Ok(done) => return Ok(done),
-            Err(elapsed) => elapsed,
-        };
-        // The first turn sends the request, and the last ones read its reply. If all turns counted, a silent server would keep the
-        // callers of a busy runtime waiting for ever.
-        let needs_turn = std::mem::take(&mut is_first) || step >= deadline;
-        if let Some(task) = task.filter(|task| needs_turn && task.may_be_queued()) {
-            tokio::select! {
-                biased;
-                done = work.as_mut() => return Ok(done),
-                // Boxed, because few requests need it.
-                () = Box::pin(task.next_turn(due)) => {}
-            }
-        }
-        if step < deadline {
-            deadline += own_delay(step);
-        } else if turns < MAX_TURNS && deadline.elapsed() > LATE {
-            (deadline, turns) = (Instant::now() + TURN, turns + 1);
-        } else {
-            return Err(elapsed);
+        match allowance.step(STEP, work.as_mut(), || false).await {
+            Err(_) if !allowance.is_over() => {}
+            done => return done.ok(),
         }
     }
 }
@@ -146,6 +170,7 @@ mod tests {
     use std::thread;
 
     use tokio::runtime::{Builder, Runtime};
+    use tokio::time::timeout;
 
     use super::*;
 
@@ -193,7 +218,7 @@ mod tests {
                 let waited = runtime.block_on(async {
                     timeout(Duration::from_mins(1), task.in_time(Instant::now() + 20 * MS, pin!(pending::<()>()))).await
                 });
-                assert!(matches!(waited, Ok(Err(_))), "{waited:?}");
+                assert!(matches!(waited, Ok(None)), "{waited:?}");
             }
         });
     }

@@ -43,9 +43,7 @@ impl RequestError {
             (ErrorKind::RESP3NotSupported, _) => {
                 Self::Unexpected(format!("{to} does not support RESP3: use Redis 6.0 or later, and no proxy without HELLO"))
             }
-            (_, Some(code)) if !passes(code) && !error.detail().is_some_and(is_crowded) => {
-                Self::Unexpected(format!("{to}: {}", text(error)))
-            }
+            (_, Some(code)) if !passes(code) && !text_passes(&text(error)) => Self::Unexpected(format!("{to}: {}", text(error))),
             _ => Self::Unreachable(format!("{to}: {error}")),
         }
     }
@@ -56,6 +54,14 @@ impl RequestError {
         let why = format!("{endpoint}: {error}");
         let is_final = why.contains("failed to lookup address") && !can_be_a_host(&endpoint.host);
         if is_final { Self::Unusable(why) } else { Self::Unreachable(why) }
+    }
+
+    /// The error that a server would reply with this line.
+    pub(crate) fn as_if_answered(line: &str) -> Self {
+        match redis::parse_redis_value(format!("-{line}\r\n").as_bytes()) {
+            Ok(Value::ServerError(error)) => Self::Answer(error),
+            _ => Self::Unexpected(line.to_owned()),
+        }
     }
 
     /// The code of an error reply, as `OOM`. Empty for anything else.
@@ -72,7 +78,7 @@ impl RequestError {
         match self {
             Self::Unreachable(_) | Self::Lost(_) => true,
             // An address that follows the primary leads to another server in a moment.
-            Self::Answer(error) => code(error) == "READONLY" || passes(code(error)) || error.details().is_some_and(is_crowded),
+            Self::Answer(error) => code(error) == "READONLY" || passes(code(error)) || text_passes(&error_text(error)),
             _ => false,
         }
     }
@@ -101,7 +107,7 @@ impl RequestError {
                     "NOPERM" => UnavailableReason::Forbidden(why),
                     // If the store finds its primary itself, there will be one again.
                     "READONLY" | "MOVED" | "ASK" if finds_primaries(store) => UnavailableReason::Passing(why),
-                    code if passes(code) || is_crowded(&why) => UnavailableReason::Passing(why),
+                    code if passes(code) || text_passes(&why) => UnavailableReason::Passing(why),
                     "READONLY" => UnavailableReason::ReadOnly,
                     "MOVED" | "ASK" => {
                         UnavailableReason::Failed(format!("{why}: it is a node of a cluster, so use redis+cluster://"))
@@ -114,9 +120,28 @@ impl RequestError {
     }
 }
 
+impl std::fmt::Display for RequestError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Unreachable(why) | Self::Unusable(why) | Self::Refused(why) | Self::Lost(why) | Self::Unexpected(why) => {
+                f.write_str(why)
+            }
+            Self::TimedOut(limit) => write!(f, "no answer within {limit:?}"),
+            Self::Answer(error) => f.write_str(&error_text(error)),
+        }
+    }
+}
+
 /// Whether an error reply with this code is temporary.
 fn passes(code: &str) -> bool {
     matches!(code, "LOADING" | "CLUSTERDOWN" | "TRYAGAIN" | "MASTERDOWN" | "MISCONF" | "BUSY" | "NOREPLICAS")
+}
+
+/// Whether an error reply without a code of its own is temporary. Envoy reports the loss of a server in these words, and the
+/// request may have been carried out then.
+fn text_passes(why: &str) -> bool {
+    const OF_PROXIES: [&str; 4] = ["upstream failure", "upstream protocol error", "no upstream host", "finished with "];
+    is_crowded(why) || OF_PROXIES.iter().any(|words| why.trim_start_matches("ERR ").starts_with(words))
 }
 
 /// Whether a server has no room for one more connection. Redis has no error code for that.
@@ -340,7 +365,9 @@ mod tests {
             Value::ServerError(error) => RequestError::Answer(error),
             other => panic!("{other:?}"),
         };
-        for reply in ["READONLY no writes", "LOADING", "ERR max number of clients reached"] {
+        for reply in
+            ["READONLY no writes", "LOADING", "ERR max number of clients reached", "upstream failure", "no upstream host"]
+        {
             assert!(answer(reply).may_pass() && !answer(reply).is_withheld(), "{reply}");
             assert!(answer(reply).into_error("redis://host", "").is_transient(), "{reply}");
         }

@@ -15,7 +15,9 @@ use redis::RedisResult;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
+use super::Effect;
 use super::deadline::BackgroundTask;
+use super::elements::Elements;
 use super::stream::{Stream, Transport};
 
 /// How many bytes the driver reads before their callers run, and it sends their next requests. If it read all replies first, the
@@ -30,11 +32,15 @@ pub(super) struct Socket {
     stream: Mutex<Option<Stream>>,
     /// Rises when the other end sends bytes, or makes room for more.
     progress: AtomicU64,
+    /// Rises when an element of a reply is complete.
+    elements: AtomicU64,
     /// Whether something was sent since the last bytes were received.
     waits: AtomicBool,
     /// How many writes were abandoned, and how many of those the server is known to be done with.
     abandoned: AtomicU64,
     passed: AtomicU64,
+    /// How many writes are on their way that cannot be repeated.
+    unrepeatable: AtomicUsize,
     /// Whether new requests take another connection.
     retired: AtomicBool,
     /// Whether the driver has ended. It drops its stream before its queue of requests.
@@ -52,12 +58,14 @@ pub(super) struct DriverStream {
     was_full: bool,
     /// For reads that have to be shorter than the buffer of the driver.
     short_read: Vec<u8>,
+    position: Elements,
 }
 
 /// A request without a reply. Dropping it abandons the request.
 pub(super) struct InFlight<'a> {
     socket: &'a Socket,
     writes: bool,
+    is_unrepeatable: bool,
     abandoned_before: u64,
 }
 
@@ -65,7 +73,7 @@ impl Socket {
     pub(super) fn new(stream: Stream) -> (Arc<Self>, DriverStream) {
         let (driver, readable) = (BackgroundTask::on(None), AtomicUsize::new(usize::MAX));
         let socket = Arc::new(Self { driver, stream: Mutex::new(Some(stream)), readable, ..Self::default() });
-        (socket.clone(), DriverStream { socket, was_full: false, short_read: Vec::new() })
+        (socket.clone(), DriverStream { socket, was_full: false, short_read: Vec::new(), position: Elements::default() })
     }
 
     /// Runs the driver of this socket, which reads a share of the replies at a time.
@@ -99,8 +107,17 @@ impl Socket {
     }
 
     /// Records a request that is about to be sent.
-    pub(super) fn request(&self, writes: bool) -> InFlight<'_> {
-        InFlight { socket: self, writes, abandoned_before: self.abandoned.load(Ordering::SeqCst) }
+    pub(super) fn request(&self, Effect { writes, is_repeatable, .. }: Effect) -> InFlight<'_> {
+        let is_unrepeatable = writes && !is_repeatable;
+        if is_unrepeatable {
+            self.unrepeatable.fetch_add(1, Ordering::Relaxed);
+        }
+        InFlight { socket: self, writes, is_unrepeatable, abandoned_before: self.abandoned.load(Ordering::SeqCst) }
+    }
+
+    /// Whether a reset would fail a write that may still succeed.
+    pub(super) fn has_unrepeatable_write(&self) -> bool {
+        self.unrepeatable.load(Ordering::Relaxed) > 0
     }
 
     /// Records that new requests take another connection.
@@ -126,12 +143,27 @@ impl Socket {
 
     /// Whether the server has closed it while it was quiet. The driver learns that only when its runtime runs.
     pub(super) fn has_ended(&self) -> bool {
-        !self.waits.load(Ordering::Relaxed) && self.stream().as_ref().is_none_or(Stream::has_ended)
+        !self.waits() && self.stream().as_ref().is_none_or(Stream::has_ended)
     }
 
     /// A number that changes while bytes move.
     pub(super) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
+    }
+
+    /// A number that changes while the server gets on with the requests.
+    pub(super) fn elements(&self) -> u64 {
+        self.elements.load(Ordering::Relaxed)
+    }
+
+    /// Whether bytes were sent, and none have arrived since.
+    pub(super) fn waits(&self) -> bool {
+        self.waits.load(Ordering::Relaxed)
+    }
+
+    /// Whether the system has bytes that the driver has not read yet. Then this process is late, and not the server.
+    pub(super) fn has_input(&self) -> bool {
+        self.stream().as_ref().is_some_and(Stream::has_input)
     }
 
     /// The TLS error, if there was one. It may come after the handshake, if a server rejects the client's certificate.
@@ -142,11 +174,11 @@ impl Socket {
     /// Returns after a reset. It resets the socket itself if something was sent and no bytes move for `stall_timeout`.
     pub(super) async fn ended(&self, stall_timeout: Duration) {
         loop {
-            let waits_at = self.waits.load(Ordering::Relaxed).then(|| self.progress());
+            let waits_at = self.waits().then(|| self.progress());
             if tokio::time::timeout(stall_timeout, self.was_reset.notified()).await.is_ok() {
                 return;
             }
-            if waits_at == Some(self.progress()) {
+            if waits_at == Some(self.progress()) && !self.has_input() {
                 self.reset();
             }
         }
@@ -176,6 +208,9 @@ impl InFlight<'_> {
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
+        if self.is_unrepeatable {
+            self.socket.unrepeatable.fetch_sub(1, Ordering::Relaxed);
+        }
         if self.writes {
             self.socket.abandoned.fetch_add(1, Ordering::SeqCst);
             if self.socket.retired.load(Ordering::SeqCst) {
@@ -195,7 +230,8 @@ impl Drop for DriverStream {
 
 impl AsyncRead for DriverStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { socket, short_read, .. } = self.get_mut();
+        let Self { socket, short_read, position, .. } = self.get_mut();
+        let filled = buffer.filled().len();
         let (readable, room) = (socket.readable.load(Ordering::Relaxed), buffer.remaining());
         if readable == 0 {
             context.waker().wake_by_ref();
@@ -213,6 +249,9 @@ impl AsyncRead for DriverStream {
             Ok(()) => {
                 socket.waits.store(false, Ordering::Relaxed);
                 socket.progress.fetch_add(1, Ordering::Relaxed);
+                if position.pass(buffer.filled().get(filled..).unwrap_or_default()) {
+                    socket.elements.fetch_add(1, Ordering::Relaxed);
+                }
             }
             Err(why) => {
                 if let Some(why) = why.get_ref().and_then(|why| why.downcast_ref::<rustls::Error>()) {

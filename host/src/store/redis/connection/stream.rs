@@ -2,10 +2,9 @@
 
 use std::io;
 use std::mem::MaybeUninit;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::select_ok;
 use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
@@ -44,12 +43,27 @@ impl Stream {
         let _ = self.socket().set_linger(Some(Duration::ZERO));
     }
 
-    /// Whether the system knows that the other end has closed it, with nothing left to read.
+    /// Whether the system knows that the other end has closed it. Its last bytes may be unread: TLS ends with a message.
+    #[cfg(target_os = "linux")]
     pub(super) fn has_ended(&self) -> bool {
-        match self.socket().peek(&mut [MaybeUninit::uninit()]) {
-            Ok(bytes) => bytes == 0,
-            Err(why) => why.kind() != io::ErrorKind::WouldBlock,
-        }
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+        let socket = self.socket();
+        poll(&mut [PollFd::new(&*socket, PollFlags::RDHUP)], Some(&Timespec::default())).is_ok_and(|ended| ended > 0)
+    }
+
+    /// Whether the system knows that the other end has closed it, with nothing left to read.
+    #[cfg(not(target_os = "linux"))]
+    pub(super) fn has_ended(&self) -> bool {
+        self.peek().map_or_else(|why| why.kind() != io::ErrorKind::WouldBlock, |bytes| bytes == 0)
+    }
+
+    /// Whether bytes have arrived that nobody has read.
+    pub(super) fn has_input(&self) -> bool {
+        self.peek().is_ok_and(|bytes| bytes > 0)
+    }
+
+    fn peek(&self) -> io::Result<usize> {
+        self.socket().peek(&mut [MaybeUninit::uninit()])
     }
 
     fn socket(&self) -> SockRef<'_> {
@@ -74,26 +88,40 @@ pub(super) async fn unix(_path: &str) -> io::Result<Stream> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "there are no Unix sockets here: use redis://"))
 }
 
-/// Opens a TCP connection to a server, whose name has to be resolved by the deadline.
-pub(super) async fn tcp(endpoint: &Endpoint, deadline: Instant) -> Result<TcpStream, RequestError> {
-    connect_tcp(endpoint, deadline).await.map_err(|why| RequestError::no_tcp(endpoint, &why))
+/// The addresses of a server, whose name has to be resolved by the deadline. There is at least one.
+pub(super) async fn resolve(endpoint: &Endpoint, deadline: Instant) -> Result<Vec<SocketAddr>, RequestError> {
+    let found = timeout_at(deadline, lookup_host((endpoint.host.as_str(), endpoint.port))).await.unwrap_or_else(|_| {
+        Err(io::Error::new(io::ErrorKind::TimedOut, "the name was not resolved in time: check DNS, or raise `connect_timeout`"))
+    });
+    let mut addresses = Vec::new();
+    for address in found.map_err(|why| RequestError::no_tcp(endpoint, &why))? {
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    if addresses.is_empty() {
+        return Err(RequestError::Unreachable(format!("{endpoint}: the name has no address")));
+    }
+    Ok(addresses)
 }
 
-/// Connects to all addresses of a host at once and uses the first that answers, because some may lead nowhere.
-async fn connect_tcp(endpoint: &Endpoint, deadline: Instant) -> io::Result<TcpStream> {
-    let addresses = timeout_at(deadline, lookup_host((endpoint.host.as_str(), endpoint.port))).await.map_err(|_| {
-        io::Error::new(io::ErrorKind::TimedOut, "the name was not resolved in time: check DNS, or raise `connect_timeout`")
-    })??;
-    let attempts: Vec<_> = addresses.map(|address| TcpStream::connect(address).boxed()).collect();
-    if attempts.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
-    }
-    let (socket, _) = select_ok(attempts).await?;
+/// Opens a TCP connection to one address of a server.
+pub(super) async fn tcp(endpoint: &Endpoint, address: SocketAddr) -> Result<TcpStream, RequestError> {
+    connect_tcp(endpoint, address).await.map_err(|why| RequestError::no_tcp(endpoint, &why))
+}
+
+async fn connect_tcp(endpoint: &Endpoint, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect(address).await?;
     // Many callers share the connection, so a small request must not wait for the reply to the previous one.
     socket.set_nodelay(true)?;
     // Some systems do not support all of it, and the connection works without.
     if let Err(why) = SockRef::from(&socket).set_tcp_keepalive(&keepalive()) {
         tracing::debug!(%endpoint, %why, "no TCP keepalive");
+    }
+    // Otherwise the system takes megabytes at once, and a slow upload shows no progress.
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Err(why) = SockRef::from(&socket).set_tcp_notsent_lowat(128 * 1024) {
+        tracing::debug!(%endpoint, %why, "no limit on unsent bytes");
     }
     Ok(socket)
 }

@@ -3,6 +3,7 @@
 //! The settings belong to this store. Nothing is installed for the whole process. If the embedder has installed a cryptography
 //! provider for the process, it is used here too.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -70,7 +71,12 @@ impl TlsConnector {
     }
 
     /// Connects to a server. The TLS handshake has to end by the deadline.
-    pub(super) async fn connect(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Stream, RequestError> {
+    pub(super) async fn connect(
+        &self,
+        endpoint: &Endpoint,
+        address: SocketAddr,
+        deadline: Instant,
+    ) -> Result<Stream, RequestError> {
         let name = match &self.server_name {
             Some(name) => name.clone(),
             None => certified_name(&endpoint.host).map_err(|()| {
@@ -80,7 +86,7 @@ impl TlsConnector {
             })?,
         };
         let connector = tokio_rustls::TlsConnector::from(self.current_config().await);
-        let socket = tcp(endpoint, deadline).await?;
+        let socket = tcp(endpoint, address).await?;
         // A Redis server without TLS takes the handshake for a command and waits for its end.
         let Ok(greeted) = timeout_at(at_least_a_turn(deadline), connector.connect(name, socket)).await else {
             return Err(RequestError::Unreachable(format!(

@@ -36,7 +36,7 @@ pub(crate) async fn browse(executor: &Executor, which: Browse<'_>, callback: Sca
         over: AtomicBool::new(false),
         callback: Mutex::new(callback),
     };
-    sweep(executor, &pattern, &listing).await
+    sweep(executor, which.prefix, &pattern, &listing).await
 }
 
 impl Visitor for Listing<'_> {

@@ -28,7 +28,7 @@ pub(super) async fn delete_matching(
 ) -> Result<u64, RequestError> {
     let pattern = format!("{}{}", escaped(prefix), hint.as_redis_pattern());
     let deleting = Deleting { executor, prefix, chosen, deleted: AtomicU64::new(0) };
-    sweep(executor, &pattern, &deleting).await?;
+    sweep(executor, prefix, &pattern, &deleting).await?;
     Ok(deleting.deleted.into_inner())
 }
 

@@ -6,11 +6,10 @@ use std::sync::atomic::Ordering;
 use redis::Value;
 
 use crate::error::Error;
-use crate::store::redis::RedisStore;
 use crate::store::redis::connection::request_error::{RequestError, integer};
 use crate::store::redis::scripts::entry_script::EntryScript;
 use crate::store::redis::scripts::request::Request;
-use crate::store::redis::topology::Topology;
+use crate::store::redis::{RedisStore, proxy};
 use crate::store::{FillRequest, WriteCondition};
 
 /// The most values and bytes in one script. The server serves nobody else meanwhile, for about 0.1 ms.
@@ -40,7 +39,7 @@ impl RedisStore {
     }
 
     fn can_group(&self, fills: &[FillRequest]) -> bool {
-        matches!(self.executor.topology(), Topology::One(_))
+        proxy::has_all_keys(&self.executor)
             && !self.has_shards.load(Ordering::Relaxed)
             && fills.iter().all(|fill| matches!(fill.replaces, WriteCondition::Claimed(_)))
     }

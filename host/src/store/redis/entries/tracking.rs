@@ -22,9 +22,9 @@ use crate::migrating_task::{self, MigratingTask};
 use crate::store::InvalidationListener;
 use crate::store::redis::connection::deadline::in_time;
 use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
-use crate::store::redis::connection::{ClosedFlag, Connection, OpenConnection};
+use crate::store::redis::connection::{ClosedFlag, OpenConnection};
+use crate::store::redis::server::Server;
 use crate::store::redis::topology::Topology;
-use crate::store::redis::topology::primary::{Primary, run_id};
 use crate::store::redis::topology::role::Role;
 use crate::store::redis::topology::slots::{Shard, shards};
 
@@ -233,10 +233,8 @@ const CHECK: Duration = Duration::from_secs(1);
 
 /// Connections over which all primaries report changes.
 struct TrackingSession {
-    primaries: Vec<Arc<Connection>>,
+    primaries: Vec<Arc<Server>>,
     feeds: Vec<Arc<OpenConnection>>,
-    /// The run id of the single server, if it reports one.
-    run_id: Option<String>,
     /// The primaries according to all nodes of a cluster.
     owners: Option<Owners>,
 }
@@ -251,16 +249,14 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
         command.arg("PREFIX").arg(prefix);
     }
     let feeds = primaries.iter().map(|primary| {
-        let (timeout, inner, command) = (inner.timeout, Arc::downgrade(inner), &command);
-        let connector = primary.connector().clone();
+        let (inner, command) = (Arc::downgrade(inner), &command);
         async move {
             let on_push = move |push: &PushInfo, _: &ClosedFlag| {
                 if let Some(inner) = inner.upgrade() {
                     inner.on_push(push);
                 }
             };
-            let feed = Connection::new(connector, timeout, Some(Arc::new(on_push)));
-            let live = feed.connect(deadline).await?;
+            let live = primary.connect_tracking(Arc::new(on_push), deadline).await?;
             match live.send(command, deadline).await? {
                 Value::Okay => {}
                 Value::ServerError(error) => return Err(RequestError::Answer(error)),
@@ -269,37 +265,20 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
             if !is_primary(&live, deadline).await? {
                 return Err(RequestError::Unreachable(format!("{} is not a primary", primary.connector().target)));
             }
+            if let (Some(sentinels), Some(run_id)) = (primary.sentinels(), &live.identity().run_id)
+                && !sentinels.agrees_on(run_id).await
+            {
+                return Err(RequestError::Unreachable("the Sentinels are replacing the primary, or have done so".into()));
+            }
             Ok(live)
         }
     });
     let feeds = try_join_all(feeds).await?;
-    let run_id = match (&inner.topology, feeds.as_slice()) {
-        (Topology::One(primary), [feed]) => confirmed_run_id(primary, feed, deadline).await?,
-        _ => None,
-    };
     let owners = match &inner.topology {
         Topology::One(_) => None,
         Topology::Many(_) => Some(agreed_owners(&primaries, &feeds, deadline).await?),
     };
-    Ok(TrackingSession { primaries, feeds, run_id, owners })
-}
-
-/// The run id of the tracked server, after checking that requests go to the same server and that no Sentinel names another: copies
-/// need the changes of the server that they are from. `None` if the server does not report its run id.
-async fn confirmed_run_id(primary: &Primary, feed: &OpenConnection, deadline: Instant) -> Result<Option<String>, RequestError> {
-    let run_id = match run_id(feed, deadline).await {
-        Err(fault) if fault.is_withheld() || matches!(fault, RequestError::Unexpected(_)) => return Ok(None),
-        run_id => run_id?,
-    };
-    if let Some(sentinels) = primary.sentinels()
-        && !sentinels.agrees_on(&run_id).await
-    {
-        return Err(RequestError::Unreachable("the Sentinels are replacing the primary, or have done so".into()));
-    }
-    if !primary.leads_to(&run_id).await {
-        return Err(RequestError::Unreachable("requests went to another server than the one that tracks changes".into()));
-    }
-    Ok(Some(run_id))
+    Ok(TrackingSession { primaries, feeds, owners })
 }
 
 /// The prefixes that do not begin with another one: servers refuse prefixes that overlap.
@@ -330,7 +309,9 @@ impl TrackingSession {
         // These replies arrive after the reports of all changes from before the new session.
         let deadline = Instant::now() + inner.timeout;
         let are_primaries = try_join_all(self.feeds.iter().map(|feed| is_primary(feed, deadline))).await.ok()?;
-        let same_servers = self.are_same(&next.primaries) && self.run_id == next.run_id && self.owners == next.owners;
+        // A connection to a server that was replaced is closed.
+        let are_open = !self.feeds.iter().any(|feed| feed.is_closed());
+        let same_servers = are_open && self.are_same(&next.primaries) && self.owners == next.owners;
         if !same_servers || are_primaries.contains(&false) {
             return None;
         }
@@ -348,8 +329,13 @@ impl TrackingSession {
         loop {
             tokio::select! {
                 _ = &mut closed => return,
-                // A demoted server still serves old values to connected clients.
-                () = &mut primary_changed => return inner.topology.reconnect(),
+                () = &mut primary_changed => {
+                    // A demoted server still serves old values to connected clients. The nodes of a cluster redirect them.
+                    if let Topology::One(primary) = &inner.topology {
+                        primary.server.reconnect();
+                    }
+                    return;
+                }
                 () = Topology::changed(changes) => {
                     if !self.are_same(&inner.topology.known_primaries()) {
                         return;
@@ -369,27 +355,21 @@ impl TrackingSession {
                     let deadline = Instant::now() + inner.timeout;
                     // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
                     match in_time(deadline, pin!(self.is_still_primary(primary, feed, deadline))).await {
-                        Ok(Ok(true)) => {}
-                        Ok(_) => return,
-                        Err(_) => return feed.close(),
+                        Some(Ok(true)) => {}
+                        Some(_) => return,
+                        None => return feed.close(),
                     }
                 }
             })
         }));
         tokio::select! {
             _ = silent_or_replica => {}
-            () = self.sentinel_objects(inner) => {}
-            () = self.requests_moved(inner) => {}
+            () = self.sentinel_objects() => {}
         }
     }
 
     /// Whether a server is still a primary and, in a cluster, names the same primaries as before.
-    async fn is_still_primary(
-        &self,
-        primary: &Connection,
-        feed: &OpenConnection,
-        deadline: Instant,
-    ) -> Result<bool, RequestError> {
+    async fn is_still_primary(&self, primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<bool, RequestError> {
         if !is_primary(feed, deadline).await? {
             return Ok(false);
         }
@@ -400,23 +380,15 @@ impl TrackingSession {
     }
 
     /// Returns when a Sentinel no longer names the single server as the primary.
-    async fn sentinel_objects(&self, inner: &Inner) {
-        let (Topology::One(primary), Some(run_id)) = (&inner.topology, &self.run_id) else { return pending().await };
-        match primary.sentinels() {
-            Some(sentinels) => sentinels.objection(run_id, CHECK).await,
-            None => pending().await,
+    async fn sentinel_objects(&self) {
+        let ([primary], [feed]) = (self.primaries.as_slice(), self.feeds.as_slice()) else { return pending().await };
+        match (primary.sentinels(), &feed.identity().run_id) {
+            (Some(sentinels), Some(run_id)) => sentinels.until_one_says(|named| !named.names(run_id), CHECK).await,
+            _ => pending().await,
         }
     }
 
-    /// Returns when requests go to another server than the tracked one.
-    async fn requests_moved(&self, inner: &Inner) {
-        let (Topology::One(primary), Some(run_id)) = (&inner.topology, &self.run_id) else { return pending().await };
-        while primary.leads_to(run_id).await {
-            sleep(CHECK).await;
-        }
-    }
-
-    fn are_same(&self, primaries: &[Arc<Connection>]) -> bool {
+    fn are_same(&self, primaries: &[Arc<Server>]) -> bool {
         primaries.len() == self.primaries.len()
             && primaries.iter().all(|primary| self.primaries.iter().any(|known| Arc::ptr_eq(known, primary)))
     }
@@ -433,7 +405,7 @@ type Owners = BTreeSet<String>;
 
 /// The owners that all of these primaries agree on. Fails if they disagree, or name a node that is not tracked.
 async fn agreed_owners(
-    primaries: &[Arc<Connection>],
+    primaries: &[Arc<Server>],
     feeds: &[Arc<OpenConnection>],
     deadline: Instant,
 ) -> Result<Owners, RequestError> {
@@ -444,11 +416,11 @@ async fn agreed_owners(
 }
 
 /// The owners according to one node.
-async fn owners_named_by(primary: &Connection, feed: &OpenConnection, deadline: Instant) -> Result<Owners, RequestError> {
+async fn owners_named_by(primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<Owners, RequestError> {
     Ok(owners(&view(primary, feed, deadline).await?))
 }
 
-async fn view(primary: &Connection, feed: &OpenConnection, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
+async fn view(primary: &Server, feed: &OpenConnection, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
     let reply = feed.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?;
     shards(reply, primary.connector().endpoint())
 }

@@ -3,7 +3,7 @@
 //! A batch has the requests that are made until its task gets its turn. It does not wait for further ones, or for earlier replies.
 
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,15 +15,13 @@ use tokio::sync::oneshot;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
-use crate::names::{LockKeys, Prefix, hash_tag};
+use crate::names::LockKeys;
 use crate::store::Token;
-use crate::store::redis::connection::deadline::{in_time, while_backlogged};
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::executor::Executor;
-use crate::store::redis::scripts::SERVER_ID;
+use crate::store::redis::proxy;
 use crate::store::redis::scripts::lock_batch::{BatchedRequest, LockBatch, Operation};
-use crate::store::redis::scripts::request::{Argument, Request};
-use crate::store::redis::topology::Topology;
+use crate::store::redis::scripts::request::Request;
 
 /// How many requests have to be under way before further ones are collected. Fewer do not pay for the task.
 const BUSY: usize = 4;
@@ -34,10 +32,7 @@ const LARGEST: usize = 32;
 /// After how long the callers of a batch that is not sent yet go on alone. Its task may be on a thread that is blocked.
 const UNSENT: Duration = Duration::from_millis(50);
 
-/// How many keys have to lead to the same server. Two shards pass that by a chance of one in eight million.
-const PROBES: usize = 24;
-
-/// How long requests are sent alone after a probe or a batch has failed.
+/// How long requests are sent alone after a batch has failed.
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// The batches of a store.
@@ -45,10 +40,8 @@ const PAUSE: Duration = Duration::from_secs(10);
 pub(crate) struct Batching {
     executor: Arc<Executor>,
     under_way: AtomicUsize,
-    /// Whether one server is known to have all keys. Otherwise a script may only use the keys of one slot.
-    has_all_keys: AtomicBool,
-    /// From when that can be probed again.
-    next_probe: Mutex<Instant>,
+    /// Until when requests are sent alone.
+    paused_until: Mutex<Option<Instant>>,
     open: Mutex<Option<OpenBatch>>,
 }
 
@@ -69,8 +62,7 @@ pub(super) struct UnderWay<'a> {
 
 impl Batching {
     pub(crate) fn new(executor: Arc<Executor>) -> Self {
-        let (under_way, has_all_keys, next_probe) = (AtomicUsize::new(0), AtomicBool::new(false), Mutex::new(Instant::now()));
-        Self { executor, under_way, has_all_keys, next_probe, open: Mutex::default() }
+        Self { executor, under_way: AtomicUsize::new(0), paused_until: Mutex::default(), open: Mutex::default() }
     }
 
     /// Counts a request that could be in a batch.
@@ -119,35 +111,13 @@ impl Batching {
             Err(fault) if fault.code() == "OOM" => {}
             reply => {
                 tracing::debug!(?reply, "the server refuses a batch: requests for locks are sent one by one for a while");
-                *self.next_probe() = Instant::now() + PAUSE;
-                self.has_all_keys.store(false, Relaxed);
+                *self.paused_until() = Some(Instant::now() + PAUSE);
             }
         }
     }
 
-    /// Finds out in the background whether one server has all keys, unless that was tried a moment ago. A proxy of several shards
-    /// may run a script on the shard of its first key, where the other locks would exclude nobody.
-    fn probe(self: &Arc<Self>, lock: &LockKeys, token: &Token, runtime: &Handle) {
-        // The user may have rights only under the lock's prefix. If that has a hash tag, all probes would lead to one shard.
-        let Some(prefix) = lock.key().strip_suffix(lock.name()).filter(|prefix| hash_tag(prefix).is_none()) else { return };
-        let (now, mut next_probe) = (Instant::now(), self.next_probe());
-        if now < *next_probe {
-            return;
-        }
-        *next_probe = now + PAUSE;
-        drop(next_probe);
-        let probes = (0..PROBES).map(|number| LockKeys::new(&Prefix::default(), &format!("{prefix}{number}")));
-        let Ok(probes) = probes.collect::<Result<Vec<_>, _>>() else { return };
-        let (batching, token) = (Arc::clone(self), token.clone());
-        runtime.spawn(async move {
-            let requests = probes.iter().map(|probe| Request::Run(&SERVER_ID, probe, &token, Argument::None));
-            let ids = batching.executor.call_all(requests).await;
-            batching.has_all_keys.store(is_one_server(&ids), Relaxed);
-        });
-    }
-
-    fn next_probe(&self) -> MutexGuard<'_, Instant> {
-        self.next_probe.lock().unwrap_or_else(PoisonError::into_inner)
+    fn paused_until(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.paused_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn open(&self) -> MutexGuard<'_, Option<OpenBatch>> {
@@ -164,16 +134,14 @@ impl UnderWay<'_> {
         operation: Operation,
     ) -> Option<Result<Value, RequestError>> {
         let batching = self.batching;
-        // On a cluster, two locks are rarely in the same slot.
-        if self.others < BUSY || matches!(batching.executor.topology(), Topology::Many(_)) {
+        if self.others < BUSY || !proxy::has_all_keys(&batching.executor) {
             return None;
         }
-        let runtime = Handle::try_current().ok()?;
-        if !batching.has_all_keys.load(Relaxed) {
-            batching.probe(lock, token, &runtime);
+        let (runtime, begun) = (Handle::try_current().ok()?, Instant::now());
+        if *batching.paused_until() > Some(begun) {
             return None;
         }
-        let ((reply, replied), begun) = (oneshot::channel(), Instant::now());
+        let (reply, replied) = oneshot::channel();
         batching.add(BatchedRequest { lock: lock.clone(), token: token.clone(), operation, reply }, &runtime, begun);
         let mut replied = pin!(replied);
         if let Ok(reply) = timeout_at(begun + UNSENT, replied.as_mut()).await {
@@ -181,14 +149,8 @@ impl UnderWay<'_> {
         }
         let unsent = batching.open().take_if(|batch| batch.opened <= begun);
         drop(unsent);
-        // The task has a time limit of its own, which ends first unless its thread is blocked or its runtime has a backlog.
-        let timeout = batching.executor.timeout();
-        let due = begun + UNSENT + timeout;
-        let reply = match Box::pin(in_time(due, replied.as_mut())).await {
-            Ok(reply) => Some(reply),
-            Err(_) => Box::pin(while_backlogged(due, replied)).await,
-        };
-        reply.map_or(Some(Err(RequestError::TimedOut(timeout))), Result::ok)
+        // The task has the time limit.
+        replied.await.ok()
     }
 }
 
@@ -239,24 +201,4 @@ impl Drop for BatchTask {
 fn chunks(requests: Vec<BatchedRequest>) -> impl Iterator<Item = Vec<BatchedRequest>> {
     let mut rest = requests.into_iter();
     std::iter::from_fn(move || (rest.len() > 0).then(|| rest.by_ref().take(LARGEST).collect()))
-}
-
-/// Whether all probes were answered, and by the same process.
-fn is_one_server(ids: &[Result<Value, RequestError>]) -> bool {
-    let Some(Ok(first @ Value::BulkString(_))) = ids.first() else { return false };
-    ids.iter().all(|id| id.as_ref().is_ok_and(|id| id == first))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn batches_need_all_probes_to_reach_one_server() {
-        let id = |id: &str| Ok(Value::BulkString(id.into()));
-        assert!(is_one_server(&[id("1f"), id("1f"), id("1f")]));
-        assert!(!is_one_server(&[id("1f"), id("1f"), id("2e")]));
-        assert!(!is_one_server(&[id("1f"), Err(RequestError::TimedOut(PAUSE))]));
-        assert!(!is_one_server(&[Ok(Value::Nil), Ok(Value::Nil)]) && !is_one_server(&[]));
-    }
 }

@@ -46,7 +46,7 @@ pub(super) fn warn_once(checked: &Arc<AtomicBool>, topology: &Topology, timeout:
 /// The policy by which one of the connected servers may delete locks.
 pub(super) async fn policy(topology: &Topology, timeout: Duration) -> Result<Option<String>, RequestError> {
     let deadline = Instant::now() + timeout;
-    for live in topology.known_primaries().iter().filter_map(|connection| connection.open()) {
+    for live in topology.known_primaries().iter().filter_map(|server| server.open(topology.path())) {
         if let Some(policy) = settings(&live, deadline).await?.evicting() {
             return Ok(Some(policy));
         }

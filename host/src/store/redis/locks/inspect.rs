@@ -18,7 +18,7 @@ pub(super) async fn inspect_all(executor: &Executor, prefix: &Prefix) -> Result<
     // `fence`, `rw` and `permits`; no other companion key ends like that.
     let pattern = format!("*{}*{COMPANION}*[crt][ews]", escaped(prefix.as_str()));
     let finder = LockFinder { executor, prefix, found: Mutex::default() };
-    sweep(executor, &pattern, &finder).await?;
+    sweep(executor, prefix.as_str(), &pattern, &finder).await?;
     let found = finder.found.into_inner().unwrap_or_else(PoisonError::into_inner);
     Ok(found.into_values().collect())
 }

@@ -3,12 +3,12 @@
 use futures_util::future::{BoxFuture, FutureExt, join_all};
 use redis::Value;
 
-use super::RedisStore;
 use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
 use super::scripts::lock_batch::Operation;
 use super::scripts::request::{Argument, Request, may_overtake};
 use super::scripts::{self, LockScript};
 use super::topology::{Topology, slots};
+use super::{RedisStore, proxy};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::names::{LockKeys, Prefix};
@@ -280,6 +280,7 @@ fn lease_status(left: i64) -> LeaseStatus {
 /// See [`crate::store::LockStore::attempt_all`].
 async fn attempt_all(store: &RedisStore, locks: &[LockKeys], request: &AcquireRequest, fair: bool) -> Result<AttemptAll, Error> {
     let (token, lease) = (&request.token, request.lease);
+    proxy::check_together(&store.executor, locks).await.map_err(|fault| store.error(fault, ""))?;
     let reply = match store.ask(Request::AcquireAll { locks, token, lease, fair }).await {
         Err(error) if is_half_moved(&error) && !fair => {
             return MovingSlot::begin(store).attempt_all(locks, request).boxed().await;

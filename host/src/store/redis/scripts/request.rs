@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use redis::Cmd;
+use redis::{Cmd, Value};
 
 use super::entry_script::EntryScript;
 use super::lock_batch::LockBatch;
@@ -12,6 +12,7 @@ use crate::clock::Millis;
 use crate::names::{LockKeys, LockMode};
 use crate::store::browse::HEAD;
 use crate::store::locks::fence_ttl;
+use crate::store::redis::connection::Effect;
 use crate::store::redis::connection::backlog::Lane;
 use crate::store::redis::connection::request_error::BAD_FENCE;
 use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, Release, Token, WriteCondition};
@@ -35,6 +36,8 @@ pub(crate) enum Request<'a> {
     Exists(&'a str),
     /// Runs a script on an entry.
     Entry(EntryScript<'a>),
+    /// The run id of the server that a key leads to.
+    ServerId(&'a str),
     /// Writes a key that no one else uses and that expires at once.
     Probe,
     /// Runs a script on a lock.
@@ -131,6 +134,7 @@ impl<'a> Request<'a> {
             | Self::SetNew(key, ..)
             | Self::Publish(key, ..)
             | Self::Step(key, _)
+            | Self::ServerId(key)
             | Self::Exists(key) => key,
             Self::Entry(script) => script.key(),
             Self::Set(entry, _) => &entry.key,
@@ -180,10 +184,30 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Whether it fails at once while the server holds back writes and scripts. Renewals wait, to run as soon as the pause ends.
-    pub(crate) fn fails_during_pause(&self) -> bool {
-        let renews = matches!(self, Self::Run(.., Argument::Time(_)) | Self::Entry(EntryScript::Renew(_)));
-        !renews && (!self.reads() || self.script().is_some())
+    /// What it does, as far as it matters when its reply is late.
+    pub(crate) fn effect(&self) -> Effect {
+        let writes = !self.reads();
+        Effect { writes, can_be_paused: writes || self.script().is_some(), is_repeatable: self.repeatable() }
+    }
+
+    /// Whether it adds time to a lease or a claim. It waits for the end of a pause of writes, however long that has lasted.
+    pub(crate) fn renews(&self) -> bool {
+        matches!(self, Self::Run(.., Argument::Time(_)) | Self::Entry(EntryScript::Renew(_)))
+    }
+
+    /// Whether it has the keys of several callers, which only a server with all keys can serve.
+    pub(crate) fn needs_all_keys(&self) -> bool {
+        matches!(self, Self::Batch(_) | Self::Entry(EntryScript::FillMany(..)))
+    }
+
+    /// Whether this reply says that a lock or a claim has ended. The script has not written anything then, so a replica gives it too.
+    pub(crate) fn is_denied_by(&self, reply: &Value) -> bool {
+        match (self, reply) {
+            (Self::Run(.., Argument::None | Argument::Time(_)), Value::Int(-2))
+            | (Self::Entry(EntryScript::Renew(_) | EntryScript::Fill(..)), Value::Int(0)) => true,
+            (Self::Run(.., Argument::Token(_)), Value::Array(adopted)) => adopted.is_empty(),
+            _ => false,
+        }
     }
 
     /// Whether it only reads. Then it does no harm if the server gets it twice, however late.
@@ -225,6 +249,7 @@ impl<'a> Request<'a> {
             Self::Step(..) => Some(&super::STEP),
             Self::AcquireAll { .. } => Some(&super::ACQUIRE_ALL),
             Self::Batch(batch) => Some(batch.script()),
+            Self::ServerId(_) => Some(&super::SERVER_ID),
             Self::Count(_) => Some(&super::SHARED_HOLDERS),
             Self::Inspect(lock) => Some(LockScript::Inspect.script(lock)),
             Self::Break(lock, ..) => Some(LockScript::Break.script(lock)),
@@ -256,6 +281,11 @@ impl<'a> Request<'a> {
             Self::SetNew(key, bytes, expire) => {
                 let mut command = set(key, bytes, Some(expire.millis()));
                 command.arg("NX");
+                command
+            }
+            Self::ServerId(key) => {
+                let mut command = simple("EVALSHA", super::SERVER_ID.digest());
+                command.arg(1).arg(key);
                 command
             }
             Self::Probe => set(PROBE, &Bytes::new(), Some(1)),

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::BoxStream;
 use tokio::time::{Instant, timeout_at};
 
 use crate::store::address::Endpoint;
@@ -22,40 +22,42 @@ pub(crate) struct NamedPrimary {
 }
 
 /// The result of asking one Sentinel.
-enum Discovery {
-    Primary(Endpoint),
+enum Discovery<T> {
+    Primary(T),
     /// The primary from before the latest failover.
     Before(NamedPrimary),
 }
 
-/// The primary named by the first Sentinel that knows the `latest` failover, if `confirm` accepts it.
+/// The primary named by the first Sentinel that knows the `latest` failover, if `confirm` can connect to it.
 ///
 /// A Sentinel that is cut off from the others keeps naming the replaced primary, and that server still considers itself the
 /// primary. Its answer counts only if no Sentinel with newer knowledge answers: then the Sentinels were set up again, or the others
 /// cannot be reached from here.
-pub(crate) async fn discover_primary<A, C>(
-    answers: impl Iterator<Item = A>,
-    confirm: impl Fn(Endpoint) -> C,
+pub(crate) async fn discover_primary<A, C, T>(
+    answers: BoxStream<'_, A>,
+    confirm: impl Fn(Endpoint) -> C + Sync,
     latest: &AtomicU64,
-) -> Result<Endpoint, RequestError>
+) -> Result<T, RequestError>
 where
-    A: Future<Output = Result<NamedPrimary, RequestError>>,
-    C: Future<Output = Result<Endpoint, RequestError>>,
+    A: Future<Output = Result<NamedPrimary, RequestError>> + Send,
+    C: Future<Output = Result<T, RequestError>> + Send,
+    T: Send,
 {
     let (confirm, known) = (&confirm, &AtomicBool::new(false));
-    let mut asked: FuturesUnordered<_> = answers
+    let mut asked = answers
         .map(|answer| async move {
             let naming = answer.await?;
             if naming.epoch < latest.fetch_max(naming.epoch, Ordering::SeqCst) {
                 return Ok(Discovery::Before(naming));
             }
             known.store(true, Ordering::Relaxed);
-            let primary = confirm(naming.primary).await?;
+            let primary = confirm(naming.primary.clone()).await?;
             // Another Sentinel may have reported a failover in the meantime.
             let is_latest = naming.epoch >= latest.load(Ordering::SeqCst);
-            Ok(if is_latest { Discovery::Primary(primary) } else { Discovery::Before(NamedPrimary { primary, ..naming }) })
+            Ok(if is_latest { Discovery::Primary(primary) } else { Discovery::Before(naming) })
         })
-        .collect();
+        .buffer_unordered(usize::MAX)
+        .boxed();
     let (mut before, mut failed, mut until) = (None::<NamedPrimary>, None, None);
     loop {
         let next = match until {
@@ -122,7 +124,7 @@ mod tests {
             }
             _ => Ok(primary),
         };
-        let found = discover_primary(answers.into_iter(), confirm, latest).await.ok();
+        let found = discover_primary(futures_util::stream::iter(answers).boxed(), confirm, latest).await.ok();
         (found.map(|primary| primary.port), begun.elapsed().as_millis())
     }
 

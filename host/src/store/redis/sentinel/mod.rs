@@ -3,20 +3,20 @@
 //! After a manual failover the old primary still considers itself the primary. It serves connected clients for about 10 s, until
 //! the Sentinels demote it, and does not have what is written to the new one meanwhile.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::{join_all, select_all};
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{self, FuturesUnordered};
+use futures_util::{FutureExt, StreamExt};
 use redis::Pipeline;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::connection::Connection;
+use super::connection::Path;
 use super::connection::connector::Connector;
 use super::connection::request_error::RequestError;
-use crate::store::address::Endpoint;
+use super::server::{ADDRESS_CHECK, Authority, Server};
 
 pub(super) mod discovery;
 pub(super) mod reply;
@@ -30,7 +30,7 @@ const GRACE: Duration = Duration::from_millis(50);
 /// The Sentinels of a store.
 #[derive(Debug)]
 pub(super) struct Sentinels {
-    connections: Vec<Arc<Connection>>,
+    names: Vec<Arc<Name>>,
     service: Arc<str>,
     timeout: Duration,
     /// The latest failover that any Sentinel has reported. One that is cut off from the others still names the primary of an
@@ -38,26 +38,37 @@ pub(super) struct Sentinels {
     latest: Arc<AtomicU64>,
 }
 
+/// A host of the store's address, which can lead to several Sentinels.
+#[derive(Debug)]
+struct Name {
+    connector: Connector,
+    timeout: Duration,
+    /// Empty until the name is resolved.
+    sentinels: Mutex<Vec<Arc<Server>>>,
+}
+
+/// Sentinels are asked from the thread for renewals, so that a failover is noticed while the runtimes of callers are blocked.
+const PATH: Path = Path::Renewals;
+
 impl Sentinels {
     /// The Sentinels of a connector, if it has any. Each has `timeout` for a reply.
     pub(super) fn of(connector: &Connector, timeout: Duration) -> Option<Self> {
-        let (sentinels, service, latest) = connector.sentinels()?;
-        let connections = sentinels.into_iter().map(|sentinel| Arc::new(Connection::new(sentinel, timeout, None))).collect();
-        Some(Self { connections, service: service.clone(), timeout, latest: latest.clone() })
-    }
-
-    /// How long a server has for a reply.
-    pub(super) fn timeout(&self) -> Duration {
-        self.timeout
+        let (names, service, latest) = connector.sentinels()?;
+        let names =
+            names.into_iter().map(|connector| Arc::new(Name { connector, timeout, sentinels: Mutex::default() })).collect();
+        Some(Self { names, service: service.clone(), timeout, latest: latest.clone() })
     }
 
     /// The reports of all Sentinels that answer in time, or soon after the majority. Fails if none answers.
     pub(super) async fn reports(&self) -> Result<Vec<SentinelReport>, RequestError> {
-        let mut asked: FuturesUnordered<_> = self
-            .connections
-            .iter()
-            .map(|sentinel| ask_report(Arc::clone(sentinel), Arc::clone(&self.service), self.timeout))
-            .collect();
+        let mut asked = stream::select_all(self.names.iter().map(|name| {
+            let (name, service) = (Arc::clone(name), Arc::clone(&self.service));
+            let asked = async move {
+                let ask = |sentinel| ask_report(sentinel, Arc::clone(&service), name.timeout);
+                name.sentinels().await.into_iter().map(ask).collect::<FuturesUnordered<_>>()
+            };
+            asked.flatten_stream().boxed()
+        }));
         let (mut heard, mut failed, mut until) = (Vec::new(), None, None);
         loop {
             let next = match until {
@@ -69,7 +80,7 @@ impl Sentinels {
                 Some(Err(fault)) => failed = Some(fault),
                 None => break,
             }
-            if until.is_none() && is_majority(&heard, self.connections.len()) {
+            if until.is_none() && is_majority(&heard, self.names.len()) {
                 until = Some(Instant::now() + GRACE);
             }
         }
@@ -85,37 +96,29 @@ impl Sentinels {
 
     /// Whether every Sentinel that answers names the server with this run id as the primary, and none is about to replace it.
     pub(super) async fn agrees_on(&self, run_id: &str) -> bool {
-        let asked = self.connections.iter().map(|sentinel| self.says(sentinel, |named| !named.names(run_id)));
-        !join_all(asked).await.contains(&true)
+        let sentinels = join_all(self.names.iter().map(|name| name.sentinels())).await.concat();
+        !join_all(sentinels.iter().map(|sentinel| self.says(sentinel, |named| !named.names(run_id)))).await.contains(&true)
     }
 
-    /// Returns when a Sentinel no longer does. Each is asked at this interval, however long the others take.
-    pub(super) async fn objection(&self, run_id: &str, interval: Duration) {
-        self.until_one_says(|named| !named.names(run_id), interval).await;
+    /// Returns when a Sentinel says this about the primary. Each is asked at this interval, however long the others take.
+    pub(super) async fn until_one_says(&self, what: impl Fn(&PrimaryInfo) -> bool + Sync, interval: Duration) {
+        let ask = async |sentinel: Arc<Server>| loop {
+            sleep(interval).await;
+            if self.says(&sentinel, &what).await {
+                return;
+            }
+        };
+        let ask_all = async |name: &Name| loop {
+            let sentinels = name.sentinels().await;
+            tokio::select! {
+                _ = select_all(sentinels.iter().map(|sentinel| Box::pin(ask(Arc::clone(sentinel))))) => return,
+                () = name.until_other_than(&sentinels) => {}
+            }
+        };
+        select_all(self.names.iter().map(|name| Box::pin(ask_all(name)))).await;
     }
 
-    /// Returns when a Sentinel names another server as the primary than this one, which has this run id if that is known. Each is
-    /// asked at this interval.
-    pub(super) async fn replaced(&self, endpoint: &Endpoint, run_id: Option<&str>, interval: Duration) {
-        self.until_one_says(|named| named.leads_elsewhere(endpoint, run_id), interval).await;
-    }
-
-    async fn until_one_says(&self, what: impl Fn(&PrimaryInfo) -> bool, interval: Duration) {
-        let what = &what;
-        let asked = self.connections.iter().map(|sentinel| {
-            Box::pin(async move {
-                loop {
-                    sleep(interval).await;
-                    if self.says(sentinel, what).await {
-                        return;
-                    }
-                }
-            })
-        });
-        select_all(asked).await;
-    }
-
-    async fn says(&self, sentinel: &Connection, what: impl Fn(&PrimaryInfo) -> bool) -> bool {
+    async fn says(&self, sentinel: &Arc<Server>, what: impl Fn(&PrimaryInfo) -> bool) -> bool {
         match self.ask(sentinel).await {
             Ok(named) => {
                 let latest = self.latest.fetch_max(named.epoch(), Ordering::SeqCst);
@@ -129,16 +132,53 @@ impl Sentinels {
         }
     }
 
-    async fn ask(&self, sentinel: &Connection) -> Result<PrimaryInfo, RequestError> {
+    async fn ask(&self, sentinel: &Arc<Server>) -> Result<PrimaryInfo, RequestError> {
         let deadline = Instant::now() + self.timeout;
-        let live = sentinel.connect(deadline).await?;
+        let live = sentinel.connect(PATH, deadline).await?;
         PrimaryInfo::read(&live.send(redis::cmd("SENTINEL").arg("MASTER").arg(&*self.service), deadline).await?)
     }
 }
 
-async fn ask_report(sentinel: Arc<Connection>, service: Arc<str>, timeout: Duration) -> Result<SentinelReport, RequestError> {
+impl Name {
+    /// The Sentinels that it leads to. There is at least one.
+    async fn sentinels(&self) -> Vec<Arc<Server>> {
+        if self.known().is_empty() {
+            self.resolve().await;
+        }
+        self.known().clone()
+    }
+
+    /// Returns when it leads to other Sentinels than these.
+    async fn until_other_than(&self, sentinels: &[Arc<Server>]) {
+        while self.known().iter().map(Arc::as_ptr).eq(sentinels.iter().map(Arc::as_ptr)) {
+            sleep(ADDRESS_CHECK).await;
+            self.resolve().await;
+        }
+    }
+
+    /// Looks the name up. If that fails, the known Sentinels stay. One that keeps its address keeps its connection.
+    async fn resolve(&self) {
+        let found = self.connector.for_each_server().await;
+        let mut known = self.known();
+        let sentinel = |connector: Connector| {
+            let same = known.iter().find(|sentinel| sentinel.connector().pinned() == connector.pinned()).cloned();
+            same.unwrap_or_else(|| Server::new(connector, self.timeout, Authority::None))
+        };
+        *known = match found {
+            Ok(found) => found.into_iter().map(sentinel).collect(),
+            Err(_) if known.is_empty() => vec![sentinel(self.connector.clone())],
+            Err(_) => return,
+        };
+    }
+
+    fn known(&self) -> MutexGuard<'_, Vec<Arc<Server>>> {
+        self.sentinels.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn ask_report(sentinel: Arc<Server>, service: Arc<str>, timeout: Duration) -> Result<SentinelReport, RequestError> {
     let deadline = Instant::now() + timeout;
-    let live = sentinel.connect(deadline).await?;
+    let live = sentinel.connect(PATH, deadline).await?;
     let mut questions = Pipeline::with_capacity(2);
     questions.cmd("SENTINEL").arg("MASTER").arg(&*service).cmd("SENTINEL").arg("REPLICAS").arg(&*service);
     match live.send_all(&questions, deadline).await?.as_slice() {

@@ -7,9 +7,11 @@ use futures_util::future::{join_all, try_join_all};
 use redis::Value;
 use tokio::time::{Instant, sleep};
 
+use super::connection::OpenConnection;
 use super::connection::request_error::{RequestError, unexpected_reply};
-use super::connection::{Connection, OpenConnection};
 use super::executor::Executor;
+use super::proxy;
+use super::server::Server;
 use super::topology::slots::slot;
 
 mod coverage;
@@ -30,8 +32,9 @@ pub(super) trait Visitor: Sync {
 }
 
 /// Visits all keys that match the pattern and exist from the beginning to the end of the sweep, even if they move between servers.
-/// Temporary errors are retried for as long as one request may take.
-pub(super) async fn sweep(executor: &Executor, pattern: &str, visitor: &impl Visitor) -> Result<(), RequestError> {
+/// The keys belong to `prefix`. Temporary errors are retried for as long as one request may take.
+pub(super) async fn sweep(executor: &Executor, prefix: &str, pattern: &str, visitor: &impl Visitor) -> Result<(), RequestError> {
+    proxy::check_scan(executor, prefix).await?;
     let sweep = Sweep { executor, pattern, visitor, step: Mutex::new(None) };
     let (begun, mut budget, mut coverage) = (Instant::now(), RetryBudget::new(executor.timeout()), Coverage::new());
     loop {
@@ -66,7 +69,7 @@ struct Sweep<'a, V> {
 
 /// A server to scan.
 struct ScanTarget {
-    connection: Arc<Connection>,
+    server: Arc<Server>,
     live: Arc<OpenConnection>,
 }
 
@@ -109,20 +112,20 @@ impl<V: Visitor> Sweep<'_, V> {
             Ok(primaries) => primaries,
             Err(fault) => return vec![Err(fault)],
         };
-        let mut answers = join_all(primaries.into_iter().map(|connection| self.ask(connection))).await;
+        let mut answers = join_all(primaries.into_iter().map(|server| self.ask(server))).await;
         let views: Vec<_> = answers.iter().flatten().map(|(_, view)| view).collect();
         let receivers = views.iter().flat_map(|view| &view.receivers);
         let unknown = receivers.filter(|(id, _)| !views.iter().any(|view| view.me == **id));
-        let connections: Vec<_> = unknown.filter_map(|(_, endpoint)| topology.importing(endpoint)).collect();
-        answers.extend(join_all(connections.into_iter().map(|connection| self.ask(connection))).await);
+        let servers: Vec<_> = unknown.filter_map(|(_, endpoint)| topology.importing(endpoint)).collect();
+        answers.extend(join_all(servers.into_iter().map(|server| self.ask(server))).await);
         answers
     }
 
-    async fn ask(&self, connection: Arc<Connection>) -> Result<(ScanTarget, View), RequestError> {
+    async fn ask(&self, server: Arc<Server>) -> Result<(ScanTarget, View), RequestError> {
         let deadline = self.executor.deadline();
-        let live = connection.connect(deadline).await?;
-        let view = View::of(self.executor.topology(), &connection, &live, deadline).await?;
-        Ok((ScanTarget { connection, live }, view))
+        let live = server.connect(self.executor.topology().path(), deadline).await?;
+        let view = View::of(self.executor.topology(), &server, &live, deadline).await?;
+        Ok((ScanTarget { server, live }, view))
     }
 
     /// Scans one server. Returns its view afterwards, or a temporary error.
@@ -135,7 +138,7 @@ impl<V: Visitor> Sweep<'_, V> {
 
     async fn pages(&self, target: &ScanTarget, slots: &SlotSet) -> Result<View, RequestError> {
         let Self { executor, pattern, visitor, .. } = self;
-        let mut scan = Scan::new(executor, &target.connection, &target.live, pattern);
+        let mut scan = Scan::new(executor, &target.server, &target.live, pattern);
         while let Some(mut keys) = scan.next().await? {
             *self.step.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
             if *slots != SlotSet::ALL {
@@ -148,7 +151,7 @@ impl<V: Visitor> Sweep<'_, V> {
                 break;
             }
         }
-        View::of(executor.topology(), &target.connection, &target.live, executor.deadline()).await
+        View::of(executor.topology(), &target.server, &target.live, executor.deadline()).await
     }
 
     fn last_step(&self) -> Option<Instant> {
@@ -207,7 +210,7 @@ const BATCH: u32 = 500;
 /// The keys of one server that match a pattern, page by page. A key that exists during the whole scan is on at least one page.
 struct Scan<'a> {
     executor: &'a Executor,
-    connection: &'a Connection,
+    server: &'a Server,
     /// The connection for all pages. Another connection may lead to another server, where the cursor has another meaning.
     live: &'a Arc<OpenConnection>,
     pattern: &'a str,
@@ -216,15 +219,15 @@ struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// Begins a scan over the open connection of `link`.
-    fn new(executor: &'a Executor, connection: &'a Connection, live: &'a Arc<OpenConnection>, pattern: &'a str) -> Self {
-        Self { executor, connection, live, pattern, cursor: Some(b"0".to_vec()) }
+    /// Begins a scan over an open connection to this server.
+    fn new(executor: &'a Executor, server: &'a Server, live: &'a Arc<OpenConnection>, pattern: &'a str) -> Self {
+        Self { executor, server, live, pattern, cursor: Some(b"0".to_vec()) }
     }
 
     /// The next page, which may be empty; `None` after the last. Fails with [`RequestError::Lost`] if requests use another
     /// connection by now: then some keys may have been on none of the pages.
     async fn next(&mut self) -> Result<Option<Vec<String>>, RequestError> {
-        if !self.connection.open().is_some_and(|open| Arc::ptr_eq(&open, self.live)) {
+        if !self.server.open(self.executor.topology().path()).is_some_and(|open| Arc::ptr_eq(&open, self.live)) {
             return Err(RequestError::Lost("the connection was lost during a scan of all keys".into()));
         }
         let Some(cursor) = &self.cursor else { return Ok(None) };

@@ -8,8 +8,9 @@ use tokio::time::Instant;
 
 use super::coverage::SlotSet;
 use crate::store::address::Endpoint;
+use crate::store::redis::connection::OpenConnection;
 use crate::store::redis::connection::request_error::{RequestError, lines, unexpected_reply};
-use crate::store::redis::connection::{Connection, OpenConnection};
+use crate::store::redis::server::Server;
 use crate::store::redis::topology::Topology;
 use crate::store::redis::topology::role::Role;
 use crate::store::redis::topology::slots::{self, SLOTS, Shard, shards};
@@ -35,11 +36,11 @@ impl View {
     /// Asks the server behind a connection.
     pub(super) async fn of(
         topology: &Topology,
-        connection: &Connection,
+        server: &Server,
         live: &OpenConnection,
         deadline: Instant,
     ) -> Result<Self, RequestError> {
-        let asked = connection.connector().endpoint();
+        let asked = server.connector().endpoint();
         match topology {
             Topology::One(_) => Ok(single_server(&Role::of(live, asked, deadline).await?)),
             Topology::Many(_) => match live.send(redis::cmd("CLUSTER").arg("NODES"), deadline).await? {

@@ -1,4 +1,4 @@
-//! The nodes of a cluster: the connections to them, and the map of their slots.
+//! The nodes of a cluster: which they are, and the map of their slots.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,86 +6,87 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::select_ok;
+use futures_util::future::{join_all, select_ok};
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::replicas::{ReplicaConnections, ReplicaSet};
 use super::slots::{Shard, SlotMap, shards, slot};
 use crate::store::address::Endpoint;
-use crate::store::redis::connection::Connection;
-use crate::store::redis::connection::connector::Connector;
+use crate::store::redis::connection::Path;
+use crate::store::redis::connection::connector::{Connector, Purpose};
+use crate::store::redis::connection::identity::{Members, NodeIds};
 use crate::store::redis::connection::request_error::{ANNOUNCE, RequestError, lines};
+use crate::store::redis::server::{ADDRESS_CHECK, Authority, Server};
 
 /// The shortest time between two refreshes of the map.
 const REST: Duration = Duration::from_millis(100);
 
-/// A cluster, as far as it is known. Cheap to clone.
+/// A cluster, as far as it is known, and the path by which it is asked. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Cluster(Arc<Inner>);
+pub(crate) struct Cluster(Arc<Inner>, Path);
 
 #[derive(Debug)]
 struct Inner {
     connector: Connector,
     timeout: Duration,
     seeds: Vec<Endpoint>,
+    members: Arc<Members>,
     map: RwLock<SlotMap>,
-    connections: Mutex<HashMap<Endpoint, Arc<Connection>>>,
-    /// Separate from the connections above: those to replicas allow reads from a replica.
-    replica_connections: Mutex<ReplicaConnections>,
-    refreshing: AtomicBool,
+    nodes: Mutex<HashMap<Endpoint, Arc<Server>>>,
+    /// Separate from the nodes above: their connections allow reads from a replica.
+    replicas: Mutex<ReplicaConnections>,
+    /// For each path, because the runtime of the shared one may be blocked.
+    refreshing: [AtomicBool; 2],
+    /// Whether no node answered the last refresh.
+    is_lost: AtomicBool,
     /// Changes when a slot may have another owner.
     changes: watch::Sender<()>,
 }
 
-/// A cluster that is not kept alive by this reference.
-#[derive(Debug, Clone)]
-pub(crate) struct WeakCluster(Weak<Inner>);
-
-impl WeakCluster {
-    pub(crate) fn upgrade(&self) -> Option<Cluster> {
-        self.0.upgrade().map(Cluster)
-    }
-}
-
 impl Cluster {
     /// A cluster that these nodes belong to. Nothing else is known of it yet.
-    pub(crate) fn new(connector: Connector, seeds: Vec<Endpoint>, timeout: Duration) -> Self {
-        let (map, connections, replica_connections) = (RwLock::default(), Mutex::default(), Mutex::default());
-        let (refreshing, changes) = (AtomicBool::new(false), watch::Sender::new(()));
-        Self(Arc::new(Inner { connector, timeout, seeds, map, connections, replica_connections, refreshing, changes }))
+    pub(crate) fn new(connector: &Connector, seeds: Vec<Endpoint>, timeout: Duration) -> Self {
+        let (members, map, nodes, replicas, refreshing, is_lost) = Default::default();
+        let (connector, changes) = (connector.within(Arc::clone(&members)), watch::Sender::new(()));
+        let inner = Arc::new(Inner { connector, timeout, seeds, members, map, nodes, replicas, refreshing, is_lost, changes });
+        Path::Renewals.spawn(follow_seeds(Arc::downgrade(&inner)));
+        Self(inner, Path::Shared)
     }
 
-    /// A reference that does not keep it alive.
-    pub(crate) fn downgrade(&self) -> WeakCluster {
-        WeakCluster(Arc::downgrade(&self.0))
+    pub(super) fn path(&self) -> Path {
+        self.1
+    }
+
+    pub(super) fn over(&self, path: Path) -> Self {
+        Self(Arc::clone(&self.0), path)
     }
 
     /// Loads the map for the first time. Also fails if the nodes that answer announce addresses that cannot be reached from here.
     pub(crate) async fn load(&self, deadline: Instant) -> Result<(), RequestError> {
         // Taken before the refresh, which keeps only connections to the addresses that the cluster announces.
-        let reached = self.0.seeds.iter().map(|seed| self.connection(seed)).collect();
+        let reached = self.0.seeds.iter().map(|seed| self.node(seed)).collect();
         self.refresh(deadline).await?;
         check_announced_addresses(self.known_primaries(), reached, deadline).await
     }
 
-    /// The connection to the node that has the slot of a key, as far as known.
-    pub(crate) fn owner(&self, key: &str) -> Arc<Connection> {
+    /// The node that has the slot of a key, as far as known.
+    pub(crate) fn owner(&self, key: &str) -> Arc<Server> {
         let known = self.map().owner(slot(key));
         known.unwrap_or_else(|| self.seed())
     }
 
     /// Whether the store's address names this node.
-    pub(super) fn is_seed(&self, connection: &Connection) -> bool {
-        connection.connector().endpoint().is_some_and(|endpoint| self.0.seeds.contains(endpoint))
+    pub(super) fn is_seed(&self, node: &Server) -> bool {
+        node.connector().endpoint().is_some_and(|endpoint| self.0.seeds.contains(endpoint))
     }
 
-    /// The connection to a node that can be asked for the map before there is one.
-    fn seed(&self) -> Arc<Connection> {
-        let seeds: Vec<_> = self.0.seeds.iter().map(|seed| self.connection(seed)).collect();
-        let seed = seeds.iter().find(|seed| seed.open().is_some()).or(seeds.first());
-        seed.cloned().unwrap_or_else(|| Arc::new(Connection::new(self.0.connector.clone(), self.0.timeout, None)))
+    /// A node that can be asked for the map before there is one.
+    fn seed(&self) -> Arc<Server> {
+        let seeds: Vec<_> = self.0.seeds.iter().map(|seed| self.node(seed)).collect();
+        let seed = seeds.iter().find(|seed| seed.open(self.1).is_some()).or(seeds.first());
+        seed.cloned().unwrap_or_else(|| Server::new(self.0.connector.clone(), self.0.timeout, Authority::None))
     }
 
     /// The replicas of the node that has the slot of a key, as far as known.
@@ -93,40 +94,43 @@ impl Cluster {
         self.map().replica_set(slot(key))
     }
 
-    /// The connections to all primaries, after a refresh of the map.
-    pub(crate) async fn primaries(&self, deadline: Instant) -> Result<Vec<Arc<Connection>>, RequestError> {
+    /// All primaries, after a refresh of the map.
+    pub(crate) async fn primaries(&self, deadline: Instant) -> Result<Vec<Arc<Server>>, RequestError> {
         self.refresh(deadline).await?;
         Ok(self.map().primaries())
     }
 
-    /// The connections to all primaries, as far as known.
-    pub(crate) fn known_primaries(&self) -> Vec<Arc<Connection>> {
+    /// All primaries, as far as known.
+    pub(crate) fn known_primaries(&self) -> Vec<Arc<Server>> {
         self.map().primaries()
     }
 
-    /// The connection to a node.
-    pub(crate) fn connection(&self, endpoint: &Endpoint) -> Arc<Connection> {
-        let mut connections = self.0.connections.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = || Arc::new(Connection::new(self.0.connector.to(endpoint.clone()), self.0.timeout, None));
-        connections.entry(endpoint.clone()).or_insert_with(new).clone()
+    /// The node at an address.
+    fn node(&self, endpoint: &Endpoint) -> Arc<Server> {
+        let new = || {
+            let cluster = Arc::downgrade(&self.0);
+            let refresh = move || cluster.upgrade().into_iter().for_each(|inner| Self(inner, Path::Renewals).request_refresh());
+            Server::new(self.0.connector.to(endpoint.clone()), self.0.timeout, Authority::Cluster(Box::new(refresh)))
+        };
+        self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner).entry(endpoint.clone()).or_insert_with(new).clone()
     }
 
     /// Records that a slot has moved, and refreshes the map in the background, because slots seldom move alone.
-    pub(crate) fn moved(&self, slot: u16, endpoint: &Endpoint) -> Arc<Connection> {
-        let connection = self.connection(endpoint);
-        self.0.map.write().unwrap_or_else(PoisonError::into_inner).moved(slot, &connection);
+    pub(crate) fn moved(&self, slot: u16, endpoint: &Endpoint) -> Arc<Server> {
+        let node = self.node(endpoint);
+        self.0.map.write().unwrap_or_else(PoisonError::into_inner).moved(slot, &node);
         self.0.changes.send_replace(());
         self.request_refresh();
-        connection
+        node
     }
 
     /// Records that a request was redirected to a node that is importing the key's slot.
-    pub(crate) fn importing(&self, endpoint: &Endpoint) -> Arc<Connection> {
-        let connection = self.connection(endpoint);
-        if self.0.map.write().unwrap_or_else(PoisonError::into_inner).imported(&connection, Instant::now()) {
+    pub(crate) fn importing(&self, endpoint: &Endpoint) -> Arc<Server> {
+        let node = self.node(endpoint);
+        if self.0.map.write().unwrap_or_else(PoisonError::into_inner).imported(&node, Instant::now()) {
             self.0.changes.send_replace(());
         }
-        connection
+        node
     }
 
     /// Changes when a slot may have another owner than before.
@@ -136,11 +140,11 @@ impl Cluster {
 
     /// Refreshes the map in the background, unless a refresh is running.
     pub(crate) fn request_refresh(&self) {
-        if self.0.refreshing.swap(true, Ordering::AcqRel) {
+        if self.1.of(&self.0.refreshing).swap(true, Ordering::AcqRel) {
             return;
         }
         let refreshing = MapRefresh { cluster: self.clone(), answered: false };
-        self.0.connector.spawn(async move {
+        self.1.spawn(async move {
             let mut refreshing = refreshing;
             let deadline = Instant::now() + refreshing.cluster.0.timeout;
             if let Err(fault) = refreshing.cluster.refresh(deadline).await {
@@ -148,7 +152,7 @@ impl Cluster {
             }
             refreshing.answered = true;
             // During a failover every request asks for a refresh, and the nodes have other work to do.
-            tokio::time::sleep(REST).await;
+            sleep(REST).await;
         });
     }
 
@@ -163,27 +167,24 @@ impl Cluster {
             found
         } else {
             let mut others = self.map().replicas();
-            others.extend(self.0.seeds.iter().map(|seed| self.connection(seed)));
-            self.ask(others, deadline).await?
+            others.extend(self.0.seeds.iter().map(|seed| self.node(seed)));
+            self.ask(others, deadline).await.inspect_err(|_| self.0.is_lost.store(true, Ordering::Relaxed))?
         };
+        self.0.is_lost.store(false, Ordering::Relaxed);
         self.apply(found, asked);
         Ok(())
     }
 
-    async fn ask(&self, connections: Vec<Arc<Connection>>, deadline: Instant) -> Result<Vec<Shard>, RequestError> {
-        let asked = connections.into_iter().map(async |connection| {
-            let mut question = redis::cmd("CLUSTER");
-            question.arg("SLOTS");
-            let reply = connection.connect(deadline).await?.send(&question, deadline).await?;
-            let found = shards(reply, connection.connector().endpoint())?;
-            // A node that has not joined a cluster yet does not count.
-            let ignorant = || {
-                RequestError::Unreachable(format!(
-                    "{} has not joined a cluster yet: it knows no slots",
-                    connection.connector().target
-                ))
-            };
-            if found.is_empty() { Err(ignorant()) } else { Ok(found) }
+    async fn ask(&self, nodes: Vec<Arc<Server>>, deadline: Instant) -> Result<(Vec<Shard>, NodeIds), RequestError> {
+        let asked = nodes.into_iter().map(async |node| {
+            let reply = node.connect(self.1, deadline).await?.send(redis::cmd("CLUSTER").arg("SLOTS"), deadline).await?;
+            // A node can be reset and join another cluster while it is connected.
+            let ids = self.0.members.admit(&node.connector().target, &reply).inspect_err(|fault| {
+                if matches!(fault, RequestError::Unreachable(_)) {
+                    node.reconnect();
+                }
+            })?;
+            Ok((shards(reply, node.connector().endpoint())?, ids))
         });
         let mut asked: FuturesUnordered<_> = asked.collect();
         let mut failed = RequestError::Unreachable("no node is known".into());
@@ -198,29 +199,80 @@ impl Cluster {
         Err(failed)
     }
 
-    fn apply(&self, shards: Vec<Shard>, asked: Instant) {
-        let mut replica_connections = self.0.replica_connections.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = |endpoint| Connection::new(self.0.connector.to_replica(endpoint), self.0.timeout, None);
+    fn apply(&self, (shards, ids): (Vec<Shard>, NodeIds), asked: Instant) {
+        let mut known_replicas = self.0.replicas.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.map().is_newer_than(asked) {
+            return;
+        }
+        self.0.members.replace(ids);
+        let new = |endpoint| Server::new(self.0.connector.to_replica(endpoint), self.0.timeout, Authority::None);
         let fresh = SlotMap::from_shards(
             shards,
             asked,
             &self.map(),
-            |primary| self.connection(primary),
-            |replica| replica_connections.get(replica, new),
+            |primary| self.node(primary),
+            |replica| known_replicas.get(replica, new),
         );
         let (primaries, replicas) = (fresh.primaries(), fresh.replicas());
-        // Connections that are no longer needed are closed, so that there is only one for each node and role.
-        replica_connections.retain(|connection| replicas.iter().any(|replica| Arc::ptr_eq(replica, connection)));
-        drop(replica_connections);
-        let mut connections = self.0.connections.lock().unwrap_or_else(PoisonError::into_inner);
-        connections.retain(|_, connection| primaries.iter().any(|primary| Arc::ptr_eq(primary, connection)));
-        drop(connections);
+        // Nodes that are no longer needed are dropped, so that there is only one for each address and role.
+        known_replicas.retain(|known| replicas.iter().any(|replica| Arc::ptr_eq(replica, known)));
+        let mut nodes = self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        nodes.retain(|_, known| primaries.iter().any(|primary| Arc::ptr_eq(primary, known)));
+        drop(nodes);
         *self.0.map.write().unwrap_or_else(PoisonError::into_inner) = fresh;
+        drop(known_replicas);
         self.0.changes.send_replace(());
+    }
+
+    /// The nodes of another cluster, if the store's address leads there and no longer to this one. An IP address that leads
+    /// elsewhere was probably given to a stranger, so it counts only while this cluster `is_gone`.
+    async fn successor(&self, is_gone: bool) -> Option<NodeIds> {
+        let Inner { connector, seeds, .. } = &*self.0;
+        if !is_gone && seeds.iter().any(|seed| seed.host.parse::<std::net::IpAddr>().is_ok()) {
+            return None;
+        }
+        let purpose = Purpose { is_probe: true, ..Purpose::default() };
+        for seed in seeds {
+            if connector.to(seed.clone()).connect(&purpose).await.is_ok() {
+                return None;
+            }
+        }
+        let any_cluster = connector.within(Arc::default());
+        let nodes =
+            async |seed: &Endpoint| Some(any_cluster.to(seed.clone()).connect(&purpose).await.ok()?.identity().nodes.clone());
+        let answers = join_all(seeds.iter().map(nodes)).await;
+        let first = answers.iter().flatten().next()?;
+        let agrees = |answer: &Option<NodeIds>| answer.as_ref().map_or(is_gone, |nodes| !nodes.is_disjoint(first));
+        (self.0.members.are_strangers(first) && answers.iter().all(agrees)).then(|| first.clone())
+    }
+
+    /// Leaves all known nodes for those of another cluster.
+    fn move_to(&self, nodes: NodeIds) {
+        tracing::warn!(seed = %self.0.connector.target, "the address of the store leads to another cluster: all connections move to it");
+        self.0.members.replace(nodes);
+        let before = std::mem::take(&mut *self.0.map.write().unwrap_or_else(PoisonError::into_inner));
+        before.primaries().iter().chain(&before.replicas()).for_each(|node| node.reconnect());
+        self.0.changes.send_replace(());
+        self.request_refresh();
     }
 
     fn map(&self) -> RwLockReadGuard<'_, SlotMap> {
         self.0.map.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Checks from time to time whether the store's address has been pointed at another cluster. Ends after the store.
+async fn follow_seeds(cluster: Weak<Inner>) {
+    let mut was_lost = false;
+    loop {
+        sleep(ADDRESS_CHECK).await;
+        let Some(cluster) = cluster.upgrade().map(|inner| Cluster(inner, Path::Renewals)) else { return };
+        let is_lost =
+            cluster.0.is_lost.load(Ordering::Relaxed) && cluster.refresh(Instant::now() + cluster.0.timeout).await.is_err();
+        if let Some(nodes) = cluster.successor(is_lost && was_lost).await {
+            cluster.move_to(nodes);
+        }
+        was_lost = is_lost;
     }
 }
 
@@ -232,7 +284,7 @@ struct MapRefresh {
 
 impl Drop for MapRefresh {
     fn drop(&mut self) {
-        self.cluster.0.refreshing.store(false, Ordering::Release);
+        self.cluster.1.of(&self.cluster.0.refreshing).store(false, Ordering::Release);
         if !self.answered {
             // Callers that wait for the result have to refresh again.
             self.cluster.0.changes.send_replace(());
@@ -247,15 +299,15 @@ const SHARE: u32 = 8;
 /// their own network. `reached` are nodes that have answered. If one of them announces an address that does not lead to it, the
 /// error says so, and waiting does not help.
 async fn check_announced_addresses(
-    primaries: Vec<Arc<Connection>>,
-    reached: Vec<Arc<Connection>>,
+    primaries: Vec<Arc<Server>>,
+    reached: Vec<Arc<Server>>,
     deadline: Instant,
 ) -> Result<(), RequestError> {
-    if primaries.is_empty() || primaries.iter().any(|primary| primary.open().is_some()) {
+    if primaries.is_empty() || primaries.iter().any(|primary| primary.open(Path::Shared).is_some()) {
         return Ok(());
     }
     let until = deadline - deadline.saturating_duration_since(Instant::now()) / SHARE;
-    let attempts = primaries.iter().map(|primary| Box::pin(primary.connect(until)));
+    let attempts = primaries.iter().map(|primary| Box::pin(primary.connect(Path::Shared, until)));
     let Err(fault) = select_ok(attempts).await else { return Ok(()) };
     match fault {
         // For example, certificates have the names of the nodes, which announce their IP addresses.
@@ -265,9 +317,8 @@ async fn check_announced_addresses(
         RequestError::Refused(_) => return Err(fault),
         _ => {}
     }
-    let asked = reached
-        .iter()
-        .map(|connection| Box::pin(announced_address(connection, deadline.max(Instant::now() + Duration::from_millis(50)))));
+    let asked =
+        reached.iter().map(|node| Box::pin(announced_address(node, deadline.max(Instant::now() + Duration::from_millis(50)))));
     match select_ok(asked).await {
         Ok(((asked, named), _)) if asked != named => Err(RequestError::Unusable(format!(
             "the cluster answers at {asked}, and sends its clients to {named}, which cannot be reached from here: set {ANNOUNCE} of each \
@@ -279,11 +330,11 @@ async fn check_announced_addresses(
 }
 
 /// The address by which a primary was reached, and the one that it announces to clients.
-async fn announced_address(connection: &Connection, deadline: Instant) -> Result<(Endpoint, Endpoint), RequestError> {
+async fn announced_address(node: &Server, deadline: Instant) -> Result<(Endpoint, Endpoint), RequestError> {
     let unknown = || RequestError::Unexpected("the node does not report its address".into());
-    let asked = connection.connector().endpoint().ok_or_else(unknown)?;
+    let asked = node.connector().endpoint().ok_or_else(unknown)?;
     // A node that has answered has an open connection.
-    let live = connection.open().ok_or_else(unknown)?;
+    let live = node.open(Path::Shared).ok_or_else(unknown)?;
     let nodes = lines(&live.send(redis::cmd("CLUSTER").arg("NODES"), deadline).await?, "a list of nodes")?;
     let me = myself(&nodes).ok_or_else(unknown)?;
     // Only `CLUSTER SLOTS` has the names for clients, which may differ.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::connection::connector::Connector;
+use super::connection::Path;
 use super::connection::request_error::{ANNOUNCE, RequestError, is_crowded};
-use super::connection::{Connection, ConnectionMonitor};
+use super::server::Server;
 use crate::store::address::Endpoint;
 
 pub(super) mod cluster;
@@ -38,9 +38,9 @@ pub(super) enum RetryAction {
     /// Give up: the error is final.
     None,
     /// Send it to that server, which has the key now.
-    Ask(Arc<Connection>),
+    Ask(Arc<Server>),
     /// Send it to that server this once, after `ASKING`.
-    AskOnce(Arc<Connection>),
+    AskOnce(Arc<Server>),
     /// Send it again over a new connection, which may lead to another server. If it does not, retry in a moment.
     Reconnect,
     /// Retry in a moment.
@@ -49,79 +49,71 @@ pub(super) enum RetryAction {
     Endure,
 }
 
-/// The connection to the server that has a key. Borrowed if there is only one server, because reference counting is slow when all
-/// threads count the same connection.
+/// The server that has a key. Borrowed if there is only one server, because reference counting is slow when all
+/// threads count the same server.
 #[derive(Debug)]
 pub(super) enum Owner<'a> {
-    Always(&'a Arc<Connection>),
-    Now(Arc<Connection>),
+    Always(&'a Arc<Server>),
+    Now(Arc<Server>),
 }
 
 impl Deref for Owner<'_> {
-    type Target = Arc<Connection>;
+    type Target = Arc<Server>;
 
-    fn deref(&self) -> &Arc<Connection> {
+    fn deref(&self) -> &Arc<Server> {
         match self {
-            Self::Always(connection) => connection,
-            Self::Now(connection) => connection,
+            Self::Always(server) => server,
+            Self::Now(server) => server,
         }
     }
 }
 
 impl Topology {
-    /// The connection to the server that has a key, as far as known.
+    /// The server that has a key, as far as known.
     pub(super) fn owner(&self, key: &str) -> Owner<'_> {
         match self {
-            Self::One(primary) => Owner::Always(primary.connection()),
+            Self::One(primary) => Owner::Always(&primary.server),
             Self::Many(cluster) => Owner::Now(cluster.owner(key)),
         }
     }
 
-    /// The connections to all servers that have keys.
-    pub(super) async fn primaries(&self, deadline: Instant) -> Result<Vec<Arc<Connection>>, RequestError> {
+    /// All servers that have keys.
+    pub(super) async fn primaries(&self, deadline: Instant) -> Result<Vec<Arc<Server>>, RequestError> {
         match self {
-            Self::One(primary) => Ok(vec![primary.connection().clone()]),
+            Self::One(primary) => Ok(vec![primary.server.clone()]),
             Self::Many(cluster) => cluster.primaries(deadline).await,
         }
     }
 
     /// The same as far as known, without asking the servers.
-    pub(super) fn known_primaries(&self) -> Vec<Arc<Connection>> {
+    pub(super) fn known_primaries(&self) -> Vec<Arc<Server>> {
         match self {
-            Self::One(primary) => vec![primary.connection().clone()],
+            Self::One(primary) => vec![primary.server.clone()],
             Self::Many(cluster) => cluster.known_primaries(),
         }
     }
 
-    /// The connection to a node that is importing keys from another. `None` if there is only one server.
-    pub(super) fn importing(&self, endpoint: &Endpoint) -> Option<Arc<Connection>> {
+    /// A node that is importing keys from another. `None` if there is only one server.
+    pub(super) fn importing(&self, endpoint: &Endpoint) -> Option<Arc<Server>> {
         match self {
             Self::One(_) => None,
             Self::Many(cluster) => Some(cluster.importing(endpoint)),
         }
     }
 
-    /// How to connect to the server that has a key, as far as known.
-    pub(super) fn connector(&self, key: &str) -> Connector {
-        self.owner(key).connector().clone()
-    }
-
-    /// Monitors connections to the single server and decides when they have to be replaced. The nodes of a cluster redirect clients
-    /// themselves.
-    pub(super) fn monitor(&self) -> Option<ConnectionMonitor> {
+    /// The connections that its requests take.
+    pub(super) fn path(&self) -> Path {
         match self {
-            Self::One(primary) => primary.monitor(),
-            Self::Many(_) => None,
+            Self::One(primary) => primary.path,
+            Self::Many(cluster) => cluster.path(),
         }
     }
 
-    /// Sends further requests to the single server over a new connection, which may lead to another server by now. The nodes of a
-    /// cluster redirect clients themselves.
-    pub(super) fn reconnect(&self) {
-        if let Self::One(primary) = self
-            && let Some(live) = primary.connection().open()
-        {
-            live.close();
+    /// The same servers, over other connections.
+    pub(super) fn over(&self, path: Path) -> Self {
+        match self {
+            Self::One(primary) => Self::One(Primary { path, ..primary.clone() }),
+            Self::Many(cluster) => Self::Many(cluster.over(path)),
         }
     }
 
@@ -146,7 +138,7 @@ impl Topology {
     /// The replicas of the server that has a key, if they are known, or why they are not.
     pub(super) fn replica_set(&self, key: &str) -> Option<Result<ReplicaSet, RequestError>> {
         match self {
-            Self::One(primary) => primary.replicas().replica_set(),
+            Self::One(primary) => primary.replicas.replica_set(),
             Self::Many(cluster) => cluster.replica_set(key).map(Ok),
         }
     }
@@ -154,7 +146,7 @@ impl Topology {
     /// Refreshes the topology in the background.
     pub(super) fn request_refresh(&self) {
         match self {
-            Self::One(primary) => primary.replicas().request_refresh(),
+            Self::One(primary) => primary.replicas.request_refresh(primary.path),
             Self::Many(cluster) => cluster.request_refresh(),
         }
     }
@@ -162,7 +154,7 @@ impl Topology {
     /// Changes when a key may have other replicas than before.
     pub(super) fn refreshed(&self) -> watch::Receiver<()> {
         match self {
-            Self::One(primary) => primary.replicas().refreshed(),
+            Self::One(primary) => primary.replicas.refreshed(),
             Self::Many(cluster) => cluster.changes(),
         }
     }
@@ -177,11 +169,9 @@ impl Topology {
     }
 
     /// Adds to a connection error what to change in the cluster's settings, if they may be the cause.
-    pub(super) fn explained(&self, fault: RequestError, connection: &Connection) -> RequestError {
+    pub(super) fn explained(&self, fault: RequestError, server: &Server) -> RequestError {
         match (self, fault) {
-            (Self::Many(cluster), RequestError::Unreachable(why))
-                if !connection.was_connected() && !cluster.is_seed(connection) =>
-            {
+            (Self::Many(cluster), RequestError::Unreachable(why)) if !server.was_connected() && !cluster.is_seed(server) => {
                 RequestError::Unreachable(format!(
                     "{why}; the cluster names this address: if it cannot be reached from here at all, set {ANNOUNCE} of that node"
                 ))
@@ -190,9 +180,8 @@ impl Topology {
         }
     }
 
-    /// What to do about an error of a request to the server of `connector`. The request had no effect there, unless the connection
-    /// was lost.
-    pub(super) fn advice(&self, fault: &RequestError, connector: &Connector) -> RetryAction {
+    /// What to do about an error of a request to this server. The request had no effect there, unless the connection was lost.
+    pub(super) fn advice(&self, fault: &RequestError, server: &Server) -> RetryAction {
         match self {
             Self::One(_) => match (fault.code(), fault) {
                 // The server is no longer the primary. The name or Sentinel that led to it leads to another by now, or soon: a
@@ -205,7 +194,7 @@ impl Topology {
             },
             Self::Many(cluster) => {
                 let redirected = || match fault {
-                    RequestError::Answer(error) => redirection(error.details()?, connector.endpoint()),
+                    RequestError::Answer(error) => redirection(error.details()?, server.connector().endpoint()),
                     _ => None,
                 };
                 match (fault.code(), fault) {
@@ -249,13 +238,15 @@ mod tests {
     use super::*;
     use crate::store::StoreBuilder;
     use crate::store::address::Address;
+    use crate::store::redis::connection::connector::Connector;
 
     #[test]
     fn crowded_server_is_asked_again_and_one_that_is_down_is_not() {
         let Address::Redis(address) = Address::parse("redis://host").unwrap() else { panic!("it is a Redis server") };
         let connector = Connector::new(&address, &StoreBuilder::new("")).unwrap();
-        let topology = Topology::One(Primary::new(connector.clone(), Duration::from_secs(1)));
-        let waits = |why: &str| matches!(topology.advice(&RequestError::Unreachable(why.into()), &connector), RetryAction::Wait);
+        let topology = Topology::One(Primary::new(connector, Duration::from_secs(1)));
+        let waits =
+            |why: &str| matches!(topology.advice(&RequestError::Unreachable(why.into()), &topology.owner("")), RetryAction::Wait);
         for why in ["host: ERR max number of clients reached", "host: Connection reset by peer (os error 104)", "Broken pipe"] {
             assert!(waits(why), "{why}");
         }

@@ -8,14 +8,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::primary::run_id;
 use super::replicas::{ReplicaConnections, ReplicaSet};
 use super::role::Role;
 use crate::store::address::Endpoint;
 use crate::store::redis::connection::request_error::RequestError;
-use crate::store::redis::connection::{Connection, OpenConnection};
-use crate::store::redis::sentinel::Sentinels;
+use crate::store::redis::connection::{OpenConnection, Path};
 use crate::store::redis::sentinel::reply::{self, PrimaryStatus};
+use crate::store::redis::server::{Authority, Server};
 
 /// How long a replica that has left still counts as one that does not hold a lock, if there are no Sentinels to ask what became of
 /// it.
@@ -40,13 +39,11 @@ pub(crate) struct ReplicaList(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// The connection to the primary.
-    connection: Arc<Connection>,
-    /// The Sentinels that name the primary, unless the address does.
-    sentinels: Option<Arc<Sentinels>>,
+    primary: Arc<Server>,
     timeout: Duration,
     cache: Mutex<ReplicaCache>,
-    refreshing: AtomicBool,
+    /// For each path, because the runtime of the shared one may be blocked.
+    refreshing: [AtomicBool; 2],
     /// Changes after each refresh of the replicas.
     refreshed: watch::Sender<()>,
 }
@@ -57,7 +54,7 @@ struct ReplicaCache {
     known: Option<(Arc<OpenConnection>, ReplicaSet)>,
     connections: ReplicaConnections,
     /// When each replica was last listed, to any connection of the store.
-    seen: Arc<Mutex<HashMap<Endpoint, Instant>>>,
+    seen: HashMap<Endpoint, Instant>,
     most: usize,
     /// The last error of a refresh, and how many failed in a row.
     fault: Option<RequestError>,
@@ -65,23 +62,17 @@ struct ReplicaCache {
 }
 
 impl ReplicaList {
-    /// The replicas of the server behind `connection`. Each server has `timeout` for a reply.
-    pub(super) fn new(connection: Arc<Connection>, sentinels: Option<Arc<Sentinels>>, timeout: Duration) -> Self {
-        let (cache, refreshing, refreshed) = (Mutex::default(), AtomicBool::new(false), watch::Sender::new(()));
-        Self(Arc::new(Inner { connection, sentinels, timeout, cache, refreshing, refreshed }))
+    /// The replicas of this server. Each server has `timeout` for a reply.
+    pub(super) fn new(primary: Arc<Server>, timeout: Duration) -> Self {
+        let (cache, refreshing, refreshed) = (Mutex::default(), Default::default(), watch::Sender::new(()));
+        Self(Arc::new(Inner { primary, timeout, cache, refreshing, refreshed }))
     }
 
-    /// Makes both count the replicas that either has seen. A renewal must not overlook one that has left since the acquire.
-    pub(crate) fn share_seen_replicas(&self, other: &Self) {
-        other.cache().seen = Arc::clone(&self.cache().seen);
-    }
-
-    /// Its replicas, if they are known. Another connection may lead to another server with other replicas.
+    /// Its replicas, if they are known. All open connections lead to the same server, so the list lasts as long as its connection.
     pub(super) fn replica_set(&self) -> Option<Result<ReplicaSet, RequestError>> {
-        let open = self.0.connection.open();
         let cache = self.cache();
-        match (&cache.known, open) {
-            (Some((live, replica_set)), Some(open)) if Arc::ptr_eq(live, &open) => Some(Ok(replica_set.clone())),
+        match &cache.known {
+            Some((live, replica_set)) if !live.is_closed() => Some(Ok(replica_set.clone())),
             _ => cache.fault.clone().map(Err),
         }
     }
@@ -92,44 +83,43 @@ impl ReplicaList {
     }
 
     /// Refreshes the list of replicas in the background, unless a refresh is running.
-    pub(crate) fn request_refresh(&self) {
-        if self.0.refreshing.swap(true, Ordering::AcqRel) {
+    pub(crate) fn request_refresh(&self, path: Path) {
+        if path.of(&self.0.refreshing).swap(true, Ordering::AcqRel) {
             return;
         }
-        let refreshing = ReplicaRefresh { list: self.clone(), answered: false };
-        self.0.connection.connector().spawn(async move {
+        let refreshing = ReplicaRefresh { list: self.clone(), path, answered: false };
+        path.spawn(async move {
             let mut refreshing = refreshing;
-            let outcome = refreshing.list.ask().await;
+            let outcome = refreshing.list.ask(path).await;
             let rest = refreshing.list.apply(outcome);
             refreshing.answered = true;
             tokio::time::sleep(rest).await;
         });
     }
 
-    async fn ask(&self) -> Result<Listing, RequestError> {
+    async fn ask(&self, path: Path) -> Result<Listing, RequestError> {
         let asked = Instant::now();
         let deadline = asked + self.0.timeout;
-        let live = self.0.connection.connect(deadline).await?;
-        let following = match Role::of(&live, self.0.connection.connector().endpoint(), deadline).await? {
+        let live = self.0.primary.connect(path, deadline).await?;
+        let following = match Role::of(&live, self.0.primary.connector().endpoint(), deadline).await? {
             Role::Primary(replicas) => replicas?,
             Role::Replica => {
                 // The next connection may lead to the new primary.
-                live.close();
-                return Err(RequestError::Unreachable(format!("{} is not a primary", self.0.connection.connector().target)));
+                self.0.primary.reconnect();
+                return Err(RequestError::Unreachable(format!("{} is not a primary", self.0.primary.connector().target)));
             }
             Role::Unknown(refusal) => return Err(RequestError::Answer(refusal)),
         };
-        let (replicas, listed) = match &self.0.sentinels {
+        let (replicas, listed) = match self.0.primary.sentinels() {
             None => {
                 let replicas = self.cache().seen(following, asked);
                 let listed = replicas.len();
                 (replicas, listed)
             }
             Some(sentinels) => {
-                // In parallel, because slow Sentinels must not use up the server's time.
-                let (reports, run_id) = tokio::join!(sentinels.reports(), run_id(&live, deadline));
-                let target = &self.0.connection.connector().target;
-                match reply::primary_status(&reports?, &run_id?, live.endpoint()) {
+                let reports = sentinels.reports().await;
+                let target = &self.0.primary.connector().target;
+                match reply::primary_status(&reports?, live.identity().required_run_id()?, live.endpoint()) {
                     PrimaryStatus::Primary { replicas, listed } => (replicas, listed),
                     // The connection stays open, because there is no other server to use.
                     PrimaryStatus::Unsettled => {
@@ -137,7 +127,7 @@ impl ReplicaList {
                     }
                     PrimaryStatus::Replaced => {
                         // The next connection may lead to the new primary.
-                        live.close();
+                        self.0.primary.reconnect();
                         return Err(RequestError::Unreachable(format!("{target} has been replaced")));
                     }
                 }
@@ -151,8 +141,8 @@ impl ReplicaList {
         let mut cache = self.cache();
         match outcome {
             Ok(Listing { live, asked, replicas, listed }) => {
-                let connector = self.0.connection.connector();
-                let new = |endpoint| Connection::new(connector.to(endpoint), self.0.timeout, None);
+                let connector = self.0.primary.connector();
+                let new = |endpoint| Server::new(connector.to(endpoint), self.0.timeout, Authority::None);
                 let replicas: Arc<[_]> = replicas.iter().map(|replica| cache.connections.get(replica, new)).collect();
                 cache.connections.retain(|connection| replicas.iter().any(|kept| Arc::ptr_eq(kept, connection)));
                 cache.most = cache.most.max(listed);
@@ -179,8 +169,8 @@ impl ReplicaList {
 impl ReplicaCache {
     /// The replicas that are listed at `now`, and those that were until recently: a replica may leave because it becomes the
     /// primary.
-    fn seen(&self, following: Vec<Endpoint>, now: Instant) -> Vec<Endpoint> {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+    fn seen(&mut self, following: Vec<Endpoint>, now: Instant) -> Vec<Endpoint> {
+        let seen = &mut self.seen;
         seen.extend(following.into_iter().map(|endpoint| (endpoint, now)));
         seen.retain(|_, seen| now.saturating_duration_since(*seen) < RECENTLY_LEFT);
         seen.keys().cloned().collect()
@@ -195,12 +185,13 @@ fn rest(failures: u32) -> Duration {
 /// A refresh in progress, or the pause after it. It ends with its runtime; then others may refresh.
 struct ReplicaRefresh {
     list: ReplicaList,
+    path: Path,
     answered: bool,
 }
 
 impl Drop for ReplicaRefresh {
     fn drop(&mut self) {
-        self.list.0.refreshing.store(false, Ordering::Release);
+        self.path.of(&self.list.0.refreshing).store(false, Ordering::Release);
         if !self.answered {
             // Callers that wait for the result have to refresh again.
             self.list.0.refreshed.send_replace(());

@@ -19,8 +19,9 @@ use super::Topology;
 use crate::error::{Error, Unavailable};
 use crate::names::LockKeys;
 use crate::store::address::Endpoint;
-use crate::store::redis::connection::Connection;
+use crate::store::redis::connection::Path;
 use crate::store::redis::connection::request_error::RequestError;
+use crate::store::redis::server::Server;
 use crate::store::{ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
 
 /// How long to wait before a replica that could not be asked is asked again.
@@ -49,7 +50,7 @@ impl RedisReplicas {
 
 impl Replicas for RedisReplicas {
     fn route(&self, lock: &LockKeys) -> Route {
-        Route(self.topology.owner(lock.key()).number())
+        Route(self.topology.owner(lock.key()).number(self.topology.path()))
     }
 
     fn survey<'a>(
@@ -93,7 +94,7 @@ struct Poll<'a> {
 
 /// A replica and its answer.
 struct PolledReplica {
-    connection: Arc<Connection>,
+    connection: Arc<Server>,
     state: State,
 }
 
@@ -106,7 +107,7 @@ enum State {
 }
 
 /// A replica's value of the lock's key: the holder, and the remaining time in ms.
-type Answer = (Arc<Connection>, Result<Option<(Vec<u8>, i64)>, RequestError>);
+type Answer = (Arc<Server>, Result<Option<(Vec<u8>, i64)>, RequestError>);
 
 impl ReplicaPoll for Poll<'_> {
     fn ask(&mut self, doubtful: bool) {
@@ -125,7 +126,8 @@ impl ReplicaPoll for Poll<'_> {
                 Some(seen) => seen.state = State::Asked,
                 None => self.seen.push(PolledReplica { connection: connection.clone(), state: State::Asked }),
             }
-            self.answers.push(ask(connection.clone(), self.question.clone(), now + self.replicas.timeout).boxed());
+            self.answers
+                .push(ask(connection.clone(), topology.path(), self.question.clone(), now + self.replicas.timeout).boxed());
         }
     }
 
@@ -149,7 +151,7 @@ impl ReplicaPoll for Poll<'_> {
 }
 
 impl Poll<'_> {
-    fn take(&mut self, connection: &Arc<Connection>, answer: Result<Option<(Vec<u8>, i64)>, RequestError>) {
+    fn take(&mut self, connection: &Arc<Server>, answer: Result<Option<(Vec<u8>, i64)>, RequestError>) {
         let state = match answer {
             Ok(Some((holder, left))) if holder == self.token.as_str().as_bytes() && self.lasts(left) => State::Holding,
             Ok(_) => State::Missing,
@@ -180,11 +182,11 @@ impl Poll<'_> {
             None => return Ok(ReplicaAcks::Unknown),
         };
         // Checked last, so that the replicas are those of a server that still is the primary.
-        let primary = topology.owner(self.lock.key()).open();
+        let primary = topology.owner(self.lock.key()).open(topology.path());
         if primary.is_none_or(|live| Route(live.number()) != self.route) {
             return Ok(ReplicaAcks::Moved);
         }
-        let holds = |connection: &&Arc<Connection>| {
+        let holds = |connection: &&Arc<Server>| {
             self.seen.iter().any(|seen| seen.state == State::Holding && Arc::ptr_eq(&seen.connection, connection))
         };
         Ok(ReplicaAcks::Counted {
@@ -206,9 +208,9 @@ impl Drop for Poll<'_> {
     }
 }
 
-async fn ask(connection: Arc<Connection>, question: Arc<Pipeline>, deadline: Instant) -> Answer {
+async fn ask(connection: Arc<Server>, path: Path, question: Arc<Pipeline>, deadline: Instant) -> Answer {
     let reply = async {
-        let replies = connection.connect(deadline).await?.send_all(&question, deadline).await?;
+        let replies = connection.connect(path, deadline).await?.send_all(&question, deadline).await?;
         match <[Value; 2]>::try_from(replies) {
             Ok([Value::BulkString(holder), Value::Int(left)]) => Ok(Some((holder, left))),
             Ok([Value::ServerError(error), _] | [_, Value::ServerError(error)]) => Err(RequestError::Answer(error)),
@@ -233,7 +235,7 @@ const FRESH: Duration = Duration::from_secs(5);
 /// The replicas of one primary. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplicaSet {
-    pub(crate) replicas: Arc<[Arc<Connection>]>,
+    pub(crate) replicas: Arc<[Arc<Server>]>,
     /// The highest number that there ever was.
     pub(crate) most: usize,
     /// When they were requested.
@@ -249,16 +251,16 @@ impl ReplicaSet {
 
 /// The connections to replicas. A server that is still a replica after a refresh keeps its connection.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaConnections(HashMap<Endpoint, Arc<Connection>>);
+pub(super) struct ReplicaConnections(HashMap<Endpoint, Arc<Server>>);
 
 impl ReplicaConnections {
     /// The connection to a replica.
-    pub(super) fn get(&mut self, endpoint: &Endpoint, new: impl FnOnce(Endpoint) -> Connection) -> Arc<Connection> {
-        self.0.entry(endpoint.clone()).or_insert_with(|| Arc::new(new(endpoint.clone()))).clone()
+    pub(super) fn get(&mut self, endpoint: &Endpoint, new: impl FnOnce(Endpoint) -> Arc<Server>) -> Arc<Server> {
+        self.0.entry(endpoint.clone()).or_insert_with(|| new(endpoint.clone())).clone()
     }
 
     /// Closes the other connections.
-    pub(super) fn retain(&mut self, kept: impl Fn(&Arc<Connection>) -> bool) {
+    pub(super) fn retain(&mut self, kept: impl Fn(&Arc<Server>) -> bool) {
         self.0.retain(|_, connection| kept(connection));
     }
 }

@@ -11,8 +11,9 @@ use tokio::time::Instant;
 use super::replicas::ReplicaSet;
 use crate::names::{LockKeys, hash_tag};
 use crate::store::address::Endpoint;
-use crate::store::redis::connection::Connection;
+use crate::store::redis::connection::Path;
 use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
+use crate::store::redis::server::Server;
 
 /// The number of slots of a cluster.
 pub(crate) const SLOTS: u16 = 16384;
@@ -112,7 +113,7 @@ pub(super) struct SlotMap {
     /// For each slot, the highest number of replicas that were ever in service.
     most: Vec<u8>,
     /// Nodes that are importing slots which still belong to others, as far as redirections named them, and when that was.
-    importing: Vec<(Arc<Connection>, Instant)>,
+    importing: Vec<(Arc<Server>, Instant)>,
     /// When the map was requested.
     asked: Option<Instant>,
 }
@@ -120,14 +121,14 @@ pub(super) struct SlotMap {
 /// A primary.
 #[derive(Debug)]
 struct Node {
-    connection: Arc<Connection>,
+    connection: Arc<Server>,
     /// Unknown for a node that is known only from a redirection.
-    replicas: Option<Arc<[Arc<Connection>]>>,
+    replicas: Option<Arc<[Arc<Server>]>>,
 }
 
 impl SlotMap {
     /// The connection to the node that has a slot.
-    pub(super) fn owner(&self, slot: u16) -> Option<Arc<Connection>> {
+    pub(super) fn owner(&self, slot: u16) -> Option<Arc<Server>> {
         // If no node is known to have it, any node can say which one has, or that none has.
         self.node(slot).or(self.primaries.first()).map(|node| node.connection.clone())
     }
@@ -141,12 +142,12 @@ impl SlotMap {
 
     /// The connections to all primaries that have slots. These know the whole map; a node that is importing its first slot may not
     /// know all others yet.
-    pub(super) fn slot_owners(&self) -> Vec<Arc<Connection>> {
+    pub(super) fn slot_owners(&self) -> Vec<Arc<Server>> {
         self.primaries.iter().map(|node| node.connection.clone()).collect()
     }
 
     /// The connections to all primaries that have slots or are importing one.
-    pub(super) fn primaries(&self) -> Vec<Arc<Connection>> {
+    pub(super) fn primaries(&self) -> Vec<Arc<Server>> {
         let mut connections = self.slot_owners();
         for (connection, _) in &self.importing {
             if !connections.iter().any(|known| Arc::ptr_eq(known, connection)) {
@@ -156,13 +157,18 @@ impl SlotMap {
         connections
     }
 
+    /// Whether it was requested after this time.
+    pub(super) fn is_newer_than(&self, time: Instant) -> bool {
+        self.asked > Some(time)
+    }
+
     /// The connections to all replicas.
-    pub(super) fn replicas(&self) -> Vec<Arc<Connection>> {
+    pub(super) fn replicas(&self) -> Vec<Arc<Server>> {
         self.primaries.iter().filter_map(|node| node.replicas.as_deref()).flatten().cloned().collect()
     }
 
     /// Records that a slot has moved.
-    pub(super) fn moved(&mut self, slot: u16, connection: &Arc<Connection>) {
+    pub(super) fn moved(&mut self, slot: u16, connection: &Arc<Server>) {
         let at = self.index(connection);
         if let (Some(owner), Ok(at)) = (self.owners.get_mut(usize::from(slot)), u16::try_from(at)) {
             *owner = at;
@@ -171,7 +177,7 @@ impl SlotMap {
 
     /// Records that a request was redirected at `now` to a node that is importing the key's slot. Returns whether the node was
     /// unknown.
-    pub(super) fn imported(&mut self, connection: &Arc<Connection>, now: Instant) -> bool {
+    pub(super) fn imported(&mut self, connection: &Arc<Server>, now: Instant) -> bool {
         let known = self.primaries().iter().any(|known| Arc::ptr_eq(known, connection));
         self.importing.retain(|(known, _)| !Arc::ptr_eq(known, connection));
         self.importing.push((connection.clone(), now));
@@ -184,8 +190,8 @@ impl SlotMap {
         shards: Vec<Shard>,
         asked: Instant,
         before: &Self,
-        primary: impl Fn(&Endpoint) -> Arc<Connection>,
-        mut replica: impl FnMut(&Endpoint) -> Arc<Connection>,
+        primary: impl Fn(&Endpoint) -> Arc<Server>,
+        mut replica: impl FnMut(&Endpoint) -> Arc<Server>,
     ) -> Self {
         let mut map = Self { owners: vec![u16::MAX; usize::from(SLOTS)], most: before.most.clone(), ..Self::default() };
         map.most.resize(usize::from(SLOTS), 0);
@@ -210,17 +216,19 @@ impl SlotMap {
 
     /// Whether a node that a request was redirected to at `last` may still be importing slots. One that is a replica by now, or
     /// whose connection is lost, is not.
-    fn may_import(&self, connection: &Arc<Connection>, last: Instant, now: Instant) -> bool {
+    fn may_import(&self, connection: &Arc<Server>, last: Instant, now: Instant) -> bool {
         let endpoint = connection.connector().endpoint();
         let is_replica = || self.replicas().iter().any(|replica| replica.connector().endpoint() == endpoint);
-        now.saturating_duration_since(last) < IMPORTED && connection.open().is_some() && !is_replica()
+        now.saturating_duration_since(last) < IMPORTED
+            && [Path::Shared, Path::Renewals].iter().any(|path| connection.open(*path).is_some())
+            && !is_replica()
     }
 
     fn node(&self, slot: u16) -> Option<&Node> {
         self.primaries.get(usize::from(*self.owners.get(usize::from(slot))?))
     }
 
-    fn index(&mut self, connection: &Arc<Connection>) -> usize {
+    fn index(&mut self, connection: &Arc<Server>) -> usize {
         self.primaries.iter().position(|node| Arc::ptr_eq(&node.connection, connection)).unwrap_or_else(|| {
             self.primaries.push(Node { connection: connection.clone(), replicas: None });
             self.primaries.len() - 1
@@ -233,6 +241,7 @@ impl SlotMap {
 mod tests {
     use crate::store::address::Address;
     use crate::store::redis::connection::connector::Connector;
+    use crate::store::redis::server::Authority;
 
     use super::*;
 
@@ -268,9 +277,9 @@ mod tests {
         assert_eq!(redirection("3999", Some(&asked)), None);
     }
 
-    fn connection(host: &str) -> Arc<Connection> {
+    fn connection(host: &str) -> Arc<Server> {
         let Address::Redis(address) = Address::parse(&format!("redis://{host}")).unwrap() else { panic!("{host} is no server") };
-        Arc::new(Connection::new(Connector::new(&address, &crate::store::StoreBuilder::new("")).unwrap(), IMPORTED, None))
+        Server::new(Connector::new(&address, &crate::store::StoreBuilder::new("")).unwrap(), IMPORTED, Authority::None)
     }
 
     #[test]
@@ -280,7 +289,7 @@ mod tests {
         map.moved(7, &old);
         assert!(map.imported(&new, Instant::now()));
         assert!(!map.imported(&new, Instant::now()) && !map.imported(&old, Instant::now()), "they were known");
-        let are = |connections: Vec<Arc<Connection>>, expected: &[&Arc<Connection>]| {
+        let are = |connections: Vec<Arc<Server>>, expected: &[&Arc<Server>]| {
             connections.len() == expected.len() && connections.iter().zip(expected).all(|(one, other)| Arc::ptr_eq(one, other))
         };
         assert!(are(map.primaries(), &[&old, &new]));

@@ -1,0 +1,287 @@
+//! One server: who it is, all connections to it, and its state.
+//!
+//! Every connection is opened here, and says whom it has reached before it is used. So all of them lead to the same server, and
+//! move together when the address leads to another. The rules are in [`state`], and the work in the background is in [`probes`].
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
+
+use super::connection::backlog::{Backlog, Lane, Turn};
+use super::connection::connector::{Connector, Purpose};
+use super::connection::request_error::RequestError;
+use super::connection::{Connection, Examiner, OpenConnection, Opened, Path, PushHandler};
+use super::metrics;
+use super::sentinel::Sentinels;
+
+mod probes;
+mod state;
+
+pub(super) use probes::ADDRESS_CHECK;
+pub(super) use state::WriteAdmission;
+use state::{Arrival, Condition, ServerState};
+
+/// A server that an address, the Sentinels or a cluster name.
+pub(crate) struct Server {
+    connector: Connector,
+    /// How long a reply may take.
+    timeout: Duration,
+    authority: Authority,
+    /// One for each [`Path`].
+    requests: [Requests; 2],
+    subscriptions: Connection,
+    known: Mutex<Known>,
+    /// Whether its condition is another than up. Most requests read only this.
+    has_trouble: AtomicBool,
+    is_probed: AtomicBool,
+    follower: OnceLock<AbortHandle>,
+}
+
+/// Who can tell that another server has taken the place of this one.
+pub(crate) enum Authority {
+    /// The address of the store, by where a new connection leads.
+    Address,
+    /// These Sentinels.
+    Sentinels(Arc<Sentinels>),
+    /// The other nodes of its cluster, which this function asks.
+    Cluster(Box<dyn Fn() + Send + Sync>),
+    /// Nobody: it is a replica or a Sentinel.
+    None,
+}
+
+/// A connection for requests, and the callers that wait for it.
+struct Requests {
+    connection: Connection,
+    calls: Backlog,
+    claims: Backlog,
+}
+
+/// The state and the connections are under one lock, so that no connection to a former server is overlooked.
+#[derive(Default)]
+struct Known {
+    state: ServerState,
+    connections: Vec<Weak<OpenConnection>>,
+}
+
+impl Server {
+    /// Not connected yet. A reply may take `timeout`.
+    pub(crate) fn new(connector: Connector, timeout: Duration, authority: Authority) -> Arc<Self> {
+        let requests =
+            |path| Requests { connection: Connection::new(path), calls: Backlog::default(), claims: Backlog::default() };
+        Arc::new(Self {
+            connector,
+            timeout,
+            authority,
+            requests: [Path::Shared, Path::Renewals].map(requests),
+            subscriptions: Connection::new(Path::Shared),
+            known: Mutex::default(),
+            has_trouble: AtomicBool::new(false),
+            is_probed: AtomicBool::new(false),
+            follower: OnceLock::new(),
+        })
+    }
+
+    /// How it is connected to.
+    pub(crate) fn connector(&self) -> &Connector {
+        &self.connector
+    }
+
+    /// The Sentinels that name it, if there are any.
+    pub(crate) fn sentinels(&self) -> Option<&Arc<Sentinels>> {
+        if let Authority::Sentinels(sentinels) = &self.authority { Some(sentinels) } else { None }
+    }
+
+    /// The connection for requests, if it is open.
+    pub(crate) fn open(&self, path: Path) -> Option<Arc<OpenConnection>> {
+        path.of(&self.requests).connection.open()
+    }
+
+    /// The number of the connection that a request sent now would use.
+    pub(crate) fn number(&self, path: Path) -> u64 {
+        path.of(&self.requests).connection.number()
+    }
+
+    /// The connection for requests, opened if needed.
+    pub(crate) async fn connect(self: &Arc<Self>, path: Path, deadline: Instant) -> Opened {
+        self.connect_by(&path.of(&self.requests).connection, None, deadline).await
+    }
+
+    /// The connection for subscriptions, opened if needed. A new one gives its messages to `on_push`.
+    pub(crate) async fn connect_subscriptions(self: &Arc<Self>, on_push: PushHandler, deadline: Instant) -> Opened {
+        self.connect_by(&self.subscriptions, Some(on_push), deadline).await
+    }
+
+    /// A new connection for tracking, which lasts as long as the caller keeps it.
+    pub(crate) async fn connect_tracking(self: &Arc<Self>, on_push: PushHandler, deadline: Instant) -> Opened {
+        self.connect_by(&Connection::new(Path::Shared), Some(on_push), deadline).await
+    }
+
+    async fn connect_by(self: &Arc<Self>, connection: &Connection, on_push: Option<PushHandler>, deadline: Instant) -> Opened {
+        let dial = |number| Arc::clone(self).dial(number, Purpose { on_push: on_push.clone(), ..Purpose::default() }).boxed();
+        connection.connect(deadline, dial).await.unwrap_or_else(|| Err(self.connector.too_slow(self.timeout)))
+    }
+
+    /// Opens a connection, and compares whom it has reached with the server of the others.
+    async fn dial(self: Arc<Self>, number: u64, purpose: Purpose) -> Opened {
+        let (attempt, preferred) = {
+            let state = &mut self.known().state;
+            (state.begin_attempt(), state.identity().and_then(|identity| identity.peer))
+        };
+        let listens = purpose.on_push.is_some();
+        let live = OpenConnection::new(self.connector.connect(&Purpose { preferred, ..purpose }).await?, number, self.timeout);
+        let has_primary = self.open(Path::Shared).is_some_and(|shared| !shared.identity().is_replica);
+        let arrival = self.change(|Known { state, connections }| {
+            let arrival = state.connected(attempt, live.identity(), has_primary, Instant::now());
+            if arrival == Arrival::Moved {
+                // What the former server has yet to say must not grant or end a lock.
+                connections.drain(..).filter_map(|other| other.upgrade()).for_each(|other| other.reset());
+            }
+            connections.retain(|other| other.strong_count() > 0);
+            connections.push(Arc::downgrade(&live));
+            arrival
+        });
+        let server = &self.connector.target;
+        match arrival {
+            Arrival::Same => {}
+            Arrival::Moved => tracing::info!(%server, "another server answers at this address: all connections move to it"),
+            Arrival::Stray => return Err(RequestError::Lost(format!("{server} has led to another server than the one in use"))),
+        }
+        if listens {
+            live.keep_alive();
+        }
+        probes::follow(&self);
+        Ok(live)
+    }
+
+    /// Makes all requests and listeners take new connections, because the server may no longer be the primary.
+    pub(crate) fn reconnect(&self) {
+        for live in self.connections() {
+            live.close();
+        }
+    }
+
+    fn connections(&self) -> Vec<Arc<OpenConnection>> {
+        self.known().connections.iter().filter_map(Weak::upgrade).filter(|live| !live.is_closed()).collect()
+    }
+
+    /// Waits until this many requests may be sent. Also returns from when their time counts: a backlog costs them none, unless it
+    /// came from an outage.
+    pub(crate) async fn turn(self: &Arc<Self>, path: Path, lane: Lane, requests: usize) -> (Turn, Instant) {
+        let Requests { calls, claims, .. } = path.of(&self.requests);
+        let (backlog, arrived) = (if matches!(lane, Lane::Calls) { calls } else { claims }, Instant::now());
+        if let Some(turn) = backlog.free_turn(requests) {
+            return (turn, arrived);
+        }
+        let server = Arc::downgrade(self);
+        let idle_at = move || server.upgrade()?.open(path).map_or(Some(0), |live| live.idle_at());
+        // Boxed, because nearly all calls do not need it.
+        let turn = Box::pin(backlog.turn(requests, idle_at)).await;
+        (turn, if self.is_down() { arrived } else { Instant::now() })
+    }
+
+    pub(crate) fn is_down(&self) -> bool {
+        self.has_trouble.load(Ordering::Relaxed) && matches!(self.known().state.condition(), Condition::Down { .. })
+    }
+
+    /// The error with which this many requests that began at `begun` fail at once, if the server is down.
+    pub(crate) fn refusal(self: &Arc<Self>, begun: Instant, requests: usize) -> Option<RequestError> {
+        let fault = self.known().state.refusal(begun, Instant::now(), &self.connector.target)?;
+        metrics::refused(&self.connector.target, requests);
+        probes::recover(self);
+        Some(fault)
+    }
+
+    /// Whether to send a write that began at `begun`.
+    pub(crate) fn admit_write(&self, begun: Instant) -> WriteAdmission {
+        if self.has_trouble.load(Ordering::Relaxed) { self.known().state.admit_write(begun) } else { WriteAdmission::Sent }
+    }
+
+    /// Records a request that could not be sent, or got no sign of life.
+    pub(crate) fn failed(self: &Arc<Self>, fault: &RequestError) {
+        metrics::failed(&self.connector.target, fault);
+        // A server can serve open connections and refuse new ones.
+        if self.open(Path::Shared).is_none() {
+            self.change(|known| known.state.failed(fault, Instant::now()));
+        }
+    }
+
+    /// Whether to wait for the end of a temporary state that the server has just reported.
+    pub(crate) fn waits(&self) -> bool {
+        self.known().state.waits(Instant::now(), self.timeout)
+    }
+
+    /// Whether there ever was a connection.
+    pub(crate) fn was_connected(&self) -> bool {
+        self.known().state.identity().is_some()
+    }
+
+    /// Whether it is known to have been started again after this time.
+    pub(crate) fn has_restarted_since(&self, time: Instant) -> bool {
+        self.known().state.has_restarted_since(time)
+    }
+
+    /// Applies an event, and acts on a new condition.
+    fn change<T>(self: &Arc<Self>, event: impl FnOnce(&mut Known) -> T) -> T {
+        let (mut known, server) = (self.known(), &self.connector.target);
+        let before = known.state.condition().clone();
+        let outcome = event(&mut known);
+        let after = known.state.condition();
+        match (&before, after) {
+            (Condition::Down { .. }, Condition::Down { .. }) => {}
+            (_, Condition::Down { why, .. }) => {
+                metrics::down(server, true);
+                tracing::warn!(%server, %why, "a server of the store is down: reconnecting in the background");
+            }
+            (Condition::Down { since, .. }, _) => {
+                metrics::down(server, false);
+                tracing::info!(%server, downtime = ?since.elapsed(), "the server of the store is up again");
+            }
+            (Condition::Up, Condition::WritesPaused { .. }) => tracing::warn!(%server, "a server of the store holds back writes"),
+            _ => {}
+        }
+        self.has_trouble.store(!matches!(after, Condition::Up), Ordering::SeqCst);
+        drop(known);
+        probes::recover(self);
+        outcome
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Examiner for Arc<Server> {
+    fn examine(&self, live: &Arc<OpenConnection>, progress: u64, deadline: Instant) {
+        probes::examine(self, live, progress, deadline);
+    }
+
+    fn timed_out(&self, is_silent: bool) {
+        let fault = RequestError::TimedOut(self.timeout);
+        if is_silent { self.failed(&fault) } else { metrics::failed(&self.connector.target, &fault) }
+    }
+}
+
+impl Drop for Server {
+    /// A node that has left the cluster no longer counts as down.
+    fn drop(&mut self) {
+        if let Some(follower) = self.follower.get() {
+            follower.abort();
+        }
+        if self.is_down() {
+            let server = &self.connector.target;
+            metrics::down(server, false);
+            tracing::info!(%server, "a server that was down is no longer needed: another has taken over, or the store was closed");
+        }
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("connector", &self.connector).finish_non_exhaustive()
+    }
+}
