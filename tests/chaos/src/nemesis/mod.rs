@@ -106,9 +106,9 @@ pub(crate) fn inject_server_faults(servers: &mut Servers, steps: &[ScheduledFaul
         let result = inject_and_recover(servers, step, lock, end, &mut log);
         // After an error, nothing shows when the servers will be healthy again.
         if result.is_ok() {
-            log.end()
+            log.end();
         } else {
-            log.store_fails()
+            log.store_fails();
         }
         log.detect_failovers(servers);
         *log.counts.entry(step.fault.name()).or_default() += 1;
