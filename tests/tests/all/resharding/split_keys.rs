@@ -128,6 +128,11 @@ async fn lock_is_adopted_and_several_are_taken_wherever_their_keys_are() {
         assert!(adopted.fence > *fence && adopted.lease_left.is_some_and(|left| left <= 2 * MINUTE), "{adopted:?}");
         assert_eq!(store.adopt(lock, old, &new).await.unwrap().unwrap().fence, adopted.fence);
         assert_eq!(store.adopt(lock, old, &token()).await.unwrap(), None);
+        if subset == 0 {
+            moving.command::<u64>(&["DEL", lock.fence()]).unwrap();
+            assert_ne!(store.adopt(lock, old, &new).await.unwrap().unwrap().fence, 0, "a lost fence is replaced");
+            moving.command::<()>(&["SET", lock.fence(), &adopted.fence.to_string(), "KEEPTTL"]).unwrap();
+        }
 
         let (both, request) = ([keys(&format!("free {subset}")), lock.clone()], acquire_request(&token(), None));
         let busy = store.attempt_all(&both, &request, false).await.unwrap();

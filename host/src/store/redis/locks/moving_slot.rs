@@ -124,6 +124,8 @@ impl<'a> MovingSlot<'a> {
             LeaseStatus::Unlimited => None,
             LeaseStatus::Left(left) => Some(left),
         };
+        // The fence was lost since the first time.
+        let fence = if fence == 0 { self.on_fence(lock, &["raise_fence", new.as_str(), ""]).await?.fence } else { fence };
         tidy(lock, self.on_fence(lock, &["note", old.as_str(), "!"]).await);
         self.keep_companions(lock, status).await;
         Ok(Some(Adopted { fence, lease_left }))
