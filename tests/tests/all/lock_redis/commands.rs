@@ -125,7 +125,7 @@ async fn contended_wait_is_four_commands() {
     tokio::time::sleep(SETTLE).await;
     let counted = counting.so_far().unwrap();
     let ended = counted.of("unsubscribe");
-    assert_bounds("a wait and a release", &counted, 4 + 1 + ended, 35 + ended);
+    assert_bounds("a wait and a release", &counted, 4 + 1 + ended, 36 + ended);
     drop(guard);
 }
 

@@ -75,8 +75,12 @@ local function first_place(queue, alive, from)
   end
 end
 
--- Sends a message to a client. Returns whether the client listens.
+-- Sends a message to a client. Returns whether the client listens. A client that is still subscribed at a former primary gets the
+-- message by replication, and would take a grant that is withdrawn here. So nothing is sent unless it listens at this server.
 local function notify(channel, publish, client, word)
+  if redis.pcall('PUBSUB', publish == 'PUBLISH' and 'NUMSUB' or 'SHARDNUMSUB', channel .. client)[2] == 0 then
+    return false
+  end
   -- The user may lack the right to the channel, and servers before 7.0 have no sharded channels.
   local heard = redis.pcall(publish, channel .. client, word)
   if type(heard) == 'table' and publish ~= 'PUBLISH' then
@@ -125,8 +129,7 @@ local function past_unreachable(queue, unreachable, from)
 end
 
 -- Gives the free lock to the first waiter whose client can be notified. `given.one` tells if there is one. Each notification has a
--- new fence, even if no listener was counted: in a cluster, a client may be subscribed to another node of this shard, which is not
--- counted here. The last fence is `given.last`.
+-- new fence, even if no listener was counted: without the right to PUBSUB, it is sent to clients at replicas too. The last fence is `given.last`.
 local function hand_on_one(lock, queue, alive, channel, publish, given)
   local from, unreachable = 0, given.unreachable or {}
   while true do

@@ -52,7 +52,9 @@ if not ARGV[3] and #ARGV[1] >= 16 then
         redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence .. ' full' .. passed_on)
         return 1
       end
-      local heard = redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence)
+      -- As notify.
+      local listeners = redis.pcall('PUBSUB', ARGV[2] == 'PUBLISH' and 'NUMSUB' or 'SHARDNUMSUB', KEYS[5] .. client)[2]
+      local heard = listeners == 0 and 0 or redis.pcall(ARGV[2], KEYS[5] .. client, token .. ' ' .. fence)
       if type(heard) == 'number' and heard > 0 then
         if lease ~= '-' and tonumber(lease) < tonumber(brief) then
           brief = lease
