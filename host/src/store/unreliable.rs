@@ -214,6 +214,10 @@ impl Store for UnreliableStore {
         self.faults.fleet.as_ref().map(|fleet| fleet as &dyn super::Replicas)
     }
 
+    fn has_restarted_since(&self, key: &str, time: tokio::time::Instant) -> bool {
+        self.inner.has_restarted_since(key, time)
+    }
+
     // `renewal_store` is not passed on: renewals through another store would escape the faults.
     fn renewal_runtime(&self, holder: &Handle) -> Handle {
         self.inner.renewal_runtime(holder)

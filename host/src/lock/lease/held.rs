@@ -49,6 +49,8 @@ pub(in crate::lock) struct HeldState {
 struct State {
     lease: Lease,
     lost: Option<LossReason>,
+    /// Whether the server had restarted during the hold when the lock was found to be gone.
+    has_restarted: bool,
     /// Set while renewals fail: since when, and why.
     renewal_failures: Option<RenewalFailures>,
     /// Set after every second attempt without a quorum: replicas may serve the open connections, and refuse those for renewals.
@@ -99,6 +101,7 @@ impl HeldState {
             state: Mutex::new(State {
                 lease,
                 lost: None,
+                has_restarted: false,
                 renewal_failures: None,
                 tries_shared_path: false,
                 release_started: false,
@@ -129,7 +132,8 @@ impl HeldState {
     /// Reports how the lock was lost, if it is known to be lost at `now`.
     pub(in crate::lock) fn loss(&self, now: Instant) -> Option<LossReport> {
         let reason = self.check_lease(now).err()?;
-        Some(LossReport::new(reason, self.state().renewal_failures.as_ref()))
+        let state = self.state();
+        Some(LossReport::new(reason, state.renewal_failures.as_ref(), state.has_restarted))
     }
 
     /// The failures of renewals since the last one that succeeded, if there are any.
@@ -374,7 +378,7 @@ impl HeldState {
         let why = loss_reason(&state.lease, Instant::now());
         // It was given up before, so it was not counted as lost.
         metrics::lost(why);
-        state.lost = Some(why);
+        self.set_lost(&mut state, why);
         state.release_started = true;
         drop(state);
         self.shared.queues.mark_released(&self.lock, &self.token);
@@ -428,8 +432,14 @@ impl HeldState {
         self.shared.background.release(pending, &self.owner, &self.runtime);
     }
 
-    fn mark_lost(&self, state: &mut State, why: LossReason) {
+    fn set_lost(&self, state: &mut State, why: LossReason) {
         state.lost = Some(why);
+        state.has_restarted =
+            why == LossReason::Gone && self.shared.queues.store().has_restarted_since(self.lock.key(), self.acquired_at);
+    }
+
+    fn mark_lost(&self, state: &mut State, why: LossReason) {
+        self.set_lost(state, why);
         let in_use = state.in_use.take();
         if why == LossReason::HandedOver && in_use.is_some() {
             // The token is still in use by its next owner, and the notification of the grant may arrive late.
@@ -453,7 +463,7 @@ impl HeldState {
         match why {
             LossReason::Released | LossReason::HandedOver => tracing::debug!(parent: &self.span, lock, fence, %why, "ended"),
             _ => {
-                let (why, now) = (LossReport::new(why, state.renewal_failures.as_ref()), Instant::now());
+                let (why, now) = (LossReport::new(why, state.renewal_failures.as_ref(), state.has_restarted), Instant::now());
                 let without_answer = state.renewal_failures.as_ref().map(|failures| failures.duration(now));
                 tracing::warn!(parent: &self.span, tenant = self.owner.label(), lock, fence, %why, ?without_answer, "lost");
             }

@@ -14,12 +14,13 @@ use crate::error::{Error, LossReason, Unavailable, UnavailableReason};
 pub struct LossReport {
     reason: LossReason,
     failures: Option<RenewalFailures>,
+    has_restarted: bool,
 }
 
 impl LossReport {
-    /// Reports a loss, with the failures of renewals up to then.
-    pub(in crate::lock) fn new(reason: LossReason, failures: Option<&RenewalFailures>) -> Self {
-        Self { reason, failures: failures.filter(|_| reason == LossReason::Expired).cloned() }
+    /// Reports a loss, with the failures of renewals up to then, and whether the server had restarted during the hold.
+    pub(in crate::lock) fn new(reason: LossReason, failures: Option<&RenewalFailures>, has_restarted: bool) -> Self {
+        Self { reason, failures: failures.filter(|_| reason == LossReason::Expired).cloned(), has_restarted }
     }
 
     /// The reason as a code.
@@ -46,6 +47,9 @@ impl fmt::Display for LossReport {
         match (self.reason, &self.failures) {
             (LossReason::Expired, Some(failures)) => write!(f, "lease expired: {failures}"),
             (LossReason::Expired, None) => f.write_str("lease expired: it was not renewed in time"),
+            (LossReason::Gone, _) if self.has_restarted => {
+                f.write_str("the store no longer has it: the server restarted while the lock was held, and had not saved it")
+            }
             (LossReason::Gone, _) => {
                 f.write_str("the store no longer has it: somebody broke it, the server evicted it, or a failover lost it")
             }
@@ -113,7 +117,7 @@ mod tests {
     fn told(reason: LossReason, error: Option<UnavailableReason>) -> String {
         let since = UNIX_EPOCH + Duration::from_secs(20_000 * 86_400 + 14 * 3600 + 2 * 60 + 7);
         let error = error.map(|why| Unavailable { store: "redis://host".into(), why }.into());
-        LossReport::new(reason, Some(&RenewalFailures { since, began: Instant::now(), error })).to_string()
+        LossReport::new(reason, Some(&RenewalFailures { since, began: Instant::now(), error }), false).to_string()
     }
 
     #[test]
@@ -126,7 +130,7 @@ mod tests {
             expired(Some(UnavailableReason::Refused("WRONGPASS".into()))),
             "lease expired: no renewal has gone through since 14:02:07 UTC (the store refused the credentials: WRONGPASS)"
         );
-        assert_eq!(LossReport::new(LossReason::Expired, None).to_string(), "lease expired: it was not renewed in time");
+        assert_eq!(LossReport::new(LossReason::Expired, None, false).to_string(), "lease expired: it was not renewed in time");
         assert_eq!(told(LossReason::Released, None), "it was released", "whatever the renewals ran into");
     }
 }
