@@ -1,9 +1,8 @@
 //! Proxies that lead to several servers. They run a script where its first key leads, and a scan on any one server, without an
-//! error. So a request for many keys needs proof that all of them are on one server.
+//! error. So a request for many keys is sent only if they are on one server.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-
-use redis::Value;
 
 use super::connection::OpenConnection;
 use super::connection::identity::ServerKind;
@@ -12,6 +11,10 @@ use super::executor::Executor;
 use super::scripts::request::Request;
 use super::topology::Topology;
 use crate::names::{LockKeys, hash_tag};
+
+/// How many keys are asked where they lead before a scan. Envoy does not tell how many servers it has. One with a hundredth of the
+/// keys is missed once in 30,000 times.
+const SCAN_PROBES: usize = 1024;
 
 /// Whether requests go to one server that has all keys, so that they may share a script whatever their keys are.
 pub(super) fn has_all_keys(executor: &Executor) -> bool {
@@ -43,23 +46,17 @@ pub(super) fn apart() -> RequestError {
     RequestError::as_if_answered("CROSSSLOT the keys of this request are not known to be on one server")
 }
 
-/// Fails unless a scan reaches the only server that has the keys with this prefix.
+/// Fails if keys with this prefix lead to another server than a scan does.
 pub(super) async fn check_scan(executor: &Executor, prefix: &str) -> Result<(), RequestError> {
     let Some(live) = proxy(executor).await? else { return Ok(()) };
-    let replies = live.send_all(redis::pipe().cmd("ROLE").cmd("INFO").arg("server"), executor.deadline()).await?;
-    let problem = match replies.as_slice() {
-        [Value::ServerError(error), _] | [_, Value::ServerError(error)] if RequestError::Answer(error.clone()).may_pass() => {
-            return Err(RequestError::Answer(error.clone()));
-        }
-        [Value::Array(roles), info] if matches!(roles.as_slice(), [Value::Array(_)]) => {
-            let id = executor.call(&Request::ServerId(prefix)).await?;
-            let text = |reply| lines(reply, "a run id");
-            if text(info)?.contains(&format!("run_id:{}", text(&id)?)) {
-                return Ok(());
-            }
-            format!("sends the keys that begin with {prefix:?} to another server than its scans")
-        }
-        _ => "may have several servers, and scans only one of them".to_owned(),
+    let scanned = lines(&live.send(redis::cmd("INFO").arg("server"), executor.deadline()).await?, "information on a server")?;
+    let keys: Vec<_> = (0..SCAN_PROBES).map(|number| format!("{prefix}{number}")).collect();
+    let ids = executor.call_all(keys.iter().map(|key| Request::ServerId(key))).await;
+    let ids = ids.into_iter().map(|id| lines(&id?, "a run id")).collect::<Result<BTreeSet<_>, _>>()?;
+    let problem = match ids.first() {
+        _ if ids.len() > 1 => "has several servers, and scans only one of them".to_owned(),
+        Some(id) if scanned.contains(&format!("run_id:{id}")) => return Ok(()),
+        _ => format!("sends the keys that begin with {prefix:?} to another server than its scans"),
     };
     Err(RequestError::Unusable(format!(
         "{} is a proxy that {problem}: connect to each server to list or delete by pattern, or invalidate a tag",

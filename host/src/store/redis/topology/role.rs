@@ -52,7 +52,7 @@ impl Role {
                 let replica = |entry| replica(entry, asked).ok_or_else(|| unexpected_reply("a replica", entry));
                 Ok(Self::Primary(replicas.iter().map(replica).collect()))
             }
-            // Envoy lists the replies of its servers.
+            // Envoy puts the reply of a server into a list.
             [only @ Value::Array(_)] => Self::read(only.clone(), asked),
             [Value::BulkString(role), ..] if role != b"master" => Ok(Self::Replica),
             _ => Err(unexpected_reply("a role", &Value::Array(parts))),
