@@ -57,7 +57,7 @@ impl Counting {
     }
 }
 
-/// Servers before 7.0 do not distinguish subcommands. Each connection sends HELLO and then CLIENT twice, so any further CLIENT
+/// Servers before 7.0 do not distinguish subcommands. Each connection sends HELLO twice and CLIENT twice, so any further CLIENT
 /// commands are for tracking.
 fn split_subcommands(counted: &mut BTreeMap<String, u64>) {
     counted.remove("config");
@@ -65,7 +65,7 @@ fn split_subcommands(counted: &mut BTreeMap<String, u64>) {
         counted.insert("script|load".to_owned(), loaded);
     }
     if let Some(calls) = counted.remove("client") {
-        let on_connect = calls.min(2 * counted.get("hello").copied().unwrap_or_default());
+        let on_connect = calls.min(counted.get("hello").copied().unwrap_or_default());
         counted.insert("client|setinfo".to_owned(), on_connect);
         counted.insert("client|tracking".to_owned(), calls - on_connect);
     }

@@ -7,6 +7,7 @@ pub mod clock;
 pub mod cluster;
 pub mod commands;
 pub mod component;
+mod envoy;
 pub mod process;
 pub mod proxy;
 mod python;
@@ -17,6 +18,7 @@ pub mod wait;
 
 pub use cluster::Cluster;
 pub use component::component;
+pub use envoy::Envoy;
 pub use proxy::Proxy;
 pub use python::python_with;
 pub use sentinel::Sentinel;

@@ -1,7 +1,7 @@
 //! A proxy that simulates faults of the network between clients and a server.
 
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
@@ -44,7 +44,15 @@ impl Proxy {
     /// # Errors
     /// If no port is free.
     pub fn start(behind: u16) -> Result<Self> {
-        let listener = TcpListener::bind(("127.0.0.1", 0))?;
+        Self::start_at(([127, 0, 0, 1], 0).into(), behind)
+    }
+
+    /// The same at a chosen address of this machine.
+    ///
+    /// # Errors
+    /// If the address is not free.
+    pub fn start_at(address: SocketAddr, behind: u16) -> Result<Self> {
+        let listener = TcpListener::bind(address)?;
         let network = Arc::new(Network(Mutex::new(State { behind, lines: Vec::new(), pace: Duration::ZERO })));
         let (port, accepting) = (listener.local_addr()?.port(), network.clone());
         thread::spawn(move || {

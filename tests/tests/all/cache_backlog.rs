@@ -6,6 +6,7 @@ use anyhow::Result;
 use bellwether::store::{self, StoreOptions};
 use bellwether::{Cache, Caches};
 use bellwether_tests::{Cluster, Server};
+use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -64,5 +65,19 @@ async fn backlog_of_one_task_is_stored() -> Result<()> {
     let cache = open(&server.url()).await?;
     timeout(LIMIT, try_join_all((0..MISSES).map(|number| miss(cache.clone(), number)))).await??;
     assert_eq!(stored(&cache).await?, MISSES);
+    Ok(())
+}
+
+#[tokio::test]
+async fn backlog_of_calls_that_nobody_polls_delays_no_other_call() -> Result<()> {
+    let server = spawn_blocking(Server::start).await??;
+    let cache = open(&server.url()).await?;
+    let read = |page| cache.get_many::<u8, _>((0..100).map(move |number| format!("{page}:{number}")));
+    let mut paused: Vec<_> = (0..1_000).map(|page| Box::pin(read(page))).collect();
+    for call in &mut paused {
+        assert!(tokio::task::unconstrained(call).now_or_never().is_none());
+    }
+    timeout(LIMIT / 6, cache.set("progress", &1, None)).await??;
+    assert_eq!(try_join_all(paused).await?.len(), 1_000);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Locks, caches and stores on real servers: everything that crosses crates and runs no component.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod addresses;
 mod attempts;
 mod cache_backlog;
 mod cache_batches;

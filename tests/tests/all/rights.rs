@@ -33,6 +33,11 @@ fn allow(server: &Server) {
     server.command::<()>(&rule.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
 }
 
+/// Fails if the server has refused anything to the user.
+fn assert_no_refusal(server: &Server) {
+    assert_eq!(server.command::<redis::Value>(&["ACL", "LOG"]).unwrap(), redis::Value::Array(Vec::new()));
+}
+
 async fn store(url: &str) -> Arc<dyn Store> {
     let url = url.replace("://", "://bellwether:secret@");
     store::open(&url, &StoreOptions::default()).await.unwrap()
@@ -117,6 +122,8 @@ async fn documented_rights_suffice_on_a_server() {
     let server = Server::start().unwrap();
     allow(&server);
     all(&server.url()).await;
+    all(&format!("redis://127.0.0.1:{}/1", server.port())).await;
+    assert_no_refusal(&server);
     let outside = Locks::new(store(&server.url()).await).open("elsewhere", LockOptions::default()).unwrap();
     assert!(matches!(outside.acquire(Wait::None).await, Err(Error::Unavailable(_))));
 }
@@ -130,6 +137,7 @@ async fn documented_rights_suffice_on_a_cluster_with_a_quorum() {
     let options = LockOptions { kind: bellwether::lock::Kind::Quorum, lease: Some(10 * SECOND), ..LockOptions::default() };
     let guard = locks.open("f", options).unwrap().acquire(Wait::UpTo(10 * SECOND)).await.unwrap().unwrap();
     guard.release().await.unwrap();
+    cluster.nodes().iter().for_each(assert_no_refusal);
 }
 
 #[tokio::test]

@@ -38,3 +38,15 @@ async fn change_during_a_lost_connection_is_not_missed() {
         wait_for_value(&here, "a", Some(value + 100)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_without_a_copy_are_read_while_writes_are_paused() {
+    let server = Server::start().unwrap();
+    let (here, there) = near_and_plain(&server.url()).await;
+    there.set_many((0..10).map(|number| (number.to_string(), number)), None).await.unwrap();
+    wait_for_copy(&here, "0", &[&server]).await;
+    server.command::<()>(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
+    for number in 1..10 {
+        assert_eq!(read(&here, &number.to_string()).await, Some(number));
+    }
+}

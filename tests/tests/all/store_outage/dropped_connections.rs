@@ -50,3 +50,13 @@ async fn set_whose_reply_is_lost_does_not_undo_a_later_write() {
     outage(set.await.unwrap());
     assert_eq!(server.command::<String>(&["GET", "twice"]).unwrap(), "later");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_for_locks_are_repeated_over_another_connection() {
+    let (_server, proxy, store) = behind_proxy().await;
+    let (lock, token) = (lock("lock"), Token::random().unwrap());
+    proxy.silence("HELLO").unwrap();
+    assert!(matches!(store.acquire(&lock, &token, None).await.unwrap(), Attempt::Acquired { .. }));
+    proxy.silence("HELLO").unwrap();
+    assert_eq!(store.release(&lock, Release::of(&token)).await.unwrap(), ReleaseOutcome::Now);
+}

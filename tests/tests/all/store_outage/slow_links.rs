@@ -56,3 +56,20 @@ async fn value_that_is_too_large_for_the_link_is_no_outage() {
     assert_eq!(store.get("other").await.unwrap(), None);
     until("the rest of the reply to be dropped", || Ok((!proxy.connections()[0]).then_some(()))).unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_behind_others_do_not_run_out_of_time_while_replies_arrive() {
+    let (server, proxy, store) = behind_proxy().await;
+    let keys: Vec<_> = (0..100).map(|number| format!("key-{number}")).collect();
+    for key in &keys {
+        server.command::<()>(&["SETRANGE", key, "39999", "x"]).unwrap();
+    }
+    // Each call needs four times the time-out.
+    proxy.throttle(1_000_000);
+    assert_eq!(store.get_many(&keys).await.unwrap().iter().flatten().count(), keys.len());
+    let (lock, token) = (lock("behind"), Token::random().unwrap());
+    let reads = futures_util::future::try_join_all(keys.iter().map(|key| store.get(key)));
+    let (values, attempt) = tokio::join!(biased; reads, store.acquire(&lock, &token, None));
+    assert_eq!(values.unwrap().iter().flatten().count(), keys.len());
+    assert!(matches!(attempt.unwrap(), Attempt::Acquired { .. }));
+}
