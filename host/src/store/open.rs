@@ -97,7 +97,8 @@ impl StoreBuilder {
     }
 
     /// Sets the longest time for one operation, including a new connection and a retry: 1 ms to 100 years, by default 2 s. A deletion by
-    /// pattern has this time for each of its steps. Delays of this process, such as a backlog of tasks, do not count.
+    /// pattern has this time for each of its steps. It begins when earlier replies have arrived, and delays of this process do
+    /// not count.
     pub fn response_timeout(mut self, time: Duration) -> Self {
         self.options.response_timeout = time;
         self

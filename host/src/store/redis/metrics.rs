@@ -9,7 +9,7 @@
 //! - `server`: its host and port, or the service that Sentinels know it by. There are as many as the store has servers.
 //! - `cause`: `unreachable`, as there was no connection; `refused`, as the server did not take the credentials; `timeout`; `other`.
 //!
-//! A server is down from the first request that it leaves without an answer until it answers again. The log reports both. Misses
+//! A server is down from the first request that gets no sign of life until it answers again. The log reports both. Misses
 //! and error replies are not failures.
 
 use std::fmt::Display;
