@@ -2,9 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
@@ -25,6 +25,8 @@ struct State {
     lines: Vec<Line>,
     /// The pause after each 16 KiB of a connection.
     pace: Duration,
+    /// How long bytes take in each direction.
+    delay: Duration,
 }
 
 /// A connection through the proxy.
@@ -53,7 +55,8 @@ impl Proxy {
     /// If the address is not free.
     pub fn start_at(address: SocketAddr, behind: u16) -> Result<Self> {
         let listener = TcpListener::bind(address)?;
-        let network = Arc::new(Network(Mutex::new(State { behind, lines: Vec::new(), pace: Duration::ZERO })));
+        let network =
+            Arc::new(Network(Mutex::new(State { behind, lines: Vec::new(), pace: Duration::ZERO, delay: Duration::ZERO })));
         let (port, accepting) = (listener.local_addr()?.port(), network.clone());
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
@@ -78,6 +81,11 @@ impl Proxy {
     /// Limits each connection to about this many bytes a second, in each direction.
     pub fn throttle(&self, rate: u32) {
         self.network.state().pace = Duration::from_secs(16 * 1024) / rate;
+    }
+
+    /// Holds all bytes back for this long, in each direction, as a link to another region does.
+    pub fn delay(&self, delay: Duration) {
+        self.network.state().delay = delay;
     }
 
     /// Drops the server's replies on all present connections.
@@ -149,15 +157,26 @@ impl Network {
     /// Forwards one direction until either end closes the connection.
     fn pass(&self, number: usize, mut from: &TcpStream, mut to: &TcpStream, sends: bool) {
         let mut buffer = [0; 16 * 1024];
+        let mut late = None;
         while let Ok(size @ 1..) = from.read(&mut buffer) {
-            let bytes = &buffer[..size];
-            if self.forwards(number, bytes, sends) && to.write_all(bytes).is_err() {
+            let (bytes, delay) = (&buffer[..size], self.state().delay);
+            if late.is_none() && !delay.is_zero() {
+                late = LateWriter::start(to);
+            }
+            let mut write = || match &late {
+                Some(late) => late.queue.send((Instant::now() + delay, bytes.to_vec())).is_ok(),
+                None => to.write_all(bytes).is_ok(),
+            };
+            if self.forwards(number, bytes, sends) && !write() {
                 break;
             }
             if size == buffer.len() {
                 let pace = self.state().pace;
                 thread::sleep(pace);
             }
+        }
+        if let Some(late) = late {
+            late.finish();
         }
         if !self.state().lines[number].silent {
             // The other end may have closed its side already.
@@ -175,5 +194,30 @@ impl Network {
             line.sent.extend_from_slice(bytes);
         }
         true
+    }
+}
+
+/// Writes bytes when their time has come, while later ones are on their way.
+struct LateWriter {
+    queue: mpsc::Sender<(Instant, Vec<u8>)>,
+    thread: thread::JoinHandle<std::io::Result<()>>,
+}
+
+impl LateWriter {
+    fn start(to: &TcpStream) -> Option<Self> {
+        let (mut to, (queue, queued)) = (to.try_clone().ok()?, mpsc::channel::<(Instant, Vec<u8>)>());
+        let thread = thread::spawn(move || {
+            queued.iter().try_for_each(|(due, bytes)| {
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+                to.write_all(&bytes)
+            })
+        });
+        Some(Self { queue, thread })
+    }
+
+    /// Waits until all bytes are written, or the other end has closed the connection.
+    fn finish(self) {
+        drop(self.queue);
+        let _ = self.thread.join();
     }
 }
