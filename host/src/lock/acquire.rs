@@ -10,7 +10,7 @@ use super::guard::Guard;
 use super::lease::Lease;
 use super::lease::held::HeldState;
 use super::options::HandoffLease;
-use super::quorum::{ConfirmTarget, confirm, confirm_deadline, route};
+use super::quorum::{ConfirmTarget, ConfirmTime, confirm, route};
 use super::wait_queue::{DirectAttempt, TokenInUse, WaiterHandle, Wakeup};
 use super::{Lock, metrics, runtime};
 use crate::backoff::{back_off, random};
@@ -31,8 +31,8 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
         }
         // Replicas can take long, and the queue does not know that they are asked.
         let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
-        let confirmed = Box::pin(pending.confirm_with_replicas(wait, deadline, &lease)).await;
-        if matches!(confirmed, Ok(true)) {
+        let confirmed = Box::pin(pending.confirm_with_replicas(wait, deadline, lease)).await;
+        if let Ok(Some(lease)) = confirmed {
             return Ok(pending.into_guard(fence, lease));
         }
         // Not in the background: after an error, this process may be about to end.
@@ -61,20 +61,20 @@ pub(super) fn is_over(wait: Wait, deadline: Option<Instant>) -> bool {
 /// Takes over the lock that `old` holds; see [`Lock::adopt`].
 pub(super) async fn adopt(lock: &Lock, old: &Token) -> Result<Guard, Error> {
     let mut pending = PendingAcquire::new(lock, Token::of(&lock.holder)?)?;
-    pending.uncertain = true;
     pending.start_request();
+    pending.uncertain = true;
     let new = pending.token()?;
     let answer = lock.shared.queues.store().adopt(&lock.keys, old, &new).await;
     pending.uncertain = answer.as_ref().map_or_else(Error::may_have_happened, Option::is_some);
     let Some(adopted) = answer? else { return Err(gone(lock)) };
     lock.shared.queues.mark_held(&lock.keys, &new);
     let lease = Lease::new(lock.options.lease, adopted.lease_left, pending.sent, Instant::now());
-    let confirmed = pending.confirm_with_replicas(Wait::None, None, &lease).await;
-    if !matches!(confirmed, Ok(true)) {
+    let confirmed = pending.confirm_with_replicas(Wait::None, None, lease).await;
+    let Ok(Some(lease)) = confirmed else {
         pending.release_now().await;
         confirmed?;
         return Err(no_quorum(lock));
-    }
+    };
     pending.into_guard(adopted.fence, lease).ok_or_else(|| gone(lock))
 }
 
@@ -95,6 +95,8 @@ pub(super) struct PendingAcquire<'a> {
     /// When the last attempt was sent, and by which route if replicas are to be asked about it.
     sent: Instant,
     route: Option<Route>,
+    /// Whether no earlier request can have given the lock to the token.
+    token_is_new: bool,
     /// Whether the outcome of a request is not known.
     pub(super) uncertain: bool,
     /// Set once the token may have a place in the store's queue.
@@ -113,6 +115,7 @@ impl<'a> PendingAcquire<'a> {
             runtime: runtime()?,
             sent: Instant::now(),
             route: None,
+            token_is_new: false,
             uncertain: false,
             in_use: None,
             waiter: None,
@@ -123,6 +126,7 @@ impl<'a> PendingAcquire<'a> {
     /// Records that a request is about to be sent.
     fn start_request(&mut self) {
         self.sent = Instant::now();
+        self.token_is_new = !self.uncertain;
         self.route = route(self.lock.shared.queues.store(), &self.lock.keys, self.lock.options.quorum);
     }
 
@@ -274,17 +278,24 @@ impl<'a> PendingAcquire<'a> {
         Lease::new(length, length.map(Millis::duration), self.sent, now)
     }
 
-    /// Whether enough replicas hold the lock in time. True for a lock that is not of kind quorum.
-    async fn confirm_with_replicas(&self, wait: Wait, deadline: Option<Instant>, lease: &Lease) -> Result<bool, Error> {
-        let confirm_deadline = confirm_deadline(wait, deadline, lease.ends(), Instant::now());
+    /// The lease that enough replicas have; `None` if too few hold the lock in time. A lock that is not of kind quorum keeps its lease.
+    async fn confirm_with_replicas(&self, wait: Wait, deadline: Option<Instant>, lease: Lease) -> Result<Option<Lease>, Error> {
+        let time = ConfirmTime::new(wait, deadline, lease.ends(), Instant::now());
         let Lock { shared, keys, options, .. } = self.lock;
         let (store, tenant) = (shared.queues.store(), self.lock.owner.label());
-        let target = ConfirmTarget { tenant, store, lock: keys, quorum: options.quorum, route: self.route };
-        let confirmed = confirm(target, &self.token()?, lease.ends(), confirm_deadline).await;
-        if matches!(confirmed, Ok(false)) {
+        let target = ConfirmTarget {
+            tenant,
+            store,
+            lock: keys,
+            quorum: options.quorum,
+            route: self.route,
+            token_is_new: self.token_is_new,
+        };
+        let seen = confirm(target, &self.token()?, lease.ends(), time).await?;
+        if seen.is_none() {
             metrics::no_quorum();
         }
-        confirmed
+        Ok(seen.map(|seen| lease.cut_to(seen)))
     }
 
     /// Releases the lock now. If the outcome is not known, the background repeats it.

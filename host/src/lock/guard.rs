@@ -209,9 +209,7 @@ impl Guard {
         let store = self.held.lease_store().await;
         let sent = Instant::now();
         let status = store.holding(&self.held.lock, &self.held.token).await?;
-        let status = self.held.cap_to_known_lease(status, sent)?;
-        self.held.record_status(status, sent)?;
-        Ok(status)
+        self.held.record_query(status, sent)
     }
 }
 

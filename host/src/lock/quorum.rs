@@ -4,9 +4,10 @@
 //! A lock of kind quorum is set on the primary like any other. Then every replica is asked until enough of them hold it. A write
 //! reaches the replicas within about one round trip, so the first requests follow each other at once, and later ones after
 //! growing pauses. It ends when the quorum is reached, or when the wait or the lease is over: the lease counts from before the
-//! acquire, and includes the time for this.
+//! acquire, and includes the time for this. The holder then trusts the lease only as far as the replicas have shown it.
 
 use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
@@ -18,8 +19,8 @@ use crate::store::{LeaseStatus, ReplicaAcks, Route, Store, Token};
 
 /// How many replicas have to hold a lock of kind quorum, besides the primary.
 ///
-/// Only replicas in service count, according to the servers: not those that the other nodes of a cluster have given up, nor,
-/// without a cluster, those that have lost their connection to the primary. Until the servers notice that one is gone, it counts
+/// Only replicas in service count: not those that the Sentinels or the nodes of a cluster have given up, nor, without either,
+/// those that left the primary more than a minute ago. Until the servers notice that one is gone, it counts
 /// as a replica that does not hold the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Quorum {
@@ -60,8 +61,8 @@ pub(super) enum Action {
     Ask { doubtful: bool, until: Instant },
     /// Listen for their answers until then.
     Listen { until: Instant },
-    /// Enough of them hold the lock.
-    Reached,
+    /// Enough of them hold the lock, which is this many.
+    Reached { needed: usize },
     /// Too few held the lock before the time was up, or there is another primary by now.
     NotReached,
     /// There are too few replicas, so they never can.
@@ -72,8 +73,7 @@ pub(super) enum Action {
 #[derive(Debug)]
 pub(super) struct QuorumConfirmation {
     quorum: Quorum,
-    /// When the time is up.
-    limit: Instant,
+    time: ConfirmTime,
     /// Until when, and how often at most, late replicas are asked again at once.
     eager: (Instant, u32),
     /// When they are asked again in any case.
@@ -93,10 +93,10 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_m
 const FOR_ANSWERS: Duration = Duration::from_secs(1);
 
 impl QuorumConfirmation {
-    /// A confirmation that begins at `now` and has until `limit`. Its first action is to ask.
-    pub(super) fn new(quorum: Quorum, limit: Instant, now: Instant) -> (Self, Action) {
+    /// A confirmation that begins at `now` and has this much time. Its first action is to ask.
+    pub(super) fn new(quorum: Quorum, time: ConfirmTime, now: Instant) -> (Self, Action) {
         let eager = (after(now, EAGER.0), EAGER.1);
-        let mut confirming = Self { quorum, limit, eager, next: now, pause: PAUSES.0, doubtful: false };
+        let mut confirming = Self { quorum, time, eager, next: now, pause: PAUSES.0, doubtful: false };
         let action = confirming.ask(now);
         (confirming, action)
     }
@@ -106,14 +106,14 @@ impl QuorumConfirmation {
         match event {
             Event::Acks(ReplicaAcks::Moved) => Action::NotReached,
             Event::Acks(ReplicaAcks::Counted { replicas, holding, .. })
-                if self.is_enough(replicas, holding) && now < self.limit =>
+                if self.is_enough(replicas, holding) && now < self.time.limit =>
             {
-                Action::Reached
+                Action::Reached { needed: self.quorum.needed(replicas) }
             }
             Event::Acks(ReplicaAcks::Counted { most, fresh: true, .. }) if most < self.quorum.needed(0) => {
                 Action::Impossible { replicas: most }
             }
-            _ if now >= self.limit => Action::NotReached,
+            _ if now >= self.time.limit => Action::NotReached,
             Event::Acks(ReplicaAcks::Unknown) => Action::Listen { until: self.next },
             Event::Acks(ReplicaAcks::Counted { replicas, .. }) => {
                 let doubtful = replicas < self.quorum.needed(0);
@@ -140,29 +140,58 @@ impl QuorumConfirmation {
     }
 
     fn ask(&mut self, now: Instant) -> Action {
-        self.next = after(now, self.pause).min(self.limit);
+        self.next = after(now, self.pause).min(self.time.limit);
         self.pause = PAUSES.1.min(self.pause * 2);
         Action::Ask { doubtful: self.doubtful, until: self.next }
     }
 }
 
-/// Until when to confirm a lock that was just acquired, and whose lease ends at `ends`. A caller that does not wait, or not much
-/// longer, still allows time for it, as it nearly always takes one round trip.
-pub(super) fn confirm_deadline(wait: Wait, deadline: Option<Instant>, ends: Option<Instant>, now: Instant) -> Instant {
-    let half = |most: Duration| {
-        let left = ends.map_or(most, |end| end.saturating_duration_since(now) / 2);
-        after(now, left.min(most))
-    };
-    let until = match (wait, deadline) {
-        (Wait::None, _) => Some(half(Duration::from_secs(1))),
-        (_, Some(deadline)) => Some(deadline.max(half(Duration::from_millis(100)))),
-        (_, None) => None,
-    };
-    match (until, ends) {
-        (Some(until), Some(end)) => until.min(end),
-        (Some(until), None) => until,
-        (None, Some(end)) => end,
-        (None, None) => after(now, Duration::MAX),
+/// The time for a confirmation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ConfirmTime {
+    /// When it is up.
+    limit: Instant,
+    /// How far the opening of connections can move that.
+    latest: Instant,
+}
+
+/// How long replicas have for their answers, however short the wait is. They nearly always take one round trip.
+const FOR_REPLICAS: Duration = Duration::from_secs(1);
+
+impl ConfirmTime {
+    /// The time for a caller who waits until `deadline`, and whose lease ends at `ends`. What the caller does not wait for takes only a
+    /// part of the lease, so that the rest is of use.
+    pub(super) fn new(wait: Wait, deadline: Option<Instant>, ends: Option<Instant>, now: Instant) -> Self {
+        let left = ends.map_or(Duration::MAX, |end| end.saturating_duration_since(now));
+        let least = after(now, FOR_REPLICAS.min(left / 2));
+        let end = after(now, left);
+        let limit = if wait == Wait::None { least } else { deadline.map_or(end, |deadline| deadline.max(least).min(end)) };
+        Self { limit, latest: after(now, left / 4 * 3) }
+    }
+
+    /// Gives the replicas their time from `prepared`, when they could first be asked.
+    fn begin_at(&mut self, prepared: Instant) {
+        self.limit = self.limit.max(after(prepared, FOR_REPLICAS).min(self.latest));
+    }
+}
+
+/// The lease that a quorum was seen to have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SeenLease {
+    /// Until when they have it for certain; `None` if for ever.
+    pub(super) ends: Option<Instant>,
+    /// How much longer they may have it, because it is not known when they read their clocks.
+    pub(super) margin: Duration,
+}
+
+impl SeenLease {
+    /// The part of a lease until `ends` that replicas have, if theirs ends within `shown`.
+    fn new(ends: Option<Instant>, shown: Option<RangeInclusive<Instant>>) -> Self {
+        let Some((earliest, latest)) = shown.map(RangeInclusive::into_inner) else {
+            return Self { ends, margin: Duration::ZERO };
+        };
+        let within = |end: Instant| ends.map_or(end, |ends| ends.min(end));
+        Self { ends: Some(within(earliest)), margin: within(latest).saturating_duration_since(within(earliest)) }
     }
 }
 
@@ -175,6 +204,8 @@ pub(super) struct ConfirmTarget<'a> {
     pub(super) quorum: Option<Quorum>,
     /// The route of the request that set or renewed it.
     pub(super) route: Option<Route>,
+    /// Whether that was the first request with the token.
+    pub(super) token_is_new: bool,
 }
 
 /// The route of a request that is sent now, if replicas are to be asked about it.
@@ -182,28 +213,40 @@ pub(super) fn route(store: &dyn Store, lock: &LockKeys, quorum: Option<Quorum>) 
     quorum.and_then(|_| Some(store.replicas()?.route(lock)))
 }
 
-/// Asks the replicas until `limit` whether they hold the lock for `token`, until about `ends`. False if too few do, or if they do
-/// not answer. True without asking for a lock that is not of kind quorum.
+/// Asks the replicas whether they have received the request by which `token` holds the lock until `ends`, and returns the lease that
+/// they have. `None` if too few have, or if they do not answer in time. Nobody is asked about a lock that is not of kind quorum.
 pub(super) async fn confirm(
     target: ConfirmTarget<'_>,
     token: &Token,
     ends: Option<Instant>,
-    limit: Instant,
-) -> Result<bool, Error> {
-    let ConfirmTarget { store, lock, quorum: Some(quorum), .. } = target else { return Ok(true) };
-    let mut seen = poll_replicas(target, quorum, token, ends, limit).await?;
+    mut time: ConfirmTime,
+) -> Result<Option<SeenLease>, Error> {
+    let ConfirmTarget { store, lock, quorum: Some(quorum), .. } = target else {
+        return Ok(Some(SeenLease { ends, margin: Duration::ZERO }));
+    };
+    let mut seen = poll_replicas(target, quorum, token, ends, time).await?;
     if seen == Err(ReplicaAcks::Moved) {
         // A node of a cluster may have redirected the request, or it was sent again on another connection. The present primary
         // knows whether it has the lock.
         let target = ConfirmTarget { route: route(store, lock, Some(quorum)), ..target };
-        if let Ok(Ok(LeaseStatus::Left(_) | LeaseStatus::Unlimited)) = timeout_at(limit, store.holding(lock, token)).await {
-            seen = poll_replicas(target, quorum, token, ends, limit).await?;
+        // It may have to be connected to first.
+        let status = timeout_at(time.limit.max(time.latest), store.holding(lock, token)).await;
+        let now = Instant::now();
+        let has_request = match status {
+            // Servers count in whole milliseconds.
+            Ok(Ok(LeaseStatus::Left(left))) => target.token_is_new || Some(after(now, left + Duration::from_millis(1))) >= ends,
+            Ok(Ok(LeaseStatus::Unlimited)) => true,
+            _ => false,
+        };
+        if has_request {
+            time.begin_at(now);
+            seen = poll_replicas(target, quorum, token, ends, time).await?;
         }
     }
     if let Err(seen) = seen {
         tracing::warn!(tenant = target.tenant, lock = lock.name(), ?quorum, ?seen, "too few replicas hold it");
     }
-    Ok(seen.is_ok())
+    Ok(seen.ok().filter(|seen| seen.ends.is_none_or(|end| end > Instant::now())))
 }
 
 /// Asks the replicas of the server that had the request. If too few hold it, returns the last answer.
@@ -212,13 +255,16 @@ async fn poll_replicas(
     quorum: Quorum,
     token: &Token,
     ends: Option<Instant>,
-    limit: Instant,
-) -> Result<Result<(), ReplicaAcks>, Error> {
+    time: ConfirmTime,
+) -> Result<Result<SeenLease, ReplicaAcks>, Error> {
     let ConfirmTarget { store, lock, route, .. } = target;
     let Some((replicas, route)) = store.replicas().zip(route) else { return Err(too_few(store, quorum, 0)) };
     let mut poll = replicas.survey(lock, token, ends, route);
+    if target.token_is_new {
+        poll.token_is_new();
+    }
     let mut seen = ReplicaAcks::Unknown;
-    let (mut confirming, mut action) = QuorumConfirmation::new(quorum, limit, Instant::now());
+    let (mut confirming, mut action) = QuorumConfirmation::new(quorum, time, Instant::now());
     loop {
         let until = match action {
             Action::Ask { doubtful, until } => {
@@ -226,10 +272,10 @@ async fn poll_replicas(
                 // The answers decide what comes next. For a short timer, tokio would have to wake its driver.
                 let now = Instant::now();
                 let pause = if !doubtful && poll.only_waits(after(now, FOR_ANSWERS)) { FOR_ANSWERS } else { PAUSES.1 };
-                until.max(after(now, pause)).min(limit)
+                until.max(after(now, pause)).min(confirming.time.limit)
             }
             Action::Listen { until } => until,
-            Action::Reached => return Ok(Ok(())),
+            Action::Reached { needed } => return Ok(Ok(SeenLease::new(ends, poll.lease_seen(needed)))),
             Action::NotReached => return Ok(Err(seen)),
             Action::Impossible { replicas } => return Err(too_few(store, quorum, replicas)),
         };
@@ -240,6 +286,9 @@ async fn poll_replicas(
             }
             Err(_) => Event::Timer,
         };
+        if let Some(prepared) = poll.prepared_at() {
+            confirming.time.begin_at(prepared);
+        }
         action = confirming.step(event, Instant::now());
     }
 }

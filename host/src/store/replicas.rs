@@ -3,6 +3,8 @@
 //! [`super::Store::replicas`] returns the replicas of a store that has some. The caller decides how many of them have to hold a lock, and
 //! for how long to ask them.
 
+use std::ops::RangeInclusive;
+
 use tokio::time::Instant;
 
 use super::{Reply, Token};
@@ -14,8 +16,8 @@ pub trait Replicas: Send + Sync {
     /// confirm: when the answer comes, another server may be the primary, and its replicas know nothing about the request.
     fn route(&self, lock: &LockKeys) -> Route;
 
-    /// Starts to poll the replicas of the server behind `route`: whether they hold the lock for `token`, with a lease until about `ends`, as
-    /// its holder assumes. Nothing is sent before the first [`ReplicaPoll::ask`].
+    /// Starts to poll the replicas of the server behind `route`: whether they hold the lock for `token`, and have received
+    /// the request that made its lease last until `ends`. Nothing is sent before the first [`ReplicaPoll::ask`].
     fn survey<'a>(
         &'a self,
         lock: &'a LockKeys,
@@ -32,6 +34,9 @@ pub struct Route(pub u64);
 /// A poll of replicas for one token, repeated until enough of them have it. Each replica is asked separately, so a slow one does not delay
 /// the others.
 pub trait ReplicaPoll: Send {
+    /// Says that the request was the first with this token, so a replica that has the token has received the request.
+    fn token_is_new(&mut self) {}
+
     /// Asks all replicas that have not confirmed the token and are not being asked already. With `doubtful`, the servers are also asked again
     /// for their list of replicas. Returns at once; [`ReplicaPoll::news`] gives the results.
     fn ask(&mut self, doubtful: bool);
@@ -41,10 +46,22 @@ pub trait ReplicaPoll: Send {
         false
     }
 
+    /// When the poll last waited for the list of replicas or for a connection to one: now, if it still does. The time that replicas
+    /// have for their answers begins then.
+    fn prepared_at(&self) -> Option<Instant> {
+        None
+    }
+
     /// Waits until a replica has answered or a new one is known. Cancel-safe: a dropped call loses nothing.
     ///
     /// Errors are permanent. For example, the user may lack the right to list the replicas.
     fn news(&mut self) -> Reply<'_, ReplicaAcks>;
+
+    /// The earliest and the latest time at which fewer than `needed` of the replicas that have confirmed the lock will have it, by their
+    /// own clocks. `None` if they keep it as long as the primary.
+    fn lease_seen(&self, _needed: usize) -> Option<RangeInclusive<Instant>> {
+        None
+    }
 }
 
 /// Which replicas have confirmed a lock.

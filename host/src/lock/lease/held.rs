@@ -18,7 +18,7 @@ use crate::fallback::Fallback;
 use crate::lock::background::PendingRelease;
 use crate::lock::class::EndNotice;
 use crate::lock::owner::Owner;
-use crate::lock::quorum::{ConfirmTarget, Quorum, confirm, confirm_deadline, route};
+use crate::lock::quorum::{ConfirmTarget, ConfirmTime, Quorum, confirm, route};
 use crate::lock::wait_queue::TokenInUse;
 use crate::lock::{Lock, Shared, metrics};
 use crate::names::LockKeys;
@@ -195,8 +195,8 @@ impl HeldState {
         route(store, &self.lock, self.quorum)
     }
 
-    /// Checks an answer to a request of `sent` that was to add time. For a lock of kind quorum, added time counts only if enough
-    /// replicas know of it too: a primary that is cut off from them still renews what its successor has given to another holder.
+    /// Checks an answer to a request of `sent` that was to add time. For a lock of kind quorum, it returns only the time that enough
+    /// replicas have shown: a primary that is cut off from them still renews what its successor has given to another holder.
     pub(in crate::lock) async fn confirm_with_replicas(
         &self,
         store: &dyn Store,
@@ -204,33 +204,45 @@ impl HeldState {
         sent: Instant,
         route: Option<Route>,
     ) -> Result<LeaseStatus, Error> {
-        let (Some(quorum), LeaseStatus::Left(left)) = (self.quorum, status) else { return Ok(status) };
-        let (now, known) = (Instant::now(), self.lease()?.ends());
-        let ends = Some(after(sent, left));
-        if ends <= known {
-            return Ok(status);
-        }
-        let target = ConfirmTarget { tenant: self.owner.label(), store, lock: &self.lock, quorum: Some(quorum), route };
-        let confirmed = confirm(target, &self.token, ends, confirm_deadline(Wait::None, None, known, now)).await;
+        let ends = match (self.quorum, status) {
+            (None, _) | (_, LeaseStatus::No) => return Ok(status),
+            (_, LeaseStatus::Left(left)) => Some(after(sent, left)),
+            (_, LeaseStatus::Unlimited) => None,
+        };
+        let time = ConfirmTime::new(Wait::None, None, self.lease()?.ends(), Instant::now());
+        let tenant = self.owner.label();
+        let target = ConfirmTarget { tenant, store, lock: &self.lock, quorum: self.quorum, route, token_is_new: false };
+        let confirmed = confirm(target, &self.token, ends, time).await;
         let mut state = self.state();
-        state.tries_shared_path = confirmed != Ok(true) && !state.tries_shared_path;
+        state.tries_shared_path = !matches!(confirmed, Ok(Some(_))) && !state.tries_shared_path;
         match confirmed {
-            Ok(true) => Ok(status),
+            Ok(Some(seen)) => {
+                state.lease.margin = seen.margin;
+                Ok(seen.ends.map_or(status, |end| LeaseStatus::Left(end.saturating_duration_since(sent))))
+            }
             // The acquire had replicas, so they can come back.
-            Ok(false) | Err(Error::Invalid(Invalid::NoReplicas { .. })) => {
+            Ok(None) | Err(Error::Invalid(Invalid::NoReplicas { .. })) => {
                 Err(Unavailable { store: store.address().to_owned(), why: UnavailableReason::NoQuorum }.into())
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Limits an answer to a question of `sent` to the time that is known already, for a lock of kind quorum. No replica has
-    /// confirmed more.
-    pub(in crate::lock) fn cap_to_known_lease(&self, status: LeaseStatus, sent: Instant) -> Result<LeaseStatus, Error> {
-        Ok(match (self.quorum, status, self.lease()?.ends()) {
-            (Some(_), LeaseStatus::Left(left), Some(end)) => LeaseStatus::Left(left.min(end.saturating_duration_since(sent))),
-            _ => status,
-        })
+    /// Records the store's answer to a question of `sent`, and returns it. For a lock of kind quorum, time that only the primary
+    /// knows of is left out of both.
+    pub(in crate::lock) fn record_query(self: &Arc<Self>, status: LeaseStatus, sent: Instant) -> Result<LeaseStatus, Error> {
+        let lease = self.lease()?;
+        let capped = |margin: Duration| {
+            let most = self.quorum.and(lease.ends()).map(|end| after(end, margin).saturating_duration_since(sent));
+            match (status, most) {
+                (LeaseStatus::Left(left), Some(most)) => LeaseStatus::Left(left.min(most)),
+                (LeaseStatus::Unlimited, Some(most)) => LeaseStatus::Left(most),
+                _ => status,
+            }
+        };
+        self.record_status(capped(Duration::ZERO), sent)?;
+        // The caller asks for the time by the clocks of the servers, which is never more exact than a round trip.
+        Ok(capped(lease.margin))
     }
 
     /// Records the store's answer to a renewal of `sent`.

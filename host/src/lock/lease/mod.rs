@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::quorum::SeenLease;
 use crate::clock::{Millis, after};
 use crate::store::LeaseStatus;
 
@@ -27,6 +28,8 @@ pub(super) struct Lease {
     last_answer: Instant,
     /// Whether it is a full lease. A lock that was granted by a handoff is held only for a moment, until it is confirmed.
     confirmed: bool,
+    /// How much longer than until `ends` a quorum may have it.
+    margin: Duration,
 }
 
 /// What a lease that is renewed needs now.
@@ -45,7 +48,7 @@ pub(super) enum LeaseAction {
 impl Lease {
     /// A lease that had `left` left at some time after `sent`.
     pub(super) fn new(length: Option<Millis>, left: Option<Duration>, sent: Instant, now: Instant) -> Self {
-        Self { length, ends: left.map(|left| after(sent, left)), last_answer: now, confirmed: true }
+        Self { length, ends: left.map(|left| after(sent, left)), last_answer: now, confirmed: true, margin: Duration::ZERO }
     }
 
     /// A lock that was granted for `left` from some time after `sent`, and is not confirmed yet.
@@ -59,6 +62,11 @@ impl Lease {
         const MOST_USED: Duration = Duration::from_millis(25);
         let is_recent = now.saturating_duration_since(sent) <= MOST_USED.min(length.duration() / 100);
         is_recent.then(|| Self::new(Some(length), Some(length.duration()), sent, now))
+    }
+
+    /// The same lease as far as a quorum was seen to have it.
+    pub(super) const fn cut_to(self, seen: SeenLease) -> Self {
+        Self { ends: seen.ends, margin: seen.margin, ..self }
     }
 
     /// Whether it is a full one.

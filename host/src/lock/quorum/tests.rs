@@ -9,6 +9,10 @@ fn counted(replicas: usize, holding: usize) -> Event {
     Event::Acks(ReplicaAcks::Counted { replicas, holding, most: replicas, fresh: true })
 }
 
+fn until(limit: Instant) -> ConfirmTime {
+    ConfirmTime { limit, latest: limit }
+}
+
 fn at_least(count: u32) -> Quorum {
     NonZeroU32::new(count).map_or(Quorum::All, Quorum::AtLeast)
 }
@@ -24,7 +28,7 @@ fn quorum_needs_as_many_replicas_as_it_says() {
 #[test]
 fn replicas_are_asked_at_once_at_first_and_then_after_pauses() {
     let begun = Instant::now();
-    let (mut confirming, first) = QuorumConfirmation::new(Quorum::Majority, begun + SECOND, begun);
+    let (mut confirming, first) = QuorumConfirmation::new(Quorum::Majority, until(begun + SECOND), begun);
     assert_eq!(first, Action::Ask { doubtful: false, until: begun + MS });
     assert!(matches!(confirming.step(counted(2, 1), begun), Action::Ask { .. }));
     let mut now = begun + 2 * MS;
@@ -36,13 +40,13 @@ fn replicas_are_asked_at_once_at_first_and_then_after_pauses() {
         now = until;
     }
     assert_eq!(pauses, [2, 4, 8, 16, 20, 20, 20]);
-    assert_eq!(confirming.step(counted(2, 2), now), Action::Reached);
+    assert_eq!(confirming.step(counted(2, 2), now), Action::Reached { needed: 2 });
 }
 
 #[test]
 fn confirmation_ends_with_the_time_and_with_the_primary() {
     let begun = Instant::now();
-    let new = || QuorumConfirmation::new(Quorum::All, begun + MS, begun).0;
+    let new = || QuorumConfirmation::new(Quorum::All, until(begun + MS), begun).0;
     assert_eq!(new().step(counted(2, 2), begun + MS), Action::NotReached, "too late");
     assert_eq!(new().step(Event::Timer, begun + MS), Action::NotReached);
     assert_eq!(new().step(Event::Acks(ReplicaAcks::Moved), begun), Action::NotReached);
@@ -52,7 +56,7 @@ fn confirmation_ends_with_the_time_and_with_the_primary() {
 fn too_few_replicas_are_an_error_only_if_there_never_were_more() {
     let begun = Instant::now();
     let told = |quorum, replicas, most, fresh| {
-        let mut confirming = QuorumConfirmation::new(quorum, begun + SECOND, begun).0;
+        let mut confirming = QuorumConfirmation::new(quorum, until(begun + SECOND), begun).0;
         confirming.step(Event::Acks(ReplicaAcks::Counted { replicas, holding: replicas, most, fresh }), begun + 10 * MS)
     };
     assert_eq!(told(Quorum::Majority, 0, 0, true), Action::Impossible { replicas: 0 });
@@ -61,19 +65,43 @@ fn too_few_replicas_are_an_error_only_if_there_never_were_more() {
     {
         assert!(matches!(told(quorum, replicas, most, fresh), Action::Ask { doubtful: true, .. }), "{quorum:?} of {replicas}");
     }
-    assert_eq!(told(at_least(2), 2, 2, true), Action::Reached);
+    assert_eq!(told(at_least(2), 2, 2, true), Action::Reached { needed: 2 });
 }
 
 #[test]
 fn acquire_without_a_wait_still_allows_time_for_replicas() {
     let now = Instant::now();
-    let left = |wait: Wait, lease| confirm_deadline(wait, wait.deadline(now), Some(now + lease), now) - now;
+    let left = |wait: Wait, lease| ConfirmTime::new(wait, wait.deadline(now), Some(now + lease), now).limit - now;
     assert_eq!(left(Wait::None, 30 * SECOND), SECOND);
     assert_eq!(left(Wait::None, SECOND), SECOND / 2);
-    assert_eq!(left(Wait::UpTo(MS), 30 * SECOND), 100 * MS);
+    assert_eq!(left(Wait::UpTo(MS), 30 * SECOND), SECOND);
     assert_eq!(left(Wait::UpTo(3 * SECOND), 30 * SECOND), 3 * SECOND);
     assert_eq!(left(Wait::UpTo(60 * SECOND), 30 * SECOND), 30 * SECOND);
     assert_eq!(left(Wait::Forever, 30 * SECOND), 30 * SECOND);
+}
+
+#[test]
+fn time_for_replicas_begins_when_they_can_be_asked_and_leaves_a_part_of_the_lease() {
+    let now = Instant::now();
+    let left = |wait: Wait, lease, prepared| {
+        let mut time = ConfirmTime::new(wait, wait.deadline(now), Some(now + lease), now);
+        time.begin_at(now + prepared);
+        time.limit - now
+    };
+    assert_eq!(left(Wait::None, 30 * SECOND, 2 * SECOND), 3 * SECOND);
+    assert_eq!(left(Wait::UpTo(MS), 30 * SECOND, 2 * SECOND), 3 * SECOND);
+    assert_eq!(left(Wait::UpTo(10 * SECOND), 30 * SECOND, 2 * SECOND), 10 * SECOND);
+    assert_eq!(left(Wait::None, 2 * SECOND, SECOND), 1500 * MS);
+}
+
+#[test]
+fn lease_counts_only_as_far_as_both_the_primary_and_the_replicas_have_it() {
+    let now = Instant::now();
+    let seen = |earliest: u32, latest: u32| {
+        let seen = SeenLease::new(Some(now + 10 * SECOND), Some(now + earliest * SECOND..=now + latest * SECOND));
+        (seen.ends.map(|end| (end - now).as_secs()), seen.margin.as_secs())
+    };
+    assert_eq!([seen(7, 8), seen(9, 12), seen(11, 12)], [(Some(7), 1), (Some(9), 1), (Some(10), 0)]);
 }
 
 fn quorums() -> impl Strategy<Value = Quorum> {
@@ -98,7 +126,7 @@ proptest! {
     ) {
         let begun = Instant::now();
         let limit = begun + Duration::from_millis(time);
-        let (mut confirming, mut action) = QuorumConfirmation::new(quorum, limit, begun);
+        let (mut confirming, mut action) = QuorumConfirmation::new(quorum, until(limit), begun);
         let mut now = begun;
         let (mut asked, mut timers) = (1_u64, 0_u64);
         for (copies, micros) in events {
@@ -120,7 +148,7 @@ proptest! {
             match (action, event) {
                 (Action::Ask { .. }, _) => asked += 1,
                 (Action::Listen { .. }, _) => prop_assert!(now < limit),
-                (Action::Reached, Event::Acks(ReplicaAcks::Counted { replicas, holding, .. })) => {
+                (Action::Reached { .. }, Event::Acks(ReplicaAcks::Counted { replicas, holding, .. })) => {
                     prop_assert!(now < limit && replicas > 0 && holding >= quorum.needed(replicas));
                 }
                 (Action::NotReached, Event::Acks(ReplicaAcks::Moved)) => {}
@@ -145,7 +173,7 @@ proptest! {
     ) {
         let begun = Instant::now();
         let limit = begun + 400 * MS;
-        let (mut confirming, mut action) = QuorumConfirmation::new(quorum, limit, begun);
+        let (mut confirming, mut action) = QuorumConfirmation::new(quorum, until(limit), begun);
         let at = |micros: u64| begun + Duration::from_micros(micros);
         let mut now = begun;
         // When each request is answered, and whether the replica holds the lock by then.
@@ -180,7 +208,7 @@ proptest! {
         arrivals.sort_unstable();
         let there = arrivals.get(quorum.needed(replicas.len()) - 1);
         match action {
-            Action::Reached => {
+            Action::Reached { .. } => {
                 let there = *there.unwrap_or(&limit);
                 // An answer that was on its way, a pause, and an answer.
                 prop_assert!(there <= now && now <= there + 20 * MS + PAUSES.1 + 20 * MS);

@@ -37,7 +37,7 @@ async fn quorum_lock_is_returned_with_a_lease_from_before_the_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn quorum_lock_without_a_quorum_is_free_when_the_time_is_up() {
-    for (wait, time) in [(Wait::None, SECOND), (Wait::UpTo(MS), 100 * MS), (Wait::UpTo(5 * SECOND), 5 * SECOND)] {
+    for (wait, time) in [(Wait::None, SECOND), (Wait::UpTo(MS), SECOND), (Wait::UpTo(5 * SECOND), 5 * SECOND)] {
         let (_, lock) = setup(of_two(1));
         let began = Instant::now();
         assert!(lock.acquire(wait).await.unwrap().is_none());

@@ -5,10 +5,8 @@ use super::*;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quorum_lock_survives_a_failover_right_after_it_was_acquired() {
     let cluster = Cluster::start().unwrap();
-    let there = locks(&cluster.url()).await;
+    let (here, there) = (locks(&cluster.url()).await, locks(&cluster.url()).await);
     for which in [0, 1, 0, 1] {
-        // A process that saw the last failover may know only one replica for some seconds, and that one is then its majority.
-        let here = locks(&cluster.url()).await;
         let guard = lock(&here, Kind::Quorum).acquire(LONG).await.unwrap().unwrap();
         let replicas = cluster.replicas_of("lock").unwrap();
         cluster.take_over("lock", replicas[which]).unwrap();
@@ -18,7 +16,7 @@ async fn quorum_lock_survives_a_failover_right_after_it_was_acquired() {
             assert!(lock(&there, kind).acquire(Wait::None).await.unwrap().is_none(), "{kind:?}");
         }
         guard.release().await.unwrap();
-        cluster.wait_until_whole().unwrap();
+        until("the shard to have two replicas", || Ok((cluster.replicas_of("lock")?.len() == 2).then_some(()))).unwrap();
     }
 }
 
@@ -31,10 +29,9 @@ async fn replica_that_missed_a_lock_loses_a_simple_lock_and_prevents_a_quorum() 
 
     assert!(lock(&here, Kind::Quorum).acquire(Wait::UpTo(SECOND)).await.unwrap().is_none(), "a quorum needs both replicas");
     let simple = lock(&here, Kind::Simple).acquire(LONG).await.unwrap().unwrap();
-    // A waiter for a quorum gets it at the new primary, once enough of the new replicas have the lock. A majority could be one of
-    // one, because the cluster learns of them one after the other.
+    // A waiter for a quorum gets it at the new primary, once enough of the new replicas have the lock.
     let waiting = tokio::spawn({
-        let lock = lock(&there.with_quorum(at_least(2)), Kind::Quorum);
+        let lock = lock(&there, Kind::Quorum);
         async move { lock.acquire(LONG).await }
     });
     cluster.take_over("lock", replicas[0]).unwrap();
@@ -49,8 +46,7 @@ async fn replica_that_missed_a_lock_loses_a_simple_lock_and_prevents_a_quorum() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quorum_acquire_follows_a_failover_while_it_counts_replicas() {
     let cluster = Cluster::start().unwrap();
-    // Right after the failover, a majority could be one of one.
-    let locks = locks(&cluster.url()).await.with_quorum(at_least(2));
+    let locks = locks(&cluster.url()).await;
     let (primary, replicas) = (cluster.primary_of("lock").unwrap(), cluster.replicas_of("lock").unwrap());
     cut_off(primary, replicas[0]);
     let waiting = tokio::spawn({

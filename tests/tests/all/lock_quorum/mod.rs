@@ -8,11 +8,14 @@ use bellwether::clock::Wait;
 use bellwether::error::Invalid;
 use bellwether::lock::{Kind, Lock, LockOptions, Locks, Quorum};
 use bellwether::store::{self, StoreOptions};
-use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions, until};
+use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 use tokio::time::Instant;
 
+mod distance;
 mod failovers;
 mod healthy_servers;
+mod leases;
+mod members;
 mod paused_replicas;
 mod requirements;
 mod routes;
@@ -23,6 +26,9 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Longer than any test.
 const LONG: Wait = Wait::UpTo(Duration::from_secs(25));
+
+/// A port to which a proxy cannot connect.
+const NOWHERE: u16 = 0;
 
 /// Opens locks with their own connections, like another process.
 async fn locks(url: &str) -> Locks {
@@ -73,4 +79,24 @@ fn primary_with(replicas: usize) -> (Server, Vec<Server>) {
         until("a write to arrive", || Ok(replica.command::<String>(&["GET", "followed"]).ok())).unwrap();
     }
     (primary, replicas)
+}
+
+/// Adds a replica that clients reach through a proxy.
+fn replica_behind_proxy(primary: &Server) -> (Server, Proxy) {
+    let address = Proxy::start(NOWHERE).unwrap();
+    let replica = replica_announcing(primary, address.port());
+    address.lead_to(replica.port());
+    (replica, address)
+}
+
+/// Adds a replica that announces this port, and waits until it follows.
+fn replica_announcing(primary: &Server, port: u16) -> Server {
+    let options = ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() };
+    let replica = Server::start_with(options.with(&["replica-announce-port", &port.to_string()])).unwrap();
+    until("the replica to load the data", || Ok(replica.command::<String>(&["INFO"])?.contains("link_status:up").then_some(())))
+        .unwrap();
+    let key = format!("followed by {}", replica.port());
+    primary.command::<()>(&["SET", &key, "1"]).unwrap();
+    until("a write to arrive", || Ok(replica.command::<String>(&["GET", &key]).ok())).unwrap();
+    replica
 }

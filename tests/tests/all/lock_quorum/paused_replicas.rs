@@ -5,13 +5,14 @@ use super::*;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn paused_replica_prevents_a_quorum_of_two_until_it_resumes() {
     let cluster = Cluster::start().unwrap();
+    // The cluster must not declare the replica dead.
+    cluster.forbid_failovers().unwrap();
     let locks = locks(&cluster.url()).await;
     let lock = lock(&locks, Kind::Quorum);
     lock.acquire(Wait::None).await.unwrap().unwrap().release().await.unwrap();
     let (primary, replicas) = (cluster.primary_of("lock").unwrap(), cluster.replicas_of("lock").unwrap());
     replicas[0].pause().unwrap();
     let begun = Instant::now();
-    // The wait ends before the cluster declares the replica dead.
     assert!(lock.acquire(Wait::UpTo(500 * MS)).await.unwrap().is_none());
     assert!((500 * MS..3 * SECOND).contains(&begun.elapsed()), "{:?}", begun.elapsed());
     assert_eq!(holder(primary), None);

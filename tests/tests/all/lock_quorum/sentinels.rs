@@ -51,3 +51,36 @@ async fn primary_restarted_unnoticed_regains_its_quorum_with_the_sentinels() {
         lock(&locks, Kind::Quorum).acquire(LONG).await.unwrap().expect("the Sentinels should have noticed the restart by now");
     guard.release().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn holder_keeps_its_lock_without_any_sentinel_while_all_replicas_confirm() {
+    let mut set = Sentinel::start().unwrap();
+    let locks = locks(&set.url()).await;
+    let guard = locks.lock("lock").lease(4 * SECOND).quorum(Quorum::Majority).acquire().await.unwrap();
+    guard.renew().await.unwrap();
+    set.sentinels().iter_mut().for_each(Server::kill);
+    guard.while_held(tokio::time::sleep(6 * SECOND)).await.unwrap();
+    set.servers()[1].cut_off().unwrap();
+    assert!(guard.renew().await.is_err(), "nobody can say that the replica is down");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_that_came_and_went_while_the_process_was_idle_counts_behind_sentinels() {
+    let mut set = Sentinel::start().unwrap();
+    let locks = locks(&set.url()).await;
+    let lock = lock(&locks, Kind::Quorum);
+    set.servers()[1].kill();
+    lock.acquire(LONG).await.unwrap().expect("the other replica is the majority").release().await.unwrap();
+    let idle = tokio::time::sleep(SECOND + 100 * MS);
+    set.revive().unwrap();
+    for sentinel in set.sentinels() {
+        until("the Sentinels to see it again", || {
+            let replicas: redis::Value = sentinel.command(&["SENTINEL", "REPLICAS", SERVICE])?;
+            Ok((!format!("{replicas:?}").contains("s_down")).then_some(()))
+        })
+        .unwrap();
+    }
+    set.servers()[1].cut_off().unwrap();
+    idle.await;
+    assert!(lock.acquire(Wait::None).await.unwrap().is_none(), "one of two is no majority");
+}

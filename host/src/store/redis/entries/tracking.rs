@@ -460,6 +460,7 @@ mod tests {
             primary: Endpoint { host: (*host).into(), port: 1 },
             id: (*id).into(),
             replicas: Vec::new(),
+            replica_ids: Vec::new(),
         };
         nodes.iter().map(shard).collect()
     }

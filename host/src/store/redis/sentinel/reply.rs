@@ -34,16 +34,24 @@ pub(crate) struct SentinelReport {
 /// The role of a server according to the Sentinels.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PrimaryStatus {
-    /// The primary. `replicas` are all that any Sentinel of the latest epoch knows, except those that more than half of all
-    /// Sentinels report as down: a few that are cut off from the others do not decide that. `listed` also counts the ones that are
-    /// down.
-    Primary { replicas: Vec<Endpoint>, listed: usize },
+    /// The primary, with these replicas.
+    Primary(KnownReplicas),
     /// It has the address of the primary, but not all Sentinels know its run id yet. Either it was started a moment ago, and they
     /// look every 10 s, or they are about to agree on it. Until then it may be about to be replaced, like a server that died and
     /// was restarted, and replicas may still follow it.
     Unsettled,
     /// Another server is the primary.
     Replaced,
+}
+
+/// The replicas that any Sentinel of the latest epoch knows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KnownReplicas {
+    pub(crate) in_service: Vec<Endpoint>,
+    /// Those that more than half of all Sentinels report as down: a few that are cut off from the others do not decide that.
+    pub(crate) given_up: Vec<Endpoint>,
+    /// How many of the addresses in service lead to the same server as another one.
+    pub(crate) aliases: usize,
 }
 
 /// A replica.
@@ -142,8 +150,12 @@ pub(crate) fn primary_status(reports: &[SentinelReport], run_id: &str, endpoint:
         let says = |report: &&&SentinelReport| report.replicas.iter().any(|known| known.down && known.endpoint == *endpoint);
         latest.iter().filter(says).count() > sentinels / 2
     };
-    let replicas = listed.iter().map(|known| &known.endpoint).filter(|endpoint| !down(endpoint)).cloned().collect();
-    PrimaryStatus::Primary { replicas, listed: listed.len() }
+    let (given_up, in_service): (Vec<_>, Vec<_>) = listed.into_iter().partition(|known| down(&known.endpoint));
+    // A Sentinel that has not reached a replica yet has no run id of it.
+    let mut servers = HashSet::new();
+    let aliases = in_service.iter().filter(|known| !known.run_id.is_empty() && !servers.insert(&known.run_id)).count();
+    let addresses = |known: Vec<&ReplicaInfo>| known.into_iter().map(|known| known.endpoint.clone()).collect();
+    PrimaryStatus::Primary(KnownReplicas { in_service: addresses(in_service), given_up: addresses(given_up), aliases })
 }
 
 /// The fields of a reply, which is a map in RESP3 and a flat list in RESP2.
@@ -201,7 +213,7 @@ mod tests {
     #[test]
     fn replicas_count_unless_most_sentinels_report_them_down() {
         let of = |reports: &[SentinelReport]| match primary_status(reports, "1", &endpoint(1)) {
-            PrimaryStatus::Primary { replicas, .. } => replicas.into_iter().map(|it| it.port).collect::<Vec<_>>(),
+            PrimaryStatus::Primary(known) => known.in_service.into_iter().map(|it| it.port).collect::<Vec<_>>(),
             other => panic!("{other:?}"),
         };
         assert_eq!(of(&[says(1, "1", &[2, 3]), says(1, "1", &[3])]), [2, 3]);
@@ -210,6 +222,19 @@ mod tests {
         assert_eq!(of(&[says(1, "1", &[2, -3]), says(1, "1", &[2, -3])]), [2]);
         assert_eq!(of(&[says(1, "1", &[1, 2])]), [2], "a primary is no replica of its own");
         assert_eq!(of(&[says(1, "2", &[3]), says(2, "1", &[2])]), [2], "the latest epoch counts");
+    }
+
+    #[test]
+    fn replica_with_two_addresses_is_one_server() {
+        let aliases = |run_id: &str| {
+            let mut report = says(1, "1", &[2, 3]);
+            report.replicas.iter_mut().for_each(|replica| replica.run_id = run_id.into());
+            match primary_status(&[report], "1", &endpoint(1)) {
+                PrimaryStatus::Primary(known) => known.aliases,
+                other => panic!("{other:?}"),
+            }
+        };
+        assert_eq!([aliases("2"), aliases("")], [1, 0]);
     }
 
     #[test]
@@ -222,10 +247,11 @@ mod tests {
         let mut looked = says(1, "1", &[2]);
         looked.primary.run_id = "new".into();
         assert_eq!(of(&[says(1, "1", &[2]), looked.clone()], "new", 1), PrimaryStatus::Unsettled, "one of them has");
-        assert_eq!(of(&[looked], "new", 1), PrimaryStatus::Primary { replicas: vec![endpoint(2)], listed: 1 });
+        let primary = |in_service, given_up| PrimaryStatus::Primary(KnownReplicas { in_service, given_up, aliases: 0 });
+        assert_eq!(of(&[looked], "new", 1), primary(vec![endpoint(2)], Vec::new()));
         let down = says(1, "1", &[-2, 3]);
         let listed = of(&[down.clone(), down], "1", 1);
-        assert_eq!(listed, PrimaryStatus::Primary { replicas: vec![endpoint(3)], listed: 2 }, "one that is down is listed");
+        assert_eq!(listed, primary(vec![endpoint(3)], vec![endpoint(2)]), "one that is down is listed");
         assert_eq!(of(&[says(1, "1", &[2])], "new", 4), PrimaryStatus::Replaced);
         assert_eq!(of(&[replacing(says(1, "1", &[2]))], "new", 1), PrimaryStatus::Replaced);
         let switching = [replacing(says(2, "1", &[2])), says(2, "2", &[1])];

@@ -11,7 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::replicas::{ReplicaConnections, ReplicaSet};
+use super::replica_set::{ReplicaConnections, ReplicaSet};
 use super::slots::{Shard, SlotMap, shards, slot};
 use crate::store::address::Endpoint;
 use crate::store::redis::connection::Path;

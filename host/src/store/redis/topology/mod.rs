@@ -14,13 +14,16 @@ use crate::store::address::Endpoint;
 pub(super) mod cluster;
 pub(super) mod primary;
 pub(super) mod replica_list;
+mod replica_set;
 pub(super) mod replicas;
+mod replication;
 pub(super) mod role;
+mod shard_members;
 pub(super) mod slots;
 
 use cluster::Cluster;
 use primary::Primary;
-use replicas::ReplicaSet;
+use replica_set::ReplicaSet;
 use slots::redirection;
 
 /// The servers of a store. Cheap to clone.

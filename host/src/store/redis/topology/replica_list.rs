@@ -8,16 +8,16 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::replicas::{ReplicaConnections, ReplicaSet};
+use super::replica_set::{ReplicaConnections, ReplicaSet, Source};
 use super::role::Role;
 use crate::store::address::Endpoint;
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::connection::{OpenConnection, Path};
-use crate::store::redis::sentinel::reply::{self, PrimaryStatus};
+use crate::store::redis::sentinel::reply::{self, KnownReplicas, PrimaryStatus};
 use crate::store::redis::server::{Authority, Server};
 
 /// How long a replica that has left still counts as one that does not hold a lock, if there are no Sentinels to ask what became of
-/// it.
+/// it. The time begins when it is first missed: a process that was idle cannot know that it left earlier.
 const RECENTLY_LEFT: Duration = Duration::from_mins(1);
 
 /// The shortest and the longest pause between two requests for the list of replicas. It doubles as long as there is no answer: each
@@ -28,9 +28,12 @@ const RESTS: (Duration, Duration) = (Duration::from_millis(20), Duration::from_m
 struct Listing {
     live: Arc<OpenConnection>,
     asked: Instant,
-    replicas: Vec<Endpoint>,
-    /// The number of replicas including those that are out of service.
-    listed: usize,
+    /// The run id of the primary.
+    run_id: String,
+    /// The replicas that the primary names.
+    following: Vec<Endpoint>,
+    /// Those that the Sentinels name, or why none of them answers. `None` without Sentinels.
+    reported: Option<Result<KnownReplicas, RequestError>>,
 }
 
 /// The replicas of the server that a connection leads to. Cheap to clone.
@@ -53,8 +56,9 @@ struct ReplicaCache {
     /// The replicas of the server behind this connection.
     known: Option<(Arc<OpenConnection>, ReplicaSet)>,
     connections: ReplicaConnections,
-    /// When each replica was last listed, to any connection of the store.
-    seen: HashMap<Endpoint, Instant>,
+    seen: SeenReplicas,
+    /// What the Sentinels said last, and the run id of the primary that it was about.
+    reported: Option<(String, KnownReplicas)>,
     most: usize,
     /// The last error of a refresh, and how many failed in a row.
     fault: Option<RequestError>,
@@ -101,58 +105,73 @@ impl ReplicaList {
         let asked = Instant::now();
         let deadline = asked + self.0.timeout;
         let live = self.0.primary.connect(path, deadline).await?;
-        let following = match Role::of(&live, self.0.primary.connector().endpoint(), deadline).await? {
-            Role::Primary(replicas) => replicas?,
-            Role::Replica => {
+        let target = &self.0.primary.connector().target;
+        let following = async {
+            match Role::of(&live, self.0.primary.connector().endpoint(), deadline).await? {
+                Role::Primary(replicas) => replicas,
+                Role::Replica => {
+                    // The next connection may lead to the new primary.
+                    self.0.primary.reconnect();
+                    Err(RequestError::Unreachable(format!("{target} is not a primary")))
+                }
+                Role::Unknown(refusal) => Err(RequestError::Answer(refusal)),
+            }
+        };
+        let reports = async {
+            let Some(sentinels) = self.0.primary.sentinels() else { return Ok(None) };
+            Ok(Some(sentinels.reports().await))
+        };
+        // In parallel, because a lock may be waiting for the list.
+        let (following, reports) = tokio::try_join!(following, reports)?;
+        let run_id = live.identity().required_run_id()?.to_owned();
+        let reported = match reports.map(|reports| Ok(reply::primary_status(&reports?, &run_id, live.endpoint()))) {
+            None => None,
+            Some(Ok(PrimaryStatus::Primary(known))) => Some(Ok(known)),
+            // The connection stays open, because there is no other server to use.
+            Some(Ok(PrimaryStatus::Unsettled)) => {
+                self.cache().reported = None;
+                return Err(RequestError::Unreachable(format!("{target} is not known to all of its Sentinels yet")));
+            }
+            Some(Ok(PrimaryStatus::Replaced)) => {
+                self.cache().reported = None;
                 // The next connection may lead to the new primary.
                 self.0.primary.reconnect();
-                return Err(RequestError::Unreachable(format!("{} is not a primary", self.0.primary.connector().target)));
+                return Err(RequestError::Unreachable(format!("{target} has been replaced")));
             }
-            Role::Unknown(refusal) => return Err(RequestError::Answer(refusal)),
+            Some(Err(fault @ (RequestError::Unreachable(_) | RequestError::Lost(_) | RequestError::TimedOut(_)))) => {
+                Some(Err(fault))
+            }
+            Some(Err(fault)) => return Err(fault),
         };
-        let (replicas, listed) = match self.0.primary.sentinels() {
-            None => {
-                let replicas = self.cache().seen(following, asked);
-                let listed = replicas.len();
-                (replicas, listed)
-            }
-            Some(sentinels) => {
-                let reports = sentinels.reports().await;
-                let target = &self.0.primary.connector().target;
-                match reply::primary_status(&reports?, live.identity().required_run_id()?, live.endpoint()) {
-                    PrimaryStatus::Primary { replicas, listed } => (replicas, listed),
-                    // The connection stays open, because there is no other server to use.
-                    PrimaryStatus::Unsettled => {
-                        return Err(RequestError::Unreachable(format!("{target} is not known to all of its Sentinels yet")));
-                    }
-                    PrimaryStatus::Replaced => {
-                        // The next connection may lead to the new primary.
-                        self.0.primary.reconnect();
-                        return Err(RequestError::Unreachable(format!("{target} has been replaced")));
-                    }
-                }
-            }
-        };
-        Ok(Listing { live, asked, replicas, listed })
+        Ok(Listing { live, asked, run_id, following, reported })
     }
 
     /// Applies the result of a refresh. Returns how long to wait before the next one.
     fn apply(&self, outcome: Result<Listing, RequestError>) -> Duration {
         let mut cache = self.cache();
-        match outcome {
-            Ok(Listing { live, asked, replicas, listed }) => {
+        // The other path has been faster with a later request.
+        if let (Ok(listing), Some((live, known))) = (&outcome, &cache.known)
+            && known.asked > listing.asked
+            && !live.is_closed()
+        {
+            return rest(0);
+        }
+        let is_answered = outcome.as_ref().is_ok_and(|listing| !matches!(listing.reported, Some(Err(_))));
+        cache.failures = if is_answered { 0 } else { cache.failures.saturating_add(1) };
+        match outcome.and_then(|listing| Ok((cache.addresses(&listing)?, listing))) {
+            Ok(((replicas, source), Listing { live, asked, .. })) => {
                 let connector = self.0.primary.connector();
                 let new = |endpoint| Server::new(connector.to(endpoint), self.0.timeout, Authority::None);
                 let replicas: Arc<[_]> = replicas.iter().map(|replica| cache.connections.get(replica, new)).collect();
                 cache.connections.retain(|connection| replicas.iter().any(|kept| Arc::ptr_eq(kept, connection)));
-                cache.most = cache.most.max(listed);
-                let replica_set = ReplicaSet { replicas, most: cache.most, asked };
-                (cache.known, cache.fault, cache.failures) = (Some((live, replica_set)), None, 0);
+                let given_up = if let Source::Sentinels { given_up, .. } = &source { given_up.len() } else { 0 };
+                cache.most = cache.most.max(replicas.len() + given_up);
+                let replica_set = ReplicaSet { replicas, source: Arc::new(source), most: cache.most, asked };
+                (cache.known, cache.fault) = (Some((live, replica_set)), None);
             }
             Err(fault) => {
                 tracing::debug!(?fault, "the primary did not report its replicas");
-                cache.fault = Some(fault);
-                cache.failures = cache.failures.saturating_add(1);
+                (cache.known, cache.fault) = (None, Some(fault));
             }
         }
         let rest = rest(cache.failures);
@@ -167,13 +186,43 @@ impl ReplicaList {
 }
 
 impl ReplicaCache {
-    /// The replicas that are listed at `now`, and those that were until recently: a replica may leave because it becomes the
-    /// primary.
-    fn seen(&mut self, following: Vec<Endpoint>, now: Instant) -> Vec<Endpoint> {
-        let seen = &mut self.seen;
-        seen.extend(following.into_iter().map(|endpoint| (endpoint, now)));
-        seen.retain(|_, seen| now.saturating_duration_since(*seen) < RECENTLY_LEFT);
-        seen.keys().cloned().collect()
+    /// The addresses of the replicas that count.
+    fn addresses(&mut self, listing: &Listing) -> Result<(Vec<Endpoint>, Source), RequestError> {
+        let Listing { run_id, following, .. } = listing;
+        let (known, is_new) = match &listing.reported {
+            None => return Ok(self.seen.update(run_id, following, listing.asked)),
+            Some(Ok(known)) => (&mut self.reported.insert((run_id.clone(), known.clone())).1, true),
+            Some(Err(fault)) => match &mut self.reported {
+                Some((primary, known)) if primary == run_id => (known, false),
+                _ => return Err(fault.clone()),
+            },
+        };
+        if !is_new {
+            known.in_service.append(&mut known.given_up);
+        }
+        // Sentinels look for new replicas only every 10 s.
+        for replica in following {
+            if !known.in_service.contains(replica) && !known.given_up.contains(replica) {
+                known.in_service.push(replica.clone());
+            }
+        }
+        let KnownReplicas { in_service, given_up, aliases } = known.clone();
+        Ok((in_service, if is_new { Source::Sentinels { given_up, aliases } } else { Source::SilentSentinels { aliases } }))
+    }
+}
+
+/// The replicas that primaries have named: for each, the run id of the last one that did, and when it was first missed.
+#[derive(Default)]
+struct SeenReplicas(HashMap<Endpoint, (String, Option<Instant>)>);
+
+impl SeenReplicas {
+    /// The replicas that follow the primary with this run id at `now`, and those that did until recently: a replica may leave because
+    /// it becomes the primary.
+    fn update(&mut self, run_id: &str, following: &[Endpoint], now: Instant) -> (Vec<Endpoint>, Source) {
+        self.0.retain(|_, (_, missed)| now.saturating_duration_since(*missed.get_or_insert(now)) < RECENTLY_LEFT);
+        self.0.extend(following.iter().map(|replica| (replica.clone(), (run_id.to_owned(), None))));
+        let inherited = self.0.iter().filter(|(_, (primary, _))| primary != run_id).map(|(replica, _)| replica.clone()).collect();
+        (self.0.keys().cloned().collect(), Source::Primary { inherited })
     }
 }
 
@@ -208,6 +257,17 @@ impl std::fmt::Debug for ReplicaCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn replica_that_has_left_counts_for_a_minute_after_it_was_first_missed() {
+        let (mut seen, now) = (SeenReplicas::default(), Instant::now());
+        let both = [1, 2].map(|port| Endpoint { host: "a".into(), port });
+        let mut count = |following, time| seen.update("primary", following, now + time).0.len();
+        assert_eq!(count(&both, Duration::ZERO), 2);
+        assert_eq!(count(&both[..1], 10 * RECENTLY_LEFT), 2, "the process was idle");
+        assert_eq!(count(&both[..1], 10 * RECENTLY_LEFT + RECENTLY_LEFT / 2), 2);
+        assert_eq!(count(&both[..1], 11 * RECENTLY_LEFT), 1);
+    }
 
     #[test]
     fn replica_refreshes_slow_down_after_failures() {

@@ -1,9 +1,12 @@
-//! The replicas of a server, and whether a lock has arrived at them.
+//! Finds out whether a lock has arrived at the replicas of a server.
+//!
+//! A poll asks the primary and the replicas at the same time. The primary says where its stream of writes stands, and who follows
+//! it. A replica says where it stands in which stream, and what it has of the lock.
 //!
 //! Each replica has a connection that stays open; in a cluster, one that allows reads from a replica. A replica that cannot be
 //! asked, or no longer serves the key, counts as one that does not have the lock, and the list of replicas is refreshed.
 
-use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,22 +19,26 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Topology;
+use super::replica_set::ReplicaSet;
+use super::replication::Replication;
+use crate::clock::after;
 use crate::error::{Error, Unavailable};
 use crate::names::LockKeys;
 use crate::store::address::Endpoint;
-use crate::store::redis::connection::Path;
-use crate::store::redis::connection::request_error::RequestError;
+use crate::store::redis::connection::request_error::{RequestError, lines, unexpected_reply};
+use crate::store::redis::connection::{OpenConnection, Opened};
 use crate::store::redis::server::Server;
 use crate::store::{ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
 
-/// How long to wait before a replica that could not be asked is asked again.
+/// How long to wait before a replica that could not be asked is asked again. A poll that takes longer also doubts its list.
 const REST: Duration = Duration::from_millis(20);
 
-/// By how much a remaining time may be too short.
-const SLACK: Duration = Duration::from_millis(20);
+/// How long to wait before the primary is asked again, while the replicas are.
+const PRIMARY_REST: Duration = Duration::from_millis(100);
 
-/// The remaining time that Redis reports for a key without expiry.
-const FOR_EVER: i64 = -1;
+/// A replica has to show all of the lease but one part in this many. The holder trusts only what was shown, and would renew without
+/// a pause if a replica whose clock is far ahead cut the lease by a third.
+const MOST_CUT: u32 = 4;
 
 /// Asks the replicas of a store's servers.
 #[derive(Debug)]
@@ -50,7 +57,13 @@ impl RedisReplicas {
 
 impl Replicas for RedisReplicas {
     fn route(&self, lock: &LockKeys) -> Route {
-        Route(self.topology.owner(lock.key()).number(self.topology.path()))
+        let (primary, path) = (self.topology.owner(lock.key()), self.topology.path());
+        // The list then travels at the same time as the request.
+        let is_due = !matches!(self.topology.replica_set(lock.key()), Some(Ok(set)) if !set.is_due(Instant::now()));
+        if is_due && primary.open(path).is_some() && Handle::try_current().is_ok() {
+            self.topology.request_refresh();
+        }
+        Route(primary.number(path))
     }
 
     fn survey<'a>(
@@ -61,15 +74,19 @@ impl Replicas for RedisReplicas {
         route: Route,
     ) -> Box<dyn ReplicaPoll + 'a> {
         let mut question = redis::pipe();
-        question.cmd("GET").arg(lock.key()).cmd("PTTL").arg(lock.key());
+        // The place in the stream comes first, so that the lock is at least as new.
+        question.cmd("INFO").arg("replication").cmd("GET").arg(lock.key()).cmd("PTTL").arg(lock.key());
         Box::new(Poll {
             replicas: self,
             lock,
             token,
+            token_is_new: false,
             ends,
             begun: Instant::now(),
+            prepared: None,
             question: Arc::new(question),
             route,
+            primary: PolledPrimary::default(),
             seen: Vec::new(),
             answers: FuturesUnordered::new(),
             refreshed: self.topology.refreshed(),
@@ -82,119 +99,292 @@ struct Poll<'a> {
     replicas: &'a RedisReplicas,
     lock: &'a LockKeys,
     token: &'a Token,
+    token_is_new: bool,
     ends: Option<Instant>,
     begun: Instant,
+    /// When the last list or connection came that the poll had to wait for.
+    prepared: Option<Instant>,
     question: Arc<Pipeline>,
     /// The connection to the primary that the request used. After it is lost, the next one may lead to another server.
     route: Route,
+    primary: PolledPrimary,
     seen: Vec<PolledReplica>,
     answers: FuturesUnordered<BoxFuture<'static, Answer>>,
     refreshed: watch::Receiver<()>,
 }
 
+/// The primary and its answer.
+#[derive(Default)]
+struct PolledPrimary {
+    is_asked: bool,
+    /// The last answer and its time. The offset is that of the first answer, which includes the request that is to be confirmed.
+    said: Option<(Result<Statement, RequestError>, Instant)>,
+}
+
+/// What the primary says.
+struct Statement {
+    replication: Replication,
+    /// The reply to `CLUSTER NODES`, if it was asked for. It is empty if the user lacks the right.
+    nodes: Option<String>,
+}
+
 /// A replica and its answer.
 struct PolledReplica {
-    connection: Arc<Server>,
+    server: Arc<Server>,
     state: State,
 }
 
-#[derive(PartialEq, Eq)]
 enum State {
+    /// Its connection is being opened. Only the first attempt of a poll earns the poll more time.
+    Opening {
+        first: bool,
+    },
     Asked,
-    Holding,
-    Missing,
+    Answered(Shown),
     Failed(Instant),
 }
 
-/// A replica's value of the lock's key: the holder, and the remaining time in ms.
-type Answer = (Arc<Server>, Result<Option<(Vec<u8>, i64)>, RequestError>);
+/// What the server at the address of a replica has shown.
+struct Shown {
+    /// The connection, which knows who the server is.
+    live: Arc<OpenConnection>,
+    replication: Replication,
+    holder: Option<Vec<u8>>,
+    /// The lock ends there within this range, because the server read its clock between the question and the answer. `None` if it
+    /// never ends.
+    ends: Option<RangeInclusive<Instant>>,
+}
+
+enum Answer {
+    Primary(Result<Statement, RequestError>),
+    Opened(Arc<Server>, Opened),
+    Replica(Arc<Server>, Result<Shown, RequestError>),
+}
 
 impl ReplicaPoll for Poll<'_> {
-    fn ask(&mut self, doubtful: bool) {
-        let topology = &self.replicas.topology;
-        let now = Instant::now();
-        let Some(Ok(replica_set)) = topology.replica_set(self.lock.key()) else { return topology.request_refresh() };
-        if doubtful || replica_set.is_stale(now) {
-            topology.request_refresh();
-        }
-        self.seen.retain(|seen| replica_set.replicas.iter().any(|connection| Arc::ptr_eq(connection, &seen.connection)));
-        for connection in replica_set.replicas.iter() {
-            let before = self.seen.iter_mut().find(|seen| Arc::ptr_eq(connection, &seen.connection));
-            match before {
-                Some(PolledReplica { state: State::Asked | State::Holding, .. }) => continue,
-                Some(PolledReplica { state: State::Failed(when), .. }) if now < *when + REST => continue,
-                Some(seen) => seen.state = State::Asked,
-                None => self.seen.push(PolledReplica { connection: connection.clone(), state: State::Asked }),
-            }
-            self.answers
-                .push(ask(connection.clone(), topology.path(), self.question.clone(), now + self.replicas.timeout).boxed());
-        }
+    fn token_is_new(&mut self) {
+        self.token_is_new = true;
     }
 
-    fn only_waits(&self, until: Instant) -> bool {
+    fn ask(&mut self, doubtful: bool) {
+        let now = Instant::now();
+        let set = self.replica_set().and_then(Result::ok);
+        let is_late = now > self.begun + REST;
+        if doubtful || set.as_ref().is_none_or(|set| set.is_due(now) || (is_late && set.asked < self.begun)) {
+            self.replicas.topology.request_refresh();
+        }
+        if let Some(set) = &set {
+            self.ask_replicas(set, now);
+        }
+        self.ask_primary(set.is_some_and(|set| set.source.needs_nodes()), now);
+    }
+
+    fn only_waits(&self, _: Instant) -> bool {
+        let is_settled = |seen: &PolledReplica| match &seen.state {
+            State::Opening { .. } | State::Asked => true,
+            State::Answered(shown) => self.may_hold(shown),
+            State::Failed(_) => false,
+        };
         !self.answers.is_empty()
-            && self.seen.iter().all(|seen| matches!(seen.state, State::Asked | State::Holding))
-            && matches!(self.replicas.topology.replica_set(self.lock.key()), Some(Ok(replica_set)) if !replica_set.is_stale(until))
+            && self.seen.iter().all(is_settled)
+            && matches!(self.replica_set(), Some(Ok(set)) if set.decides(self.begun))
+    }
+
+    fn prepared_at(&self) -> Option<Instant> {
+        let now = Instant::now();
+        let opens = self.seen.iter().any(|seen| matches!(seen.state, State::Opening { first: true }));
+        let lists = self.replica_set().is_none_or(|set| set.is_ok_and(|set| !set.decides(self.begun)));
+        if opens || (lists && now < after(self.begun, self.replicas.timeout)) { Some(now) } else { self.prepared }
     }
 
     fn news(&mut self) -> Reply<'_, ReplicaAcks> {
         async move {
-            tokio::select! {
-                Some((connection, answer)) = self.answers.next() => self.take(&connection, answer),
-                Ok(()) = self.refreshed.changed() => self.ask(false),
-                else => std::future::pending().await,
+            loop {
+                tokio::select! {
+                    Some(answer) = self.answers.next() => self.take(answer),
+                    Ok(()) = self.refreshed.changed() => self.ask(false),
+                    else => std::future::pending().await,
+                }
+                // No answer of a replica can be judged before that of the primary.
+                if self.primary.said.is_some() || !self.primary.is_asked {
+                    return self.count();
+                }
             }
-            self.count()
         }
         .boxed()
+    }
+
+    fn lease_seen(&self, needed: usize) -> Option<RangeInclusive<Instant>> {
+        let mut ends: Vec<_> = self.holders().map(|shown| shown.ends.clone()).collect();
+        ends.sort_unstable_by_key(|ends| ends.as_ref().map(|ends| std::cmp::Reverse(*ends.start())));
+        ends.into_iter().take(needed).next_back()?
     }
 }
 
 impl Poll<'_> {
-    fn take(&mut self, connection: &Arc<Server>, answer: Result<Option<(Vec<u8>, i64)>, RequestError>) {
-        let state = match answer {
-            Ok(Some((holder, left))) if holder == self.token.as_str().as_bytes() && self.lasts(left) => State::Holding,
-            Ok(_) => State::Missing,
-            Err(fault) => {
-                tracing::debug!(lock = self.lock.name(), replica = %connection.connector().target, ?fault, "a replica cannot be asked");
-                self.replicas.topology.request_refresh();
-                State::Failed(Instant::now())
+    fn replica_set(&self) -> Option<Result<ReplicaSet, RequestError>> {
+        self.replicas.topology.replica_set(self.lock.key())
+    }
+
+    /// The connection that the request used, unless it is lost.
+    fn primary_connection(&self) -> Option<Arc<OpenConnection>> {
+        let topology = &self.replicas.topology;
+        topology.owner(self.lock.key()).open(topology.path()).filter(|live| Route(live.number()) == self.route)
+    }
+
+    fn statement(&self) -> Option<&Statement> {
+        self.primary.said.as_ref()?.0.as_ref().ok()
+    }
+
+    fn ask_primary(&mut self, with_nodes: bool, now: Instant) {
+        let lacks_nodes = with_nodes && self.statement().is_some_and(|statement| statement.nodes.is_none());
+        let is_due = lacks_nodes || self.primary.said.as_ref().is_none_or(|(_, when)| now >= *when + PRIMARY_REST);
+        if is_due
+            && !self.primary.is_asked
+            && let Some(live) = self.primary_connection()
+        {
+            self.primary.is_asked = true;
+            let deadline = after(now, self.replicas.timeout);
+            self.answers.push(async move { Answer::Primary(ask_primary(&live, with_nodes, deadline).await) }.boxed());
+        }
+    }
+
+    fn ask_replicas(&mut self, set: &ReplicaSet, now: Instant) {
+        let path = self.replicas.topology.path();
+        self.seen.retain(|seen| set.replicas.iter().any(|server| Arc::ptr_eq(server, &seen.server)));
+        for server in set.replicas.iter() {
+            let before = self.seen.iter().find(|seen| Arc::ptr_eq(server, &seen.server));
+            let first = match before.map(|seen| &seen.state) {
+                Some(State::Opening { .. } | State::Asked) => continue,
+                Some(State::Answered(shown)) if self.may_hold(shown) => continue,
+                Some(State::Failed(when)) if now < *when + REST => continue,
+                before => before.is_none(),
+            };
+            let state = if let Some(live) = server.open(path) {
+                self.ask_replica(Arc::clone(server), live)
+            } else {
+                let (server, deadline) = (Arc::clone(server), after(now, self.replicas.timeout));
+                let opened = async move {
+                    let live = server.connect(path, deadline).await;
+                    Answer::Opened(server, live)
+                };
+                self.answers.push(opened.boxed());
+                State::Opening { first }
+            };
+            match self.seen.iter_mut().find(|seen| Arc::ptr_eq(server, &seen.server)) {
+                Some(seen) => seen.state = state,
+                None => self.seen.push(PolledReplica { server: Arc::clone(server), state }),
             }
+        }
+    }
+
+    fn ask_replica(&self, server: Arc<Server>, live: Arc<OpenConnection>) -> State {
+        let (question, timeout) = (Arc::clone(&self.question), self.replicas.timeout);
+        self.answers.push(async move { Answer::Replica(server, ask_replica(live, &question, timeout).await) }.boxed());
+        State::Asked
+    }
+
+    fn take(&mut self, answer: Answer) {
+        let (server, state) = match answer {
+            Answer::Primary(statement) => return self.take_statement(statement),
+            Answer::Opened(server, live) => {
+                let is_first = |seen: &PolledReplica| {
+                    Arc::ptr_eq(&seen.server, &server) && matches!(seen.state, State::Opening { first: true })
+                };
+                if live.is_ok() && self.seen.iter().any(is_first) {
+                    self.prepared = Some(Instant::now());
+                }
+                let state = live.map(|live| self.ask_replica(Arc::clone(&server), live));
+                (server, state)
+            }
+            Answer::Replica(server, shown) => (server, shown.map(State::Answered)),
         };
-        if let Some(seen) = self.seen.iter_mut().find(|seen| Arc::ptr_eq(&seen.connection, connection)) {
+        let state = state.unwrap_or_else(|fault| {
+            tracing::debug!(lock = self.lock.name(), replica = %server.connector().target, ?fault, "a replica cannot be asked");
+            self.replicas.topology.request_refresh();
+            State::Failed(Instant::now())
+        });
+        if let Some(seen) = self.seen.iter_mut().find(|seen| Arc::ptr_eq(&seen.server, &server)) {
             seen.state = state;
         }
     }
 
-    /// Whether this remaining time, in ms, is about what the holder counts on. A lock that was granted for a moment and then
-    /// confirmed arrives in two steps. If only the first arrived, a replica would drop the lock too soon. A tenth is for clocks
-    /// that differ.
-    fn lasts(&self, left: i64) -> bool {
-        let wanted = self.ends.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()) * 9 / 10);
-        u64::try_from(left).map_or(left == FOR_EVER, |left| Duration::from_millis(left).saturating_add(SLACK) >= wanted)
+    fn take_statement(&mut self, mut statement: Result<Statement, RequestError>) {
+        if let (Ok(Statement { replication, .. }), Some(first)) = (&mut statement, self.statement())
+            && replication.id == first.replication.id
+        {
+            // Replicas need not catch up with later writes of others.
+            replication.offset = first.replication.offset;
+        }
+        self.primary = PolledPrimary { is_asked: false, said: Some((statement, Instant::now())) };
     }
 
-    fn count(&self) -> Result<ReplicaAcks, Error> {
-        let topology = &self.replicas.topology;
-        let replica_set = match topology.replica_set(self.lock.key()) {
-            Some(Ok(replica_set)) => replica_set,
-            Some(Err(fault)) => return final_only(fault.into_error(&self.replicas.address, self.lock.key())),
+    /// Whether a server holds the lock, as far as that can be told before the primary has answered.
+    fn may_hold(&self, shown: &Shown) -> bool {
+        let has_request = |Statement { replication: primary, .. }: &Statement| {
+            // The remaining time cannot prove that a renewal has arrived, because it depends on the replica's clock.
+            shown.replication.is_replica_of(primary) && (self.token_is_new || shown.replication.offset >= primary.offset)
+        };
+        let lasts = |there: &RangeInclusive<Instant>| {
+            self.ends.is_some_and(|ends| {
+                ends.saturating_duration_since(*there.start()) <= ends.saturating_duration_since(self.begun) / MOST_CUT
+            })
+        };
+        shown.holder.as_deref() == Some(self.token.as_str().as_bytes())
+            && shown.ends.as_ref().is_none_or(lasts)
+            && self.statement().is_none_or(has_request)
+    }
+
+    /// The replicas that hold the lock, each once, however many addresses lead to it.
+    fn holders(&self) -> impl Iterator<Item = &Shown> {
+        let all = || self.seen.iter().filter_map(PolledReplica::shown).filter(|shown| self.may_hold(shown));
+        let is_first = move |at: usize, shown: &Shown| {
+            all().take(at).all(|earlier| earlier.live.identity().is_another_process(shown.live.identity()))
+        };
+        all().enumerate().filter(move |(at, shown)| is_first(*at, shown)).map(|(_, shown)| shown)
+    }
+
+    fn count(&mut self) -> Result<ReplicaAcks, Error> {
+        let error = |fault: RequestError| fault.into_error(&self.replicas.address, self.lock.key());
+        let set = match self.replica_set() {
+            Some(Ok(set)) => set,
+            Some(Err(fault)) => return final_only(error(fault)),
             None => return Ok(ReplicaAcks::Unknown),
         };
-        // Checked last, so that the replicas are those of a server that still is the primary.
-        let primary = topology.owner(self.lock.key()).open(topology.path());
-        if primary.is_none_or(|live| Route(live.number()) != self.route) {
+        // Checked after the list, so that the replicas are those of a server that still is the primary.
+        if self.primary_connection().is_none() {
             return Ok(ReplicaAcks::Moved);
         }
-        let holds = |connection: &&Arc<Server>| {
-            self.seen.iter().any(|seen| seen.state == State::Holding && Arc::ptr_eq(&seen.connection, connection))
+        // The list may have changed since the replicas were asked.
+        self.seen.retain(|seen| set.replicas.iter().any(|server| Arc::ptr_eq(server, &seen.server)));
+        let Statement { replication: primary, nodes } = match &self.primary.said {
+            Some((Ok(statement), _)) => statement,
+            Some((Err(fault), _)) => return final_only(error(fault.clone())),
+            None => return Ok(ReplicaAcks::Unknown),
         };
-        Ok(ReplicaAcks::Counted {
-            replicas: replica_set.replicas.len(),
-            holding: replica_set.replicas.iter().filter(holds).count(),
-            most: replica_set.most,
-            fresh: replica_set.asked >= self.begun,
-        })
+        if !primary.is_primary {
+            self.replicas.topology.request_refresh();
+            return Ok(ReplicaAcks::Moved);
+        }
+        if !set.decides(self.begun) {
+            return Ok(ReplicaAcks::Unknown);
+        }
+        let is_primary = |address: &Endpoint| {
+            let seen = self.seen.iter().find(|seen| seen.server.connector().endpoint() == Some(address));
+            seen.and_then(PolledReplica::shown).is_some_and(|shown| shown.replication.is(primary))
+        };
+        let holding = self.holders().count();
+        let replicas = set.source.count(set.replicas.len(), &primary.following, nodes.as_deref(), is_primary).max(holding);
+        Ok(ReplicaAcks::Counted { replicas, holding, most: set.most.max(replicas), fresh: set.asked >= self.begun })
+    }
+}
+
+impl PolledReplica {
+    fn shown(&self) -> Option<&Shown> {
+        match &self.state {
+            State::Answered(shown) => Some(shown),
+            _ => None,
+        }
     }
 }
 
@@ -208,17 +398,31 @@ impl Drop for Poll<'_> {
     }
 }
 
-async fn ask(connection: Arc<Server>, path: Path, question: Arc<Pipeline>, deadline: Instant) -> Answer {
-    let reply = async {
-        let replies = connection.connect(path, deadline).await?.send_all(&question, deadline).await?;
-        match <[Value; 2]>::try_from(replies) {
-            Ok([Value::BulkString(holder), Value::Int(left)]) => Ok(Some((holder, left))),
-            Ok([Value::ServerError(error), _] | [_, Value::ServerError(error)]) => Err(RequestError::Answer(error)),
-            _ => Ok(None),
-        }
+async fn ask_primary(live: &OpenConnection, with_nodes: bool, deadline: Instant) -> Result<Statement, RequestError> {
+    let mut question = redis::pipe();
+    question.cmd("INFO").arg("replication");
+    if with_nodes {
+        question.cmd("CLUSTER").arg("NODES");
+    }
+    let replies = live.send_all(&question, deadline).await?;
+    let nodes = replies.get(1).map(|nodes| match lines(nodes, "a list of nodes") {
+        Err(fault) if fault.is_withheld() => Ok(String::new()),
+        nodes => nodes,
+    });
+    Ok(Statement { replication: Replication::read(replies.first().unwrap_or(&Value::Nil))?, nodes: nodes.transpose()? })
+}
+
+async fn ask_replica(live: Arc<OpenConnection>, question: &Pipeline, timeout: Duration) -> Result<Shown, RequestError> {
+    let asked = Instant::now();
+    let replies = live.send_all(question, after(asked, timeout)).await?;
+    let (replication, holder, left) = match <[Value; 3]>::try_from(replies) {
+        Ok([_, Value::ServerError(error), _] | [_, _, Value::ServerError(error)]) => return Err(RequestError::Answer(error)),
+        Ok([replication, Value::BulkString(holder), Value::Int(left @ -1..)]) => (replication, Some(holder), left),
+        Ok([replication, ..]) => (replication, None, 0),
+        Err(replies) => return Err(unexpected_reply("three replies", &Value::Array(replies))),
     };
-    let reply = reply.await;
-    (connection, reply)
+    let ends = u64::try_from(left).ok().map(Duration::from_millis).map(|left| after(asked, left)..=after(Instant::now(), left));
+    Ok(Shown { live, replication: Replication::read(&replication)?, holder, ends })
 }
 
 /// A temporary error does not count yet.
@@ -226,41 +430,5 @@ fn final_only(error: Error) -> Result<ReplicaAcks, Error> {
     match error {
         Error::Unavailable(Unavailable { why, .. }) if why.is_transient() => Ok(ReplicaAcks::Unknown),
         error => Err(error),
-    }
-}
-
-/// How long a list of replicas is used without a refresh, if nothing casts doubt on it. A new replica is noticed after this time.
-const FRESH: Duration = Duration::from_secs(5);
-
-/// The replicas of one primary. Cheap to clone.
-#[derive(Debug, Clone)]
-pub(crate) struct ReplicaSet {
-    pub(crate) replicas: Arc<[Arc<Server>]>,
-    /// The highest number that there ever was.
-    pub(crate) most: usize,
-    /// When they were requested.
-    pub(crate) asked: Instant,
-}
-
-impl ReplicaSet {
-    /// Whether it is time for a refresh.
-    pub(super) fn is_stale(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.asked) > FRESH
-    }
-}
-
-/// The connections to replicas. A server that is still a replica after a refresh keeps its connection.
-#[derive(Debug, Default)]
-pub(super) struct ReplicaConnections(HashMap<Endpoint, Arc<Server>>);
-
-impl ReplicaConnections {
-    /// The connection to a replica.
-    pub(super) fn get(&mut self, endpoint: &Endpoint, new: impl FnOnce(Endpoint) -> Arc<Server>) -> Arc<Server> {
-        self.0.entry(endpoint.clone()).or_insert_with(|| new(endpoint.clone())).clone()
-    }
-
-    /// Closes the other connections.
-    pub(super) fn retain(&mut self, kept: impl Fn(&Arc<Server>) -> bool) {
-        self.0.retain(|_, connection| kept(connection));
     }
 }

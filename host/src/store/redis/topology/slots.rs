@@ -8,7 +8,8 @@ use crc::{CRC_16_XMODEM, Crc, Table};
 use redis::Value;
 use tokio::time::Instant;
 
-use super::replicas::ReplicaSet;
+use super::replica_set::{ReplicaSet, Source};
+use super::shard_members::ShardMembers;
 use crate::names::{LockKeys, hash_tag};
 use crate::store::address::Endpoint;
 use crate::store::redis::connection::Path;
@@ -35,6 +36,7 @@ pub(crate) struct Shard {
     /// The id of the primary, which does not depend on its address.
     pub(crate) id: String,
     pub(crate) replicas: Vec<Endpoint>,
+    pub(crate) replica_ids: Vec<String>,
 }
 
 /// Parses the reply to `CLUSTER SLOTS` of the node `asked`.
@@ -57,6 +59,7 @@ fn shard(entry: &Value, asked: Option<&Endpoint>) -> Option<Shard> {
         id: id(primary)?,
         // A replica that has no address yet is left out.
         replicas: replicas.iter().filter_map(|replica| node(replica, asked)).collect(),
+        replica_ids: replicas.iter().filter(|replica| node(replica, asked).is_some()).filter_map(id).collect(),
     })
 }
 
@@ -124,6 +127,7 @@ struct Node {
     connection: Arc<Server>,
     /// Unknown for a node that is known only from a redirection.
     replicas: Option<Arc<[Arc<Server>]>>,
+    members: ShardMembers,
 }
 
 impl SlotMap {
@@ -135,9 +139,10 @@ impl SlotMap {
 
     /// The replicas of the node that has a slot.
     pub(super) fn replica_set(&self, slot: u16) -> Option<ReplicaSet> {
-        let replicas = self.node(slot)?.replicas.clone()?;
+        let node = self.node(slot)?;
+        let (replicas, source) = (node.replicas.clone()?, Arc::new(Source::Cluster { absent: node.members.absent() }));
         let most = self.most.get(usize::from(slot)).copied().unwrap_or_default();
-        Some(ReplicaSet { replicas, most: most.into(), asked: self.asked? })
+        Some(ReplicaSet { replicas, source, most: most.into(), asked: self.asked? })
     }
 
     /// The connections to all primaries that have slots. These know the whole map; a node that is importing its first slot may not
@@ -205,7 +210,9 @@ impl SlotMap {
                     (*owner, *most) = (at, count.max(*most));
                 }
             }
-            if let Some(node) = map.primaries.get_mut(at) {
+            if let Some(node) = map.primaries.get_mut(at).filter(|node| node.replicas.is_none()) {
+                let former = before.primaries.iter().map(|node| &node.members);
+                node.members = ShardMembers::new(&shard.id, &shard.replica_ids, former, asked);
                 node.replicas = Some(replicas);
             }
         }
@@ -230,7 +237,7 @@ impl SlotMap {
 
     fn index(&mut self, connection: &Arc<Server>) -> usize {
         self.primaries.iter().position(|node| Arc::ptr_eq(&node.connection, connection)).unwrap_or_else(|| {
-            self.primaries.push(Node { connection: connection.clone(), replicas: None });
+            self.primaries.push(Node { connection: connection.clone(), replicas: None, members: ShardMembers::default() });
             self.primaries.len() - 1
         })
     }
@@ -265,7 +272,10 @@ mod tests {
         let asked = endpoint("a", 1);
         let shards = shards(Value::Array(vec![range]), Some(&asked)).unwrap();
         let replicas = vec![endpoint("a", 3), endpoint("a", 4)];
-        assert_eq!(shards, [Shard { slots: 0..=9, primary: endpoint("b", 2), id: "id".into(), replicas }]);
+        assert_eq!(
+            shards,
+            [Shard { slots: 0..=9, primary: endpoint("b", 2), id: "id".into(), replicas, replica_ids: vec!["id".into(); 2] }]
+        );
     }
 
     #[test]
