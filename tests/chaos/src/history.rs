@@ -193,8 +193,22 @@ pub enum Service {
     Failing,
     /// Each primary has its data and answers, but an answer can take longer than the time limit of a request.
     Slow,
+    /// Each primary answers at once, but the keys of a slot are on two of them.
+    Resharding,
     /// Each primary has its data and answers at once.
     Prompt,
+}
+
+impl Service {
+    /// Whether the store answers at once.
+    pub(crate) fn is_prompt(self) -> bool {
+        matches!(self, Self::Resharding | Self::Prompt)
+    }
+
+    /// Whether the store renews the leases of a kind. Keys that have moved ahead of their slot have no quorum.
+    pub(crate) fn renews(self, kind: LockKind) -> bool {
+        self != Self::Failing && (self, kind) != (Self::Resharding, LockKind::Quorum)
+    }
 }
 
 /// A span in which a replica replaced its primary, or may have.

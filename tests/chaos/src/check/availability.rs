@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Attempt, Outcome, Rules, stopped_time};
-use crate::history::{History, Outage, Service, Span};
+use crate::history::{History, Outage, Span};
 use crate::lock_kind::LockKind;
 
 /// At most one of this many attempts may fail while all servers are healthy. Requests can time out on a busy machine.
@@ -59,7 +59,7 @@ pub(super) fn check_plain_lock(
                 && history.server_stalls.iter().all(|stall| stall.overlap(*span) == 0)
         }));
     }
-    for Outage { fault, span: during, .. } in history.outages.iter().filter(|outage| outage.service == Service::Prompt) {
+    for Outage { fault, span: during, .. } in history.outages.iter().filter(|outage| outage.service.is_prompt()) {
         let calls = || calls.iter().filter(|(span, _)| during.covers(*span));
         let (all, failed) = (calls().count(), calls().filter(|(_, failed)| *failed).count());
         if failed >= MIN_FAILURES && failed * ATTEMPTS_PER_FAILURE > all {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use clap::ValueEnum;
 
-use crate::history::{History, Outage, Service, Span};
+use crate::history::{History, Outage, Span};
 use crate::lock_kind::LockKind;
 use crate::servers::Topology;
 
@@ -116,8 +116,7 @@ pub(crate) struct Figures {
 pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
     let mut verdict = Verdict::default();
     let healthy = spans_between(&history.outages, rules.recovery_time);
-    let serving = spans_between(history.outages.iter().filter(|outage| outage.service == Service::Failing), rules.recovery_time);
-    let prompt = spans_between(history.outages.iter().filter(|outage| outage.service != Service::Prompt), rules.recovery_time);
+    let prompt = spans_between(history.outages.iter().filter(|outage| !outage.service.is_prompt()), rules.recovery_time);
     let mut locks: BTreeMap<&str, Vec<Attempt>> = BTreeMap::new();
     for attempt in attempts::attempts(history) {
         locks.entry(attempt.lock).or_default().push(attempt);
@@ -135,6 +134,7 @@ pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
         if kind == LockKind::Simple {
             availability::check_plain_lock(lock, attempts, history, &prompt, &mut verdict.violations);
         }
+        let serving = spans_between(history.outages.iter().filter(|outage| !outage.service.renews(kind)), rules.recovery_time);
         loss::check(attempts, history, &serving, rules, &mut verdict.violations);
     }
     for kind in LockKind::value_variants() {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::clock::millis;
-use crate::history::{Event, EventKind, Failover, LockMode, Write};
+use crate::history::{Event, EventKind, Failover, LockMode, Service, Write};
 
 mod availability;
 mod cache;

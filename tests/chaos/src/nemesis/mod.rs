@@ -40,7 +40,7 @@ impl FaultLog {
     /// Records the beginning of a fault. It lasts for ever unless it is ended.
     fn begin(&mut self, fault: ServerFault) {
         let service = match fault {
-            ServerFault::MoveSlot(_) => Service::Prompt,
+            ServerFault::MoveSlot(_) => Service::Resharding,
             ServerFault::SlowLink(..) => Service::Slow,
             _ => Service::Failing,
         };

@@ -1,7 +1,7 @@
 //! Made-up histories of locks that are lost.
 
 use super::{HistoryBuilder, LOCK, new_history};
-use crate::history::{EventKind, LockMode};
+use crate::history::{EventKind, LockMode, Service};
 
 /// A holder acquires the lock at 10 and loses it at `at`.
 fn lost(at: u64, lease: u64, renews: bool) -> HistoryBuilder {
@@ -42,6 +42,18 @@ fn renewed_lock_is_lost_only_if_stalls_take_a_quarter_of_its_lease() {
     lost(5000, 1000, true).client_stall(1, 4100, 4250).server_stall(4500, 4600).assert_valid();
     // A holder that is short of processor time still gets its turns.
     lost(5000, 1000, true).starved(1, 3000, 6000).assert_violation("was lost");
+}
+
+#[test]
+fn renewed_lock_outlasts_resharding_unless_it_needs_a_quorum() {
+    let during = |service, lock: &str| {
+        let mut history = lost(5000, 1000, true).fault(service, 3000, 6000);
+        history.0.events.iter_mut().for_each(|event| event.lock = lock.into());
+        history
+    };
+    during(Service::Resharding, "fair-0").assert_violation("was lost");
+    during(Service::Resharding, "quorum-0").assert_valid();
+    during(Service::Prompt, "quorum-0").assert_violation("was lost");
 }
 
 #[test]
