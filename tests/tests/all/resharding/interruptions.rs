@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use super::*;
 
 /// More than an operation has requests, with their redirections.
-const STOPS: usize = 16;
+const STOPS: usize = 24;
 
 struct Woken(Notify);
 
