@@ -54,8 +54,6 @@ struct Pending<'a> {
     redirections: u32,
     /// The last temporary error, in case time runs out.
     last: Option<RequestError>,
-    /// The same while the request is tried again.
-    earlier: Option<RequestError>,
     answer: Option<Result<Value, RequestError>>,
 }
 
@@ -119,7 +117,7 @@ impl Executor {
         let mut pending = [Pending::new(*request)];
         if let Some(live) = self.open(&owner, effect).filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request))
         {
-            match live.ask(&*owner, &request.command(), self.time_left(begun), effect).await {
+            match live.ask(&*owner, &request.command(), effect).await {
                 Ok(reply) if !matches!(reply, Value::ServerError(_)) && !request.is_denied_by(&reply) => return Ok(reply),
                 reply => Box::pin(self.receive(&owner, &live, vec![(&mut pending[0], reply)])).await,
             }
@@ -156,8 +154,7 @@ impl Executor {
     ) -> Result<(Option<Turn>, Instant), RequestError> {
         let Some(lane) = like.lane() else { return Ok((None, Instant::now())) };
         let (turn, begun) = server.turn(self.path, lane, count).await;
-        // A request that has hardly any time would only close the connection.
-        if server.is_down() && begun.elapsed() > self.timeout - self.timeout / 10 {
+        if server.is_down() && begun.elapsed() + self.timeout / 10 > self.timeout {
             return Err(RequestError::TimedOut(self.timeout));
         }
         Ok((Some(turn), begun))
@@ -177,7 +174,8 @@ impl Executor {
         answer.unwrap_or_else(|| Err(last.unwrap_or(RequestError::TimedOut(self.timeout))))
     }
 
-    /// Exchanges with the servers concerned until every request has its answer, or the time that began at `begun` is up.
+    /// Exchanges with the servers concerned until every request has its answer, or the time that began at `begun` is up. What
+    /// is sent has the whole time for its reply: to give up on it would close the connection of all callers.
     async fn run(&self, pending: &mut [Pending<'_>], begun: Instant) {
         let mut pause = PAUSES.0;
         loop {
@@ -195,7 +193,7 @@ impl Executor {
                 sleep_until(Instant::now() + pause).await;
                 pause = PAUSES.1.min(pause * 2);
                 for pending in pending.iter_mut().filter(|pending| pending.answer.is_none()) {
-                    pending.earlier = pending.last.take();
+                    pending.last = None;
                 }
             }
             let mut groups: Vec<(Arc<Server>, Vec<&mut Pending<'_>>)> = Vec::new();
@@ -257,7 +255,7 @@ impl Executor {
             return;
         }
         let loads = loads(&group);
-        let replies = match live.ask_all(&server, &pipeline(&group, &loads), self.time_left(begun), effect).await {
+        let replies = match live.ask_all(&server, &pipeline(&group, &loads), effect).await {
             Ok(replies) => {
                 let mut replies = replies.into_iter();
                 // The replies to `SCRIPT LOAD` and `ASKING` come first. If a script was not loaded, its request tells.
@@ -295,12 +293,6 @@ impl Executor {
         }
     }
 
-    /// How long the server has for a request that is about to be sent. An earlier step of it can only have succeeded after the
-    /// deadline because of a backlog, or because this process was late itself. The server then gets its full time again.
-    fn time_left(&self, begun: Instant) -> Duration {
-        if has_passed(begun + self.timeout) { self.timeout } else { self.timeout.saturating_sub(begun.elapsed()) }
-    }
-
     /// A connection that still works. `refusable` is the number of requests if they may fail at once.
     async fn reach(
         &self,
@@ -317,11 +309,18 @@ impl Executor {
         if let Some(fault) = refusable.and_then(|requests| server.refusal(begun, requests)) {
             return Err(Unsent::Refused(fault));
         }
-        let connected = server.connect(self.path, Instant::now() + self.time_left(begun)).await;
-        connected
-            .map_err(|fault| self.topology.explained(fault, server))
-            .inspect_err(|fault| server.failed(fault))
-            .map_err(Unsent::Failed)
+        // An earlier step can only have succeeded after the deadline because of a backlog, or because this process was late itself.
+        let time = if has_passed(begun + self.timeout) { self.timeout } else { self.timeout.saturating_sub(begun.elapsed()) };
+        let deadline = Instant::now() + time;
+        let fault = match server.connect(self.path, deadline).await {
+            Ok(live) => return Ok(live),
+            Err(fault) => self.topology.explained(fault, server),
+        };
+        // That the rest of a request's time was too short says nothing about the server.
+        if time >= self.timeout / 2 || Instant::now() < deadline {
+            server.failed(&fault);
+        }
+        Err(Unsent::Failed(fault))
     }
 
     /// Records a reply or an error: either it is final, or it decides what to do next.
@@ -410,7 +409,6 @@ impl<'a> Pending<'a> {
             repeated: None,
             redirections: 0,
             last: None,
-            earlier: None,
             answer: None,
         }
     }
@@ -419,8 +417,6 @@ impl<'a> Pending<'a> {
     fn first_cause(&self, fault: RequestError) -> RequestError {
         match (&self.repeated, &fault) {
             (Some(first @ RequestError::Lost(_)), RequestError::Unreachable(_) | RequestError::Refused(_)) => first.clone(),
-            // The last attempt had only the rest of the time. A write has to report that it may have been carried out.
-            (_, RequestError::TimedOut(_)) if self.request.reads() => self.earlier.clone().unwrap_or(fault),
             _ => fault,
         }
     }

@@ -98,3 +98,24 @@ async fn server_with_too_many_clients_is_waited_for() {
     assert!(matches!(attempt.unwrap(), Attempt::Acquired { .. }));
     assert!(begun.elapsed() >= LIMIT, "the server had room for all clients, so this test shows nothing");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_repetition_of_a_request_does_not_close_the_connection() {
+    let nowhere = bellwether_tests::process::free_port().unwrap();
+    let options = ServerOptions { replica_of: Some(nowhere), ..ServerOptions::default() };
+    let server = Arc::new(Server::start_with(options).unwrap());
+    server.command::<()>(&["CONFIG", "SET", "replica-serve-stale-data", "no"]).unwrap();
+    let proxy = Proxy::start(server.port()).unwrap();
+    let url = format!("redis://127.0.0.1:{}", proxy.port());
+    let store = StoreBuilder::new(url).response_timeout(4 * LIMIT).open().await.unwrap();
+    // The server refuses the request again and again, and answers the last repetition after the request's time.
+    let theirs = server.clone();
+    let stalled = later(3 * LIMIT, move || {
+        theirs.pause().unwrap();
+        std::thread::sleep(LIMIT * 3 / 2);
+        theirs.resume().unwrap();
+    });
+    assert!(matches!(outage(store.is_locked(&lock("lock")).await), UnavailableReason::Passing(_)));
+    stalled.join().unwrap();
+    assert!(proxy.connections()[0], "the connection was closed");
+}

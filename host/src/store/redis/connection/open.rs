@@ -172,11 +172,10 @@ impl OpenConnection {
         self: &Arc<Self>,
         server: &impl Examiner,
         command: &Cmd,
-        time: Duration,
         effect: Effect,
     ) -> Result<Value, RequestError> {
         self.follow_abandoned_write(server);
-        self.exchange(server, pin!(self.reply_to(command)), time, effect).await
+        self.exchange(server, pin!(self.reply_to(command)), effect).await
     }
 
     /// The same for many commands at once.
@@ -184,11 +183,10 @@ impl OpenConnection {
         self: &Arc<Self>,
         server: &impl Examiner,
         commands: &Pipeline,
-        time: Duration,
         effect: Effect,
     ) -> Result<Vec<Value>, RequestError> {
         self.follow_abandoned_write(server);
-        self.exchange(server, pin!(self.replies_to(commands, commands.len())), time, effect).await
+        self.exchange(server, pin!(self.replies_to(commands, commands.len())), effect).await
     }
 
     async fn reply_to(&self, command: &Cmd) -> RedisResult<Value> {
@@ -207,22 +205,23 @@ impl OpenConnection {
         deadline: Instant,
     ) -> Result<T, RequestError> {
         let mut wait = Wait { live: self, allowance: Allowance::until(deadline), quiet: Duration::ZERO };
+        let has_time = wait.allowance.left() > overdue_after(self.timeout) / 2;
         let mut reply_so_far = wait.first_step(reply.as_mut()).await;
         while reply_so_far.is_none() && !wait.allowance.is_over() {
             reply_so_far = wait.next_step(reply.as_mut()).await;
         }
-        self.settle(reply_so_far)
+        // What is left of a caller's time says nothing about the connection.
+        if reply_so_far.is_some() || has_time { self.settle(reply_so_far) } else { Err(RequestError::TimedOut(self.timeout)) }
     }
 
     async fn exchange<T>(
         self: &Arc<Self>,
         server: &impl Examiner,
         mut reply: Pin<&mut impl Future<Output = RedisResult<T>>>,
-        time: Duration,
         effect: Effect,
     ) -> Result<T, RequestError> {
         let request = self.socket.request(effect);
-        let mut wait = Wait { live: self, allowance: Allowance::of(time), quiet: Duration::ZERO };
+        let mut wait = Wait { live: self, allowance: Allowance::of(self.timeout), quiet: Duration::ZERO };
         let reply = match wait.first_step(reply.as_mut()).await {
             // Boxed, because nearly all replies come much earlier.
             None => Box::pin(self.late(server, wait, reply, effect)).await,
@@ -279,7 +278,7 @@ impl OpenConnection {
             let (live, server) = (Arc::clone(self), server.clone());
             tokio::spawn(async move {
                 let (ping, effect) = (redis::cmd("PING"), Effect { writes: false, can_be_paused: false, is_repeatable: false });
-                let _ = live.exchange(&server, pin!(live.reply_to(&ping)), live.timeout, effect).await;
+                let _ = live.exchange(&server, pin!(live.reply_to(&ping)), effect).await;
                 live.is_pinged.store(false, Ordering::Release);
             });
         }
