@@ -48,6 +48,8 @@ async fn free_quorum_lock_is_granted_by_a_distant_cluster() {
     }
     cluster.forbid_failovers().unwrap();
     cluster.wait_until_whole().unwrap();
-    addresses.iter().for_each(|address| address.delay(WAY));
+    for address in &addresses {
+        address.delay(WAY);
+    }
     free_lock_is_granted(&format!("redis+cluster://127.0.0.1:{}", addresses[shard[0]].port())).await;
 }
