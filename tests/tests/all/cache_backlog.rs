@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bellwether::store::{self, StoreOptions};
-use bellwether::{Cache, Caches};
+use bellwether::{Cache, Caches, Locks};
 use bellwether_tests::{Cluster, Server};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
@@ -71,7 +71,10 @@ async fn backlog_of_one_task_is_stored() -> Result<()> {
 #[tokio::test]
 async fn backlog_of_calls_that_nobody_polls_delays_no_other_call() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
-    let cache = open(&server.url()).await?;
+    let store = store::open(&server.url(), &StoreOptions::default()).await?;
+    let (cache, lock) = (Caches::new(store.clone()).open("pages", None)?, Locks::new(store).lock("busy"));
+    // The connection is never idle.
+    tokio::spawn(async move { while lock.try_acquire().await.is_ok() {} });
     let read = |page| cache.get_many::<u8, _>((0..100).map(move |number| format!("{page}:{number}")));
     let mut paused: Vec<_> = (0..1_000).map(|page| Box::pin(read(page))).collect();
     for call in &mut paused {

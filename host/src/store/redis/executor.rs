@@ -146,12 +146,12 @@ impl Executor {
     }
 
     /// The turn of this many requests like this one, if they need one, and when their time begins.
-    async fn turn(
+    async fn turn<'a>(
         &self,
-        server: &Arc<Server>,
+        server: &'a Arc<Server>,
         like: &Request<'_>,
         count: usize,
-    ) -> Result<(Option<Turn>, Instant), RequestError> {
+    ) -> Result<(Option<Turn<'a>>, Instant), RequestError> {
         let Some(lane) = like.lane() else { return Ok((None, Instant::now())) };
         let (turn, begun) = server.turn(self.path, lane, count).await;
         if server.is_down() && begun.elapsed() + self.timeout / 10 > self.timeout {
@@ -286,6 +286,10 @@ impl Executor {
                 Ok(hello) => is_replica(&hello).then(|| RequestError::as_if_answered("READONLY the server is a replica")),
                 Err(fault) => Some(fault),
             };
+            // Without a run id, this is the only sign that locks are taken on one server and renewed on another.
+            if self.path == Path::Renewals && live.identity().run_id.is_none() && !live.is_closed() {
+                server.reconnect();
+            }
         }
         for (pending, reply) in replies {
             let reply = doubt.clone().filter(|_| denies(&pending.request, &reply)).map_or(reply, Err);

@@ -39,6 +39,11 @@ fn wait_until_linked(replica: &Server) {
     until("the replica to follow", is_linked).unwrap();
 }
 
+/// Starts a server that does not tell its run id.
+fn anonymous_server() -> Server {
+    Server::start_with(ServerOptions::default().with(&["rename-command", "INFO", "\"\""])).unwrap()
+}
+
 /// Starts a node that is a cluster by itself.
 fn cluster_of_one(port: Option<u16>) -> Server {
     let node = Server::start_with(ServerOptions { port, ..ServerOptions::default() }.with(&["cluster-enabled", "yes"])).unwrap();

@@ -118,3 +118,13 @@ async fn loss_names_a_restart_only_if_there_was_one() {
         assert_eq!((loss.reason(), loss.to_string().contains("restart")), (LossReason::Gone, restarts), "{loss}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn locks_are_renewed_where_they_are_taken_although_servers_do_not_tell_who_they_are() {
+    let [old, new] = [(); 2].map(|()| anonymous_server());
+    let address = Proxy::start(old.port()).unwrap();
+    let locks = Locks::new(open(&url(&address)).await);
+    address.lead_to(new.port());
+    assert!(!locks.lock("first").acquire().await.unwrap().held().await.unwrap(), "it was taken on the old server");
+    assert!(locks.lock("second").acquire().await.unwrap().held().await.unwrap());
+}

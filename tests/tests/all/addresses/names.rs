@@ -16,7 +16,7 @@ const PROCESSES: usize = 8;
 /// The addresses 127.0.0.2, 127.0.0.3 … with one port, each of which leads to one of these ports.
 struct Addresses {
     port: u16,
-    _proxies: Vec<Proxy>,
+    proxies: Vec<Proxy>,
 }
 
 impl Addresses {
@@ -25,7 +25,7 @@ impl Addresses {
         let port = free_port().unwrap();
         let proxies = behind.iter().enumerate().map(|(at, behind)| Proxy::start_at((ip(at), port).into(), *behind).unwrap());
         point(name, (0..behind.len()).map(ip));
-        Self { port, _proxies: proxies.collect() }
+        Self { port, proxies: proxies.collect() }
     }
 }
 
@@ -72,8 +72,7 @@ async fn name_of_a_replica_and_its_primary_leads_to_the_primary() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_follows_a_name_to_a_server_that_does_not_tell_who_it_is() {
-    let servers =
-        [(); 2].map(|()| Server::start_with(ServerOptions::default().with(&["rename-command", "INFO", "\"\""])).unwrap());
+    let servers = [(); 2].map(|()| anonymous_server());
     let addresses = Addresses::of("anonymous.test", &[servers[0].port(), servers[1].port()]);
     point("anonymous.test", [ip(0)]);
     let locks = Locks::new(open(&format!("redis://anonymous.test:{}", addresses.port)).await);
@@ -82,7 +81,7 @@ async fn process_follows_a_name_to_a_server_that_does_not_tell_who_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn process_follows_a_name_to_another_cluster() {
+async fn process_follows_a_name_to_another_cluster_but_not_its_old_address() {
     let (old, new) = (cluster_of_one(None), cluster_of_one(None));
     for node in [&old, &new] {
         // A node without peers does not know its address.
@@ -92,6 +91,10 @@ async fn process_follows_a_name_to_another_cluster() {
     point("cluster.test", [ip(0)]);
     let locks = Locks::new(open(&format!("redis+cluster://cluster.test:{}", addresses.port)).await);
     wait_until_locks_are_on(&old, &locks).await;
+    addresses.proxies[0].lead_to(new.port());
+    let guard = locks.lock("job").lease(6 * SECOND).acquire().await.unwrap();
+    // For longer than a process takes to follow.
+    guard.while_held(sleep(11 * SECOND)).await.unwrap();
     point("cluster.test", [ip(1)]);
     wait_until_locks_are_on(&new, &locks).await;
 }

@@ -105,9 +105,7 @@ async fn last_repetition_of_a_request_does_not_close_the_connection() {
     let options = ServerOptions { replica_of: Some(nowhere), ..ServerOptions::default() };
     let server = Arc::new(Server::start_with(options).unwrap());
     server.command::<()>(&["CONFIG", "SET", "replica-serve-stale-data", "no"]).unwrap();
-    let proxy = Proxy::start(server.port()).unwrap();
-    let url = format!("redis://127.0.0.1:{}", proxy.port());
-    let store = StoreBuilder::new(url).response_timeout(4 * LIMIT).open().await.unwrap();
+    let store = StoreBuilder::new(server.url()).response_timeout(4 * LIMIT).open().await.unwrap();
     // The server refuses the request again and again, and answers the last repetition after the request's time.
     let theirs = server.clone();
     let stalled = later(3 * LIMIT, move || {
@@ -117,5 +115,9 @@ async fn last_repetition_of_a_request_does_not_close_the_connection() {
     });
     assert!(matches!(outage(store.is_locked(&lock("lock")).await), UnavailableReason::Passing(_)));
     stalled.join().unwrap();
-    assert!(proxy.connections()[0], "the connection was closed");
+    server.command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    assert_eq!(store.get("key").await.unwrap(), None);
+    let clients: String = server.command(&["CLIENT", "LIST"]).unwrap();
+    let age = clients.lines().find(|client| client.contains("cmd=get")).unwrap().split(" age=").nth(1).unwrap();
+    assert!(age.split(' ').next().unwrap().parse::<u64>().unwrap() >= 3, "the connection is new: {clients}");
 }

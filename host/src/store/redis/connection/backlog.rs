@@ -2,13 +2,17 @@
 //!
 //! Without a bound, requests for locks and the results of claims would wait behind a whole burst of reads, while their leases run.
 //!
-//! A caller that nobody polls neither takes up its turn nor ends it. So all turns are given out anew when callers wait although the
-//! connection has nothing to do.
+//! A caller that nobody polls neither takes up its turn nor ends it. So all turns are given out anew if none ends although the
+//! server has answered everything.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{
+    AtomicBool, AtomicU64, AtomicUsize,
+    Ordering::{Relaxed, SeqCst},
+};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
 
@@ -18,7 +22,7 @@ const TURNS: u32 = 1024;
 /// The most turns that one call takes. Pipelines cost less for each request, and several have to overlap.
 const TURNS_OF_A_CALL: u32 = 64;
 
-/// For how long callers wait beside an idle connection.
+/// For how long no turn may end, before and after the server has answered everything.
 const STALL: Duration = Duration::from_millis(50);
 
 /// Which backlog of a server a request joins.
@@ -38,13 +42,21 @@ pub(crate) struct Backlog(Arc<Shared>);
 struct Shared {
     turns: RwLock<Arc<Semaphore>>,
     waiters: AtomicUsize,
-    /// Rises whenever a waiter is polled.
+    /// Rises when a turn ends, or a waiter is woken and polled. New callers do not show that the earlier ones run.
     moves: AtomicU64,
     is_watched: AtomicBool,
 }
 
 /// The right to send requests. Dropping it gives it to the next caller.
-pub(crate) type Turn = OwnedSemaphorePermit;
+pub(crate) struct Turn<'a> {
+    backlog: &'a Shared,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Returns when the server has answered all requests that were sent before, or never will.
+pub(crate) trait Barrier: Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static {}
+
+impl<T: Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static> Barrier for T {}
 
 /// A caller that waits for a turn.
 struct Waiter<'a>(&'a Shared);
@@ -62,21 +74,32 @@ impl Default for Backlog {
 
 impl Backlog {
     /// A turn for this many requests, if one is free.
-    pub(crate) fn free_turn(&self, requests: usize) -> Option<Turn> {
-        self.0.turns().try_acquire_many_owned(turns_of(requests)).ok()
+    pub(crate) fn free_turn(&self, requests: usize) -> Option<Turn<'_>> {
+        Some(Turn { backlog: &self.0, _permit: self.0.turns().try_acquire_many_owned(turns_of(requests)).ok()? })
     }
 
-    /// Waits for a turn. `idle_at` returns the progress of the connection, or `None` while that waits for the server.
-    pub(crate) async fn turn(&self, requests: usize, idle_at: impl Fn() -> Option<u64> + Clone + Send + Sync + 'static) -> Turn {
+    /// Waits for a turn.
+    pub(crate) async fn turn(&self, requests: usize, barrier: impl Barrier) -> Turn<'_> {
         let _waiter = Waiter::join(&self.0);
         loop {
-            self.0.moves.fetch_add(1, SeqCst);
+            // In this order, so that a watchdog which ends in between wakes this caller.
+            let turns = self.0.turns();
             if !self.0.is_watched.swap(true, SeqCst) {
-                tokio::spawn(Watchdog(Some(Arc::clone(&self.0))).run(idle_at.clone()));
+                tokio::spawn(Watchdog(Some(Arc::clone(&self.0))).run(barrier.clone()));
             }
-            if let Ok(turn) = self.0.turns().acquire_many_owned(turns_of(requests)).await {
-                return turn;
+            let permit = turns.acquire_many_owned(turns_of(requests)).await;
+            self.0.moves.fetch_add(1, Relaxed);
+            if let Ok(permit) = permit {
+                return Turn { backlog: &self.0, _permit: permit };
             }
+        }
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        if self.backlog.waiters.load(Relaxed) > 0 {
+            self.backlog.moves.fetch_add(1, Relaxed);
         }
     }
 }
@@ -110,17 +133,15 @@ impl<'a> Waiter<'a> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.0.moves.fetch_add(1, SeqCst);
         self.0.waiters.fetch_sub(1, SeqCst);
     }
 }
 
 impl Watchdog {
-    async fn run(mut self, idle_at: impl Fn() -> Option<u64>) {
+    async fn run(mut self, barrier: impl Barrier) {
         let Some(backlog) = self.0.clone() else { return };
-        let look = || idle_at().map(|progress| (progress, backlog.moves.load(SeqCst)));
         loop {
-            let before = look();
+            let moves = backlog.moves.load(Relaxed);
             sleep(STALL).await;
             if backlog.waiters.load(SeqCst) == 0 {
                 backlog.is_watched.store(false, SeqCst);
@@ -129,8 +150,12 @@ impl Watchdog {
                     self.0 = None;
                     return;
                 }
-            } else if before.is_some() && look() == before {
-                return;
+            } else if backlog.moves.load(Relaxed) == moves {
+                barrier().await;
+                sleep(STALL).await;
+                if backlog.moves.load(Relaxed) == moves {
+                    return;
+                }
             }
         }
     }
@@ -156,11 +181,15 @@ mod tests {
 
     const CALLS: u32 = TURNS / TURNS_OF_A_CALL;
 
+    fn answered() -> BoxFuture<'static, ()> {
+        std::future::ready(()).boxed()
+    }
+
     #[tokio::test(start_paused = true)]
     async fn backlog_keeps_its_bound_while_the_server_owes_replies() {
         let (backlog, began, takes) = (Backlog::default(), Instant::now(), 100 * STALL);
         let call = async |_| {
-            let _turn = backlog.turn(usize::MAX, || None).await;
+            let _turn = backlog.turn(usize::MAX, move || sleep(takes).boxed()).await;
             sleep(takes).await;
         };
         join_all((0..10 * CALLS).map(call)).await;
@@ -170,11 +199,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn backlog_does_not_wait_for_callers_that_are_not_polled() {
         let (backlog, began) = (Backlog::default(), Instant::now());
-        let mut paused = Box::pin(join_all((0..100 * CALLS).map(|_| backlog.turn(usize::MAX, || Some(0)))));
+        let mut paused = Box::pin(join_all((0..100 * CALLS).map(|_| backlog.turn(usize::MAX, answered))));
         assert!(tokio::task::unconstrained(paused.as_mut()).now_or_never().is_none());
+        // Callers keep coming and giving up.
+        while tokio::time::timeout(STALL / 10, backlog.turn(1, answered)).await.is_err() && began.elapsed() < 9 * STALL {}
         for _ in 0..3 * TURNS {
-            drop(backlog.turn(1, || Some(0)).await);
+            drop(backlog.turn(1, answered).await);
         }
-        assert!(began.elapsed() <= 2 * STALL, "{:?}", began.elapsed());
+        assert!(began.elapsed() <= 3 * STALL, "{:?}", began.elapsed());
     }
 }

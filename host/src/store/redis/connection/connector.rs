@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use futures_util::future::select_ok;
 use futures_util::stream::{self as streams, FuturesUnordered};
-use futures_util::{FutureExt, StreamExt};
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Pipeline, ProtocolVersion, PushInfo, PushKind, RedisConnectionInfo, Value};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::deadline::in_time;
@@ -188,18 +190,28 @@ impl Connector {
         self.pinned
     }
 
-    /// One connector for each server that the name of its target leads to.
+    /// The addresses of its target's name. A Unix socket has none.
+    pub(crate) async fn addresses(&self) -> Result<Vec<SocketAddr>, RequestError> {
+        match self.endpoint().filter(|endpoint| !self.access.is_socket(endpoint)) {
+            Some(endpoint) => stream::resolve(endpoint, self.access.handshake_deadline()).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// One connector for each server that the name of its target leads to. A server can have an address of each family, and must
+    /// not count twice. So only the family is used that accepts a connection first.
     pub(crate) async fn for_each_server(&self) -> Result<Vec<Self>, RequestError> {
-        let Some(endpoint) = self.endpoint().filter(|endpoint| !self.access.is_socket(endpoint)) else {
-            return Ok(vec![self.clone()]);
-        };
-        let mut addresses = stream::resolve(endpoint, self.access.handshake_deadline()).await?;
-        // A server can have an address of each family, and must not count twice. The resolver puts the usable family first.
-        let family = addresses.first().map(SocketAddr::is_ipv4);
-        addresses.retain(|address| Some(address.is_ipv4()) == family);
-        if addresses.len() == 1 {
+        let (v4, v6): (Vec<_>, Vec<_>) = self.addresses().await?.into_iter().partition(SocketAddr::is_ipv4);
+        if v4.len() <= 1 && v6.len() <= 1 {
             return Ok(vec![self.clone()]);
         }
+        let uses_v6 = v4.is_empty()
+            || !v6.is_empty() && {
+                let attempts =
+                    v4.iter().chain(&v6).map(|address| TcpStream::connect(*address).map_ok(|_| address.is_ipv6()).boxed());
+                matches!(timeout(self.access.timeout / 2, select_ok(attempts)).await, Ok(Ok((true, _))))
+            };
+        let mut addresses = if uses_v6 { v6 } else { v4 };
         addresses.sort_unstable();
         Ok(addresses.into_iter().map(|address| Self { pinned: Some(address), ..self.clone() }).collect())
     }

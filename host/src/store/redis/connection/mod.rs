@@ -95,7 +95,8 @@ impl Connection {
             let opened = task.in_time(deadline, pin!(attempt)).await;
             self.conclude();
             // The failure of an earlier attempt does not tell whether a new one would fail.
-            if !matches!(opened, Some(Err(_))) || since >= begun || Instant::now() >= deadline {
+            let has_failed = opened.as_ref().is_some_and(|opened| opened.as_ref().map_or(true, |live| live.is_closed()));
+            if !has_failed || since >= begun || Instant::now() >= deadline {
                 return opened;
             }
         }

@@ -302,11 +302,6 @@ impl OpenConnection {
         self.silence.borrow().is_some()
     }
 
-    /// A number that changes while bytes move; `None` while it waits for the server.
-    pub(crate) fn idle_at(&self) -> Option<u64> {
-        (!self.socket.waits() && !self.socket.has_input()).then(|| self.socket.progress())
-    }
-
     /// Whether the connection was idle for so long before `now` that its other end may be gone.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         let now = millis(now.saturating_duration_since(self.opened));

@@ -157,7 +157,7 @@ impl Socket {
     }
 
     /// Whether bytes were sent, and none have arrived since.
-    pub(super) fn waits(&self) -> bool {
+    fn waits(&self) -> bool {
         self.waits.load(Ordering::Relaxed)
     }
 

@@ -329,9 +329,9 @@ impl TrackingSession {
         loop {
             tokio::select! {
                 _ = &mut closed => return,
-                () = &mut primary_changed => {
+                is_replaced = &mut primary_changed => {
                     // A demoted server still serves old values to connected clients. The nodes of a cluster redirect them.
-                    if let Topology::One(primary) = &inner.topology {
+                    if let (true, Topology::One(primary)) = (is_replaced, &inner.topology) {
                         primary.server.reconnect();
                     }
                     return;
@@ -346,8 +346,8 @@ impl TrackingSession {
     }
 
     /// Returns when one of the servers is no longer a primary, may not be one, or names other primaries. Each is asked separately,
-    /// so that a silent one does not hide the others.
-    async fn primary_changed(&self, inner: &Inner) {
+    /// so that a silent one does not hide the others. False if it is only silent.
+    async fn primary_changed(&self, inner: &Inner) -> bool {
         let silent_or_replica = select_all(self.primaries.iter().zip(&self.feeds).map(|(primary, feed)| {
             Box::pin(async move {
                 loop {
@@ -356,15 +356,18 @@ impl TrackingSession {
                     // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
                     match in_time(deadline, pin!(self.is_still_primary(primary, feed, deadline))).await {
                         Some(Ok(true)) => {}
-                        Some(_) => return,
-                        None => return feed.close(),
+                        Some(Ok(false)) => return true,
+                        Some(Err(_)) | None => {
+                            feed.close();
+                            return false;
+                        }
                     }
                 }
             })
         }));
         tokio::select! {
-            _ = silent_or_replica => {}
-            () = self.sentinel_objects() => {}
+            (is_replaced, ..) = silent_or_replica => is_replaced,
+            () = self.sentinel_objects() => true,
         }
     }
 

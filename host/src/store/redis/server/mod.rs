@@ -171,16 +171,25 @@ impl Server {
 
     /// Waits until this many requests may be sent. Also returns from when their time counts: a backlog costs them none, unless it
     /// came from an outage.
-    pub(crate) async fn turn(self: &Arc<Self>, path: Path, lane: Lane, requests: usize) -> (Turn, Instant) {
+    pub(crate) async fn turn(self: &Arc<Self>, path: Path, lane: Lane, requests: usize) -> (Turn<'_>, Instant) {
         let Requests { calls, claims, .. } = path.of(&self.requests);
         let (backlog, arrived) = (if matches!(lane, Lane::Calls) { calls } else { claims }, Instant::now());
         if let Some(turn) = backlog.free_turn(requests) {
             return (turn, arrived);
         }
         let server = Arc::downgrade(self);
-        let idle_at = move || server.upgrade()?.open(path).map_or(Some(0), |live| live.idle_at());
+        let barrier = move || {
+            let server = server.upgrade();
+            async move {
+                let Some(server) = server else { return };
+                if let Ok(live) = server.connect(path, Instant::now() + server.timeout).await {
+                    let _ = live.send(&redis::cmd("PING"), Instant::now() + server.timeout).await;
+                }
+            }
+            .boxed()
+        };
         // Boxed, because nearly all calls do not need it.
-        let turn = Box::pin(backlog.turn(requests, idle_at)).await;
+        let turn = Box::pin(backlog.turn(requests, barrier)).await;
         (turn, if self.is_down() { arrived } else { Instant::now() })
     }
 

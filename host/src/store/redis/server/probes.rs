@@ -16,7 +16,7 @@ use super::state::Condition;
 use super::{Authority, Server};
 use crate::backoff::{jittered, random};
 use crate::store::redis::connection::connector::Purpose;
-use crate::store::redis::connection::identity::ServerKind;
+use crate::store::redis::connection::identity::Identity;
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::connection::{OpenConnection, Opened, Path, overdue_after};
 use crate::store::redis::sentinel::Sentinels;
@@ -152,9 +152,12 @@ async fn follow_address(server: Weak<Server>) {
         }
         let Ok(probe) = probe(&server).await else { continue };
         let reached = probe.identity();
-        let has_left = |live: &Arc<OpenConnection>| live.identity().peer.is_some_and(|peer| !reached.addresses.contains(&peer));
-        // A server without an identity of its own is known only by its address.
-        if reached.kind != ServerKind::Single && server.connections().iter().any(has_left) {
+        // A server that shows no identity is known only by its address.
+        let has_left = |known: &Identity| {
+            (known.run_id.is_none() || known.run_id != reached.run_id)
+                && known.peer.is_some_and(|peer| !reached.addresses.contains(&peer))
+        };
+        if server.connections().iter().any(|live| has_left(live.identity())) {
             server.reconnect();
         }
     }

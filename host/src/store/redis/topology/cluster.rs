@@ -1,6 +1,7 @@
 //! The nodes of a cluster: which they are, and the map of their slots.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
@@ -224,26 +225,28 @@ impl Cluster {
         self.0.changes.send_replace(());
     }
 
-    /// The nodes of another cluster, if the store's address leads there and no longer to this one. An IP address that leads
-    /// elsewhere was probably given to a stranger, so it counts only while this cluster `is_gone`.
-    async fn successor(&self, is_gone: bool) -> Option<NodeIds> {
+    /// The addresses that the names of the seeds have now.
+    async fn seed_addresses(&self) -> HashSet<SocketAddr> {
         let Inner { connector, seeds, .. } = &*self.0;
-        if !is_gone && seeds.iter().any(|seed| seed.host.parse::<std::net::IpAddr>().is_ok()) {
-            return None;
+        let addresses = join_all(seeds.iter().map(async |seed| connector.to(seed.clone()).addresses().await)).await;
+        addresses.into_iter().flatten().flatten().collect()
+    }
+
+    /// The nodes of the cluster that the seeds lead to: of this one if any seed does. `None` if they do not agree. Seeds that do not
+    /// answer are left out only if this cluster `is_gone`.
+    async fn named_by_seeds(&self, is_gone: bool) -> Option<NodeIds> {
+        let ask_all = async |connector: &Connector| {
+            let purpose = Purpose { is_probe: true, ..Purpose::default() };
+            let ask =
+                async |seed: &Endpoint| Some(connector.to(seed.clone()).connect(&purpose).await.ok()?.identity().nodes.clone());
+            join_all(self.0.seeds.iter().map(ask)).await
+        };
+        if let Some(own) = ask_all(&self.0.connector).await.into_iter().flatten().next() {
+            return Some(own);
         }
-        let purpose = Purpose { is_probe: true, ..Purpose::default() };
-        for seed in seeds {
-            if connector.to(seed.clone()).connect(&purpose).await.is_ok() {
-                return None;
-            }
-        }
-        let any_cluster = connector.within(Arc::default());
-        let nodes =
-            async |seed: &Endpoint| Some(any_cluster.to(seed.clone()).connect(&purpose).await.ok()?.identity().nodes.clone());
-        let answers = join_all(seeds.iter().map(nodes)).await;
+        let answers = ask_all(&self.0.connector.within(Arc::default())).await;
         let first = answers.iter().flatten().next()?;
-        let agrees = |answer: &Option<NodeIds>| answer.as_ref().map_or(is_gone, |nodes| !nodes.is_disjoint(first));
-        (self.0.members.are_strangers(first) && answers.iter().all(agrees)).then(|| first.clone())
+        answers.iter().all(|answer| answer.as_ref().map_or(is_gone, |nodes| !nodes.is_disjoint(first))).then(|| first.clone())
     }
 
     /// Leaves all known nodes for those of another cluster.
@@ -261,18 +264,29 @@ impl Cluster {
     }
 }
 
-/// Checks from time to time whether the store's address has been pointed at another cluster. Ends after the store.
+/// Follows the store's address to another cluster, if all its names have new addresses or this cluster is gone. Another cluster at
+/// an old address is a stranger as long as this one answers. Ends after the store.
 async fn follow_seeds(cluster: Weak<Inner>) {
-    let mut was_lost = false;
-    loop {
-        sleep(ADDRESS_CHECK).await;
-        let Some(cluster) = cluster.upgrade().map(|inner| Cluster(inner, Path::Renewals)) else { return };
+    let (mut known, mut was_lost) = (HashSet::new(), false);
+    while let Some(cluster) = cluster.upgrade().map(|inner| Cluster(inner, Path::Renewals)) {
+        let addresses = cluster.seed_addresses().await;
+        if known.is_empty() {
+            known.clone_from(&addresses);
+        }
         let is_lost =
             cluster.0.is_lost.load(Ordering::Relaxed) && cluster.refresh(Instant::now() + cluster.0.timeout).await.is_err();
-        if let Some(nodes) = cluster.successor(is_lost && was_lost).await {
-            cluster.move_to(nodes);
-        }
+        let is_gone = is_lost && was_lost;
         was_lost = is_lost;
+        if (is_gone || !addresses.is_empty() && addresses.is_disjoint(&known))
+            && let Some(nodes) = cluster.named_by_seeds(is_gone).await
+        {
+            known = addresses;
+            if cluster.0.members.are_strangers(&nodes) {
+                cluster.move_to(nodes);
+            }
+        }
+        drop(cluster);
+        sleep(ADDRESS_CHECK).await;
     }
 }
 
