@@ -168,6 +168,29 @@ fn outgoing_failures_have_their_own_codes() {
 }
 
 #[test]
+fn outgoing_failures_of_a_body_have_their_own_codes() {
+    let server = raw_server(|head, mut stream| {
+        let rest = match head.split(' ').nth(1).unwrap() {
+            "/cut" => "Content-Length: 100\r\n\r\nten bytes.",
+            "/cut-chunks" => "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n",
+            _ => "Content-Length: 100\r\n\r\n",
+        };
+        write!(stream, "HTTP/1.1 200 OK\r\n{rest}").unwrap();
+        if head.contains("/silent") {
+            head_of(&stream);
+        }
+    });
+    let serving = Serving::start(&["--allow", &server]);
+    for (path, lines, code) in [
+        ("cut", "", "HttpResponseIncomplete"),
+        ("cut-chunks", "", "HttpResponseIncomplete"),
+        ("silent", "first-byte: 1000\r\n", "ConnectionReadTimeout"),
+    ] {
+        assert_eq!(fetch(&serving, &format!("http/{server}/{path}"), lines), format!("ErrorCode::{code}"), "{path}");
+    }
+}
+
+#[test]
 fn outgoing_requests_use_a_proxy_and_need_the_grant_of_their_target() {
     let backend = Backend::start();
     let secure = backend.secure.clone();

@@ -13,8 +13,9 @@ use bindings::bellwether::sync::lock::{Kind, Lock, Options, Wait};
 use other_hosts::wasi::{config, logging};
 use wasip2::http::types::{
     ErrorCode, Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingRequest, OutgoingResponse, RequestOptions,
-    ResponseOutparam, Scheme,
+    ResponseOutparam, Scheme, http_error_code,
 };
+use wasip2::io::streams::StreamError;
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated code")]
@@ -174,7 +175,16 @@ fn fetch(asked: &IncomingRequest, scheme: &str, authority: &str, path: &str) -> 
     let _ = OutgoingBody::finish(body, None);
     sent.subscribe().block();
     let body = sent.get().unwrap().unwrap()?.consume().unwrap();
-    read(&body).map_err(|why| ErrorCode::InternalError(Some(why.to_string())))
+    let (stream, mut bytes) = (body.stream().unwrap(), Vec::new());
+    loop {
+        match stream.blocking_read(4096) {
+            Ok(more) => bytes.extend(more),
+            Err(StreamError::Closed) => return Ok(String::from_utf8(bytes).unwrap()),
+            Err(StreamError::LastOperationFailed(why)) => {
+                return Err(http_error_code(&why).unwrap_or_else(|| ErrorCode::InternalError(Some(why.to_debug_string()))));
+            }
+        }
+    }
 }
 
 fn read(body: &IncomingBody) -> std::io::Result<String> {
