@@ -1,10 +1,10 @@
 //! `bellwether bench`: how fast a stage is, next to the built-in one.
 
 use std::fmt::Write as _;
-use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bellwether::own_files::{self, FileError, Replace};
 use bellwether::runtime::{ComponentInfo, ComponentKind};
 use bellwether::stage::component::StageLimits;
 use clap::Args;
@@ -25,7 +25,7 @@ pub(crate) struct Options {
     /// The stage: a .wasm file.
     file: PathBuf,
 
-    /// Also draws the times into this file.
+    /// Also draws the times into this file. Only an earlier drawing is replaced.
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
 
@@ -48,6 +48,10 @@ pub(crate) async fn bench(options: &Options) -> Result<u8, Failure> {
     stages::check(&options.file)?;
     if ComponentInfo::read(&options.file)?.kind() != ComponentKind::Stage {
         return Err(Failure::usage(format!("{} is no stage: `bellwether inspect` tells what it is", options.file.display())));
+    }
+    if let Some(file) = &options.svg {
+        // Before the measurements, which take a while.
+        own_files::check(file, b"", Replace::Recognised(&is_drawing)).map_err(|why| not_drawn(&why))?;
     }
     let limits = StageLimits { deadline: DEADLINE, ..StageLimits::default() };
     let (component, ..) = load_stage(&options.file, &options.input, limits).await?;
@@ -74,8 +78,7 @@ pub(crate) async fn bench(options: &Options) -> Result<u8, Failure> {
     // All sizes of a call together.
     times.sort_by_key(|time| (CALLS.iter().position(|call| *call == time.call), time.size));
     if let Some(file) = &options.svg {
-        let drawn = fs::write(file, draw(&times));
-        drawn.map_err(|why| Failure::system(&format!("cannot write {}", file.display()), &why))?;
+        own_files::write(file, draw(&times).as_bytes(), Replace::Recognised(&is_drawing)).map_err(|why| not_drawn(&why))?;
     }
     if options.json {
         let time = |time: &CallTime| json!({ "call": time.call, "bytes": time.size, "microseconds": micros(time.time), "builtin_microseconds": micros(time.builtin) });
@@ -111,6 +114,17 @@ fn micros(time: Duration) -> f64 {
 const WIDTH: f64 = 220.0;
 const HEIGHT: f64 = 160.0;
 const ROOM: f64 = 45.0;
+
+/// Drawings are recognised by this text.
+const CAPTION: &str = "time of a call by the size of the value";
+
+fn is_drawing(file: &[u8]) -> bool {
+    file.starts_with(b"<svg ") && String::from_utf8_lossy(file).contains(CAPTION)
+}
+
+fn not_drawn(error: &FileError) -> Failure {
+    Failure::of_file(error, "name another file")
+}
 
 /// Draws the time of each call by the size of the value. Both axes are logarithmic.
 fn draw(times: &[CallTime]) -> String {
@@ -157,7 +171,7 @@ fn draw(times: &[CallTime]) -> String {
     format!(
         r##"<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="10">
 <rect width="100%" height="100%" fill="white"/>
-{marks}{panels}<text x="{ROOM}" y="{}">time of a call by the size of the value: <tspan fill="#06c">this stage</tspan>, <tspan fill="#888">built in (dashed)</tspan></text>
+{marks}{panels}<text x="{ROOM}" y="{}">{CAPTION}: <tspan fill="#06c">this stage</tspan>, <tspan fill="#888">built in (dashed)</tspan></text>
 </svg>
 "##,
         height - 5.0

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use bellwether::error::{Error, Invalid};
+use bellwether::own_files::FileError;
 
 /// A command that failed.
 #[derive(Debug)]
@@ -46,6 +47,14 @@ impl Failure {
     /// A request that the operating system refused.
     pub(crate) fn system(doing: &str, why: &dyn fmt::Display) -> Self {
         Self::new(status::SYSTEM, format!("{doing}: {why}"))
+    }
+
+    /// A file that was not written. `remedy` is for one that belongs to the user.
+    pub(crate) fn of_file(error: &FileError, remedy: &str) -> Self {
+        match error {
+            FileError::Foreign(_) => Self::usage(format!("{error}: {remedy}")),
+            FileError::Failed(..) => Self::new(status::SYSTEM, error.to_string()),
+        }
     }
 
     /// The exit status.

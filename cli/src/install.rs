@@ -1,10 +1,11 @@
 //! `bellwether completions` and `man`: the files that an installation has besides the program.
 
-use std::fs;
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory};
+use bellwether::own_files::{self, Replace};
+use clap::{Args, Command, CommandFactory};
 use clap_complete::Shell;
+use clap_mangen::Man;
 
 use crate::args::Cli;
 use crate::failure::Failure;
@@ -22,7 +23,7 @@ pub(crate) struct Completions {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  bellwether man ~/.local/share/man/man1\n  man bellwether-lock")]
 pub(crate) struct ManPages {
-    /// The directory for the pages. It is created if it does not exist; pages in it are replaced.
+    /// The directory for the pages. It is created if it does not exist. Pages that this command has written are replaced.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 }
@@ -36,8 +37,28 @@ pub(crate) fn completions(options: &Completions) -> Result<u8, Failure> {
 
 /// Performs [`ManPages`].
 pub(crate) fn man_pages(options: &ManPages) -> Result<u8, Failure> {
-    let directory = &options.directory;
-    let written = fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(Cli::command(), directory));
-    written.map_err(|why| Failure::system(&format!("cannot write the man pages to {}", directory.display()), &why))?;
-    Ok(0)
+    let mut command = Cli::command().disable_help_subcommand(true);
+    command.build();
+    let mut pages = Vec::new();
+    render(&command, &mut pages).map_err(|why| Failure::system("cannot make the man pages", &why))?;
+    let (directory, replace) = (&options.directory, Replace::Recognised(&is_generated));
+    let written = pages
+        .iter()
+        .try_for_each(|(name, page)| own_files::check(&directory.join(name), page, replace))
+        .and_then(|()| own_files::create_folders(directory))
+        .and_then(|()| pages.iter().try_for_each(|(name, page)| own_files::write(&directory.join(name), page, replace)));
+    written.map(|()| 0).map_err(|why| Failure::of_file(&why, "move it away, or name another directory"))
+}
+
+/// Adds the pages of a command and its subcommands, with the names of their files.
+fn render(command: &Command, pages: &mut Vec<(String, Vec<u8>)>) -> std::io::Result<()> {
+    let (man, mut page) = (Man::new(command.clone()), Vec::new());
+    man.render(&mut page)?;
+    pages.push((man.get_filename(), page));
+    command.get_subcommands().filter(|command| !command.is_hide_set()).try_for_each(|command| render(command, pages))
+}
+
+/// Whether a page begins as those of every release do.
+fn is_generated(page: &[u8]) -> bool {
+    page.starts_with(b".ie \\n(.g .ds Aq \\(aq\n.el .ds Aq '\n.TH bellwether")
 }

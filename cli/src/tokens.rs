@@ -1,15 +1,16 @@
 //! `bellwether acquire`, `extend` and `release`: a lock that stays held between commands, identified by a token.
 
-use std::fs::{self, File, OpenOptions};
+use std::env;
+use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, process};
 
 use bellwether::Error;
 use bellwether::lock::{Guard, Lock, LockOptions, Locks};
 use bellwether::names::Holder;
+use bellwether::own_files::{FileError, PrivateDraft, Replace};
+use bellwether::store::Token;
 use clap::Args;
 
 use crate::failure::{Failure, status};
@@ -59,7 +60,7 @@ pub(crate) struct Acquire {
     holder: Option<Holder>,
 
     /// Writes the token to this file, which only its owner can read, and prints the fence instead: a number that is larger than that of
-    /// every earlier holder.
+    /// every earlier holder. A file that exists has to be empty or to contain a token.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -107,7 +108,7 @@ pub(crate) struct Release {
 pub(crate) async fn acquire(settings: &Settings, options: &Acquire) -> Result<u8, Failure> {
     let mut signals = Signals::listen()?;
     // If the file cannot be written, fail before the lock is acquired.
-    let file = TokenFile::of(options.token_file.as_deref())?;
+    let file = TokenFile::of(options.token_file.as_deref(), None)?;
     let mut locks = tokio::select! {
         runtime = options.wait.store(settings) => runtime?.locks(),
         signal = signals.next() => return Ok(signals::exit_status(signal.as_raw())),
@@ -135,7 +136,7 @@ pub(crate) async fn acquire(settings: &Settings, options: &Acquire) -> Result<u8
 /// Performs [`Extend`].
 pub(crate) async fn extend(settings: &Settings, options: &Extend) -> Result<u8, Failure> {
     let token = read(options.token_file.as_deref())?;
-    let file = TokenFile::of(options.token_file.as_deref())?;
+    let file = TokenFile::of(options.token_file.as_deref(), Some(&token))?;
     let locks = open(settings).await?;
     let guard = adopt(&locks.open(&options.name, lock_options(options.lease))?, &token).await?;
     let renewed = guard.renew().await;
@@ -233,40 +234,34 @@ fn read(file: Option<&Path>) -> Result<String, Failure> {
 
 /// A file for a token.
 struct TokenFile {
-    path: PathBuf,
-    /// The token is written to this file, which then replaces `path`, so that readers never find a part of a token.
-    draft: PathBuf,
-    file: File,
+    draft: PrivateDraft,
+    /// The token that was read from it, which may be one of another program.
+    old: Option<String>,
 }
 
 impl TokenFile {
     /// Prepares the file; `None` if the token is to be printed.
-    fn of(path: Option<&Path>) -> Result<Option<Self>, Failure> {
-        path.filter(|path| *path != Path::new(STREAM)).map(Self::prepare).transpose()
+    fn of(path: Option<&Path>, old: Option<&str>) -> Result<Option<Self>, Failure> {
+        let Some(path) = path.filter(|path| *path != Path::new(STREAM)) else { return Ok(None) };
+        let draft = PrivateDraft::begin(path, Replace::Recognised(&|file| is_token(file, old)));
+        Ok(Some(Self { draft: draft.map_err(|why| cannot_write(&why))?, old: old.map(str::to_owned) }))
     }
 
-    fn prepare(path: &Path) -> Result<Self, Failure> {
-        let mut draft = path.as_os_str().to_owned();
-        draft.push(format!(".{}", process::id()));
-        let draft = PathBuf::from(draft);
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft);
-        let file = file.map_err(|why| cannot_write(path, &why))?;
-        Ok(Self { path: path.to_owned(), draft, file })
-    }
-
-    fn write(mut self, token: &str) -> Result<(), Failure> {
-        let written = writeln!(self.file, "{token}").and_then(|()| fs::rename(&self.draft, &self.path));
-        written.map_err(|why| cannot_write(&self.path, &why))
+    fn write(self, token: &str) -> Result<(), Failure> {
+        let replace = Replace::Recognised(&|file| is_token(file, self.old.as_deref()));
+        self.draft.finish(format!("{token}\n").as_bytes(), replace).map_err(|why| cannot_write(&why))
     }
 }
 
-impl Drop for TokenFile {
-    fn drop(&mut self) {
-        // After a successful write there is no draft any longer.
-        let _ = fs::remove_file(&self.draft);
-    }
+/// Whether a file contains nothing but a token of this program, or the old one.
+fn is_token(file: &[u8], old: Option<&str>) -> bool {
+    let Ok(text) = str::from_utf8(file).map(str::trim) else { return false };
+    text.is_empty() || Some(text) == old || Token::parse(text).is_ok_and(|token| token.holder().is_some())
 }
 
-fn cannot_write(path: &Path, why: &io::Error) -> Failure {
-    Failure::system(&format!("cannot write the token to {}", path.display()), why)
+fn cannot_write(error: &FileError) -> Failure {
+    match error {
+        FileError::Foreign(_) => Failure::of_file(error, "name another file for the token"),
+        FileError::Failed(path, why) => Failure::system(&format!("cannot write the token to {}", path.display()), why),
+    }
 }

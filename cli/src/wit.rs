@@ -1,8 +1,8 @@
 //! `bellwether wit`: the contract between hosts, guests and stages, as files.
 
-use std::fs;
 use std::path::PathBuf;
 
+use bellwether::own_files::{self, FileError, Replace};
 use clap::Args;
 
 use crate::failure::Failure;
@@ -50,30 +50,30 @@ pub(crate) const FILES: &[(&str, &str)] = contents![
 
 /// Performs [`Options`].
 pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
-    let mut missing = Vec::new();
-    for (name, text) in FILES {
-        let path = options.directory.join(name);
-        match fs::read(&path) {
-            Ok(found) if found == text.as_bytes() => {}
-            Ok(_) if !options.force => {
-                let text = format!("{} exists and differs, so nothing was written: give --force to replace it", path.display());
-                return Err(Failure::usage(text));
-            }
-            // An error that matters comes again when the file is written.
-            Ok(_) | Err(_) => missing.push((path, text)),
+    let replace = if options.force { Replace::Anything } else { Replace::Nothing };
+    let files = || FILES.iter().map(|(name, text)| (options.directory.join(name), text.as_bytes()));
+    files().try_for_each(|(path, text)| own_files::check(&path, text, replace)).map_err(|error| match error {
+        FileError::Foreign(path) => {
+            Failure::usage(format!("{} exists and differs, so nothing was written: give --force to replace it", path.display()))
         }
-    }
-    for (path, text) in missing {
-        let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text));
-        written.map_err(|why| Failure::system(&format!("cannot write {}", path.display()), &why))?;
+        FileError::Failed(..) => failure(&error),
+    })?;
+    for (path, text) in files() {
+        let folder = path.parent().map_or(Ok(()), own_files::create_folders);
+        folder.and_then(|()| own_files::write(&path, text, replace)).map_err(|why| failure(&why))?;
     }
     Ok(0)
+}
+
+fn failure(error: &FileError) -> Failure {
+    Failure::of_file(error, "give --force to replace it")
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use std::fs;
     use std::path::Path;
 
     use super::*;

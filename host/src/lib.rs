@@ -70,6 +70,8 @@ pub mod http_cache;
 pub mod lock;
 mod migrating_task;
 pub mod names;
+#[doc(hidden)]
+pub mod own_files;
 mod recorders;
 #[cfg(feature = "component")]
 pub mod runtime;

@@ -75,7 +75,7 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
     if ["bellwether", "bellwether-cbor", "bellwether-guest"].contains(&name) {
         return Err(Failure::usage(format!("{name} is the name of a package of the SDK: give another one")));
     }
-    let (template, new) = (Template::new(*kind, *language, name, sdk.as_deref()), NewFolder::begin(folder)?);
+    let (template, mut new) = (Template::new(*kind, *language, name, sdk.as_deref()), NewFolder::begin(folder)?);
     for (path, text) in templates::files(*language, *kind) {
         new.write(&path, template.fill(text))?;
     }

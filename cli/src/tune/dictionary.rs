@@ -1,14 +1,12 @@
 //! Trains a dictionary for Zstandard, and makes a stage of it.
 
-use std::fs::OpenOptions;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bellwether::cache::Cache;
 use bellwether::envelope::Digest;
 use bellwether::error::{StageFault, StageKind};
+use bellwether::own_files::{self, FileError};
 use bellwether::stage::component::{StageEngine, StageEngineOptions, StageLimits, StageSettings};
 use bellwether::stage::{Compressor, MaybeReady, Stages};
 use bytes::Bytes;
@@ -86,13 +84,15 @@ impl Dictionary {
 
     /// Only the owner can read the file, because it contains pieces of the values. Another file is never replaced.
     pub(super) fn write(&self, folder: &Path) -> Result<(), Failure> {
-        let file = self.file(folder);
-        if std::fs::read(&file).is_ok_and(|there| there == self.bytes) {
-            return Ok(());
-        }
-        let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file);
-        let written = created.and_then(|mut created| created.write_all(&self.bytes));
-        written.map_err(|why| Failure::system(&format!("cannot write {}", file.display()), &why))
+        let written = own_files::write_private(&self.file(folder), &self.bytes);
+        written.map_err(|why| match why {
+            // It may be a dictionary that stored entries still need.
+            FileError::Foreign(file) => Failure::system(
+                &format!("cannot write {}", file.display()),
+                &"it exists and differs: name another folder with --output",
+            ),
+            FileError::Failed(file, why) => Failure::system(&format!("cannot write {}", file.display()), &why),
+        })
     }
 }
 

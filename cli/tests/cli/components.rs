@@ -114,3 +114,18 @@ fn files(directory: &Path) -> Vec<String> {
     found.sort();
     found
 }
+
+#[test]
+fn compile_keeps_the_code_cache_within_its_size() {
+    let (directory, stage) = (tempfile::tempdir().unwrap(), bellwether_tests::component("example-lz4").unwrap());
+    let config = directory.path().join("bellwether.toml");
+    let compile = |size: &str, file: &Path| {
+        std::fs::write(&config, format!("version = 1\n[code]\ndirectory = \"code\"\ncache_size = {size:?}\n")).unwrap();
+        run(&["compile", file.to_str().unwrap(), "--config", config.to_str().unwrap()])
+    };
+    assert!(compile("0B", &stage).failed(78).contains("code.cache_size"));
+    compile("10MiB", &stage).ok();
+    assert!(compile("10MiB", &stage).ok().contains("its code was in the cache"));
+    compile("20KiB", guest("i32.const 0").path()).ok();
+    assert!(compile("10MiB", &stage).ok().contains("compiled in"));
+}

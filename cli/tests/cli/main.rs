@@ -25,3 +25,4 @@ mod stage_settings;
 mod support;
 mod tokens;
 mod tune;
+mod user_files;

@@ -346,6 +346,13 @@ fn compile_limits(code: &file::Code) -> Result<CompileLimits, Refused> {
     set_size(&mut limits.size, code.max_size);
     set_time(&mut limits.time, code.compile_time);
     set_size(&mut limits.memory, code.compile_memory);
+    set_size(&mut limits.cache_size, code.cache_size);
+    if limits.cache_size == 0 {
+        return Err(Refused::Field(
+            "code.cache_size",
+            "is 0, so no code could be kept: give a size, or set `code.cache = false`",
+        ));
+    }
     if limits.time.is_zero() {
         return Err(Refused::Field("code.compile_time", "is 0, so nothing could be compiled: give a time such as \"2m\""));
     }

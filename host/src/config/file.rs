@@ -452,8 +452,10 @@ pub(super) struct Route {
 pub(super) struct Code {
     /// Whether to keep compiled code between starts.
     pub(super) cache: Option<bool>,
-    /// Where to keep compiled code. The default is the user's cache directory.
+    /// Where to keep compiled code, in a folder `bellwether-code`. The default is the user's cache directory.
     pub(super) directory: Option<PathBuf>,
+    /// How much compiled code is kept. What was not used for the longest time is deleted first.
+    pub(super) cache_size: Option<Size>,
     /// The largest component.
     pub(super) max_size: Option<Size>,
     /// The processor time that compiling one component can take, on all cores together.

@@ -303,6 +303,7 @@ impl RuntimeBuilder {
     }
 
     /// Sets where compiled code is kept between starts. In the user's cache directory by default.
+    /// [`RuntimeBuilder::compile_limits`] sets how much is kept.
     pub fn code_cache(mut self, code_cache: CodeCache) -> Self {
         self.code_cache = code_cache;
         self
@@ -365,7 +366,7 @@ impl RuntimeBuilder {
         for (kind, name) in defaults {
             self.cache_defaults.stage(kind).get_or_insert(StageChoice::Named(name));
         }
-        let code = Code::new(self.code_cache, self.compile_limits, self.reserved_instances, self.unknown_imports)?;
+        let code = Code::new(&self.code_cache, self.compile_limits, self.reserved_instances, self.unknown_imports)?;
         let store = match self.opened_store {
             None => self.store.open().await?,
             Some(store) => store,

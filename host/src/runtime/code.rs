@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 use wasmtime::component::{Component, InstancePre, Linker};
-use wasmtime::{Cache, Config, Enabled, Engine, PoolingAllocationConfig};
+use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig};
 
 use super::footprint::Footprint;
 use super::slots::Slots;
@@ -17,7 +17,9 @@ use super::unknown_imports::{UnknownImports, define_as_traps};
 use super::{accepted, check, wasi_config, wasi_logging};
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
-use crate::stage::component::{CodeCache, CompileLimits, EpochTicker, Order, SharedCode, Target, compile_only, compile_within};
+use crate::stage::component::{
+    CodeCache, CompileLimits, EpochTicker, OpenCodeCache, Order, SharedCode, Target, compile_only, compile_within,
+};
 
 /// A component: a file, or bytes with a name for errors.
 #[derive(Clone)]
@@ -116,8 +118,7 @@ impl From<Bytes> for Wasm {
 
 /// The engine of guests, and the imports that they can use.
 pub(super) struct Code {
-    cache: CodeCache,
-    opened_cache: Option<Cache>,
+    cache: Option<OpenCodeCache>,
     compile_limits: CompileLimits,
     engine: Engine,
     linker: Arc<Linker<Host>>,
@@ -147,33 +148,21 @@ impl<E> Build<E> {
 impl Code {
     /// With address space for `reserved` instances, if it is not 0 and the system has it.
     pub(super) fn new(
-        code_cache: CodeCache,
+        code_cache: &CodeCache,
         compile_limits: CompileLimits,
         reserved: u32,
         unknown_imports: UnknownImports,
     ) -> Result<Self, Error> {
         let cannot = |why: String| Error::from(Invalid::Config { what: "the engine for guests".to_owned(), why });
-        let opened_cache = code_cache.open()?;
-        let (engine, reserved) = engine(opened_cache.clone(), reserved)?;
+        let cache = code_cache.open()?;
+        let (engine, reserved) = engine(cache.as_ref(), reserved)?;
         let base_linker = linker(&engine).map_err(|why| cannot(format!("{why:#}")))?;
         let linker = completed(base_linker.clone());
         let ticker = EpochTicker::start("bellwether-guests", vec![engine.clone()])
             .map_err(|why| cannot(format!("no thread could be started: {why}")))?;
         let compilers = Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(4)));
         let (shared, slots) = (SharedCode::default(), Slots::new(reserved));
-        Ok(Self {
-            cache: code_cache,
-            opened_cache,
-            compile_limits,
-            engine,
-            linker,
-            base_linker,
-            unknown_imports,
-            shared,
-            ticker,
-            slots,
-            compilers,
-        })
+        Ok(Self { cache, compile_limits, engine, linker, base_linker, unknown_imports, shared, ticker, slots, compilers })
     }
 
     pub(super) fn engine(&self) -> &Engine {
@@ -208,7 +197,11 @@ impl Code {
 
     /// The number of components whose code was found in the code cache.
     pub(super) fn cache_hits(&self) -> usize {
-        self.opened_cache.as_ref().map_or(0, Cache::cache_hits)
+        self.cache.as_ref().map_or(0, OpenCodeCache::hits)
+    }
+
+    pub(super) fn cache(&self) -> Option<&OpenCodeCache> {
+        self.cache.as_ref()
     }
 
     /// Compiles a program and finds its entry point.
@@ -234,7 +227,7 @@ impl Code {
     fn compile_new(&self, name: &str, bytes: &[u8]) -> Result<(Component, Footprint), String> {
         ComponentInfo::parse(bytes)?.is_no_component().map_or(Ok(()), Err)?;
         let began = std::time::Instant::now();
-        let compiled = compile_within(&self.compile_limits, name, bytes, Target::Guest, &self.cache, {
+        let compiled = compile_within(&self.compile_limits, name, bytes, Target::Guest, self.cache(), {
             let engine = self.engine.clone();
             move |wasm| Component::from_binary(&engine, wasm)
         });
@@ -251,9 +244,9 @@ impl Code {
 }
 
 /// An engine, and the number of instances that it could reserve.
-fn engine(code_cache: Option<Cache>, reserved: u32) -> Result<(Engine, u32), Error> {
+fn engine(code_cache: Option<&OpenCodeCache>, reserved: u32) -> Result<(Engine, u32), Error> {
     let mut config = Config::new();
-    config.wasm_component_model_async(true).epoch_interruption(true).cache(code_cache);
+    config.wasm_component_model_async(true).epoch_interruption(true).cache(code_cache.map(OpenCodeCache::for_engine));
     if reserved > 0 {
         // This does not change the compiled code.
         match Engine::new(config.clone().allocation_strategy(slots(reserved))) {
@@ -319,7 +312,7 @@ fn cannot_compile(why: &wasmtime::Error) -> String {
 pub fn compiler_process() -> Option<ExitCode> {
     crate::stage::component::compiler_process(|Order { target, code_cache, wasm }| match target {
         Target::Guest => {
-            let (engine, _) = code_cache.open().and_then(|cache| engine(cache, 0)).map_err(|why| why.to_string())?;
+            let (engine, _) = code_cache.open().and_then(|cache| engine(cache.as_ref(), 0)).map_err(|why| why.to_string())?;
             Component::from_binary(&engine, &wasm).map(drop).map_err(|why| cannot_compile(&why))
         }
         Target::Stage { has_images } => compile_only(&code_cache, has_images, &wasm),

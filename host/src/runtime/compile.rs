@@ -13,7 +13,6 @@ use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits, Targ
 ///
 /// Code is found again by the same version of this library on processors with the same instructions.
 pub struct Compiler {
-    code_cache: CodeCache,
     guests: Code,
     stages: StageEngine,
 }
@@ -37,19 +36,20 @@ impl RuntimeBuilder {
     /// [`Invalid::Config`] without a code cache that can be used.
     pub fn compiler(&self) -> Result<Compiler, Error> {
         let (code_cache, limits, unknown_imports) = self.compiler_settings();
-        Compiler::new(code_cache.clone(), limits.clone(), unknown_imports)
+        Compiler::new(code_cache, limits.clone(), unknown_imports)
     }
 }
 
 impl Compiler {
-    fn new(code_cache: CodeCache, limits: CompileLimits, unknown_imports: UnknownImports) -> Result<Self, Error> {
-        if code_cache.open()?.is_none() {
-            let why = "is off, so no code could be kept: name a directory for it".to_owned();
+    fn new(code_cache: &CodeCache, limits: CompileLimits, unknown_imports: UnknownImports) -> Result<Self, Error> {
+        let guests = Code::new(code_cache, limits.clone(), 0, unknown_imports)?;
+        if guests.cache().is_none() {
+            let why = "is off or cannot be written, so no code could be kept: name a directory for it".to_owned();
             return Err(Invalid::Config { what: "the code cache".to_owned(), why }.into());
         }
         let options = StageEngineOptions { code_cache: code_cache.clone(), ..StageEngineOptions::default() };
-        let stages = StageEngine::new(&options)?.with_compile_limits(limits.clone());
-        Ok(Self { guests: Code::new(code_cache.clone(), limits, 0, unknown_imports)?, stages, code_cache })
+        let stages = StageEngine::new(&options)?.with_compile_limits(limits);
+        Ok(Self { guests, stages })
     }
 
     /// Compiles a guest, a handler, a plugin or a stage, and checks it as far as that is possible without its platform. This blocks the thread.
@@ -65,7 +65,7 @@ impl Compiler {
         if kind == ComponentKind::Stage {
             return self.compile_stage(&wasm.name(), wasm, StageLimits::default());
         }
-        let is_new = needs_trial(&bytes, Target::Guest, &self.code_cache);
+        let is_new = needs_trial(&bytes, Target::Guest, self.guests.cache());
         let (began, hits) = (Instant::now(), self.guests.cache_hits());
         match info.refusal_with(self.guests.unknown_imports) {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),
@@ -83,7 +83,7 @@ impl Compiler {
     /// As [`Compiler::compile`].
     pub fn compile_stage(&mut self, name: &str, wasm: impl Into<Wasm>, mut limits: StageLimits) -> Result<Compiled, Error> {
         let bytes = wasm.into().read()?;
-        let is_new = needs_trial(&bytes, Target::Stage { has_images: true }, &self.code_cache);
+        let is_new = needs_trial(&bytes, Target::Stage { has_images: true }, self.guests.cache());
         let (began, hits) = (Instant::now(), self.stages.code_cache_hits());
         // A fresh stage has the same code. It would load it twice, and the second time from the cache.
         limits.fresh = false;
@@ -95,6 +95,6 @@ impl Compiler {
 
 impl std::fmt::Debug for Compiler {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Compiler").field("code_cache", &self.code_cache).finish_non_exhaustive()
+        f.debug_struct("Compiler").field("code_cache", &self.guests.cache()).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of guests and stages that are components, built from source and run by the library.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod code_cache;
 mod guest_runs;
 mod guest_sdk;
 mod hostile;

@@ -1,61 +1,140 @@
 //! The cache of compiled code on disk.
 
-use std::path::PathBuf;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use wasmtime::{Cache, CacheConfig};
 
+use super::code_eviction;
 use crate::error::{Error, Invalid};
+use crate::own_files::{self, FileError, OwnFolder, Replace};
 
 /// Where compiled code is kept between starts.
+///
+/// The code is in a folder `bellwether-code` within the directory, and nothing else there is touched. Its size is
+/// [`CompileLimits::cache_size`](field@super::CompileLimits::cache_size).
 ///
 /// Write access to this directory allows running code in this process. Protect it as you protect the program itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum CodeCache {
-    /// In the user's cache directory, in the same place as wasmtime's own cache. If the user has none, nothing is kept.
+    /// In the user's cache directory. If the user has none, nothing is kept.
     #[default]
     User,
-    /// In this directory, which is created if necessary.
+    /// In this directory, which is created if necessary. If it exists and is read-only, no new code is kept.
     Directory(PathBuf),
     /// Nowhere: all components are compiled at each start.
     Off,
 }
+
+/// A code cache that is in use.
+#[derive(Debug, Clone)]
+pub(crate) struct OpenCodeCache {
+    folder: OwnFolder,
+    wasmtime: Cache,
+}
+
+const FOLDER: &str = "bellwether-code";
+
+/// wasmtime's own cleanup deletes all that it does not recognise, and the end of a compiler's process cuts it short. It does not
+/// begin while a file with such a name is younger than its interval.
+const NO_CLEANUP: &str = ".cleanup.wip-never";
+const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
 
 impl CodeCache {
     /// Opens the cache; `None` if there is none.
     ///
     /// # Errors
     /// [`Invalid::Config`] if the given directory cannot be used.
-    pub(crate) fn open(&self) -> Result<Option<Cache>, Error> {
-        let mut config = CacheConfig::new();
-        // Otherwise the 256th use of an entry compresses it again, which takes over 150 MB in a running service.
-        config.with_optimized_compression_level(config.baseline_compression_level());
-        match self {
-            Self::Off => return Ok(None),
-            Self::User => {
-                return Ok(match Cache::new(config) {
-                    Ok(cache) => Some(cache),
-                    Err(error) => {
-                        tracing::warn!("compiled code is not cached, because there is no user cache directory: {error:#}");
-                        None
-                    }
-                });
+    pub(crate) fn open(&self) -> Result<Option<OpenCodeCache>, Error> {
+        let (directory, is_named) = match (self, user_directory()) {
+            (Self::Off, _) => return Ok(None),
+            (Self::Directory(directory), _) => (directory.clone(), true),
+            (Self::User, Some(directory)) => (directory, false),
+            (Self::User, None) => {
+                tracing::warn!("compiled code is not cached, because there is no user cache directory");
+                return Ok(None);
             }
-            Self::Directory(directory) => {
-                // wasmtime accepts only absolute paths.
-                let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
-                config.with_directory(absolute);
+        };
+        match OpenCodeCache::within(&directory) {
+            Ok(cache) => Ok(Some(cache)),
+            Err(why) if !is_named || directory.is_dir() && is_read_only(&why) => {
+                tracing::warn!("compiled code is not cached: {why}");
+                Ok(None)
+            }
+            Err(why) => {
+                let remedy = match why {
+                    FileError::Foreign(_) => "move that away, or name another directory",
+                    FileError::Failed(..) => "name a directory that can be written, or turn it off",
+                };
+                let what = format!("code cache {}", directory.display());
+                Err(Invalid::Config { what, why: format!("cannot be used ({why}): {remedy}") }.into())
             }
         }
-        Cache::new(config).map(Some).map_err(|error| {
-            let what = match self {
-                Self::Directory(directory) => format!("code cache {}", directory.display()),
-                Self::User | Self::Off => "code cache".to_owned(),
-            };
-            Invalid::Config {
-                what,
-                why: format!("cannot be used ({error:#}): name a directory that can be written, or turn it off"),
-            }
-            .into()
-        })
+    }
+}
+
+impl OpenCodeCache {
+    fn within(directory: &Path) -> Result<Self, FileError> {
+        // wasmtime accepts only absolute paths.
+        let directory = std::path::absolute(directory).map_err(|why| FileError::Failed(directory.to_owned(), why))?;
+        let folder = OwnFolder::open(directory.join(FOLDER))?;
+        // If another process was faster, the file is there. If the folder is read-only, wasmtime cannot delete anything either.
+        let _ = own_files::write(&folder.path().join(NO_CLEANUP), b"", Replace::Nothing);
+        let mut config = CacheConfig::new();
+        config
+            .with_directory(folder.path())
+            .with_cleanup_interval(CENTURY)
+            .with_allowed_clock_drift_for_files_from_future(CENTURY);
+        // Otherwise the 256th use of an entry compresses it again, which takes over 150 MB in a running service.
+        config.with_optimized_compression_level(config.baseline_compression_level());
+        let failed = |why| FileError::Failed(folder.path().to_owned(), std::io::Error::other(format!("{why:#}")));
+        Ok(Self { wasmtime: Cache::new(config).map_err(failed)?, folder })
+    }
+
+    /// The same cache, for an engine.
+    pub(crate) fn for_engine(&self) -> Cache {
+        self.wasmtime.clone()
+    }
+
+    /// How often code was found.
+    pub(crate) fn hits(&self) -> usize {
+        self.wasmtime.cache_hits()
+    }
+
+    /// How often this process has added code.
+    pub(super) fn additions(&self) -> usize {
+        self.wasmtime.cache_misses()
+    }
+
+    /// The directory with which another process opens the same cache.
+    pub(super) fn directory(&self) -> &Path {
+        self.folder.path().parent().unwrap_or(self.folder.path())
+    }
+
+    /// The file of a mark with this name.
+    pub(super) fn mark(&self, name: &str) -> PathBuf {
+        self.folder.path().join(code_eviction::CODE).join(code_eviction::MARKS).join(name)
+    }
+
+    /// Deletes the code that was not used for the longest time, until the rest fits into this many bytes.
+    pub(super) fn shrink_to(&self, size: u64) {
+        code_eviction::shrink(&self.folder, size);
+    }
+}
+
+fn is_read_only(error: &FileError) -> bool {
+    matches!(error, FileError::Failed(_, why) if matches!(why.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem))
+}
+
+fn user_directory() -> Option<PathBuf> {
+    let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let in_home = |folder| std::env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(folder));
+    if cfg!(windows) {
+        variable("LOCALAPPDATA")
+    } else if cfg!(target_os = "macos") {
+        in_home("Library/Caches")
+    } else {
+        variable("XDG_CACHE_HOME").or_else(|| in_home(".cache"))
     }
 }

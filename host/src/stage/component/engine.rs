@@ -5,10 +5,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use wasmtime::component::Component;
-use wasmtime::{Cache, Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
+use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 use super::code::Code;
-use super::code_cache::CodeCache;
+use super::code_cache::{CodeCache, OpenCodeCache};
 use super::epoch_ticker::EpochTicker;
 use super::instance::Blueprint;
 use super::kept::Kept;
@@ -58,7 +58,7 @@ impl StageEngine {
     /// [`Invalid::Config`] if the code cache's directory cannot be used, or this machine cannot run WebAssembly.
     pub fn new(options: &StageEngineOptions) -> Result<Self, Error> {
         let cache = options.code_cache.open()?;
-        let (mapping, copying) = (on_demand(cache.clone(), true)?, on_demand(cache.clone(), false)?);
+        let (mapping, copying) = (on_demand(cache.as_ref(), true)?, on_demand(cache.as_ref(), false)?);
         let ticker = EpochTicker::start("bellwether-epoch", vec![mapping.clone(), copying.clone()])
             .map_err(|error| unusable(&format!("no thread could be started: {error}")))?;
         let shared = Arc::new(Shared {
@@ -115,7 +115,7 @@ impl StageEngine {
     /// The number of components whose code was found in the code cache since this engine was created.
     #[must_use]
     pub fn code_cache_hits(&self) -> usize {
-        self.shared.cache.as_ref().map_or(0, Cache::cache_hits)
+        self.shared.cache.as_ref().map_or(0, OpenCodeCache::hits)
     }
 
     /// [`StageEngine::load`] for a stage that can belong to one tenant. Without `settings`, its instances are not configured, and must not be called.
@@ -152,7 +152,7 @@ impl StageEngine {
     /// in which instances are allocated does not change it.
     fn pooled_code(&self, name: &str, wasm: &[u8]) -> Option<Arc<Code>> {
         let Shared { cache, options, ticker, .. } = &*self.shared;
-        let reserve = || pooling(&mut config(cache.clone()), options.reserved).inspect(|engine| ticker.add(engine));
+        let reserve = || pooling(&mut config(cache.as_ref()), options.reserved).inspect(|engine| ticker.add(engine));
         let engine = self.shared.pooling.get_or_init(reserve).as_ref()?;
         let code = self.shared.pooled_code.get_or_compile(wasm, || self.compile(engine, name, wasm));
         code.inspect_err(|why| tracing::debug!(stage = name, "a stage has no reserved address space, where it {why}")).ok()
@@ -161,7 +161,7 @@ impl StageEngine {
     fn compile(&self, engine: &Engine, name: &str, wasm: &[u8]) -> Result<Code, String> {
         accepted::refusal(&ComponentInfo::parse(wasm)?).map_or(Ok(()), Err)?;
         let (target, engine) = (Target::Stage { has_images: engine.get_memory_init_cow() }, engine.clone());
-        let code_cache = &self.shared.options.code_cache;
+        let code_cache = self.shared.cache.as_ref();
         let component =
             compile_within(&self.compile_limits, name, wasm, target, code_cache, move |wasm| compile(&engine, wasm))??;
         Code::link(&component, &self.shared.images)
@@ -183,7 +183,7 @@ pub(super) struct Shared {
     pub(super) kept: Arc<Kept>,
     pub(super) threads: Threads,
     pub(super) ticker: EpochTicker,
-    cache: Option<Cache>,
+    cache: Option<OpenCodeCache>,
     options: StageEngineOptions,
 }
 
@@ -192,10 +192,10 @@ fn unusable(why: &str) -> Error {
 }
 
 /// The common settings of all engines. Floating-point results are deterministic, so that an entry has the same name on all machines.
-fn config(cache: Option<Cache>) -> Config {
+fn config(cache: Option<&OpenCodeCache>) -> Config {
     let mut config = Config::new();
     config
-        .cache(cache)
+        .cache(cache.map(OpenCodeCache::for_engine))
         .concurrency_support(false)
         .epoch_interruption(true)
         .cranelift_nan_canonicalization(true)
@@ -204,7 +204,7 @@ fn config(cache: Option<Cache>) -> Config {
 }
 
 /// An engine whose instances get their address space when they start.
-fn on_demand(cache: Option<Cache>, has_images: bool) -> Result<Engine, Error> {
+fn on_demand(cache: Option<&OpenCodeCache>, has_images: bool) -> Result<Engine, Error> {
     Engine::new(config(cache).memory_init_cow(has_images)).map_err(|error| unusable(&format!("{error:#}")))
 }
 
@@ -253,6 +253,6 @@ fn compile(engine: &Engine, wasm: &[u8]) -> Result<Component, String> {
 
 /// Compiles a component for nothing but the code cache.
 pub(crate) fn compile_only(code_cache: &CodeCache, has_images: bool, wasm: &[u8]) -> Result<(), String> {
-    let engine = code_cache.open().and_then(|cache| on_demand(cache, has_images));
+    let engine = code_cache.open().and_then(|cache| on_demand(cache.as_ref(), has_images));
     compile(&engine.map_err(|why| why.to_string())?, wasm).map(drop)
 }

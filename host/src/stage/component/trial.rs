@@ -18,10 +18,11 @@ use std::time::{Duration, Instant};
 
 use sha2::{Digest, Sha256};
 
-use super::code_cache::CodeCache;
+use super::code_cache::{CodeCache, OpenCodeCache};
 use crate::clock::millis;
+use crate::own_files::{self, Replace};
 
-/// The limits of the compiler for one component.
+/// The limits of the compiler for one component, and of the code that is kept of all.
 ///
 /// ```
 /// use std::time::Duration;
@@ -40,11 +41,14 @@ pub struct CompileLimits {
     pub time: Duration,
     /// The memory of the compiler, in bytes. 4 GiB by default.
     pub memory: u64,
+    /// The size of the [code cache](CodeCache), in bytes. 512 MiB by default. Whenever code is added, that which was not used for the
+    /// longest time is deleted until the rest fits.
+    pub cache_size: u64,
 }
 
 impl Default for CompileLimits {
     fn default() -> Self {
-        Self { size: 64 << 20, time: Duration::from_mins(2), memory: 4 << 30 }
+        Self { size: 64 << 20, time: Duration::from_mins(2), memory: 4 << 30, cache_size: 512 << 20 }
     }
 }
 
@@ -67,6 +71,13 @@ impl CompileLimits {
     #[must_use]
     pub fn memory(mut self, memory: u64) -> Self {
         self.memory = memory;
+        self
+    }
+
+    /// Sets the size of the code cache, in bytes.
+    #[must_use]
+    pub fn cache_size(mut self, size: u64) -> Self {
+        self.cache_size = size;
         self
     }
 }
@@ -109,7 +120,7 @@ pub(crate) fn compile_within<T: Send + 'static>(
     name: &str,
     wasm: &[u8],
     target: Target,
-    code_cache: &CodeCache,
+    code_cache: Option<&OpenCodeCache>,
     compile: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, String> {
     let size = wasm.len() as u64;
@@ -121,17 +132,23 @@ pub(crate) fn compile_within<T: Send + 'static>(
         ));
     }
     let known = KnownComponent::of(wasm, target, code_cache);
-    if known.as_ref().is_some_and(KnownComponent::is_known) {
+    let is_known = known.as_ref().is_some_and(KnownComponent::is_known);
+    let (has_trial, additions) = (!is_known && CAN_COMPILE.load(Relaxed), code_cache.map(OpenCodeCache::additions));
+    let compiled = if is_known {
         // Its code may no longer be in the cache.
         let _mention = MentionIfLong::start(name);
-        return Ok(compile(wasm));
+        compile(wasm)
+    } else if has_trial {
+        try_in_process(name, wasm, target, code_cache, limits)?;
+        known.iter().for_each(KnownComponent::record);
+        compile(wasm)
+    } else {
+        compile_on_thread(name, wasm, limits, compile)?
+    };
+    if let Some(cache) = code_cache.filter(|cache| has_trial || Some(cache.additions()) != additions) {
+        cache.shrink_to(limits.cache_size);
     }
-    if !CAN_COMPILE.load(Relaxed) {
-        return compile_on_thread(name, wasm, limits, compile);
-    }
-    try_in_process(name, wasm, target, code_cache, limits)?;
-    known.iter().for_each(KnownComponent::record);
-    Ok(compile(wasm))
+    Ok(compiled)
 }
 
 fn too_slow(time: Duration) -> String {
@@ -161,7 +178,7 @@ fn compile_on_thread<T: Send + 'static>(
 }
 
 /// Whether another process compiles a component first, because it is new to this machine.
-pub(crate) fn needs_trial(wasm: &[u8], target: Target, code_cache: &CodeCache) -> bool {
+pub(crate) fn needs_trial(wasm: &[u8], target: Target, code_cache: Option<&OpenCodeCache>) -> bool {
     CAN_COMPILE.load(Relaxed) && !KnownComponent::of(wasm, target, code_cache).is_some_and(|known| known.is_known())
 }
 
@@ -191,15 +208,21 @@ impl MentionIfLong {
 }
 
 /// Has another process compile a component.
-fn try_in_process(name: &str, wasm: &[u8], target: Target, code_cache: &CodeCache, limits: &CompileLimits) -> Result<(), String> {
+fn try_in_process(
+    name: &str,
+    wasm: &[u8],
+    target: Target,
+    code_cache: Option<&OpenCodeCache>,
+    limits: &CompileLimits,
+) -> Result<(), String> {
     let failed = |why: std::io::Error| format!("cannot be compiled, as the compiler does not start: {why}");
     // The link works even if an upgrade has replaced the file of this program.
     let link = PathBuf::from("/proc/self/exe");
     let program = if link.exists() { link } else { std::env::current_exe().map_err(failed)? };
     let mut command = Command::new(program);
-    command.env(TARGET, target.to_text()).env(MEMORY, limits.memory.to_string()).env_remove(CACHE);
+    command.env(TARGET, target.to_text()).env(MEMORY, limits.memory.to_string());
     command.env(MILLISECONDS, millis(limits.time).to_string());
-    command.envs(cache_to_variable(code_cache).map(|directory| (CACHE, directory)));
+    command.env(CACHE, code_cache.map(|cache| cache.directory().as_os_str()).unwrap_or_default());
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut compiler = Compiler(command.spawn().map_err(failed)?);
     let (input, errors) = (compiler.0.stdin.take(), compiler.0.stderr.take());
@@ -335,21 +358,9 @@ impl Target {
     }
 }
 
-/// The code cache as a variable: none for the user's, an empty one for none.
-fn cache_to_variable(code_cache: &CodeCache) -> Option<OsString> {
-    match code_cache {
-        CodeCache::User => None,
-        CodeCache::Off => Some(OsString::new()),
-        CodeCache::Directory(directory) => Some(std::path::absolute(directory).unwrap_or_else(|_| directory.clone()).into()),
-    }
-}
-
+/// The variable has the directory, or is empty without a cache.
 fn cache_of_variable(variable: Option<OsString>) -> CodeCache {
-    match variable {
-        None => CodeCache::User,
-        Some(directory) if directory.is_empty() => CodeCache::Off,
-        Some(directory) => CodeCache::Directory(directory.into()),
-    }
+    variable.filter(|directory| !directory.is_empty()).map_or(CodeCache::Off, |directory| CodeCache::Directory(directory.into()))
 }
 
 /// The mark of a component that was compiled within the limits on this machine. Even if its code is no longer in the cache, it can be compiled
@@ -358,9 +369,8 @@ struct KnownComponent(PathBuf);
 
 impl KnownComponent {
     /// `None` without a directory for marks.
-    fn of(wasm: &[u8], target: Target, code_cache: &CodeCache) -> Option<Self> {
-        // Among the code, so that wasmtime removes the oldest marks together with the oldest code.
-        let directory = code_cache.open().ok().flatten()?.directory().join("modules").join("bellwether-known");
+    fn of(wasm: &[u8], target: Target, code_cache: Option<&OpenCodeCache>) -> Option<Self> {
+        let code_cache = code_cache?;
         let mut name = match target {
             Target::Guest => "guest-",
             Target::Stage { has_images: false } => "copying-stage-",
@@ -371,7 +381,7 @@ impl KnownComponent {
             // Writing to a text cannot fail.
             let _ = write!(name, "{byte:02x}");
         }
-        Some(Self(directory.join(name)))
+        Some(Self(code_cache.mark(&name)))
     }
 
     fn is_known(&self) -> bool {
@@ -379,8 +389,8 @@ impl KnownComponent {
     }
 
     fn record(&self) {
-        let written = self.0.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(&self.0, ""));
-        if let Err(why) = written {
+        let folder = self.0.parent().map_or(Ok(()), own_files::create_folders);
+        if let Err(why) = folder.and_then(|()| own_files::write(&self.0, b"", Replace::Nothing)) {
             tracing::debug!("the next start compiles the component twice: {why}");
         }
     }

@@ -1,0 +1,293 @@
+//! Writes and deletes files at paths that a user names. What bellwether has not written is never deleted, and is replaced only if the
+//! user asks for that.
+//!
+//! The library and the command line change no file in any other way. This module is public for the command line only.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::{Path, PathBuf};
+
+/// Why a file or a folder was not written.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    /// Something of the user is in the way. The caller knows the remedy.
+    #[error("{} exists, and bellwether has not created it", .0.display())]
+    Foreign(PathBuf),
+    /// The system refused.
+    #[error("cannot write {path}: {why}", path = .0.display(), why = .1)]
+    Failed(PathBuf, io::Error),
+}
+
+/// Which file may be replaced, besides an empty one.
+#[derive(Clone, Copy)]
+pub enum Replace<'a> {
+    /// None.
+    Nothing,
+    /// One that this function recognises by its contents.
+    Recognised(&'a dyn Fn(&[u8]) -> bool),
+    /// Any, because the user has said so.
+    Anything,
+}
+
+/// No file of ours is larger, so more is not read to recognise one.
+const LARGEST: u64 = 16 << 20;
+
+/// What is at a path that may be written.
+#[derive(Debug, PartialEq, Eq)]
+enum Found {
+    Nothing,
+    SameContents,
+    Replaceable,
+}
+
+/// Fails if [`write`] would refuse. A command with several files checks all of them before it writes one.
+///
+/// # Errors
+/// [`FileError::Foreign`] for a file that may not be replaced.
+pub fn check(path: &Path, contents: &[u8], replace: Replace<'_>) -> Result<(), FileError> {
+    examine(path, contents, replace).map(drop)
+}
+
+/// Writes a file. A link stays, and the rule applies to the file that it leads to.
+///
+/// # Errors
+/// As [`check`], and if the system refuses.
+pub fn write(path: &Path, contents: &[u8], replace: Replace<'_>) -> Result<(), FileError> {
+    match examine(path, contents, replace)? {
+        Found::SameContents => Ok(()),
+        Found::Replaceable => fs::write(path, contents).map_err(failed(path)),
+        Found::Nothing => {
+            let mut new = Unfinished::default();
+            new.write(path, contents).map(|()| new.finish())
+        }
+    }
+}
+
+/// Writes a new file that only its owner can read.
+///
+/// # Errors
+/// As [`PrivateDraft::begin`].
+pub fn write_private(path: &Path, contents: &[u8]) -> Result<(), FileError> {
+    if examine(path, contents, Replace::Nothing)? == Found::SameContents {
+        return Ok(());
+    }
+    PrivateDraft::begin(path, Replace::Nothing)?.finish(contents, Replace::Nothing)
+}
+
+/// Creates a folder and those around it, as far as they are missing.
+///
+/// # Errors
+/// If the system refuses.
+pub fn create_folders(path: &Path) -> Result<(), FileError> {
+    fs::create_dir_all(path).map_err(failed(path))
+}
+
+fn examine(path: &Path, contents: &[u8], replace: Replace<'_>) -> Result<Found, FileError> {
+    match path.symlink_metadata() {
+        Err(why) if why.kind() == ErrorKind::NotFound => return Ok(Found::Nothing),
+        found => found.map_err(failed(path))?,
+    };
+    let old = match path.metadata() {
+        Ok(found) if found.is_dir() => return Err(failed(path)(ErrorKind::IsADirectory.into())),
+        // A terminal or a pipe has no contents to lose.
+        Ok(found) if is_stream(&found) => return Ok(Found::Replaceable),
+        Ok(found) if found.is_file() && found.len() <= LARGEST => read(path).ok(),
+        Ok(_) | Err(_) => None,
+    };
+    match (old, replace) {
+        (Some(old), _) if old == contents => Ok(Found::SameContents),
+        (Some(old), _) if old.is_empty() => Ok(Found::Replaceable),
+        (Some(old), Replace::Recognised(is_ours)) if is_ours(&old) => Ok(Found::Replaceable),
+        (_, Replace::Anything) => Ok(Found::Replaceable),
+        _ => Err(FileError::Foreign(path.to_owned())),
+    }
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut contents = Vec::new();
+    File::open(path)?.take(LARGEST).read_to_end(&mut contents).map(|_| contents)
+}
+
+#[cfg(unix)]
+fn is_stream(found: &fs::Metadata) -> bool {
+    use std::os::unix::fs::FileTypeExt as _;
+    found.file_type().is_char_device() || found.file_type().is_fifo()
+}
+
+#[cfg(not(unix))]
+fn is_stream(_: &fs::Metadata) -> bool {
+    false
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> FileError {
+    move |why| FileError::Failed(path.to_owned(), why)
+}
+
+/// The files and folders that were created so far. Dropping it removes these and nothing else, unless it is finished.
+#[derive(Debug, Default)]
+pub struct Unfinished {
+    files: Vec<PathBuf>,
+    /// The outermost is the first.
+    folders: Vec<PathBuf>,
+}
+
+impl Unfinished {
+    /// Creates a folder and those around it, as far as they are missing.
+    ///
+    /// # Errors
+    /// If the system refuses.
+    pub fn create_folders(&mut self, path: &Path) -> Result<(), FileError> {
+        let mut folder = PathBuf::new();
+        // One at a time: before that, it is not known which folder a path with `..` names.
+        for part in path.components() {
+            folder.push(part);
+            match fs::create_dir(&folder) {
+                Ok(()) => self.folders.push(folder.clone()),
+                Err(_) if folder.is_dir() => {}
+                Err(why) => return Err(failed(path)(why)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a file that does not exist yet.
+    ///
+    /// # Errors
+    /// [`FileError::Foreign`] if it exists.
+    pub fn write(&mut self, path: &Path, contents: &[u8]) -> Result<(), FileError> {
+        self.create(path, &mut OpenOptions::new())?.write_all(contents).map_err(failed(path))
+    }
+
+    /// Keeps all that was created.
+    pub fn finish(mut self) {
+        self.files.clear();
+        self.folders.clear();
+    }
+
+    fn create(&mut self, path: &Path, options: &mut OpenOptions) -> Result<File, FileError> {
+        let file = options.write(true).create_new(true).open(path).map_err(|why| match why.kind() {
+            ErrorKind::AlreadyExists => FileError::Foreign(path.to_owned()),
+            _ => failed(path)(why),
+        })?;
+        self.files.push(path.to_owned());
+        Ok(file)
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        // The user gets the error that has led here, which says more than these could.
+        for file in &self.files {
+            let _ = fs::remove_file(file);
+        }
+        // A folder stays if somebody else has put something into it.
+        for folder in self.folders.iter().rev() {
+            let _ = fs::remove_dir(folder);
+        }
+    }
+}
+
+/// A file that only its owner can read. It gets its name when it is whole, so readers never find a part of it.
+#[derive(Debug)]
+pub struct PrivateDraft {
+    path: PathBuf,
+    draft: PathBuf,
+    file: File,
+    created: Unfinished,
+}
+
+impl PrivateDraft {
+    /// Prepares the file, so that a command can fail before it does anything else.
+    ///
+    /// # Errors
+    /// As [`write`]. A link or a device is foreign too: the file would take its place.
+    pub fn begin(path: &Path, replace: Replace<'_>) -> Result<Self, FileError> {
+        check_place(path, replace)?;
+        let (draft, mut created, mut options) = (draft_of(path)?, Unfinished::default(), OpenOptions::new());
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = created.create(&draft, &mut options).map_err(|error| match error {
+            FileError::Failed(_, why) => failed(path)(why),
+            foreign @ FileError::Foreign(_) => foreign,
+        })?;
+        Ok(Self { path: path.to_owned(), draft, file, created })
+    }
+
+    /// Writes the file.
+    ///
+    /// # Errors
+    /// As [`PrivateDraft::begin`], because another file may have appeared since.
+    pub fn finish(mut self, contents: &[u8], replace: Replace<'_>) -> Result<(), FileError> {
+        self.file.write_all(contents).map_err(failed(&self.path))?;
+        check_place(&self.path, replace)?;
+        fs::rename(&self.draft, &self.path).map_err(failed(&self.path))?;
+        self.created.finish();
+        Ok(())
+    }
+}
+
+/// Whether another file may be renamed to this path.
+fn check_place(path: &Path, replace: Replace<'_>) -> Result<(), FileError> {
+    if path.symlink_metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+        return Err(FileError::Foreign(path.to_owned()));
+    }
+    check(path, b"", replace)
+}
+
+/// A new name beside a path. Containers that share a volume can have the same process id, so it is a random one.
+fn draft_of(path: &Path) -> Result<PathBuf, FileError> {
+    let random = getrandom::u32().map_err(|why| failed(path)(io::Error::other(why.to_string())))?;
+    let mut draft = path.as_os_str().to_owned();
+    draft.push(format!(".{random:08x}"));
+    Ok(draft.into())
+}
+
+/// A folder that bellwether has created, and in which it may delete the files that it recognises.
+#[derive(Debug, Clone)]
+#[cfg(feature = "component")]
+pub(crate) struct OwnFolder(PathBuf);
+
+#[cfg(feature = "component")]
+impl OwnFolder {
+    /// The mark is a folder, because earlier releases delete the files at this depth below their code directory.
+    const MARK: &str = "created-by-bellwether";
+
+    /// Opens the folder, and creates it if nothing has its name. Processes can do that at the same time.
+    pub(crate) fn open(path: PathBuf) -> Result<Self, FileError> {
+        if path.symlink_metadata().is_err() {
+            let created = Self::create(&path);
+            // Otherwise another process was faster.
+            if path.symlink_metadata().is_err() {
+                created?;
+            }
+        }
+        let is_folder = |path: &Path| path.symlink_metadata().is_ok_and(|found| found.is_dir());
+        if is_folder(&path) && is_folder(&path.join(Self::MARK)) { Ok(Self(path)) } else { Err(FileError::Foreign(path)) }
+    }
+
+    /// The folder gets its name last, so that nobody finds it without its mark.
+    fn create(path: &Path) -> Result<(), FileError> {
+        path.parent().map_or(Ok(()), create_folders)?;
+        let (draft, mut created) = (draft_of(path)?, Unfinished::default());
+        let mark = draft.join(Self::MARK);
+        created.create_folders(&mark)?;
+        // Some archives leave empty folders out.
+        created.write(&mark.join("README"), b"bellwether manages the folder around this one. It can be deleted as a whole.\n")?;
+        fs::rename(&draft, path).map_err(failed(path))?;
+        created.finish();
+        Ok(())
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Deletes a file, unless a link leads from this folder to it.
+    pub(crate) fn remove(&self, file: &Path) -> io::Result<()> {
+        let mut below = file.ancestors().take_while(|path| *path != self.0);
+        if !file.starts_with(&self.0) || below.any(Path::is_symlink) {
+            return Err(io::Error::other("it is not in a folder that bellwether has created"));
+        }
+        fs::remove_file(file)
+    }
+}

@@ -1,0 +1,108 @@
+//! Keeps the code cache within its size. It deletes only files with the names that wasmtime and the trials give them.
+
+use std::collections::HashMap;
+use std::fs::{self, DirEntry};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use crate::own_files::OwnFolder;
+
+/// The folder that has a folder of code for each version of wasmtime.
+pub(super) const CODE: &str = "modules";
+
+/// The folder beside those, with the marks of components that have passed their trial.
+pub(super) const MARKS: &str = "bellwether-known";
+
+/// The least that a file counts for, so that the size also limits the number of marks.
+const BLOCK: u64 = 4096;
+
+/// A draft of this age has lost its writer. wasmtime cannot store that code again while the draft exists.
+const ABANDONED: Duration = Duration::from_hours(1);
+
+/// The code of one component with its statistics, or a mark.
+#[derive(Debug)]
+struct Entry {
+    files: Vec<PathBuf>,
+    size: u64,
+    /// wasmtime writes the statistics at each use.
+    used: SystemTime,
+}
+
+/// Deletes the entries that were not used for the longest time, until the rest fits into `size`.
+pub(super) fn shrink(folder: &OwnFolder, size: u64) {
+    let mut entries = HashMap::<PathBuf, Entry>::new();
+    let mut drafts = Vec::new();
+    for file in list(&folder.path().join(CODE)).flat_map(|version| list(&version.path())) {
+        let (path, Ok(found)) = (file.path(), file.metadata()) else { continue };
+        let Some(used) = found.modified().ok().filter(|_| found.is_file() && is_ours(&path)) else { continue };
+        if path.extension().is_none_or(|extension| extension == "stats") {
+            let entry = entries.entry(path.with_extension("")).or_insert(Entry { files: Vec::new(), size: 0, used });
+            entry.size = entry.size.saturating_add(found.len().max(BLOCK));
+            entry.used = entry.used.max(used);
+            entry.files.push(path);
+        } else if used.elapsed().is_ok_and(|age| age > ABANDONED) {
+            drafts.push(path);
+        }
+    }
+    for file in excess(entries.into_values().collect(), size).into_iter().chain(drafts) {
+        if let Err(why) = folder.remove(&file) {
+            tracing::debug!(file = %file.display(), "compiled code is not deleted: {why}");
+        }
+    }
+}
+
+/// The files of the entries that do not fit.
+fn excess(mut entries: Vec<Entry>, size: u64) -> Vec<PathBuf> {
+    entries.sort_unstable_by_key(|entry| std::cmp::Reverse(entry.used));
+    let mut left = size;
+    // An entry that is too large by itself does not push all others out.
+    entries.retain(|entry| {
+        let is_excess = entry.size > left;
+        if entry.size <= size {
+            left = left.saturating_sub(entry.size);
+        }
+        is_excess
+    });
+    entries.into_iter().flat_map(|entry| entry.files).collect()
+}
+
+fn list(folder: &Path) -> impl Iterator<Item = DirEntry> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten()
+}
+
+/// Whether a file is named by a SHA-256: in hexadecimal digits at the end of a mark, in Base64 for code.
+fn is_ours(file: &Path) -> bool {
+    let folder = file.parent().and_then(Path::file_name).and_then(|name| name.to_str()).unwrap_or_default();
+    let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    if folder == MARKS {
+        let digest = name.rsplit_once('-').map_or("", |(_, digest)| digest);
+        return digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    }
+    let (digest, extension) = name.split_once('.').unwrap_or((name, "stats"));
+    folder.starts_with("wasmtime-")
+        && digest.len() == 43
+        && digest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+        && (extension == "stats" || extension.starts_with("wip-"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn eviction_keeps_what_was_used_last() {
+        let evicted = |sizes: [u64; 3]| {
+            let entry = |(name, size, used): (&str, u64, u64)| Entry {
+                files: vec![name.into()],
+                size,
+                used: SystemTime::UNIX_EPOCH + Duration::from_secs(used),
+            };
+            let entries = [("old", sizes[0], 1), ("middle", sizes[1], 2), ("new", sizes[2], 3)].map(entry);
+            excess(entries.into(), 10).iter().map(|file| file.display().to_string()).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(evicted([3, 3, 4]), "");
+        assert_eq!(evicted([4, 3, 4]), "old");
+        assert_eq!(evicted([1, 7, 4]), "middle old");
+        assert_eq!(evicted([3, 3, 11]), "new");
+    }
+}
