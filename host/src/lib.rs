@@ -68,6 +68,7 @@ pub mod guest;
 #[cfg(feature = "http-cache")]
 pub mod http_cache;
 pub mod lock;
+mod long_wait;
 mod migrating_task;
 pub mod names;
 #[doc(hidden)]
@@ -77,6 +78,8 @@ mod recorders;
 pub mod runtime;
 pub mod stage;
 pub mod store;
+#[cfg(test)]
+mod test_log;
 #[cfg(test)]
 mod test_recorder;
 pub mod text;

@@ -54,6 +54,28 @@ impl Metric {
         metrics::with_recorder(|recorder| recorder.register_histogram(&self.key, &METADATA)).record(time);
         metrics_0_24::with_recorder(|recorder| recorder.register_histogram(&self.old_key, &OLD_METADATA)).record(time);
     }
+
+    /// Adds one to a gauge, until the result is dropped.
+    pub(crate) fn raise(&self) -> RaisedGauge {
+        let gauge = metrics::with_recorder(|recorder| recorder.register_gauge(&self.key, &METADATA));
+        let old_gauge = metrics_0_24::with_recorder(|recorder| recorder.register_gauge(&self.old_key, &OLD_METADATA));
+        gauge.increment(1);
+        old_gauge.increment(1);
+        RaisedGauge { gauge, old_gauge }
+    }
+}
+
+/// Keeps the gauges that were raised, so that a recorder which is installed meanwhile does not count below zero.
+pub(crate) struct RaisedGauge {
+    gauge: metrics::Gauge,
+    old_gauge: metrics_0_24::Gauge,
+}
+
+impl Drop for RaisedGauge {
+    fn drop(&mut self) {
+        self.gauge.decrement(1);
+        self.old_gauge.decrement(1);
+    }
 }
 
 #[cfg(test)]

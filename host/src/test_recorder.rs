@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ pub(crate) struct TestRecorder {
     prefix: &'static str,
     described: Mutex<HashSet<String>>,
     metrics: Mutex<BTreeMap<String, Arc<Metric>>>,
+    /// The bits of their values, by their names without labels.
+    gauges: Mutex<BTreeMap<String, Arc<AtomicU64>>>,
 }
 
 /// How often a metric was counted or recorded, and the sum of the recorded values in whole seconds.
@@ -57,6 +60,12 @@ impl TestRecorder {
         Arc::clone(self.metrics.lock().unwrap().entry(name).or_default())
     }
 
+    /// The value of a gauge, summed over its labels.
+    pub(crate) fn gauge(&self, name: &str) -> String {
+        let gauges = self.gauges.lock().unwrap();
+        gauges.get(&format!("{}{name}", self.prefix)).map_or(0.0, |bits| f64::from_bits(bits.load(Relaxed))).to_string()
+    }
+
     /// All metrics that have been recorded so far.
     pub(crate) fn all(&self) -> BTreeMap<String, (u64, u64)> {
         self.metrics.lock().unwrap().iter().map(|(name, metric)| (name.clone(), *metric.open())).collect()
@@ -83,7 +92,7 @@ impl Recorder for TestRecorder {
         Histogram::from_arc(self.metric(key))
     }
 
-    fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::noop()
+    fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
+        Gauge::from_arc(Arc::clone(self.gauges.lock().unwrap().entry(key.name().to_owned()).or_default()))
     }
 }

@@ -17,6 +17,7 @@ mod lock_modes;
 mod lock_signals;
 mod lock_terminal;
 mod lock_waits;
+mod long_waits;
 mod metrics;
 mod protobuf;
 mod run;

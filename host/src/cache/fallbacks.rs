@@ -12,6 +12,7 @@ use super::outage::{is_outage, is_refusal};
 use crate::envelope::EntryHeader;
 use crate::error::Error;
 use crate::fallback::Fallback;
+use crate::long_wait::MentionedNames;
 use crate::store::Watch;
 
 /// The shortest time between two warnings of one kind.
@@ -26,6 +27,7 @@ pub(super) struct Warnings {
     without_store: RateLimit,
     unreadable: RateLimit,
     not_stored: RateLimit,
+    pub(super) long_waits: MentionedNames,
     /// For outages, which all tenants have at once.
     of_store: Option<Arc<Self>>,
 }

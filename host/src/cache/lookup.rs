@@ -1,5 +1,6 @@
 //! [`Cache::lookup`]: the value of an entry, or a vacancy for one caller among all processes.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use super::failure_notice::is_notice;
 use super::flights::{CacheStore, Expected, FlightOutcome};
 use super::freshness::{Freshness, freshness_at};
 use super::in_process::ComputeOutcome;
+use super::long_wait::EntryWaiter;
 use super::metrics::{Operation, WaitOutcome};
 use super::near::CopyLifetime;
 use super::outage::{is_mistake, is_outage, is_refusal};
@@ -22,6 +24,7 @@ use super::{Cache, Key, Vacancy};
 use crate::clock::{MAX_TIME, after};
 use crate::envelope::{Claim, Envelope};
 use crate::error::{Error, Invalid, Limit, Unavailable, UnavailableReason};
+use crate::long_wait::watch;
 use crate::store::ClaimRequest;
 
 /// The result of a lookup.
@@ -248,7 +251,7 @@ impl Cache {
     }
 
     async fn lookup_in_store(&self, lookup: Lookup<'_>, reserved: &mut Reservation) -> Result<Found<Candidate>, Error> {
-        let Lookup { key, name, wait, deadline } = lookup;
+        let Lookup { key, name, wait, .. } = lookup;
         let endless = is_endless(wait);
         let claims_first = self.expects_miss(wait) && self.refuse_recursion(key, name).is_ok();
         // Boxed here and below, so that hits do not reserve room for these futures.
@@ -265,14 +268,14 @@ impl Cache {
                 let expected = if matches!(found, FlightOutcome::Missing) { Expected::Nothing } else { Expected::Anything };
                 self.refuse_recursion(key, name)?;
                 reserved.shrink(0);
-                Box::pin(self.wait_for_value(key, deadline, !endless, expected, reserved)).await
+                Box::pin(self.wait_for_value(lookup, !endless, expected, reserved)).await
             }
             Err(error) if error.is_transient() && !wait.is_zero() && !endless => {
                 if let Some(value) = self.outage_copy(key, &error) {
                     return Ok(Found::Hit(Candidate { value: Ok(value), stored: None }));
                 }
                 reserved.shrink(0);
-                Box::pin(self.wait_for_value(key, deadline, true, Expected::Anything, reserved)).await
+                Box::pin(self.wait_for_value(lookup, true, Expected::Anything, reserved)).await
             }
             outcome => outcome,
         };
@@ -395,14 +398,15 @@ impl Cache {
 
     async fn wait_for_value(
         &self,
-        key: &str,
-        deadline: Instant,
+        lookup: Lookup<'_>,
         retries: bool,
         expected: Expected,
         reserved: &Reservation,
     ) -> Result<FlightOutcome, Error> {
         let (began, store) = (Instant::now(), self.cache_store(reserved));
-        let outcome = self.inner.flights.wait(&store, key, self.claim_request(None)?, deadline, retries, expected).await?;
+        let wait =
+            pin!(self.inner.flights.wait(&store, lookup.key, self.claim_request(None)?, lookup.deadline, retries, expected));
+        let outcome = watch(EntryWaiter::in_flight(self, lookup.name), began, wait).await?;
         let how = match &outcome {
             FlightOutcome::Hit(_) | FlightOutcome::Shared(_) | FlightOutcome::TooLarge => WaitOutcome::Filled,
             FlightOutcome::Claimed(_) | FlightOutcome::Retry(_) => WaitOutcome::Vacant,

@@ -3,6 +3,7 @@
 //! A call waits only while it has no vacancy. So calls whose keys overlap never wait for each other in a circle, in whichever order
 //! they name them.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use super::flights::{Expected, FlightOutcome};
 use super::freshness::Freshness;
 use super::in_process::{ComputeOutcome, RunningComputation};
 use super::key::KeyParts;
+use super::long_wait::EntryWaiter;
 use super::lookup::{Lookup, is_endless};
 use super::metrics::Operation;
 use super::near::CopyLifetime;
@@ -28,6 +30,7 @@ use crate::backoff::random;
 use crate::clock::after;
 use crate::envelope::{EntryHeader, Envelope, is_tagged};
 use crate::error::{Error, Invalid};
+use crate::long_wait::watch;
 use crate::store::ClaimRequest;
 
 /// One call.
@@ -437,13 +440,14 @@ impl<T, R: Fn(&str, Bytes) -> Result<T, Error>> Batch<'_, T, R> {
 
     /// Waits for all computations in this process. Their values are not kept, so a later call would not get them.
     async fn wait_in_process(&mut self) -> Result<(), Error> {
-        let (cache, mut outcomes) = (self.cache, Vec::new());
+        let (cache, began, mut outcomes) = (self.cache, Instant::now(), Vec::new());
         for (position, entry) in self.entries.iter_mut().enumerate() {
             let State::ComputedHere(running) = &mut entry.state else { continue };
+            let outcome = pin!(running.outcome());
             tokio::select! {
                 biased;
                 closed = cache.inner.store.closed() => return Err(closed),
-                outcome = running.outcome() => outcomes.push((position, outcome)),
+                outcome = watch(EntryWaiter::in_process(cache, entry.name), began, outcome) => outcomes.push((position, outcome)),
             }
         }
         for (position, outcome) in outcomes {

@@ -10,6 +10,7 @@
 //! | `bellwether_cache_written_bytes_total` | counter | | bytes of entries that went to the store |
 //! | `bellwether_cache_fills_total` | counter | `outcome` | values that were computed for an entry which this process had claimed |
 //! | `bellwether_cache_wait_seconds` | histogram | `outcome` | waits for a value that another caller computes |
+//! | `bellwether_cache_long_waits` | gauge | | lookups that have waited for over 10 s, and still do |
 //! | `bellwether_cache_errors_total` | counter | `stage` | calls that failed |
 //! | `bellwether_cache_operation_seconds` | histogram | `operation` | duration of calls, including failed ones |
 //!
@@ -42,7 +43,7 @@ use futures_util::FutureExt as _;
 use tokio::time::Instant;
 
 use crate::error::{Error, Limit, StageKind};
-use crate::recorders::{Metric, to_recorders};
+use crate::recorders::{Metric, RaisedGauge, to_recorders};
 use crate::stage::one_build;
 
 const READS: &str = "bellwether_cache_reads_total";
@@ -53,6 +54,7 @@ const READ_BYTES: &str = "bellwether_cache_read_bytes_total";
 const WRITTEN_BYTES: &str = "bellwether_cache_written_bytes_total";
 const FILLS: &str = "bellwether_cache_fills_total";
 const WAIT: &str = "bellwether_cache_wait_seconds";
+const LONG_WAITS: &str = "bellwether_cache_long_waits";
 const ERRORS: &str = "bellwether_cache_errors_total";
 const SECONDS: &str = "bellwether_cache_operation_seconds";
 
@@ -67,6 +69,7 @@ pub fn describe() {
         describe_counter!(WRITTEN_BYTES, Unit::Bytes, "bytes of entries that went to the store");
         describe_counter!(FILLS, Unit::Count, "values that were computed for an entry which this process had claimed");
         describe_histogram!(WAIT, Unit::Seconds, "waits for a value that another caller computes");
+        describe_gauge!(LONG_WAITS, Unit::Count, "lookups that have waited for over 10 s, and still do");
         describe_counter!(ERRORS, Unit::Count, "calls that failed");
         describe_histogram!(SECONDS, Unit::Seconds, "duration of calls");
     }
@@ -144,6 +147,7 @@ pub(super) struct Metrics {
     written_bytes: Metric,
     fills: [Metric; 2],
     waits: [Metric; 3],
+    long_waits: Metric,
     errors: [Metric; 6],
     seconds: [Metric; OPERATIONS.len()],
 }
@@ -185,6 +189,7 @@ impl Metrics {
             written_bytes: alone(WRITTEN_BYTES),
             fills: ["void", "stored"].map(|outcome| with(FILLS, "outcome", outcome)),
             waits: ["filled", "vacant", "busy"].map(|outcome| with(WAIT, "outcome", outcome)),
+            long_waits: alone(LONG_WAITS),
             errors: ["identity", "serializer", "compressor", "store", "corrupt", "caller"]
                 .map(|stage| with(ERRORS, "stage", stage)),
             seconds: OPERATIONS.map(|operation| with(SECONDS, "operation", operation)),
@@ -263,6 +268,11 @@ impl Metrics {
         if let Some(metric) = self.waits.get(outcome as usize) {
             metric.record(time);
         }
+    }
+
+    /// Counts a long wait, until the result is dropped.
+    pub(super) fn long_wait(&self) -> RaisedGauge {
+        self.long_waits.raise()
     }
 
     /// Counts an invalidated tag, if it may have had entries.

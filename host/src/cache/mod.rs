@@ -90,6 +90,7 @@ mod guest_arguments;
 mod in_process;
 mod inspect;
 mod key;
+mod long_wait;
 mod lookup;
 mod lookup_many;
 mod memory_pool;

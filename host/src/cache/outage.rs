@@ -1,14 +1,18 @@
 //! Serves callers while the store is away: from old copies in this process, or by computing values that are not stored.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::in_process::{ComputeOutcome, ComputePermit};
+use super::long_wait::EntryWaiter;
 use super::lookup::{Lookup, is_endless};
 use super::{Cache, Found, Vacancy};
 use crate::error::{Error, Invalid, Limit, StageFault};
 use crate::fallback::Fallback;
+use crate::long_wait::watch;
 
 /// What caches do while their store is away or an entry cannot be read, and how long readers wait for a refresh. See
 /// [`Caches::with_resilience`](super::Caches::with_resilience).
@@ -147,10 +151,11 @@ impl Cache {
         }
         self.allow_without_store(lookup.wait, error)?;
         self.refuse_recursion(lookup.key, lookup.name)?;
+        let join = pin!(self.inner.in_process.join(lookup.key));
         let joined = tokio::select! {
             biased;
             closed = self.inner.store.closed() => return Err(closed),
-            joined = self.inner.in_process.join(lookup.key) => joined,
+            joined = watch(EntryWaiter::in_process(self, lookup.name), Instant::now(), join) => joined,
         };
         Ok(match joined {
             Ok(permit) => self.unclaimed(permit),

@@ -24,6 +24,7 @@ mod foreign_layout;
 mod formats;
 mod herd;
 mod inspect;
+mod long_waits;
 mod lookup;
 mod metrics;
 mod outage;

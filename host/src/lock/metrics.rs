@@ -3,6 +3,7 @@
 //! | name | | labels | |
 //! | --- | --- | --- | --- |
 //! | `bellwether_lock_wait_seconds` | histogram | `kind`, `outcome`, `type` | from the call of an acquire to its end, however it ended |
+//! | `bellwether_lock_long_waits` | gauge | `kind`, `type` | acquires that have waited for over 10 s, and still do |
 //! | `bellwether_lock_hold_seconds` | histogram | `kind`, `type` | from the acquisition until the guard released or lost the lock |
 //! | `bellwether_lock_lost_total` | counter | `reason` | guards that lost their lock before they released it |
 //! | `bellwether_lock_renewals_total` | counter | `outcome` | renewals by the watchdog, counted for each lock |
@@ -35,9 +36,10 @@ use tokio::time::Instant;
 use super::options::{Kind, ValidatedOptions};
 use crate::error::{Error, LossReason};
 use crate::names::LockMode;
-use crate::recorders::{Metric, to_recorders};
+use crate::recorders::{Metric, RaisedGauge, to_recorders};
 
 const WAIT: &str = "bellwether_lock_wait_seconds";
+const LONG_WAITS: &str = "bellwether_lock_long_waits";
 const HOLD: &str = "bellwether_lock_hold_seconds";
 const LOST: &str = "bellwether_lock_lost_total";
 const RENEWALS: &str = "bellwether_lock_renewals_total";
@@ -49,6 +51,7 @@ const BROKEN: &str = "bellwether_lock_broken_total";
 pub fn describe() {
     to_recorders! {
         describe_histogram!(WAIT, Unit::Seconds, "time from the call of an acquire to its end");
+        describe_gauge!(LONG_WAITS, Unit::Count, "acquires that have waited for over 10 s, and still do");
         describe_histogram!(HOLD, Unit::Seconds, "time from an acquisition until the guard released or lost the lock");
         describe_counter!(LOST, Unit::Count, "guards that lost their lock before they released it");
         describe_counter!(RENEWALS, Unit::Count, "renewals of leases by the watchdog");
@@ -110,6 +113,11 @@ impl Labels {
         }
     }
 
+    /// Counts a long wait, until the result is dropped.
+    pub(super) fn long_wait(self) -> RaisedGauge {
+        Metric::new(LONG_WAITS, &[("kind", self.metric_kind().1), ("type", self.lock_type())]).raise()
+    }
+
     fn times(self) -> &'static Times {
         let (index, kind) = self.metric_kind();
         let (kind, lock_type) = (("kind", kind), ("type", self.lock_type()));
@@ -153,6 +161,10 @@ impl AcquireTimer {
     /// Starts when an acquire begins.
     pub(super) fn begin(labels: Labels) -> Self {
         Self { labels, since: Instant::now(), outcome: Outcome::Cancelled }
+    }
+
+    pub(super) fn began(&self) -> Instant {
+        self.since
     }
 
     /// Records the outcome.

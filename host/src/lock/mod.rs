@@ -44,12 +44,14 @@ use tracing::Instrument;
 use self::background::Background;
 use self::class::{ClassMember, Classes};
 use self::lease::watchdog::Watchdog;
+use self::long_wait::LockWaiter;
 use self::options::{HandoffLease, ValidatedOptions};
 use self::owner::Owner;
 use self::wait_queue::WaitQueues;
 use self::wait_reason::RetryError;
 use crate::clock::Wait;
 use crate::error::{Error, Invalid};
+use crate::long_wait::{MentionedNames, watch};
 use crate::names::{Holder, KeyPrefixes, LockKeys, LockMode, Prefix};
 use crate::store::{Store, Token};
 
@@ -63,6 +65,7 @@ mod guard;
 mod handle;
 mod inspect;
 mod lease;
+mod long_wait;
 pub mod metrics;
 mod multi;
 mod options;
@@ -109,6 +112,7 @@ struct Shared {
     queues: WaitQueues,
     background: Background,
     watchdog: Watchdog,
+    long_waits: MentionedNames,
 }
 
 impl Locks {
@@ -117,7 +121,8 @@ impl Locks {
     pub fn new(store: Arc<dyn Store>) -> Self {
         metrics::describe();
         let queues = WaitQueues::new(store);
-        let shared = Shared { background: Background::new(queues.clone()), queues, watchdog: Watchdog::default() };
+        let background = Background::new(queues.clone());
+        let shared = Shared { background, queues, watchdog: Watchdog::default(), long_waits: MentionedNames::default() };
         Self {
             shared: Arc::new(shared),
             prefix: Arc::default(),
@@ -282,6 +287,8 @@ impl Lock {
 
     /// Acquires the lock. `None` if others still hold it when `wait` is over.
     ///
+    /// Locks are not re-entrant: a caller that holds the lock waits for itself. A wait of over 10 s is logged as a warning.
+    ///
     /// The future can be dropped at any await; a lock that it may have acquired by then is released in the background. While the
     /// store cannot be reached, it retries until `wait` is over. If the first attempt is still under way then, it is awaited, for
     /// at most the store's time-outs.
@@ -308,7 +315,8 @@ impl Lock {
             kind = labels.kind()
         );
         let waiting = metrics::AcquireTimer::begin(labels);
-        let outcome = self.owner.while_open(pin!(acquire::acquire(self, wait).instrument(span))).await;
+        let (waiter, acquire) = (LockWaiter { first: self, others: &[] }, pin!(acquire::acquire(self, wait).instrument(span)));
+        let outcome = self.owner.while_open(pin!(watch(waiter, waiting.began(), acquire))).await;
         waiting.end(&outcome);
         outcome
     }

@@ -14,12 +14,14 @@ use super::acquire::{PendingAcquire, is_over, may_pass};
 use super::guard::while_not_lost;
 use super::lease::Lease;
 use super::lease::held::HeldState;
+use super::long_wait::LockWaiter;
 use super::options::{HandoffLease, ValidatedOptions};
 use super::wait_queue::TokenInUse;
 use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, WaitReason, metrics, runtime};
 use crate::backoff::{back_off, random};
 use crate::clock::{Millis, Wait, after};
 use crate::error::{Error, Invalid, Limit, LossReason};
+use crate::long_wait::watch;
 use crate::names::{LockKeys, LockMode};
 use crate::store::{AcquireRequest, AttemptAll, Token};
 
@@ -78,13 +80,14 @@ impl MultiLock {
     /// # Errors
     /// As of [`Lock::acquire`].
     pub async fn acquire(&self, wait: Wait) -> Result<Option<MultiGuard>, Error> {
-        let Some(first) = self.locks.first() else { return Err(Invalid::NoNames.into()) };
+        let Some((first, others)) = self.locks.split_first() else { return Err(Invalid::NoNames.into()) };
         let (labels, names) = (first.labels(), self.locks.len());
         first.owner.charge(names)?;
         let (tenant, lock) = (first.owner.label(), first.name());
         let span = tracing::debug_span!("acquire", tenant, lock, "type" = labels.lock_type(), kind = labels.kind(), names);
         let waiting = metrics::AcquireTimer::begin(labels);
-        let outcome = first.owner.while_open(pin!(acquire(&self.locks, wait).instrument(span))).await;
+        let acquire = pin!(acquire(&self.locks, wait).instrument(span));
+        let outcome = first.owner.while_open(pin!(watch(LockWaiter { first, others }, waiting.began(), acquire))).await;
         waiting.end(&outcome);
         outcome
     }

@@ -19,6 +19,7 @@ mod full_lease;
 mod guard;
 mod handle;
 mod inspect;
+mod long_waits;
 mod metrics;
 mod multi;
 mod quorum;

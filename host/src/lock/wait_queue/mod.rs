@@ -157,7 +157,7 @@ impl WaitQueues {
 
     /// What the waiters for the lock wait for; `None` if there are none.
     pub(super) fn wait_reason(&self, lock: &LockKeys) -> Option<WaitReason> {
-        self.with(lock, |served| served.queue.wait_reason())
+        self.queues().get(lock.key())?.queue.wait_reason()
     }
 
     /// Chooses the waiter that the lock is handed to by the release that is about to be sent.
