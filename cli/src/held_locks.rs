@@ -15,8 +15,8 @@ use crate::{output, prompt, time};
 ///
 /// There is a row for each holder of a lock under the prefix: the lock's name and type; the holder's label (see `bellwether lock --holder`)
 /// and, in brackets, its fingerprint; whether it holds the whole lock, reads, writes, or has a permit; its fence; the time left of its
-/// lease; and how many places in the lock's queue are taken. A lock that only another program holds is listed if a bellwether client has
-/// used it within five minutes.
+/// lease; how many places in the lock's queue are taken; and how long the holder has had the lock. A lock that only another program
+/// holds is listed if a bellwether client has used it within five minutes.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -28,8 +28,8 @@ pub(crate) struct Options {
     #[command(subcommand)]
     command: Option<Action>,
 
-    /// Prints an object with `locks`, a list of objects that each have a list of `holders`. `lease_ms` is null without a lease, and
-    /// `holder` for another program. `kind` is the former name of `type`.
+    /// Prints an object with `locks`, a list of objects that each have a list of `holders`. `lease_ms` is null without a lease,
+    /// `holder` for another program, and `held_ms` if it is not known. `kind` is the former name of `type`.
     #[arg(long)]
     json: bool,
 }
@@ -122,27 +122,28 @@ async fn list(settings: &Settings, as_json: bool) -> Result<u8, Failure> {
             output::note("no lock is held");
         }
     } else {
-        let titles = ["LOCK", "TYPE", "HELD BY", "HOLDS", "FENCE", "LEASE LEFT", "WAITERS"].map(str::to_owned);
+        let titles = ["LOCK", "TYPE", "HELD BY", "HOLDS", "FENCE", "LEASE LEFT", "WAITERS", "HELD FOR"].map(str::to_owned);
         output::table(&std::iter::once(titles).chain(held.iter().flat_map(rows)).collect::<Vec<_>>())?;
     }
     Ok(0)
 }
 
 /// A row for each holder.
-fn rows(lock: &HeldLock) -> Vec<[String; 7]> {
-    let row = |holder: String, holds: &str, fence: String, left: String| {
+fn rows(lock: &HeldLock) -> Vec<[String; 8]> {
+    let row = |holder: String, holds: &str, fence: String, left: String, held: String| {
         let (name, lock_type) = (lock.name().to_owned(), lock.lock_type().as_str().to_owned());
-        [name, lock_type, holder, holds.to_owned(), fence, left, lock.waiters().to_string()]
+        [name, lock_type, holder, holds.to_owned(), fence, left, lock.waiters().to_string(), held]
     };
     let dash = || "-".to_owned();
     let of = |holder: &HolderInfo| {
         let fence = holder.fence.map_or_else(dash, |fence| fence.to_string());
-        row(title(holder), holder.part.as_str(), fence, holder.lease_left.map_or_else(|| "none".to_owned(), time::show))
+        let left = holder.lease_left.map_or_else(|| "none".to_owned(), time::show);
+        row(title(holder), holder.part.as_str(), fence, left, lock.held_for(holder).map_or_else(dash, time::show))
     };
     let mut rows: Vec<_> = lock.holders().iter().map(of).collect();
     let unlisted = lock.count().saturating_sub(rows.len() as u64);
     if unlisted > 0 {
-        rows.push(row(format!("{unlisted} more"), "-", dash(), dash()));
+        rows.push(row(format!("{unlisted} more"), "-", dash(), dash(), dash()));
     }
     rows
 }
@@ -155,6 +156,7 @@ fn object(lock: &HeldLock) -> Value {
             "holds": holder.part.as_str(),
             "fence": holder.fence,
             "lease_ms": holder.lease_left.map(millis),
+            "held_ms": lock.held_for(holder).map(millis),
         })
     };
     json!({

@@ -37,7 +37,7 @@ fn locks_are_listed_with_holder_fence_and_lease() {
     let lines: Vec<Vec<_>> =
         table.lines().map(|line| line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect()).collect();
     assert_eq!(lines.len(), 3, "{table}");
-    assert_eq!(lines[0], ["LOCK", "TYPE", "HELD BY", "HOLDS", "FENCE", "LEASE LEFT", "WAITERS"]);
+    assert_eq!(lines[0], ["LOCK", "TYPE", "HELD BY", "HOLDS", "FENCE", "LEASE LEFT", "WAITERS", "HELD FOR"]);
     assert!(lines[1][..2] == ["a:job", "lock"] && lines[1][2].starts_with("web-2 [") && lines[1][3] == "all", "{table}");
     assert!(lines[2][0] == "nightly" && lines[2][5].starts_with("9m"), "{table}");
 
@@ -53,6 +53,34 @@ fn locks_are_listed_with_holder_fence_and_lease() {
     for child in [one, two] {
         assert_eq!(finish(child).status, 0);
     }
+}
+
+#[test]
+fn locks_show_how_long_they_have_been_held() {
+    const HOUR: u64 = 3_600_000_000;
+    let redis = redis();
+    let store = &redis.url();
+    let held_ms = || listed(store, &[])[0]["holders"][0].get("held_ms").expect("the field is there").as_u64();
+    let last_cell = || on(store, &["locks"]).ok().split_whitespace().last().unwrap().to_owned();
+    let began = std::time::Instant::now();
+    on(store, &["acquire", "job"]).ok();
+    assert!(u128::from(held_ms().unwrap()) <= began.elapsed().as_millis());
+
+    let fence = listed(store, &[])[0]["fence"].as_u64().unwrap();
+    let key = redis.command::<Vec<String>>(&["KEYS", "*fence"]).unwrap().pop().unwrap();
+    let set_fence = |fence: u64| redis.command::<()>(&["SET", &key, &fence.to_string()]).unwrap();
+    set_fence(fence - 2 * HOUR);
+    assert!(held_ms().unwrap() >= 7_200_000 && last_cell().starts_with("2h"), "{}", last_cell());
+
+    // The clock was set back, and the fence was lost.
+    for unknown in [fence + HOUR, 0] {
+        set_fence(unknown);
+        assert_eq!((held_ms(), last_cell().as_str()), (None, "-"));
+    }
+    // The last fence is that of an earlier holder.
+    set_fence(fence);
+    redis.command::<()>(&["SET", "job", "token-of-another-program"]).unwrap();
+    assert_eq!((held_ms(), last_cell().as_str()), (None, "-"));
 }
 
 #[test]

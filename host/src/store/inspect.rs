@@ -23,6 +23,39 @@ pub struct LockInfo {
     pub waiters: u64,
 }
 
+/// A held lock, with the time at which the store has read it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TimedLockInfo {
+    /// The lock.
+    pub info: LockInfo,
+    /// The clock that the lock's fences follow, in microseconds since 1970. `None` if they follow none.
+    pub read_at: Option<u64>,
+}
+
+/// Fences from the clock have 16 digits. A smaller number stands for one that was lost.
+const FIRST_CLOCK_FENCE: u64 = 1_000_000_000_000_000;
+
+/// Holders that are let in together get consecutive fences, which can be ahead of the clock by this many microseconds.
+const MAX_AHEAD: u64 = 1000;
+
+impl TimedLockInfo {
+    /// A lock that was read at this time.
+    #[must_use]
+    pub const fn new(info: LockInfo, read_at: Option<u64>) -> Self {
+        Self { info, read_at }
+    }
+
+    /// How long a holder had held the lock. Its fence is the time at which it got the lock, unless the clock was set back.
+    pub(crate) fn held_for(&self, holder: &HolderInfo) -> Option<Duration> {
+        // Other programs take no fence, so the last one is that of an earlier holder.
+        holder.label.as_ref()?;
+        let now = self.read_at?;
+        let fence = holder.fence.filter(|fence| (FIRST_CLOCK_FENCE..=now.saturating_add(MAX_AHEAD)).contains(fence))?;
+        Some(Duration::from_micros(now.saturating_sub(fence)))
+    }
+}
+
 /// A holder of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HolderInfo {

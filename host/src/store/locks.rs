@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use super::{BreakOutcome, Fingerprint, LockInfo, Reply, Token, Watch};
+use super::{BreakOutcome, Fingerprint, LockInfo, Reply, TimedLockInfo, Token, Watch};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 #[cfg(doc)]
@@ -79,6 +79,18 @@ pub trait LockStore: Send + Sync {
     /// lock that stays held during the scan is found exactly once, also if a node fails over or keys move to another node. Not found are
     /// plain locks that only other programs have taken within the last five minutes.
     fn sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<LockInfo>>;
+
+    /// [`LockStore::sight`] with the time, for a store whose fences follow its clock. It tells how long the lock has been held.
+    fn timed_sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<TimedLockInfo>> {
+        let seen = self.sight(lock);
+        Box::pin(async move { Ok(seen.await?.map(|info| TimedLockInfo::new(info, None))) })
+    }
+
+    /// The same for [`LockStore::sightings`].
+    fn timed_sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<TimedLockInfo>> {
+        let seen = self.sightings(prefix);
+        Box::pin(async move { Ok(seen.await?.into_iter().map(|info| TimedLockInfo::new(info, None)).collect()) })
+    }
 
     /// Takes the lock away from the given holder, if it still holds it in whatever way: its token cannot be used again, the fence rises above
     /// that holder's, and the lock goes to the next waiter as in a release. Repeating it is harmless and has the same answer, except for the

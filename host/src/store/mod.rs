@@ -41,7 +41,7 @@ pub use entries::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION, StaleValue,
     TagRequest, TagVersion, Ttl, WriteCondition,
 };
-pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, MAX_HOLDERS};
+pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, MAX_HOLDERS, TimedLockInfo};
 use locks::already_released;
 pub(crate) use locks::check_adoptable;
 pub use locks::{

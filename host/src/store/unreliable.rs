@@ -13,7 +13,7 @@ use super::memory::MemoryStore;
 use super::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry,
     EntryStore, FillRequest, Fingerprint, LeaseStatus, LockInfo, LockStore, QueueMode, Release, ReleaseOutcome, Renewal, Reply,
-    Store, TagRequest, TagVersion, Token, Ttl, Watch,
+    Store, TagRequest, TagVersion, TimedLockInfo, Token, Ttl, Watch,
 };
 use crate::clock::Millis;
 use crate::envelope::Tag;
@@ -238,6 +238,8 @@ impl LockStore for UnreliableStore {
         Inspect holders(lock: &'a LockKeys) -> u64;
         Inspect sight(lock: &'a LockKeys) -> Option<LockInfo>;
         Inspect sightings(prefix: &'a Prefix) -> Vec<LockInfo>;
+        Inspect timed_sight(lock: &'a LockKeys) -> Option<TimedLockInfo>;
+        Inspect timed_sightings(prefix: &'a Prefix) -> Vec<TimedLockInfo>;
         Break break_lock(lock: &'a LockKeys, seen: &'a Fingerprint) -> BreakOutcome;
     }
 

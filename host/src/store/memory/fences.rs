@@ -110,7 +110,8 @@ impl Fences {
     }
 }
 
-fn wall_micros() -> u64 {
+/// The clock that fences follow.
+pub(super) fn wall_micros() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }

@@ -3,13 +3,14 @@
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
+use super::fences::wall_micros;
 use super::{BATCH, MemoryStore, open};
 use crate::clock::Millis;
 use crate::error::Error;
 use crate::names::{LockKeys, Prefix};
 use crate::store::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, LeaseStatus, LockInfo, LockStore, QueueMode,
-    Release, ReleaseOutcome, Renewal, Reply, Store, Token, Watch, already_released, check_adoptable,
+    Release, ReleaseOutcome, Renewal, Reply, Store, TimedLockInfo, Token, Watch, already_released, check_adoptable,
 };
 
 impl LockStore for MemoryStore {
@@ -111,6 +112,14 @@ impl LockStore for MemoryStore {
         Box::pin(async move { Ok(self.scan_locks(prefix).await) })
     }
 
+    fn timed_sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<TimedLockInfo>> {
+        Box::pin(async move { Ok(self.sight(lock).await?.map(timed)) })
+    }
+
+    fn timed_sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<TimedLockInfo>> {
+        Box::pin(async move { Ok(self.scan_locks(prefix).await.into_iter().map(timed).collect()) })
+    }
+
     fn break_lock<'a>(&'a self, lock: &'a LockKeys, seen: &'a Fingerprint) -> Reply<'a, BreakOutcome> {
         Box::pin(async move {
             let notify = |notification| self.watches.notify(lock.channel(), &notification);
@@ -146,6 +155,10 @@ impl MemoryStore {
         locks.extend(all_batches(shared).await);
         locks
     }
+}
+
+fn timed(info: LockInfo) -> TimedLockInfo {
+    TimedLockInfo::new(info, Some(wall_micros()))
 }
 
 /// Collects the locks of all batches. Each batch begins after the last key of the previous one.

@@ -24,6 +24,52 @@ fn labelled(label: &str) -> Token {
     Token::of(&Holder::new(label).unwrap()).unwrap()
 }
 
+pub(crate) async fn time_held_counts_from_when_each_holder_got_the_lock(store: Shared, name: &str) {
+    const PAUSE: Duration = Duration::from_millis(50);
+    let locks = bellwether::Locks::new(store);
+    // Fences follow the wall clock, also where a test has paused that of the runtime.
+    let (now, pause) = (std::time::SystemTime::now, || std::thread::sleep(PAUSE));
+    let times = async || {
+        let lock = locks.inspect(name).await.unwrap().pop().unwrap();
+        lock.holders().iter().map(|holder| lock.held_for(holder).unwrap()).collect::<Vec<_>>()
+    };
+    let assert_held_since = async |began: std::time::SystemTime| {
+        pause();
+        let held = *times().await.last().unwrap();
+        assert!((PAUSE..=began.elapsed().unwrap()).contains(&held), "{held:?}");
+    };
+
+    let (lock, began) = (locks.lock(name), now());
+    let first = lock.acquire().await.unwrap();
+    assert_held_since(began).await;
+    first.renew().await.unwrap();
+    assert!(times().await[0] >= PAUSE, "a renewal does not begin a new hold");
+
+    let hand_off = async {
+        while lock.waiting_for().is_none() {
+            tokio::task::yield_now().await;
+        }
+        pause();
+        let began = now();
+        first.release().await.map(|()| began).unwrap()
+    };
+    let (second, began) = tokio::join!(lock.acquire(), hand_off);
+    assert_held_since(began).await;
+
+    let (token, began) = (second.unwrap().hand_over().await.unwrap(), now());
+    let third = lock.adopt(&token).await.unwrap();
+    assert_held_since(began).await;
+    third.release().await.unwrap();
+
+    let early = locks.read_lock(name).acquire().await.unwrap();
+    pause();
+    let began = now();
+    let late = locks.read_lock(name).acquire().await.unwrap();
+    assert_held_since(began).await;
+    assert!(matches!(times().await[..], [early, late] if early >= late + PAUSE));
+    tokio::try_join!(early.release(), late.release()).unwrap();
+}
+
 pub(crate) async fn lock_info_does_not_reveal_the_token(store: Shared, name: &str) {
     let (lock, mine, next) = (lock(name), labelled("web-1:17"), token());
     assert_eq!(store.sight(&lock).await.unwrap(), None);

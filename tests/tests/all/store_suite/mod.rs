@@ -84,6 +84,7 @@ every_store! {
     locks::late_attempt_after_its_release_is_rejected
     locks::repeated_release_is_recognised_after_other_releases
     lock_info::lock_info_does_not_reveal_the_token
+    lock_info::time_held_counts_from_when_each_holder_got_the_lock
     lock_info::held_locks_are_listed_by_prefix
     lock_info::prefix_of_listed_locks_is_literal
     lock_info::lock_is_broken_and_its_holder_fenced_out

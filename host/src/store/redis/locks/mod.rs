@@ -14,7 +14,7 @@ use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::names::{LockKeys, Prefix};
 use crate::store::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, LeaseStatus, LockInfo, LockStore, QueueMode,
-    Release, ReleaseOutcome, Renewal, Reply, Token, Watch, already_released, check_adoptable,
+    Release, ReleaseOutcome, Renewal, Reply, TimedLockInfo, Token, Watch, already_released, check_adoptable,
 };
 
 pub(super) mod batching;
@@ -164,6 +164,10 @@ impl LockStore for RedisStore {
     }
 
     fn sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<LockInfo>> {
+        async move { Ok(self.timed_sight(lock).await?.map(|timed| timed.info)) }.boxed()
+    }
+
+    fn timed_sight<'a>(&'a self, lock: &'a LockKeys) -> Reply<'a, Option<TimedLockInfo>> {
         async move {
             let reply = self.ask(Request::Inspect(lock)).await?;
             inspect::lock_info(lock, &reply).map_err(|fault| self.error(fault, lock.key()))
@@ -172,6 +176,10 @@ impl LockStore for RedisStore {
     }
 
     fn sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<LockInfo>> {
+        async move { Ok(self.timed_sightings(prefix).await?.into_iter().map(|timed| timed.info).collect()) }.boxed()
+    }
+
+    fn timed_sightings<'a>(&'a self, prefix: &'a Prefix) -> Reply<'a, Vec<TimedLockInfo>> {
         async move { inspect::inspect_all(&self.executor, prefix).await.map_err(|fault| self.error(fault, prefix.as_str())) }
             .boxed()
     }

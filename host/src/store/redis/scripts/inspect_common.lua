@@ -1,6 +1,6 @@
--- The information about a held lock: {last fence or '', number of waiters, number of holders}, followed by five values for each
--- holder: its share as in shared.lua or '-', its label or '', the digest of its token, the remaining time of its lease in ms or -1,
--- its fence or ''.
+-- The information about a held lock: {last fence or '', number of waiters, number of holders, the clock in microseconds},
+-- followed by five values for each holder: its share as in shared.lua or '-', its label or '', the digest of its token, the
+-- remaining time of its lease in ms or -1, its fence or ''.
 
 local OURS = '^' .. string.rep('[0-9a-f]', 32) .. '@(.*)$'
 
@@ -8,7 +8,8 @@ local function lock_info(fence, queue, count)
   local kept = redis.pcall('GET', fence)
   local last = type(kept) == 'string' and string.match(kept, '^%d+')
   local waiters = redis.pcall('ZCARD', queue)
-  return {last or '', type(waiters) == 'number' and waiters or 0, count}
+  local time = redis.call('TIME')
+  return {last or '', type(waiters) == 'number' and waiters or 0, count, time[1] .. string.sub('00000' .. time[2], -6)}
 end
 
 local function add_holder(info, share, token, left, fence)
