@@ -7,6 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use foldhash::HashMap;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::clock::after;
@@ -42,15 +43,16 @@ pub(crate) fn watch<F: Future>(waiter: impl Waiter, began: Instant, mut call: Pi
             watched = None;
             return Poll::Ready(outcome);
         }
-        if watched.is_none() && waiter.is_waiting(began) {
+        // A timer would panic outside of a runtime.
+        if watched.is_none() && waiter.is_waiting(began) && Handle::try_current().is_ok() {
             watched = Some(Box::new(Watched { timer: Box::pin(sleep_until(after(began, LONG))), counted: None }));
         }
         let Some(Watched { timer, counted }) = watched.as_deref_mut() else { return Poll::Pending };
         while timer.as_mut().poll(context).is_ready() {
-            let waited = began.elapsed();
+            let elapsed = began.elapsed();
             counted.get_or_insert_with(|| waiter.count());
-            waiter.warn(Duration::from_secs(waited.as_secs()));
-            timer.as_mut().reset(after(Instant::now(), pause_after(waited)));
+            waiter.warn(Duration::from_secs(elapsed.as_secs()));
+            timer.as_mut().reset(after(Instant::now(), pause_after(elapsed)));
         }
         Poll::Pending
     })

@@ -40,7 +40,7 @@ enum Found {
     Replaceable,
 }
 
-/// Fails if [`write`] would refuse. A command with several files checks all of them before it writes one.
+/// Fails if [`write()`] would refuse. A command with several files checks all of them before it writes one.
 ///
 /// # Errors
 /// [`FileError::Foreign`] for a file that may not be replaced.
@@ -200,7 +200,7 @@ impl PrivateDraft {
     /// Prepares the file, so that a command can fail before it does anything else.
     ///
     /// # Errors
-    /// As [`write`]. A link or a device is foreign too: the file would take its place.
+    /// As [`write()`]. A link or a device is foreign too: the file would take its place.
     pub fn begin(path: &Path, replace: Replace<'_>) -> Result<Self, FileError> {
         check_place(path, replace)?;
         let (draft, mut created, mut options) = (draft_of(path)?, Unfinished::default(), OpenOptions::new());

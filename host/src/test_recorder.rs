@@ -93,6 +93,7 @@ impl Recorder for TestRecorder {
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::from_arc(Arc::clone(self.gauges.lock().unwrap().entry(key.name().to_owned()).or_default()))
+        let gauge: Arc<AtomicU64> = Arc::clone(self.gauges.lock().unwrap().entry(key.name().to_owned()).or_default());
+        Gauge::from_arc(gauge)
     }
 }

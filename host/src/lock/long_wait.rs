@@ -15,18 +15,16 @@ pub(super) struct LockWaiter<'a> {
 }
 
 impl LockWaiter<'_> {
-    fn locks(&self) -> impl Iterator<Item = &Lock> {
-        std::iter::once(self.first).chain(self.others)
-    }
-
-    fn reason(&self) -> Option<WaitReason> {
-        self.locks().find_map(Lock::waiting_for)
+    /// The first lock that is waited for. Of several, those that are free are of no interest.
+    fn awaited(&self) -> Option<&Lock> {
+        let is_awaited = |lock: &&Lock| lock.shared.queues.has_queued_waiters(&lock.keys) || lock.retry_error.get().is_some();
+        std::iter::once(self.first).chain(self.others).find(is_awaited)
     }
 }
 
 impl Waiter for LockWaiter<'_> {
     fn is_waiting(&self, _: Instant) -> bool {
-        self.reason().is_some()
+        self.awaited().is_some()
     }
 
     fn count(&self) -> RaisedGauge {
@@ -34,11 +32,10 @@ impl Waiter for LockWaiter<'_> {
     }
 
     fn warn(&self, waited: Duration) {
-        // Of several names, those that are free are of no interest.
-        let lock = self.locks().find(|lock| lock.waiting_for().is_some()).unwrap_or(self.first);
+        let lock = self.awaited().unwrap_or(self.first);
         let (tenant, labels) = (lock.owner.label(), lock.labels());
         if lock.shared.long_waits.admit(tenant, lock.keys.key(), Instant::now()) {
-            let reason = self.reason().unwrap_or(WaitReason::Silence);
+            let reason = lock.waiting_for().unwrap_or(WaitReason::Silence);
             tracing::warn!(
                 tenant,
                 lock = lock.name(),

@@ -46,3 +46,24 @@ async fn long_wait_for_a_value_is_shown_while_it_lasts() {
         assert_eq!(recorder.gauge("long_waits"), "0");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn long_wait_of_two_computations_for_each_other_ends_with_a_delete() {
+    let (log, cache) = (TestLog::install(), cache());
+    let requests = [("user", "team"), ("team", "user")].map(|(outer, inner)| {
+        let cache = cache.clone();
+        tokio::spawn(async move {
+            let nested = || async {
+                sleep(SECOND).await;
+                cache.get_or_insert_with(inner, || async { 1 }).await
+            };
+            cache.get_or_try_insert_with(outer, nested).await.unwrap()
+        })
+    });
+    sleep(12 * SECOND).await;
+    assert_eq!(log.take(WAITING).len(), 2);
+    cache.delete("user").await.unwrap();
+    for request in requests {
+        assert_eq!(tokio::time::timeout(60 * SECOND, request).await.unwrap().unwrap(), 1);
+    }
+}

@@ -4,6 +4,9 @@ use futures_util::FutureExt as _;
 use tokio::time::sleep;
 
 use super::*;
+use crate::clock::Wait;
+use crate::lock::long_wait::LockWaiter;
+use crate::long_wait::Waiter as _;
 use crate::test_log::TestLog;
 use crate::test_recorder::TestRecorder;
 
@@ -47,8 +50,18 @@ async fn long_wait_is_shown_for_every_type_of_lock_while_it_lasts() {
 #[tokio::test(start_paused = true)]
 async fn long_wait_for_the_store_has_its_error() {
     let (log, (store, locks)) = (TestLog::install(), setup());
-    store.fail(Op::Attempt, Fault::Refused, 100_000);
+    store.fail(Op::Attempt, Fault::RequestLost, usize::MAX);
     let error = locks.lock("order").acquire_within(20 * SECOND).await.unwrap_err();
     let lines = log.take(WAITING);
     assert!(lines.len() == 1 && lines[0].ends_with(&format!("reason={error}")), "{lines:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_wait_needs_no_timer_for_the_first_attempt() {
+    let (store, locks) = setup();
+    let lock = lock(&locks);
+    store.fail(Op::Attempt, Fault::Hangs, 1);
+    let mut acquire = Box::pin(lock.acquire(Wait::Forever));
+    assert!((&mut acquire).now_or_never().is_none() && lock.waiting_for().is_some());
+    assert!(!LockWaiter { first: &lock, others: &[] }.is_waiting(tokio::time::Instant::now()));
 }

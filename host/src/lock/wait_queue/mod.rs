@@ -157,7 +157,12 @@ impl WaitQueues {
 
     /// What the waiters for the lock wait for; `None` if there are none.
     pub(super) fn wait_reason(&self, lock: &LockKeys) -> Option<WaitReason> {
-        self.queues().get(lock.key())?.queue.wait_reason()
+        self.with(lock, |served| served.queue.wait_reason())
+    }
+
+    /// Whether callers wait for their turn at the lock.
+    pub(super) fn has_queued_waiters(&self, lock: &LockKeys) -> bool {
+        self.queues().get(lock.key()).is_some_and(|served| served.queue.has_queued_waiters())
     }
 
     /// Chooses the waiter that the lock is handed to by the release that is about to be sent.

@@ -94,6 +94,11 @@ impl<R> WaitQueue<R> {
         !self.waiters.is_empty() || !self.attempts.is_empty()
     }
 
+    /// Whether a caller waits for its turn, and not only for the reply to an attempt of its own.
+    pub(super) fn has_queued_waiters(&self) -> bool {
+        !self.waiters.is_empty()
+    }
+
     /// Whether the lock is known to be held, by this process or another.
     pub(super) fn is_known_busy(&self) -> bool {
         self.is_busy || self.held.is_some()
