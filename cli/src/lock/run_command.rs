@@ -38,7 +38,9 @@ pub(super) async fn run(held: Hold, locks: &Locks, options: &Options, signals: &
     };
     let left = match signals.finish(last_request).await {
         Some(Err(Error::NotHeld(why))) if ended.is_ok() => {
-            let text = format!("the lock {:?} was lost before the command ended ({})", options.name, why.why);
+            let cause =
+                held.loss().filter(|loss| loss.reason() == why.why).map_or_else(|| why.why.to_string(), |loss| loss.to_string());
+            let text = format!("the lock {:?} was lost before the command ended ({cause})", options.name);
             return Err(Failure::new(status::LOST, text));
         }
         // A loss that ended the command is reported by its failure.

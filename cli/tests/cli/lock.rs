@@ -109,7 +109,8 @@ fn loss_that_was_not_noticed_is_reported_after_the_command() {
     assert_eq!(redis.command::<u64>(&["DEL", "job"]).unwrap(), 1);
     drop(holder.stdin.take());
     let complaint = finish(holder).failed(79);
-    assert_eq!(complaint, "bellwether: the lock \"job\" was lost before the command ended (the store no longer has it)\n");
+    let cause = "the store no longer has it: somebody broke it, the server evicted it, or a failover lost it";
+    assert_eq!(complaint, format!("bellwether: the lock \"job\" was lost before the command ended ({cause})\n"));
 }
 
 #[test]
