@@ -82,7 +82,7 @@ pub(crate) fn is_terminal() -> bool {
 
 /// The log filter of commands for one lock. They report the state of their lock themselves, so the library's warnings about it are off.
 const ONE_LOCK: &str = "warn,bellwether::lock::lease=off,bellwether::lock::background=off,bellwether::lock::wait_queue=off,\
-    bellwether::lock::long_wait=off,bellwether::store::redis::breaker=off";
+    bellwether::lock::long_wait=off,bellwether::store::redis::server=off";
 
 /// The thread that writes to stderr.
 static STDERR: OnceLock<NonBlocking> = OnceLock::new();

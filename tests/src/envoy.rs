@@ -48,8 +48,8 @@ fn config(port: u16, shards: &[&Server], routes: &[(&str, &Server)]) -> Value {
         let assignment = json!({"cluster_name": name, "endpoints": [{"lb_endpoints": servers}]});
         json!({"name": name, "lb_policy": "RING_HASH", "load_assignment": assignment})
     };
-    let routed = routes.iter().map(|(_, server)| cluster(server.port().to_string(), &[server]));
-    let clusters: Vec<_> = routed.chain([cluster("shards".into(), shards)]).collect();
+    let apart = routes.iter().map(|(_, server)| cluster(server.port().to_string(), &[server]));
+    let clusters: Vec<_> = apart.chain([cluster("shards".into(), shards)]).collect();
     let routes: Vec<_> =
         routes.iter().map(|(prefix, server)| json!({"prefix": prefix, "cluster": server.port().to_string()})).collect();
     let proxy = json!({
