@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::replica_set::{ReplicaConnections, ReplicaSet};
+use super::replica_set::{ReplicaServers, ReplicaSet};
 use super::slots::{Shard, SlotMap, shards, slot};
 use crate::store::address::Endpoint;
 use crate::store::redis::connection::Path;
@@ -37,7 +37,7 @@ struct Inner {
     map: RwLock<SlotMap>,
     nodes: Mutex<HashMap<Endpoint, Arc<Server>>>,
     /// Separate from the nodes above: their connections allow reads from a replica.
-    replicas: Mutex<ReplicaConnections>,
+    replicas: Mutex<ReplicaServers>,
     /// For each path, because the runtime of the shared one may be blocked.
     refreshing: [AtomicBool; 2],
     /// Whether no node answered the last refresh.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::replica_set::{ReplicaConnections, ReplicaSet, Source};
+use super::replica_set::{ReplicaServers, ReplicaSet, Source};
 use super::role::Role;
 use crate::store::address::Endpoint;
 use crate::store::redis::connection::request_error::RequestError;
@@ -55,7 +55,7 @@ struct Inner {
 struct ReplicaCache {
     /// The replicas of the server behind this connection.
     known: Option<(Arc<OpenConnection>, ReplicaSet)>,
-    connections: ReplicaConnections,
+    servers: ReplicaServers,
     seen: SeenReplicas,
     /// What the Sentinels said last, and the run id of the primary that it was about.
     reported: Option<(String, KnownReplicas)>,
@@ -162,8 +162,8 @@ impl ReplicaList {
             Ok(((replicas, source), Listing { live, asked, .. })) => {
                 let connector = self.0.primary.connector();
                 let new = |endpoint| Server::new(connector.to(endpoint), self.0.timeout, Authority::None);
-                let replicas: Arc<[_]> = replicas.iter().map(|replica| cache.connections.get(replica, new)).collect();
-                cache.connections.retain(|connection| replicas.iter().any(|kept| Arc::ptr_eq(kept, connection)));
+                let replicas: Arc<[_]> = replicas.iter().map(|replica| cache.servers.get(replica, new)).collect();
+                cache.servers.retain(|server| replicas.iter().any(|kept| Arc::ptr_eq(kept, server)));
                 let given_up = if let Source::Sentinels { given_up, .. } = &source { given_up.len() } else { 0 };
                 cache.most = cache.most.max(replicas.len() + given_up);
                 let replica_set = ReplicaSet { replicas, source: Arc::new(source), most: cache.most, asked };
@@ -250,7 +250,7 @@ impl Drop for ReplicaRefresh {
 
 impl std::fmt::Debug for ReplicaCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ReplicaCache").field("links", &self.connections).finish_non_exhaustive()
+        f.debug_struct("ReplicaCache").field("servers", &self.servers).finish_non_exhaustive()
     }
 }
 

@@ -87,19 +87,19 @@ impl Source {
     }
 }
 
-/// The connections to replicas. A server that is still a replica after a refresh keeps its connection.
+/// The replicas by address. A server that is still a replica after a refresh keeps its connections.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaConnections(HashMap<Endpoint, Arc<Server>>);
+pub(super) struct ReplicaServers(HashMap<Endpoint, Arc<Server>>);
 
-impl ReplicaConnections {
-    /// The connection to a replica.
+impl ReplicaServers {
+    /// The replica at an address.
     pub(super) fn get(&mut self, endpoint: &Endpoint, new: impl FnOnce(Endpoint) -> Arc<Server>) -> Arc<Server> {
         self.0.entry(endpoint.clone()).or_insert_with(|| new(endpoint.clone())).clone()
     }
 
-    /// Closes the other connections.
+    /// Drops the others.
     pub(super) fn retain(&mut self, kept: impl Fn(&Arc<Server>) -> bool) {
-        self.0.retain(|_, connection| kept(connection));
+        self.0.retain(|_, server| kept(server));
     }
 }
 

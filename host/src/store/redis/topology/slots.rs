@@ -124,17 +124,17 @@ pub(super) struct SlotMap {
 /// A primary.
 #[derive(Debug)]
 struct Node {
-    connection: Arc<Server>,
+    server: Arc<Server>,
     /// Unknown for a node that is known only from a redirection.
     replicas: Option<Arc<[Arc<Server>]>>,
     members: ShardMembers,
 }
 
 impl SlotMap {
-    /// The connection to the node that has a slot.
+    /// The node that has a slot.
     pub(super) fn owner(&self, slot: u16) -> Option<Arc<Server>> {
         // If no node is known to have it, any node can say which one has, or that none has.
-        self.node(slot).or(self.primaries.first()).map(|node| node.connection.clone())
+        self.node(slot).or(self.primaries.first()).map(|node| node.server.clone())
     }
 
     /// The replicas of the node that has a slot.
@@ -145,21 +145,21 @@ impl SlotMap {
         Some(ReplicaSet { replicas, source, most: most.into(), asked: self.asked? })
     }
 
-    /// The connections to all primaries that have slots. These know the whole map; a node that is importing its first slot may not
+    /// All primaries that have slots. These know the whole map; a node that is importing its first slot may not
     /// know all others yet.
     pub(super) fn slot_owners(&self) -> Vec<Arc<Server>> {
-        self.primaries.iter().map(|node| node.connection.clone()).collect()
+        self.primaries.iter().map(|node| node.server.clone()).collect()
     }
 
-    /// The connections to all primaries that have slots or are importing one.
+    /// All primaries that have slots or are importing one.
     pub(super) fn primaries(&self) -> Vec<Arc<Server>> {
-        let mut connections = self.slot_owners();
-        for (connection, _) in &self.importing {
-            if !connections.iter().any(|known| Arc::ptr_eq(known, connection)) {
-                connections.push(connection.clone());
+        let mut servers = self.slot_owners();
+        for (server, _) in &self.importing {
+            if !servers.iter().any(|known| Arc::ptr_eq(known, server)) {
+                servers.push(server.clone());
             }
         }
-        connections
+        servers
     }
 
     /// Whether it was requested after this time.
@@ -167,14 +167,14 @@ impl SlotMap {
         self.asked > Some(time)
     }
 
-    /// The connections to all replicas.
+    /// All replicas.
     pub(super) fn replicas(&self) -> Vec<Arc<Server>> {
         self.primaries.iter().filter_map(|node| node.replicas.as_deref()).flatten().cloned().collect()
     }
 
     /// Records that a slot has moved.
-    pub(super) fn moved(&mut self, slot: u16, connection: &Arc<Server>) {
-        let at = self.index(connection);
+    pub(super) fn moved(&mut self, slot: u16, server: &Arc<Server>) {
+        let at = self.index(server);
         if let (Some(owner), Ok(at)) = (self.owners.get_mut(usize::from(slot)), u16::try_from(at)) {
             *owner = at;
         }
@@ -182,15 +182,15 @@ impl SlotMap {
 
     /// Records that a request was redirected at `now` to a node that is importing the key's slot. Returns whether the node was
     /// unknown.
-    pub(super) fn imported(&mut self, connection: &Arc<Server>, now: Instant) -> bool {
-        let known = self.primaries().iter().any(|known| Arc::ptr_eq(known, connection));
-        self.importing.retain(|(known, _)| !Arc::ptr_eq(known, connection));
-        self.importing.push((connection.clone(), now));
+    pub(super) fn imported(&mut self, server: &Arc<Server>, now: Instant) -> bool {
+        let known = self.primaries().iter().any(|known| Arc::ptr_eq(known, server));
+        self.importing.retain(|(known, _)| !Arc::ptr_eq(known, server));
+        self.importing.push((server.clone(), now));
         !known
     }
 
-    /// The map from an answer to a request of `asked`. `before` is the previous map. `primary` and `replica` return the connection
-    /// to a node.
+    /// The map from an answer to a request of `asked`. `before` is the previous map. `primary` and `replica` return the server
+    /// at an address.
     pub(super) fn from_shards(
         shards: Vec<Shard>,
         asked: Instant,
@@ -216,18 +216,17 @@ impl SlotMap {
                 node.replicas = Some(replicas);
             }
         }
-        map.importing =
-            before.importing.iter().filter(|(connection, last)| map.may_import(connection, *last, asked)).cloned().collect();
+        map.importing = before.importing.iter().filter(|(server, last)| map.may_import(server, *last, asked)).cloned().collect();
         map
     }
 
     /// Whether a node that a request was redirected to at `last` may still be importing slots. One that is a replica by now, or
     /// whose connection is lost, is not.
-    fn may_import(&self, connection: &Arc<Server>, last: Instant, now: Instant) -> bool {
-        let endpoint = connection.connector().endpoint();
+    fn may_import(&self, server: &Arc<Server>, last: Instant, now: Instant) -> bool {
+        let endpoint = server.connector().endpoint();
         let is_replica = || self.replicas().iter().any(|replica| replica.connector().endpoint() == endpoint);
         now.saturating_duration_since(last) < IMPORTED
-            && [Path::Shared, Path::Renewals].iter().any(|path| connection.open(*path).is_some())
+            && [Path::Shared, Path::Renewals].iter().any(|path| server.open(*path).is_some())
             && !is_replica()
     }
 
@@ -235,9 +234,9 @@ impl SlotMap {
         self.primaries.get(usize::from(*self.owners.get(usize::from(slot))?))
     }
 
-    fn index(&mut self, connection: &Arc<Server>) -> usize {
-        self.primaries.iter().position(|node| Arc::ptr_eq(&node.connection, connection)).unwrap_or_else(|| {
-            self.primaries.push(Node { connection: connection.clone(), replicas: None, members: ShardMembers::default() });
+    fn index(&mut self, server: &Arc<Server>) -> usize {
+        self.primaries.iter().position(|node| Arc::ptr_eq(&node.server, server)).unwrap_or_else(|| {
+            self.primaries.push(Node { server: server.clone(), replicas: None, members: ShardMembers::default() });
             self.primaries.len() - 1
         })
     }
@@ -287,7 +286,7 @@ mod tests {
         assert_eq!(redirection("3999", Some(&asked)), None);
     }
 
-    fn connection(host: &str) -> Arc<Server> {
+    fn server(host: &str) -> Arc<Server> {
         let Address::Redis(address) = Address::parse(&format!("redis://{host}")).unwrap() else { panic!("{host} is no server") };
         Server::new(Connector::new(&address, &crate::store::StoreBuilder::new("")).unwrap(), IMPORTED, Authority::None)
     }
@@ -295,12 +294,12 @@ mod tests {
     #[test]
     fn node_that_imports_its_first_slot_is_scanned_but_not_asked_for_the_map() {
         let (mut map, [old, new]) =
-            (SlotMap { owners: vec![u16::MAX; usize::from(SLOTS)], ..SlotMap::default() }, ["old", "new"].map(connection));
+            (SlotMap { owners: vec![u16::MAX; usize::from(SLOTS)], ..SlotMap::default() }, ["old", "new"].map(server));
         map.moved(7, &old);
         assert!(map.imported(&new, Instant::now()));
         assert!(!map.imported(&new, Instant::now()) && !map.imported(&old, Instant::now()), "they were known");
-        let are = |connections: Vec<Arc<Server>>, expected: &[&Arc<Server>]| {
-            connections.len() == expected.len() && connections.iter().zip(expected).all(|(one, other)| Arc::ptr_eq(one, other))
+        let are = |servers: Vec<Arc<Server>>, expected: &[&Arc<Server>]| {
+            servers.len() == expected.len() && servers.iter().zip(expected).all(|(one, other)| Arc::ptr_eq(one, other))
         };
         assert!(are(map.primaries(), &[&old, &new]));
         assert!(are(map.slot_owners(), &[&old]));
