@@ -199,7 +199,13 @@ impl Server {
         }
         let address = redis::ConnectionAddr::Tcp("127.0.0.1".into(), self.plain_port()).into_connection_info()?;
         let client = redis::Client::open(address.set_redis_settings(login))?;
-        let connection = client.get_connection_with_timeout(std::time::Duration::from_secs(2))?;
+        let connection = loop {
+            match client.get_connection_with_timeout(std::time::Duration::from_secs(2)) {
+                // A server that is paused sends SIGCHLD, which ends a read with a time-out.
+                Err(why) if why.to_string().contains("Interrupted system call") => {}
+                connection => break connection?,
+            }
+        };
         connection.set_read_timeout(Some(std::time::Duration::from_secs(5)))?;
         Ok(connection)
     }
