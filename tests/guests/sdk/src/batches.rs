@@ -41,8 +41,10 @@ pub(crate) async fn computing() -> Result<()> {
 
 pub(crate) async fn failing() -> Result<()> {
     let cache = Cache::open("failing batches")?;
-    let too_few = cache.get_or_insert_many_with(["a", "b"], async |_| vec![1]).await;
+    let too_few = cache.get_or_insert_many_with(["x", "yy"], async |_| vec![1]).await;
     assert!(matches!(&too_few, Err(Error::Invalid(why)) if why.contains("2 keys and returned 1")), "{too_few:?}");
+    // The claims end one by one in the background, so the next batch may get them in two rounds.
+    assert_eq!(cache.get_or_insert_many_with(["x", "yy"], async |keys| lengths(&keys)).await?, [1, 2]);
     assert!(matches!(cache.get_or_insert_many_with(["a", ""], async |keys| lengths(&keys)).await, Err(Error::Invalid(_))));
 
     let within = async |_| {
