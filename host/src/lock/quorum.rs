@@ -159,7 +159,7 @@ pub(super) struct ConfirmTime {
 const FOR_REPLICAS: Duration = Duration::from_secs(1);
 
 impl ConfirmTime {
-    /// The time for a caller who waits until `deadline`, and whose lease ends at `ends`. What the caller does not wait for takes only a
+    /// The time for a wait that ends at `deadline`, and a lease that ends at `ends`. What the caller does not wait for takes only a
     /// part of the lease, so that the rest is of use.
     pub(super) fn new(wait: Wait, deadline: Option<Instant>, ends: Option<Instant>, now: Instant) -> Self {
         let left = ends.map_or(Duration::MAX, |end| end.saturating_duration_since(now));

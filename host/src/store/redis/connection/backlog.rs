@@ -2,7 +2,7 @@
 //!
 //! Without a bound, requests for locks and the results of claims would wait behind a whole burst of reads, while their leases run.
 //!
-//! A caller that nobody polls neither takes up its turn nor ends it. So all turns are given out anew if none ends although the
+//! A caller that nobody polls neither takes up its turn nor ends it. So the backlog resets all turns if none ends although the
 //! server has answered everything.
 
 use std::sync::atomic::{
@@ -61,7 +61,7 @@ impl<T: Fn() -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static> Barrier 
 /// A caller that waits for a turn.
 struct Waiter<'a>(&'a Shared);
 
-/// Gives out the turns anew. It is one task, because a timer for each of thousands of waiters would itself keep the runtime from
+/// Resets turns that have stalled. It is one task, because a timer for each of thousands of waiters would itself keep the runtime from
 /// reading replies.
 struct Watchdog(Option<Arc<Shared>>);
 

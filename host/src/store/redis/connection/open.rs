@@ -271,7 +271,7 @@ impl OpenConnection {
         self.settle(None)
     }
 
-    /// Waits for a reply in place of a caller who has abandoned a write. Callers with short time-outs of their own give up before
+    /// Sends a `PING` behind an abandoned write, and waits for its reply. Callers with short time-outs of their own give up before
     /// any reply is late, and would never notice paused writes.
     fn follow_abandoned_write(self: &Arc<Self>, server: &impl Examiner) {
         if self.socket.has_abandoned_write() && !self.is_pinged.swap(true, Ordering::AcqRel) {

@@ -108,7 +108,7 @@ pub(crate) fn share(lock: &LockKeys) -> Cow<'static, str> {
     }
 }
 
-/// Whether an attempt gets a free lock whoever waits for it.
+/// Whether an attempt may take a free lock ahead of its waiters.
 pub(crate) fn may_overtake(lock: &LockKeys, mode: QueueMode) -> bool {
     lock.share().is_alone() && !mode.fair
 }

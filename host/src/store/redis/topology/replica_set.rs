@@ -29,7 +29,7 @@ pub(crate) struct ReplicaSet {
     pub(super) asked: Instant,
 }
 
-/// Who has named the replicas, and what else they have said.
+/// The source of a list of replicas, and what else that source has reported.
 #[derive(Debug)]
 pub(super) enum Source {
     /// The primary itself. Only an earlier primary has named the addresses that are `inherited`, so one may be that of its successor.
