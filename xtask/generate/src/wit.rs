@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{Files, read_folder};
 
 /// The files of `wit/` that define what guests can import.
-const FILES: [&str; 6] = ["cache.wit", "lock.wit", "multi-lock.wit", "read-write-lock.wit", "semaphore.wit", "types.wit"];
+const FILES: [&str; 3] = ["cache.wit", "lock.wit", "types.wit"];
 
 const WORLDS: &str = "worlds.wit";
 

@@ -18,7 +18,7 @@ mod neighbour;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
-    wit_bindgen::generate!({ path: "../../../wit", world: "guest" });
+    wit_bindgen::generate!({ path: "../../../wit/previous/0.2.1", world: "guest" });
     // Linkers for native targets reject the names of these exports.
     #[cfg(target_family = "wasm")]
     export!(Hostile with_types_in self);

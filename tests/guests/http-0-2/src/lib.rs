@@ -21,7 +21,7 @@ mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated code")]
     #![allow(clippy::pedantic, clippy::allow_attributes_without_reason, reason = "generated code")]
 
-    wit_bindgen::generate!({ path: "../../../wit/sync", world: "imports", generate_all });
+    wit_bindgen::generate!({ path: "../../../wit/previous/0.2.1/sync", world: "imports", generate_all });
 }
 
 mod other_hosts {

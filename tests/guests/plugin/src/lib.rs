@@ -12,7 +12,7 @@ mod bindings {
 
     wit_bindgen::generate!({
         inline: "package test:guest; world guest { include test:plugin/rule@0.1.0; include bellwether:sync/imports@0.2.1; }",
-        path: ["../../../wit/sync", "wit"],
+        path: ["../../../wit/previous/0.2.1/sync", "wit"],
         world: "test:guest/guest",
         generate_all,
     });

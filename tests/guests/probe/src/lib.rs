@@ -19,7 +19,7 @@ mod tags;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
-    wit_bindgen::generate!({ path: "../../../wit", world: "guest" });
+    wit_bindgen::generate!({ path: "../../../wit/previous/0.2.1", world: "guest" });
     // Linkers for native targets reject the names of these exports.
     #[cfg(target_family = "wasm")]
     export!(Probe with_types_in self);
