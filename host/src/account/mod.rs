@@ -119,7 +119,6 @@ impl Account {
     }
 
     /// Whether its quotas set a rate or a number for its requests to the store.
-    #[cfg(feature = "component")]
     pub(crate) fn limits_requests(&self) -> bool {
         let TenantQuotas { requests, requests_at_once, cores, .. } = self.quotas();
         requests.is_some() || requests_at_once.is_some() || cores.is_some()

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use super::metered_store::NUMBER;
+use super::budget::metered_store::NUMBER;
 use super::metrics::Operation;
 use super::pipeline::check_size;
 use super::version::split_version;

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use foldhash::HashSet;
 
+use super::budget::read_memory::Reservation;
+use super::contract::rejecting;
 #[cfg(any(test, feature = "component"))]
 use super::read::UndeliveredRead;
-use super::read_memory::Reservation;
 use super::{Cache, CacheOptions, Caches, Found};
 use crate::error::{Corrupt, Error};
 
@@ -89,15 +89,6 @@ impl Cache {
         let mut reserved = self.reservation();
         let found = self.with_tags(tags)?.lookup_many_content(keys, content, wait, &mut reserved, rejecting(unreadable)).await?;
         Ok(UndeliveredRead::new(found, self, Vec::new(), reserved))
-    }
-}
-
-/// Reads the value of a key as it is, unless it has one of these checksums.
-fn rejecting(checksums: &[u32]) -> impl Fn(&str, Bytes) -> Result<Bytes, Error> + use<> {
-    let checksums: HashSet<u32> = checksums.iter().copied().collect();
-    move |key, value| {
-        let is_rejected = !checksums.is_empty() && checksums.contains(&crc32fast::hash(&value));
-        if is_rejected { Err(Corrupt::OtherType { key: key.to_owned() }.into()) } else { Ok(value) }
     }
 }
 

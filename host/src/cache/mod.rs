@@ -49,21 +49,21 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::Instrument as _;
 
-use self::claims::PendingClaims;
+use self::budget::metered_store::MeteredStore;
+use self::budget::read_memory::ReadMemory;
+use self::budget::write_quota::WriteQuota;
+use self::claim::flights::Flights;
+use self::claim::in_process::InProcess;
+use self::claim::pending::PendingClaims;
 use self::fallbacks::Warnings;
-use self::flights::Flights;
-use self::in_process::InProcess;
 use self::key::KeyParts;
-use self::metered_store::MeteredStore;
 use self::metrics::{Metrics, Operation};
-use self::miss_streak::MissStreak;
-use self::named_keys::NamedKeys;
 use self::near::{LazyNearCache, NearCaches};
 use self::options::{Expiry, OwnPolicy};
+use self::pipeline::named_keys::NamedKeys;
 use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate};
-use self::read_memory::ReadMemory;
+use self::read::miss_streak::MissStreak;
 use self::version::Versions;
-use self::write_quota::WriteQuota;
 use crate::account::Account;
 #[cfg(any(test, feature = "component"))]
 use crate::error::Invalid;
@@ -74,65 +74,48 @@ use crate::store::Store;
 
 #[cfg(any(test, feature = "component"))]
 mod bucket;
+mod budget;
 mod builder;
-mod claims;
+mod claim;
 mod compute;
-mod compute_many;
-mod delayed_tasks;
-mod delete;
-mod failure_notice;
+#[doc(hidden)]
+pub mod contract;
 mod fallbacks;
-mod flights;
 mod foreign_layout;
-mod format;
 mod freshness;
 mod guest_arguments;
-mod in_process;
 mod inspect;
 mod key;
-mod long_wait;
-mod lookup;
-mod lookup_many;
-mod memory_pool;
-mod metered_store;
 pub mod metrics;
-mod miss_streak;
-mod named_keys;
 mod near;
 mod options;
 mod ordered_futures;
 mod outage;
 mod pipeline;
 mod read;
-#[cfg(feature = "component")]
-mod read_burst;
-mod read_memory;
 mod tags;
 #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
 mod tenant;
-mod unreadable;
-mod vacancy;
 mod version;
 mod write;
-mod write_quota;
 
 #[cfg(feature = "component")]
 pub(crate) use bucket::KeyPage;
 pub use builder::CacheBuilder;
+pub use claim::vacancy::Vacancy;
 pub use compute::ComputeError;
 pub use foreign_layout::ForeignLayout;
-pub use format::EnvelopeChoice;
 pub use inspect::{EntryDetails, EntryForm, FoundEntry, Lifetime, Listing, Peeked, Stats};
 pub use key::{Content, Key};
-pub use lookup::Found;
 pub use near::NearLimits;
 pub use options::{CacheLimits, CacheOptions, CachePolicy, Herd, Pins, Tuning};
 pub use outage::Resilience;
+pub use pipeline::format::EnvelopeChoice;
 #[cfg(feature = "component")]
 pub(crate) use read::UndeliveredRead;
 #[cfg(feature = "component")]
-pub(crate) use read_burst::BURST_GETS;
-pub use vacancy::Vacancy;
+pub(crate) use read::burst::BURST_GETS;
+pub use read::lookup::Found;
 
 #[doc(hidden)]
 pub use crate::former_names::cache::*;
@@ -193,7 +176,6 @@ struct Inner {
     in_process: InProcess,
     warnings: Arc<Warnings>,
     /// For the reads of a guest; `None`: without a limit.
-    #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only guests have a limit"))]
     read_memory: Option<Arc<ReadMemory>>,
     /// For the writes of a guest; `None`: without a limit.
     write_quota: Option<Arc<WriteQuota>>,
@@ -351,7 +333,7 @@ impl Caches {
             identity: self.stages.identity(&options.identity)?,
             serializer: self.stages.serializer(&options.serializer)?,
             compressor: self.stages.compressor(&options.compressor)?,
-            formats: format::Formats::new(&self.stages, &options.formats)?,
+            formats: pipeline::format::Formats::new(&self.stages, &options.formats)?,
             stages: self.stages.clone(),
             stage_set: self.stage_set,
             named_keys: self.named_keys.of_stage_set(self.stage_set),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::NearLimits;
-use super::format::{Choices, EnvelopeChoice, choices};
 use super::freshness::{EntryLifetime, FreshnessRules};
+use super::pipeline::format::{Choices, EnvelopeChoice, choices};
 use crate::backoff::random;
 use crate::clock::Millis;
 use crate::error::{Denied, Error, Invalid, StageKind};

@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::in_process::{ComputeOutcome, ComputePermit};
-use super::long_wait::EntryWaiter;
-use super::lookup::{Lookup, is_endless};
+use super::claim::in_process::{ComputeOutcome, ComputePermit};
+use super::read::long_wait::EntryWaiter;
+use super::read::lookup::{Lookup, is_endless};
 use super::{Cache, Found, Vacancy};
 use crate::error::{Error, Invalid, Limit, StageFault};
 use crate::fallback::Fallback;

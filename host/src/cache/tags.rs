@@ -14,8 +14,8 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use super::Cache;
-use super::delayed_tasks::DelayedTask;
-use super::metered_store::MeteredStore;
+use super::budget::metered_store::MeteredStore;
+use super::claim::delayed_tasks::DelayedTask;
 use super::metrics::Operation;
 use crate::clock::Millis;
 use crate::envelope::{Generation, Tag, TagState, is_tagged, tags};

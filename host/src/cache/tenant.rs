@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use super::metered_store::MeteredStore;
-use super::read_memory::ReadMemory;
+use super::budget::metered_store::MeteredStore;
+use super::budget::read_memory::ReadMemory;
 use super::{Caches, StageChoice};
 use crate::account::Account;
 use crate::error::{Error, StageKind};

@@ -16,14 +16,14 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
 use super::delayed_tasks::DelayedTasks;
-use super::fallbacks::count_poll;
 use super::in_process::ComputeOutcome;
-use super::metered_store::MeteredStore;
-use super::outage::is_outage;
-use super::read_memory::{ReadMemory, Reservation};
-use super::tags::any_invalidated;
 use super::vacancy::{ClaimLease, ReleaseOnDrop};
 use crate::backoff::{back_off, jittered, random};
+use crate::cache::budget::metered_store::MeteredStore;
+use crate::cache::budget::read_memory::{ReadMemory, Reservation};
+use crate::cache::fallbacks::count_poll;
+use crate::cache::outage::is_outage;
+use crate::cache::tags::any_invalidated;
 use crate::clock::after;
 use crate::envelope::{Claim, tags};
 use crate::error::Error;
@@ -31,7 +31,7 @@ use crate::store::{ClaimOutcome, ClaimRenewal, ClaimRequest, Store, Watch};
 
 /// The flights of all caches of one store, and the releases of claims in the background. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Flights {
+pub(in crate::cache) struct Flights {
     open: Arc<Mutex<OpenFlights>>,
     background: Background,
 }
@@ -41,8 +41,8 @@ type OpenFlights = HashMap<String, (Arc<Flight>, usize)>;
 
 /// Tasks that renew and release claims.
 #[derive(Debug, Clone)]
-pub(super) struct Background {
-    pub(super) renewals: DelayedTasks,
+pub(in crate::cache) struct Background {
+    pub(in crate::cache) renewals: DelayedTasks,
     releases: TaskTracker,
 }
 
@@ -75,14 +75,14 @@ struct FlightWaiter<'a> {
 }
 
 /// A caller that waits for an entry without polling the store.
-pub(super) struct FlightListener<'a> {
+pub(in crate::cache) struct FlightListener<'a> {
     shared: watch::Receiver<Option<ComputeOutcome>>,
     _waiter: FlightWaiter<'a>,
 }
 
 /// The result of a claim, or of waiting for a value.
 #[derive(Debug)]
-pub(super) enum FlightOutcome {
+pub(in crate::cache) enum FlightOutcome {
     /// The entry has a value.
     Hit(Bytes),
     /// This caller is to compute the value.
@@ -101,7 +101,7 @@ pub(super) enum FlightOutcome {
 
 /// What a claim will probably find under its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Expected {
+pub(in crate::cache) enum Expected {
     /// Nothing, as a moment ago. Such a claim is cheaper.
     Nothing,
     /// A value, a placeholder, or whatever else.
@@ -120,19 +120,19 @@ const LEASE_MARGIN: Duration = Duration::from_millis(2);
 
 /// The store of a cache, and the prefix of its keys.
 #[derive(Clone, Copy)]
-pub(super) struct CacheStore<'a> {
-    pub(super) store: &'a MeteredStore,
-    pub(super) key_prefix: &'a str,
+pub(in crate::cache) struct CacheStore<'a> {
+    pub(in crate::cache) store: &'a MeteredStore,
+    pub(in crate::cache) key_prefix: &'a str,
     /// What the caller can use for entries that arrive; `None`: without a limit.
-    pub(super) memory: Option<&'a Arc<ReadMemory>>,
+    pub(in crate::cache) memory: Option<&'a Arc<ReadMemory>>,
     /// The most bytes that an entry of this cache can have.
-    pub(super) largest_entry: usize,
+    pub(in crate::cache) largest_entry: usize,
 }
 
 impl Flights {
     /// Asks the store for a claim, without waiting for a value. Repeats that only if it finds a value that was invalidated by a
     /// tag. If the entry is busy, also returns how long the other caller's lease lasts. Memory is reserved for an entry that arrives.
-    pub(super) async fn claim(
+    pub(in crate::cache) async fn claim(
         &self,
         cache: &CacheStore<'_>,
         key: &str,
@@ -207,7 +207,7 @@ impl Flights {
     }
 
     /// Claims entries that were just found missing, with one request. `None` for one that another caller has claimed or set since.
-    pub(super) async fn claim_missing(
+    pub(in crate::cache) async fn claim_missing(
         &self,
         store: &MeteredStore,
         keys: &[&str],
@@ -234,14 +234,14 @@ impl Flights {
     }
 
     /// Joins the waiters of an entry, only to get what a computation in this process shares with them.
-    pub(super) fn listen<'a>(&'a self, key: &'a str) -> FlightListener<'a> {
+    pub(in crate::cache) fn listen<'a>(&'a self, key: &'a str) -> FlightListener<'a> {
         let waiter = self.join(key, Expected::Anything);
         FlightListener { shared: waiter.flight.shared.subscribe(), _waiter: waiter }
     }
 
     /// Waits until the entry has a value, or can be claimed, or until the deadline. If the store cannot be reached, a caller that
     /// `retries` goes on until the deadline; any other gets the first error, even if another caller's poll caused it.
-    pub(super) async fn wait(
+    pub(in crate::cache) async fn wait(
         &self,
         cache: &CacheStore<'_>,
         key: &str,
@@ -290,23 +290,23 @@ impl Flights {
     }
 
     /// Whether callers in this process wait for the entry.
-    pub(super) fn has_waiters(&self, key: &str) -> bool {
+    pub(in crate::cache) fn has_waiters(&self, key: &str) -> bool {
         self.lock().contains_key(key)
     }
 
     /// Gives a result to the callers in this process that wait for the entry. Later callers do not get it.
-    pub(super) fn share(&self, key: &str, outcome: ComputeOutcome) {
+    pub(in crate::cache) fn share(&self, key: &str, outcome: ComputeOutcome) {
         if let Some((flight, _)) = self.lock().get(key) {
             flight.shared.send_replace(Some(outcome));
         }
     }
 
     /// Waits until all claims in the background are released.
-    pub(super) async fn wait_idle(&self) {
+    pub(in crate::cache) async fn wait_idle(&self) {
         self.background.releases.wait().await;
     }
 
-    pub(super) fn background(&self) -> &Background {
+    pub(in crate::cache) fn background(&self) -> &Background {
         &self.background
     }
 
@@ -323,7 +323,7 @@ impl Flights {
     }
 
     #[cfg(test)]
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::cache) fn len(&self) -> usize {
         self.lock().len()
     }
 }
@@ -345,7 +345,7 @@ impl CacheStore<'_> {
 
 impl FlightListener<'_> {
     /// What was shared since this caller joined.
-    pub(super) fn shared(self) -> Option<ComputeOutcome> {
+    pub(in crate::cache) fn shared(self) -> Option<ComputeOutcome> {
         let shared = self.shared.borrow();
         shared.clone().filter(|_| shared.has_changed())
     }
@@ -472,7 +472,7 @@ impl Default for Background {
 
 impl Background {
     /// Runs a task that outlives its caller.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
+    pub(in crate::cache) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
         self.releases.spawn_on(task, runtime);
     }
 }

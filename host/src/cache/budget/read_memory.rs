@@ -13,13 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-#[cfg(feature = "component")]
-use super::Vacancy;
 use super::memory_pool::{Permit, Pool};
-use super::pipeline::stage_id;
 #[cfg(feature = "component")]
-use super::read::UndeliveredRead;
-use super::{CHUNK_ENTRIES, Cache};
+use crate::cache::Vacancy;
+use crate::cache::pipeline::stage_id;
+#[cfg(feature = "component")]
+use crate::cache::read::UndeliveredRead;
+use crate::cache::{CHUNK_ENTRIES, Cache};
 use crate::envelope::{EntryOrigin, StageId};
 use crate::error::{Error, Limit};
 use crate::stage::builtin::Lz4Stage;
@@ -27,7 +27,7 @@ use crate::store::{ClaimOutcome, ClaimRequest, Reply, StaleValue};
 
 /// The memory that all reads of one guest, or of one tenant, can use together.
 #[derive(Debug)]
-pub(super) struct ReadMemory {
+pub(in crate::cache) struct ReadMemory {
     /// For reads, in units of a KiB.
     free: Pool,
     /// The same for stale values that vacancies keep. They are apart, because a read could wait for ever until the guest fills a
@@ -87,14 +87,14 @@ impl Drop for Unanswered<'_> {
 }
 
 impl ReadMemory {
-    pub(super) fn new(bytes: u64) -> Arc<Self> {
+    pub(in crate::cache) fn new(bytes: u64) -> Arc<Self> {
         let units = u32::try_from(bytes / UNIT as u64).unwrap_or(u32::MAX).clamp(1, MAX_UNITS);
         let [free, free_for_stale] = [(); 2].map(|()| Pool::new(units));
         Arc::new(Self { free, free_for_stale, units })
     }
 
     /// The memory of one of this tenant's guests. What it uses counts for both.
-    pub(super) fn part(&self, bytes: u64) -> Arc<Self> {
+    pub(in crate::cache) fn part(&self, bytes: u64) -> Arc<Self> {
         let units = u32::try_from(bytes / UNIT as u64).unwrap_or(u32::MAX).min(self.units).max(1);
         Arc::new(Self { free: self.free.part(units), free_for_stale: self.free_for_stale.part(units), units })
     }
@@ -111,11 +111,11 @@ impl ReadMemory {
 
 impl Reservation {
     /// For a read that uses this memory. Nothing is reserved yet.
-    pub(super) fn of(memory: Option<&Arc<ReadMemory>>) -> Self {
+    pub(in crate::cache) fn of(memory: Option<&Arc<ReadMemory>>) -> Self {
         Self { memory: memory.cloned(), permit: None }
     }
 
-    pub(super) fn is_limited(&self) -> bool {
+    pub(in crate::cache) fn is_limited(&self) -> bool {
         self.memory.is_some()
     }
 
@@ -129,7 +129,7 @@ impl Reservation {
     }
 
     /// Reserves at least this many bytes in all, unless they are not free now.
-    pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
+    pub(in crate::cache) fn try_reserve(&mut self, bytes: usize) -> bool {
         let Some(memory) = &self.memory else { return true };
         let missing = memory.units(bytes).saturating_sub(self.reserved_units());
         if missing == 0 {
@@ -144,21 +144,20 @@ impl Reservation {
     }
 
     /// Reserves memory for the beginnings of this many entries, unless it is not free now. Returns the size of each.
-    #[cfg(feature = "component")]
-    pub(super) fn try_reserve_short(&mut self, entries: usize) -> Option<usize> {
+    pub(in crate::cache) fn try_reserve_short(&mut self, entries: usize) -> Option<usize> {
         let size = SHORT.min(self.limit() / entries.max(1));
         self.try_reserve(size.saturating_mul(entries)).then_some(size)
     }
 
     /// Waits until this many bytes are reserved. The caller must have dropped what it has read.
-    pub(super) async fn reserve(&mut self, bytes: usize) {
+    pub(in crate::cache) async fn reserve(&mut self, bytes: usize) {
         let Some(memory) = &self.memory else { return };
         self.permit = None;
         self.permit = memory.free.take(memory.units(bytes)).await;
     }
 
     /// Returns what is not needed for this many bytes.
-    pub(super) fn shrink(&mut self, bytes: usize) {
+    pub(in crate::cache) fn shrink(&mut self, bytes: usize) {
         let Some(permit) = &mut self.permit else { return };
         match bytes / UNIT {
             0 => self.permit = None,
@@ -168,7 +167,6 @@ impl Reservation {
 
     /// Moves all that is reserved to a value, until that is dropped. Wasmtime queues the results of concurrent calls before it
     /// copies them to the guest, and they have to count meanwhile. The first value of a result keeps the memory for all of them.
-    #[cfg(any(test, feature = "component"))]
     pub(crate) fn attach(&mut self, bytes: Bytes) -> Bytes {
         match self.permit.take() {
             Some(permit) => Bytes::from_owner(Kept { bytes, _permit: permit }),
@@ -177,7 +175,7 @@ impl Reservation {
     }
 
     /// Reserves memory for an entry that may come with the answer to a claim. Returns the size of the largest that may be sent; `None`: any.
-    pub(super) fn reserve_for_claim(&mut self, request: &ClaimRequest, largest: usize) -> Option<usize> {
+    pub(in crate::cache) fn reserve_for_claim(&mut self, request: &ClaimRequest, largest: usize) -> Option<usize> {
         let known = request.seen.as_ref().map_or(0, Bytes::len);
         if !self.is_limited() || self.try_reserve(known.saturating_add(largest)) {
             return None;
@@ -186,7 +184,7 @@ impl Reservation {
     }
 
     /// [`Reservation::keep_stale`] for a value that came with a claim, unless the request had it.
-    pub(super) fn keep_stale_of_claim(&self, stale: StaleValue, request: &ClaimRequest) -> Result<StaleValue, Limit> {
+    pub(in crate::cache) fn keep_stale_of_claim(&self, stale: StaleValue, request: &ClaimRequest) -> Result<StaleValue, Limit> {
         if request.seen.as_ref().is_some_and(|seen| seen.as_ptr() == stale.bytes.as_ptr()) {
             return Ok(stale);
         }
@@ -197,7 +195,7 @@ impl Reservation {
     ///
     /// # Errors
     /// [`Limit::Count`] if there is none. Waiting for the guest's other vacancies could take for ever.
-    pub(super) fn keep_stale(&self, stored: Bytes) -> Result<Bytes, Limit> {
+    pub(in crate::cache) fn keep_stale(&self, stored: Bytes) -> Result<Bytes, Limit> {
         let Some(memory) = &self.memory else { return Ok(stored) };
         let permit = memory.free_for_stale.try_take(memory.units(stored.len()));
         let full = Limit::Count { what: "bytes of stale values that vacancies keep", max: memory.bytes() as u64 };
@@ -213,13 +211,12 @@ impl AsRef<[u8]> for Kept {
 
 impl Cache {
     /// A reservation for the read of a guest.
-    #[cfg(any(test, feature = "component"))]
-    pub(super) fn reservation(&self) -> Reservation {
+    pub(in crate::cache) fn reservation(&self) -> Reservation {
         Reservation::of(self.inner.read_memory.as_ref())
     }
 
     /// Reads an entry from the store. Memory is reserved for it and for its value.
-    pub(super) fn fetch<'a>(&'a self, key: &'a str, reserved: &'a mut Reservation) -> Reply<'a, Option<Bytes>> {
+    pub(in crate::cache) fn fetch<'a>(&'a self, key: &'a str, reserved: &'a mut Reservation) -> Reply<'a, Option<Bytes>> {
         if reserved.is_limited() { Box::pin(self.fetch_reserved(key, reserved)) } else { self.inner.store.get(key) }
     }
 
@@ -234,7 +231,7 @@ impl Cache {
     }
 
     /// [`Cache::fetch`] for many entries and a limited reservation, which is one for all of them.
-    pub(super) async fn fetch_many_reserved(
+    pub(in crate::cache) async fn fetch_many_reserved(
         &self,
         keys: &[String],
         reserved: &mut Reservation,
@@ -292,7 +289,7 @@ impl Cache {
     }
 
     /// How much to reserve for an entry and its value, if that has not been done and cannot be done now.
-    pub(super) fn missing_memory(&self, stored: &[u8], reserved: &mut Reservation) -> Option<usize> {
+    pub(in crate::cache) fn missing_memory(&self, stored: &[u8], reserved: &mut Reservation) -> Option<usize> {
         if !reserved.is_limited() {
             return None;
         }
@@ -302,7 +299,11 @@ impl Cache {
 
     /// Asks for the claim of an entry that was read. For a guest, `Err` stands for an entry that has replaced it and is larger: there may be
     /// no memory for that.
-    pub(super) async fn claim_read(&self, key: &str, request: &ClaimRequest) -> Result<Result<ClaimOutcome, usize>, Error> {
+    pub(in crate::cache) async fn claim_read(
+        &self,
+        key: &str,
+        request: &ClaimRequest,
+    ) -> Result<Result<ClaimOutcome, usize>, Error> {
         let store = &self.inner.store;
         match (&self.inner.read_memory, &request.seen) {
             (Some(_), Some(seen)) => store.claim_within(key, request, seen.len().max(UNIT)).await,
@@ -334,7 +335,7 @@ impl Cache {
     }
 
     /// The most bytes that an entry of this cache can have.
-    pub(super) fn largest_entry(&self) -> usize {
+    pub(in crate::cache) fn largest_entry(&self) -> usize {
         self.inner.pipeline.limits.value_bytes.saturating_add(ENTRY_OVERHEAD)
     }
 }
@@ -364,8 +365,8 @@ mod tests {
     use proptest::prelude::*;
     use tokio::time::{sleep, timeout};
 
-    use super::super::{CacheLimits, CacheOptions, CachePolicy, Caches, Found, Herd};
     use super::*;
+    use crate::cache::{CacheLimits, CacheOptions, CachePolicy, Caches, Found, Herd};
     use crate::cbor;
     use crate::store::memory::MemoryStore;
 

@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::claims::PendingClaim;
+use super::claim::pending::PendingClaim;
 use super::freshness::EntryLifetime;
 use super::key::KeyParts;
 use super::metrics::Operation;
@@ -21,6 +21,8 @@ use crate::cbor;
 use crate::envelope::Tag;
 use crate::error::Error;
 use crate::store::{ClaimRelease, Entry, FillRequest, WriteCondition};
+
+mod delete;
 
 /// Under which condition a value is written, and what its envelope says besides.
 #[derive(Debug)]
@@ -48,7 +50,7 @@ impl Cache {
         expire: Option<Duration>,
     ) -> Result<(), Error> {
         let value = self.value_to_cbor(value)?;
-        self.write(&key.into(), value, expire).await
+        self.write(&key.into(), value, expire).await.map(drop)
     }
 
     /// Stores many values. If a key occurs several times, its last value counts. After an error, some may have been stored.
@@ -63,7 +65,7 @@ impl Cache {
     ) -> Result<(), Error> {
         let entries = entries.into_iter().map(|(key, value)| Ok((key.into(), self.value_to_cbor(&value)?)));
         let entries = self.collect_batch(entries)?.into_iter().collect::<Result<Vec<(Key<'_>, Bytes)>, Error>>()?;
-        self.write_many(entries.iter().map(|(key, value)| (key.parts(), value.clone())), expire).await
+        self.write_many(entries.iter().map(|(key, value)| (key.parts(), value.clone())), expire).await.map(drop)
     }
 
     /// Stores bytes as they are, as a CBOR byte string.
@@ -71,7 +73,7 @@ impl Cache {
     /// # Errors
     /// Those of [`Cache::set_cbor`].
     pub async fn set_bytes(&self, key: impl Into<Key<'_>>, bytes: &[u8], expire: Option<Duration>) -> Result<(), Error> {
-        self.write(&key.into(), cbor::wrap_bytes(bytes).into(), expire).await
+        self.write(&key.into(), cbor::wrap_bytes(bytes).into(), expire).await.map(drop)
     }
 
     /// Stores a value that is CBOR for `expire`; `None`: for as long as the cache's default says.
@@ -81,7 +83,7 @@ impl Cache {
     /// [`Error::Denied`] for an expiry that is pinned to another value, [`Error::Unavailable`], and [`Error::Stage`] if a stage
     /// fails.
     pub async fn set_cbor(&self, key: &str, value: Bytes, content: Option<&[u8]>, expire: Option<Duration>) -> Result<(), Error> {
-        self.write(&Key::new(key, self.parse_content(content)?), value, expire).await
+        self.write(&Key::new(key, self.parse_content(content)?), value, expire).await.map(drop)
     }
 
     /// Stores many values that are CBOR. If a key occurs several times, its last value counts. After an error, some may have been
@@ -98,26 +100,30 @@ impl Cache {
     ) -> Result<(), Error> {
         self.check_count(entries.len())?;
         let content = self.parse_content(content)?;
-        self.write_many(entries.iter().map(|(key, value)| ((key.as_str(), content.as_ref()), value.clone())), expire).await
+        self.write_many(entries.iter().map(|(key, value)| ((key.as_str(), content.as_ref()), value.clone())), expire)
+            .await
+            .map(drop)
     }
 
-    async fn write(&self, key: &Key<'_>, value: Bytes, expire: Option<Duration>) -> Result<(), Error> {
+    /// Returns false if the value answered a claim and was discarded.
+    pub(super) async fn write(&self, key: &Key<'_>, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
         let write = async {
             let lifetime = self.inner.expiry.lifetime(expire)?;
             let key = self.stored_key(key.parts()).await?;
             match self.plan_write(&key, lifetime).await? {
-                Some(plan) => self.store(vec![self.encode(key, value, lifetime, plan).await?]).await,
-                None => Ok(()),
+                Some(plan) => Ok(self.store(vec![self.encode(key, value, lifetime, plan).await?]).await?.is_empty()),
+                None => Ok(false),
             }
         };
         self.timed(Operation::Set, write).await
     }
 
-    async fn write_many<'k>(
+    /// [`Cache::write`] for many values.
+    pub(super) async fn write_many<'k>(
         &self,
         values: impl Iterator<Item = (KeyParts<'k>, Bytes)>,
         expire: Option<Duration>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<bool>, Error> {
         self.timed(Operation::SetMany, self.write_in_chunks(values, expire)).await
     }
 
@@ -125,11 +131,11 @@ impl Cache {
         &self,
         values: impl Iterator<Item = (KeyParts<'k>, Bytes)>,
         expire: Option<Duration>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<bool>, Error> {
         let longest = self.inner.expiry.longest(expire)?;
         // Without entries, no tag has to be stored.
         if values.size_hint().1 == Some(0) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         // One snapshot for all entries, so that the store is asked once.
         let snapshot = self.tag_snapshot(&self.tags, longest).await?;
@@ -141,8 +147,10 @@ impl Cache {
             let key = self.stored_key(key).await?;
             // Each entry gets a lifetime of its own, so that jitter spreads the expiries.
             let lifetime = self.inner.expiry.lifetime(expire)?;
-            entries.push((key, value, lifetime));
+            entries.push((key, value, lifetime, entries.len()));
         }
+        let mut are_stored = vec![true; entries.len()];
+        let mut discard = |position: usize| are_stored.get_mut(position).into_iter().for_each(|is_stored| *is_stored = false);
         // Of several values for one key, only the last is sent, because the requests of one call run concurrently.
         if entries.iter().map(|(key, ..)| key).collect::<HashSet<_>>().len() < entries.len() {
             let mut later = HashSet::new();
@@ -153,11 +161,14 @@ impl Cache {
         let keys: Vec<_> = entries.iter().map(|(key, ..)| key.as_str()).collect();
         let plans = self.plan_writes(&keys, &snapshot).await?;
         // All values are encoded before the first is stored, so that an invalid one leaves nothing half done.
-        let mut encoded = Vec::with_capacity(entries.len());
-        for ((key, value, lifetime), plan) in entries.into_iter().zip(plans) {
+        let (mut encoded, mut positions) = (Vec::with_capacity(entries.len()), Vec::with_capacity(entries.len()));
+        for ((key, value, lifetime, position), plan) in entries.into_iter().zip(plans) {
             tokio::task::consume_budget().await;
             if let Some(plan) = plan {
                 encoded.push((key, self.inner.pipeline.encode(value).await?, lifetime, plan));
+                positions.push(position);
+            } else {
+                discard(position);
             }
         }
         let mut requests = OrderedFutures::default();
@@ -171,10 +182,13 @@ impl Cache {
             requests.push(self.store(fills));
         }
         let mut outcome = Ok(());
-        while let Some(stored) = requests.next().await {
-            outcome = outcome.and(stored);
+        for positions in positions.chunks(CHUNK_ENTRIES) {
+            let Some(discarded) = requests.next().await else { break };
+            outcome = outcome.and(discarded.map(|discarded| {
+                discarded.into_iter().filter_map(|sent| positions.get(sent).copied()).for_each(&mut discard);
+            }));
         }
-        outcome
+        outcome.map(|()| are_stored)
     }
 
     /// Plans the write of one value; `None` if this handle was asked to compute the value, and a tag was invalidated meanwhile.
@@ -258,8 +272,9 @@ impl Cache {
     }
 
     /// Sends entries to the store. One that answers a claim does not replace what another client has set since the claim.
-    async fn store(&self, fills: Vec<FillRequest>) -> Result<(), Error> {
-        let Some(kept) = fills.first().map(|first| first.kept) else { return Ok(()) };
+    /// Returns the positions of those that were discarded.
+    async fn store(&self, fills: Vec<FillRequest>) -> Result<Vec<usize>, Error> {
+        let Some(kept) = fills.first().map(|first| first.kept) else { return Ok(Vec::new()) };
         self.count_entries(fills.iter().map(|fill| &fill.entry))?;
         let Inner { store, metrics, pending_claims, .. } = &*self.inner;
         if fills.iter().all(|fill| fill.due.is_none() && fill.replaces == WriteCondition::Anything && fill.kept == kept) {
@@ -270,7 +285,7 @@ impl Cache {
                 entries => store.set_many(entries, kept).await?,
             }
             metrics.written(entries.len(), entries.iter().map(|entry| entry.bytes.len()).sum());
-            return Ok(());
+            return Ok(Vec::new());
         }
         let _invalidation = self.invalidate_local(&fills);
         let outcomes = store.fill(&fills).await;
@@ -289,7 +304,12 @@ impl Cache {
         if count > 0 {
             metrics.written(count, bytes);
         }
-        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
+        outcomes
+            .into_iter()
+            .enumerate()
+            .filter(|(_, stored)| *stored != Ok(true))
+            .map(|(position, stored)| stored.map(|_| position))
+            .collect()
     }
 }
 

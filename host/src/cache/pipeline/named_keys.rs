@@ -13,7 +13,7 @@ use crate::envelope::Digest;
 
 /// The names that were used recently, with their keys. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(super) struct NamedKeys {
+pub(in crate::cache) struct NamedKeys {
     shared: Arc<Inner>,
     stage_set: u64,
 }
@@ -38,12 +38,12 @@ const GENERATION: usize = if cfg!(test) { 7 << 8 } else { 7 << 15 };
 
 impl NamedKeys {
     /// The names that another set of stages gives. All sets share the room.
-    pub(super) fn of_stage_set(&self, stage_set: u64) -> Self {
+    pub(in crate::cache) fn of_stage_set(&self, stage_set: u64) -> Self {
         Self { shared: Arc::clone(&self.shared), stage_set }
     }
 
     /// Records that a name stands for a key. False if it stands for another one already.
-    pub(super) fn record(&self, name: &str, key: Digest) -> bool {
+    pub(in crate::cache) fn record(&self, name: &str, key: Digest) -> bool {
         let name = self.shared.hasher.hash_one((self.stage_set, name));
         let mut names = self.lock();
         if let Some(known) = names.recent.get(&name) {
@@ -58,7 +58,7 @@ impl NamedKeys {
     }
 
     /// The key that a name stands for; `None` if it was not used recently.
-    pub(super) fn key_of(&self, name: &str) -> Option<Digest> {
+    pub(in crate::cache) fn key_of(&self, name: &str) -> Option<Digest> {
         let name = self.shared.hasher.hash_one((self.stage_set, name));
         let names = self.lock();
         names.recent.get(&name).or_else(|| names.former.get(&name)).copied()

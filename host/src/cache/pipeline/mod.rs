@@ -7,8 +7,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Either, Ready, ready};
 use tokio::runtime::Handle;
 
-use super::format::{EntryFormat, Formats};
-use super::named_keys::NamedKeys;
+use self::format::{EntryFormat, Formats};
+use self::named_keys::NamedKeys;
 use super::outage::is_refusal;
 use super::version::split_version;
 use super::{CacheLimits, ForeignLayout};
@@ -21,6 +21,9 @@ use crate::stage::builtin::run_large;
 use crate::stage::{
     Compressor, Identity, MaybeReady, Registered, Serializer, Stages, in_operation, one_build, use_present_builds,
 };
+
+pub(super) mod format;
+pub(super) mod named_keys;
 
 /// The stages of one cache, and their limits.
 #[derive(Debug)]

@@ -12,20 +12,20 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::Cache;
 use super::delayed_tasks::DelayedTask;
 use super::failure_notice::{NOTICE_TIME, notice};
 use super::flights::Background;
-use super::freshness::EntryLifetime;
 use super::in_process::{ComputeOutcome, ComputePermit};
-use super::metered_store::MeteredStore;
-use super::metrics::Operation;
-use super::outage::is_outage;
-use super::pipeline::check_cbor;
-use super::tags::{HeldTags, TAG_LEASE, TagPreconditions};
-use super::write::WritePlan;
 use crate::account::Account;
 use crate::backoff::{back_off, random};
+use crate::cache::Cache;
+use crate::cache::budget::metered_store::MeteredStore;
+use crate::cache::freshness::EntryLifetime;
+use crate::cache::metrics::Operation;
+use crate::cache::outage::is_outage;
+use crate::cache::pipeline::check_cbor;
+use crate::cache::tags::{HeldTags, TAG_LEASE, TagPreconditions};
+use crate::cache::write::WritePlan;
 use crate::clock::{Millis, after, millis};
 use crate::envelope::{Claim, Envelope, PayloadKind, Tag, has_no_value, tags};
 use crate::error::{Error, Invalid};
@@ -36,24 +36,24 @@ mod fill_many;
 
 /// The duty to compute one entry, which one caller among all processes has at a time. It lasts until it is filled, failed or
 /// dropped; after a drop, another caller is asked to compute the value. If its process dies, that happens when the claim's lease
-/// ends: after [`Herd::extend_timeout`](super::Herd::extend_timeout), or 10 s without herd protection.
+/// ends: after [`Herd::extend_timeout`](crate::cache::Herd::extend_timeout), or 10 s without herd protection.
 ///
 /// While the store is away, a lookup without a deadline returns a vacancy that is exclusive only in this process: see
 /// [`Vacancy::is_claimed`].
 ///
 /// The tokio runtime in which the vacancy was obtained must still exist when it is dropped.
 pub struct Vacancy {
-    pub(super) cache: Cache,
+    pub(in crate::cache) cache: Cache,
     /// The claim in the store; `None` if the store was away.
     lease: Option<Box<ClaimLease>>,
     preconditions: Box<TagPreconditions>,
     _tag_renewal: Option<Arc<DelayedTask>>,
     /// The exclusive right to compute the value in this process.
-    pub(super) permit: ComputePermit,
+    pub(in crate::cache) permit: ComputePermit,
 }
 
 /// A claim that is renewed until this is dropped, and released then.
-pub(super) struct ClaimLease {
+pub(in crate::cache) struct ClaimLease {
     /// First, so that it ends before the release.
     renewal: DelayedTask,
     release: ReleaseOnDrop,
@@ -62,7 +62,7 @@ pub(super) struct ClaimLease {
 }
 
 /// Releases a claim when it is dropped, unless the claim was answered.
-pub(super) struct ReleaseOnDrop {
+pub(in crate::cache) struct ReleaseOnDrop {
     store: MeteredStore,
     background: Background,
     runtime: Handle,
@@ -85,13 +85,17 @@ const IN_FLIGHT_TIME: Duration = Duration::from_millis(100);
 const MAX_ERROR_TEXT: usize = 1024;
 
 impl Vacancy {
-    pub(super) async fn new(cache: Cache, lease: Box<ClaimLease>) -> Result<Self, Error> {
+    pub(in crate::cache) async fn new(cache: Cache, lease: Box<ClaimLease>) -> Result<Self, Error> {
         let held = cache.hold_tags().await?;
         Ok(Self::with_held_tags(cache, lease, held))
     }
 
     /// A vacancy whose tags were read after the claim was made.
-    pub(super) fn with_held_tags(cache: Cache, lease: Box<ClaimLease>, HeldTags { mut known, renewal }: HeldTags) -> Self {
+    pub(in crate::cache) fn with_held_tags(
+        cache: Cache,
+        lease: Box<ClaimLease>,
+        HeldTags { mut known, renewal }: HeldTags,
+    ) -> Self {
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
         let preconditions = Box::new(TagPreconditions { began: Some(Instant::now()), known });
@@ -100,7 +104,7 @@ impl Vacancy {
     }
 
     /// A vacancy that the store does not know about, because it is away.
-    pub(super) fn without_claim(cache: Cache, permit: ComputePermit) -> Self {
+    pub(in crate::cache) fn without_claim(cache: Cache, permit: ComputePermit) -> Self {
         Self { cache, lease: None, preconditions: Box::default(), _tag_renewal: None, permit }
     }
 
@@ -166,7 +170,7 @@ impl Vacancy {
     }
 
     /// The computed value as CBOR.
-    pub(super) fn encode<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes, Error> {
+    pub(in crate::cache) fn encode<T: Serialize + ?Sized>(&self, value: &T) -> Result<Bytes, Error> {
         self.cache.value_to_cbor(value).inspect_err(|error| self.not_shared(error))
     }
 
@@ -299,10 +303,10 @@ impl Vacancy {
         self.preconditions.tags_except(names)
     }
 
-    /// Reports that the computation failed, and lets [`Tuning`](super::Tuning) decide what follows, as
+    /// Reports that the computation failed, and lets [`Tuning`](crate::cache::Tuning) decide what follows, as
     /// [`Cache::get_or_try_insert_with`] does: either nobody tries again for the time that it sets, as after [`Vacancy::fail`],
     /// or the next caller tries at once. If this caller has itself waited for a computation that gave no value, all callers that
-    /// still wait get [`Found::Failed`](super::Found::Failed), so that they do not try one after another.
+    /// still wait get [`Found::Failed`](crate::cache::Found::Failed), so that they do not try one after another.
     ///
     /// Returns the value to use in place of the error, if the tuning allows one: the stale value, or the entry's new value if it
     /// was set meanwhile.
@@ -321,47 +325,60 @@ impl Vacancy {
     /// # Errors
     /// As [`Vacancy::computation_failed`].
     pub async fn computation_failed_cbor(&self, why: &str) -> Result<Option<Bytes>, Error> {
+        Ok(self.report_failure(why).await?.1)
+    }
+
+    /// Reports a failure as the tuning says. Returns false if the entry was set or deleted meanwhile, and the value to use in place
+    /// of the error.
+    pub(in crate::cache) async fn report_failure(&self, why: &str) -> Result<(bool, Option<Bytes>), Error> {
+        let (is_current, stale) = self.record_as_tuned(why).await?;
+        let Some(lease) = self.lease.as_deref().filter(|_| self.cache.inner.expiry.rules.serves_stale_on_error()) else {
+            return Ok((is_current, None));
+        };
+        let stored = if is_current { stale.cloned() } else { self.current_entry(lease).await? };
+        let Some(stored) = stored else { return Ok((is_current, None)) };
+        Ok((is_current, Some(self.cache.inner.pipeline.decode(&lease.release.key, stored).await?)))
+    }
+
+    /// Passes the duty to the next caller, as a drop does.
+    pub(in crate::cache) fn hand_on(&self) {
+        if let Some(lease) = self.lease.as_deref() {
+            lease.renewal.cancel();
+            lease.release.release();
+        }
+        self.permit.give_up();
+    }
+
+    /// Records a failure if the tuning has a pause for it. Returns false if the claim was void, and the stale entry.
+    async fn record_as_tuned(&self, why: &str) -> Result<(bool, Option<&Bytes>), Error> {
         let rules = &self.cache.inner.expiry.rules;
         if rules.cache_failures().is_some() {
             self.share_failure(why);
         } else {
             self.fail_waiters(why).await;
         }
-        let Some(lease) = self.lease.as_deref().filter(|lease| rules.retry_after().is_some() && !lease.is_answered()) else {
-            return Ok(None);
-        };
+        let lease = self.lease.as_deref().filter(|lease| !lease.is_answered());
+        let Some((lease, retry_after)) = lease.zip(rules.retry_after()) else { return Ok((true, None)) };
+        let (tenant, cache) = (self.cache.tenant(), self.cache.name());
         let stale = match self.stale_entry().await {
             Ok(stale) => stale,
             // The failure is recorded as if the stale value were valid: its next reader checks its tags, too.
             Err(error) => {
-                if let Some(retry_after) = rules.retry_after()
-                    && let Err(unrecorded) = self.record_failure(lease, why, retry_after, true).await
-                {
-                    let (tenant, cache) = (self.cache.tenant(), self.cache.name());
+                if let Err(unrecorded) = self.record_failure(lease, why, retry_after, true).await {
                     tracing::warn!(tenant, cache, error = %unrecorded, "a failed computation is not recorded");
                 }
                 return Err(error);
             }
         };
-        let Some(retry_after) = (if stale.is_some() { rules.retry_after() } else { rules.cache_failures() }) else {
-            return Ok(None);
-        };
-        let recorded = self.record_failure(lease, why, retry_after, stale.is_some()).await;
-        if !rules.serves_stale_on_error() {
-            return recorded.map(|_| None);
+        if stale.is_none() && rules.cache_failures().is_none() {
+            return Ok((true, None));
         }
-        let stored = match (recorded, stale) {
-            (Ok(false), _) => self.current_entry(lease).await?,
-            (Ok(true), stale) => stale.map(|(_, stored)| stored.clone()),
-            (Err(error), Some((key, stored))) => {
-                tracing::warn!(tenant = self.cache.tenant(), key, %error, "a failed computation is not recorded");
-                Some(stored.clone())
+        match (self.record_failure(lease, why, retry_after, stale.is_some()).await, stale) {
+            (Err(error), Some((key, stored))) if rules.serves_stale_on_error() => {
+                tracing::warn!(tenant, key, %error, "a failed computation is not recorded");
+                Ok((true, Some(stored)))
             }
-            (Err(error), None) => return Err(error),
-        };
-        match stored {
-            Some(stored) => self.cache.inner.pipeline.decode(&lease.release.key, stored).await.map(Some),
-            None => Ok(None),
+            (recorded, stale) => Ok((recorded?, stale.map(|(_, stored)| stored))),
         }
     }
 
@@ -380,7 +397,7 @@ impl Vacancy {
     }
 
     /// Gives the failure to the callers in all processes that wait for the value, unless this was the first attempt.
-    pub(super) async fn fail_waiters(&self, why: &str) {
+    pub(in crate::cache) async fn fail_waiters(&self, why: &str) {
         if !self.permit.is_retry {
             return;
         }
@@ -435,7 +452,7 @@ impl Vacancy {
     }
 
     /// The store's key of the entry, and the stale value as it is stored, if it can still be served.
-    pub(super) async fn stale_entry(&self) -> Result<Option<(&str, &Bytes)>, Error> {
+    pub(in crate::cache) async fn stale_entry(&self) -> Result<Option<(&str, &Bytes)>, Error> {
         let Some(ClaimLease { release, stale, .. }) = self.lease.as_deref() else { return Ok(None) };
         let Some(stale) = stale.as_ref().filter(|_| release.serves_stale()) else { return Ok(None) };
         let invalidated = self.cache.is_invalidated(&stale.bytes).await?;
@@ -480,7 +497,7 @@ impl Vacancy {
 }
 
 impl ClaimLease {
-    pub(super) fn has_stale(&self) -> bool {
+    pub(in crate::cache) fn has_stale(&self) -> bool {
         self.stale.is_some()
     }
 
@@ -497,7 +514,12 @@ impl ClaimLease {
 
 impl ReleaseOnDrop {
     /// For a claim that is about to be requested.
-    pub(super) fn new(store: &MeteredStore, background: &Background, key: &str, request: &ClaimRequest) -> Result<Self, Error> {
+    pub(in crate::cache) fn new(
+        store: &MeteredStore,
+        background: &Background,
+        key: &str,
+        request: &ClaimRequest,
+    ) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(|_| Invalid::NoRuntime)?;
         Ok(Self {
             store: store.clone(),
@@ -514,19 +536,19 @@ impl ReleaseOnDrop {
     }
 
     /// Drops this without a release: the claim was not made, or another guard has taken it over.
-    pub(super) fn disarm(self) {
+    pub(in crate::cache) fn disarm(self) {
         self.answered.store(true, Ordering::Release);
     }
 
     /// Notes the stale value on which the claim was made.
-    pub(super) fn set_stale(&mut self, stale: &StaleValue) {
+    pub(in crate::cache) fn set_stale(&mut self, stale: &StaleValue) {
         // The store measured `kept` after the request was sent, so this is never too late: the next claimant must not get more
         // time than there was.
         self.stale_until = stale.kept.map(|kept| after(self.requested_at, kept));
     }
 
     /// Starts to renew the claim, which was made.
-    pub(super) fn into_lease(mut self, stale: Option<StaleValue>) -> Box<ClaimLease> {
+    pub(in crate::cache) fn into_lease(mut self, stale: Option<StaleValue>) -> Box<ClaimLease> {
         self.in_flight = false;
         Box::new(ClaimLease { renewal: self.renewal(), release: self, stale, is_prepaid: AtomicBool::new(true) })
     }
@@ -551,11 +573,10 @@ impl ReleaseOnDrop {
     fn serves_stale(&self) -> bool {
         self.stale_until.is_none_or(|end| end > Instant::now())
     }
-}
 
-impl Drop for ReleaseOnDrop {
-    fn drop(&mut self) {
-        if *self.answered.get_mut() {
+    /// Releases the claim in the background, unless it was answered.
+    fn release(&self) {
+        if self.answered.swap(true, Ordering::AcqRel) {
             return;
         }
         let (store, key, claim) = (Arc::clone(&self.store.free), Arc::clone(&self.key), self.claim);
@@ -572,6 +593,12 @@ impl Drop for ReleaseOnDrop {
             }
         };
         self.background.spawn(release, &self.runtime);
+    }
+}
+
+impl Drop for ReleaseOnDrop {
+    fn drop(&mut self) {
+        self.release();
     }
 }
 

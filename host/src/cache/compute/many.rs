@@ -12,10 +12,10 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::compute::{Computation, INFALLIBLE_LOOKUPS};
-use super::ordered_futures::OrderedFutures;
-use super::read_memory::Reservation;
-use super::{CHUNK_CLAIMS, Cache, ComputeError, Found, Key, Vacancy};
+use super::{Computation, INFALLIBLE_LOOKUPS};
+use crate::cache::budget::read_memory::Reservation;
+use crate::cache::ordered_futures::OrderedFutures;
+use crate::cache::{CHUNK_CLAIMS, Cache, ComputeError, Found, Key, Vacancy};
 use crate::error::{Error, Invalid};
 
 impl Cache {

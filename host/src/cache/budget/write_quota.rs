@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::Cache;
+use crate::cache::Cache;
 #[cfg(any(test, feature = "component"))]
-use super::Caches;
+use crate::cache::Caches;
 use crate::error::Limit;
 use crate::store::Entry;
 
 /// The bytes that one guest may write within a day.
 #[derive(Debug)]
-pub(super) struct WriteQuota {
+pub(in crate::cache) struct WriteQuota {
     max: u64,
     today: Mutex<Written>,
 }
@@ -71,12 +71,12 @@ impl Caches {
 
 impl Cache {
     /// Counts entries that are about to be written, with their keys.
-    pub(super) fn count_entries<'e>(&self, entries: impl Iterator<Item = &'e Entry>) -> Result<(), Limit> {
+    pub(in crate::cache) fn count_entries<'e>(&self, entries: impl Iterator<Item = &'e Entry>) -> Result<(), Limit> {
         self.count_bytes(entries.map(|entry| entry.key.len() + entry.bytes.len()))
     }
 
     /// Counts everything else that is about to be written.
-    pub(super) fn count_bytes(&self, sizes: impl Iterator<Item = usize>) -> Result<(), Limit> {
+    pub(in crate::cache) fn count_bytes(&self, sizes: impl Iterator<Item = usize>) -> Result<(), Limit> {
         match &self.inner.write_quota {
             Some(quota) => quota.add(sizes.fold(0, usize::saturating_add)),
             None => Ok(()),
@@ -88,8 +88,8 @@ impl Cache {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-    use super::super::{CacheOptions, Found};
     use super::*;
+    use crate::cache::{CacheOptions, Found};
     use crate::error::Error;
     use crate::store::memory::MemoryStore;
 

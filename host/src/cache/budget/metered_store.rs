@@ -20,13 +20,13 @@ use crate::store::{ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store,
 
 /// The longest text of a number.
 #[cfg(any(test, feature = "component"))]
-pub(super) const NUMBER: usize = 20;
+pub(in crate::cache) const NUMBER: usize = 20;
 
 /// A store, and who pays for its use. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(super) struct MeteredStore {
+pub(in crate::cache) struct MeteredStore {
     /// For what is never refused or delayed: renewals and releases of claims, and subscriptions.
-    pub(super) free: Arc<dyn Store>,
+    pub(in crate::cache) free: Arc<dyn Store>,
     meter: Option<Arc<Meter>>,
     is_prepaid: bool,
     takes_turns: bool,
@@ -43,7 +43,7 @@ struct Meter {
 /// Operations of the store, with the bytes that they write and read.
 macro_rules! metered {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $reply:ty, $written:expr, $read:expr;)*) => {$(
-        pub(super) fn $name<'a>(&'a self, $($argument: $type),*) -> Reply<'a, $reply> {
+        pub(in crate::cache) fn $name<'a>(&'a self, $($argument: $type),*) -> Reply<'a, $reply> {
             let Some(meter) = &self.meter else { return self.free.$name($($argument),*) };
             let written = $written;
             Box::pin(async move {
@@ -57,7 +57,7 @@ macro_rules! metered {
 }
 
 impl MeteredStore {
-    pub(super) fn new(store: Arc<dyn Store>, account: Option<&Arc<Account>>) -> Self {
+    pub(in crate::cache) fn new(store: Arc<dyn Store>, account: Option<&Arc<Account>>) -> Self {
         let meter = account.filter(|account| account.is_metered()).map(|account| {
             let turns = Semaphore::new(account.quotas().request_turns().min(Semaphore::MAX_PERMITS));
             Arc::new(Meter { account: Arc::clone(account), turns, outage: Notify::new() })
@@ -66,28 +66,28 @@ impl MeteredStore {
     }
 
     /// The same store for requests that an earlier one has paid for. Their bytes still count.
-    pub(super) fn prepaid(&self) -> Self {
+    pub(in crate::cache) fn prepaid(&self) -> Self {
         Self { is_prepaid: true, ..self.clone() }
     }
 
     /// The same store for a guest, whose requests wait for their turn. Native code could leave futures that have all turns
     /// unpolled, and then wait for ever itself. The calls of guests are always polled.
-    pub(super) fn taking_turns(&self) -> Self {
+    pub(in crate::cache) fn taking_turns(&self) -> Self {
         Self { takes_turns: true, ..self.clone() }
     }
 
     /// The tenant's account, if it is metered.
-    pub(super) fn account(&self) -> Option<&Account> {
+    pub(in crate::cache) fn account(&self) -> Option<&Account> {
         self.meter.as_ref().map(|meter| &*meter.account)
     }
 
     /// Returns when the tenant is closed.
-    pub(super) async fn closed(&self) -> Error {
+    pub(in crate::cache) async fn closed(&self) -> Error {
         let Some(account) = self.account() else { return pending().await };
         account.while_open(pending()).await.unwrap_or_else(Error::from)
     }
 
-    pub(super) fn now(&self) -> u64 {
+    pub(in crate::cache) fn now(&self) -> u64 {
         self.free.now()
     }
 
@@ -117,7 +117,7 @@ impl MeteredStore {
         fn increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64, key.len() + NUMBER, nothing;
     }
 
-    pub(super) fn claim_missing<'a>(
+    pub(in crate::cache) fn claim_missing<'a>(
         &'a self,
         keys: &'a [&'a str],
         request: &'a ClaimRequest,
@@ -137,7 +137,7 @@ impl MeteredStore {
         })
     }
 
-    pub(super) fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
+    pub(in crate::cache) fn fill<'a>(&'a self, requests: &'a [FillRequest]) -> BoxFuture<'a, Vec<Result<bool, Error>>> {
         let Some(meter) = &self.meter else { return self.free.fill(requests) };
         let is_prepaid = requests.iter().all(|request| request.replaces.claim().is_some());
         let written = requests.iter().map(|request| entry_size(&request.entry)).sum();

@@ -7,19 +7,27 @@ use foldhash::{HashMap, HashMapExt as _, HashSet};
 use futures_util::future::try_join_all;
 use serde::de::DeserializeOwned;
 
-use super::claims::ClaimGuard;
+use super::budget::read_memory::Reservation;
+use super::claim::pending::ClaimGuard;
 use super::freshness::{Freshness, freshness_at};
 use super::key::KeyParts;
 use super::metrics::Operation;
 use super::ordered_futures::OrderedFutures;
 use super::outage::is_outage;
-use super::read_memory::Reservation;
 use super::{CHUNK_ENTRIES, Cache, Key, Ttl};
 use crate::backoff::random;
 use crate::cbor;
 use crate::envelope::{Claim, EntryHeader};
 use crate::error::{Error, Invalid};
 use crate::store::{ClaimOutcome, ClaimRequest};
+
+#[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only guests have a queue of gets"))]
+pub(super) mod burst;
+pub(super) mod long_wait;
+pub(super) mod lookup;
+mod lookup_many;
+pub(super) mod miss_streak;
+mod unreadable;
 
 /// The value that was read, or the claim that was made so that the reader computes it, or neither.
 pub(super) type Read = (Option<Bytes>, Option<Box<ClaimGuard>>);
@@ -121,7 +129,7 @@ impl Cache {
         Ok(value)
     }
 
-    async fn read_or_claim(&self, key: &Key<'_>, reserved: &mut Reservation) -> Result<Read, Error> {
+    pub(super) async fn read_or_claim(&self, key: &Key<'_>, reserved: &mut Reservation) -> Result<Read, Error> {
         let read = async {
             let key = self.stored_key(key.parts()).await?;
             let Some(near) = self.near_cache() else {
@@ -378,14 +386,14 @@ fn deduplicate(keys: Vec<String>) -> (Vec<String>, Option<Vec<usize>>) {
 /// The result of a read for a guest, which may be gone before it gets it. [`UndeliveredRead::take`] delivers it; only then is the
 /// guest responsible for the values that it is to compute. Dropping the result leaves them to the next reader. Until either
 /// happens, the result counts as memory that the guest uses.
-#[cfg(any(test, feature = "component"))]
+#[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only guests need it"))]
 pub(crate) struct UndeliveredRead<T> {
     value: T,
     claims: Option<(Cache, Vec<ClaimGuard>)>,
     reserved: Reservation,
 }
 
-#[cfg(any(test, feature = "component"))]
+#[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only guests need it"))]
 impl<T> UndeliveredRead<T> {
     pub(super) fn new(value: T, cache: &Cache, claims: Vec<ClaimGuard>, reserved: Reservation) -> Self {
         let claims = (!claims.is_empty()).then(|| (cache.clone(), claims));
@@ -408,7 +416,7 @@ impl<T> UndeliveredRead<T> {
     }
 }
 
-#[cfg(any(test, feature = "component"))]
+#[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only guests need it"))]
 impl Cache {
     /// [`Cache::get_cbor`] for a guest.
     pub(crate) async fn get_undelivered(

@@ -18,10 +18,10 @@ use crate::clock::MAX_TIME;
 
 /// The tasks that wait to begin. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct DelayedTasks(Arc<Mutex<Schedule>>);
+pub(in crate::cache) struct DelayedTasks(Arc<Mutex<Schedule>>);
 
 /// A task that is cancelled when this is dropped.
-pub(super) struct DelayedTask(Kind);
+pub(in crate::cache) struct DelayedTask(Kind);
 
 enum Kind {
     Listed(DelayedTasks, Place),
@@ -44,7 +44,7 @@ struct Schedule {
 
 impl DelayedTasks {
     /// Runs a task on `runtime` after a delay.
-    pub(super) fn spawn(
+    pub(in crate::cache) fn spawn(
         &self,
         delay: Duration,
         runtime: &Handle,
@@ -72,7 +72,7 @@ impl DelayedTasks {
 }
 
 impl DelayedTask {
-    pub(super) fn cancel(&self) {
+    pub(in crate::cache) fn cancel(&self) {
         match &self.0 {
             Kind::Spawned(task) => task.abort(),
             Kind::Listed(tasks, place) => {

@@ -16,11 +16,13 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
-use super::metered_store::MeteredStore;
+use super::budget::metered_store::MeteredStore;
 use super::outage::is_outage;
 use super::{Cache, Found, Key, Vacancy};
 use crate::clock::MAX_TIME;
 use crate::error::{Error, Invalid};
+
+mod many;
 
 /// Why there is no value.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]

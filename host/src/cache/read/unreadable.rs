@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 
-use super::vacancy::ReleaseOnDrop;
-use super::{Cache, Vacancy};
+use crate::cache::claim::vacancy::ReleaseOnDrop;
+use crate::cache::{Cache, Vacancy};
 use crate::envelope::{EntryHeader, EntryOrigin, Envelope, StageId};
 use crate::error::{Corrupt, Error, Invalid, StageFault, StageKind};
 use crate::store::Entry;
 
 impl Cache {
     /// Whether the entry is at fault for this error. It stays if other readers, or this one a moment later, may read it.
-    pub(super) fn is_replaceable(&self, stored: &[u8], error: &Error) -> bool {
+    pub(in crate::cache) fn is_replaceable(&self, stored: &[u8], error: &Error) -> bool {
         match error {
             // A newer release wrote it, or it is the entry of another key.
             Error::Corrupt(Corrupt::Version { .. } | Corrupt::Flags { .. } | Corrupt::Tags { .. } | Corrupt::OtherKey { .. }) => {
@@ -33,7 +33,7 @@ impl Cache {
 
     /// Puts a placeholder in the place of an entry that is still exactly as it was read. `None` if it has changed, or if another
     /// caller computes its value: the entry is then to be looked up again.
-    pub(super) async fn claim_unreadable(&self, key: &str, stored: Bytes) -> Result<Option<Vacancy>, Error> {
+    pub(in crate::cache) async fn claim_unreadable(&self, key: &str, stored: Bytes) -> Result<Option<Vacancy>, Error> {
         let (store, request) = (&self.inner.store, self.claim_request(None)?);
         let replace = async |claim| {
             let placeholder = Entry { key: key.to_owned(), bytes: Envelope::vacant(claim).seal(&[])? };

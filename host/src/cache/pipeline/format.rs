@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use super::options::{CacheOptions, Pins, pinned};
-use super::pipeline::stage_id;
+use super::stage_id;
+use crate::cache::options::{CacheOptions, Pins, pinned};
 use crate::envelope::StageId;
 use crate::error::{Error, Invalid, StageKind};
 use crate::stage::{Compressor, Registered, Serializer, StageChoice, Stages};
@@ -44,15 +44,15 @@ impl fmt::Display for EnvelopeChoice {
 
 /// The requested formats, checked against a policy.
 #[derive(Debug)]
-pub(super) struct Choices {
+pub(in crate::cache) struct Choices {
     /// Whether entries have no envelope.
-    pub(super) bare: bool,
+    pub(in crate::cache) bare: bool,
     serializers: Vec<StageChoice>,
     compressors: Vec<StageChoice>,
 }
 
 /// Checks the requested envelope and further stages against the platform's defaults and pins.
-pub(super) fn choices(defaults: &CacheOptions, pins: Pins, request: &CacheOptions) -> Result<Choices, Error> {
+pub(in crate::cache) fn choices(defaults: &CacheOptions, pins: Pins, request: &CacheOptions) -> Result<Choices, Error> {
     let standard = |choice| if choice == EnvelopeChoice::Default { EnvelopeChoice::Standard } else { choice };
     let default = standard(defaults.envelope);
     let envelope = if request.envelope == EnvelopeChoice::Default { default } else { request.envelope };
@@ -98,19 +98,19 @@ fn list_names(choices: &[StageChoice]) -> String {
 
 /// The envelope, serializer and compressor with which entries are written: whether they are bare, the ids of both stages, and
 /// the set of stages that the ids belong to.
-pub(super) type EntryFormat = (bool, [StageId; 2], u64);
+pub(in crate::cache) type EntryFormat = (bool, [StageId; 2], u64);
 
 /// The formats that one cache reads, in addition to the stages with which it writes.
 #[derive(Debug)]
-pub(super) struct Formats {
+pub(in crate::cache) struct Formats {
     /// Whether entries have no envelope.
-    pub(super) bare: bool,
+    pub(in crate::cache) bare: bool,
     serializers: Vec<Option<Registered<dyn Serializer>>>,
     compressors: Vec<Option<Registered<dyn Compressor>>>,
 }
 
 impl Formats {
-    pub(super) fn new(stages: &Stages, choices: &Choices) -> Result<Self, Error> {
+    pub(in crate::cache) fn new(stages: &Stages, choices: &Choices) -> Result<Self, Error> {
         let Choices { bare, serializers, compressors } = choices;
         Ok(Self {
             bare: *bare,
@@ -121,7 +121,7 @@ impl Formats {
 
     /// The serializer that reads the entries of the stage `wrote`, if the cache has it: `own`, or one of the others.
     #[allow(clippy::option_option, reason = "whether it can be read, and by which stage, which can be `none`")]
-    pub(super) fn serializer<'a>(
+    pub(in crate::cache) fn serializer<'a>(
         &'a self,
         own: Option<&'a Registered<dyn Serializer>>,
         wrote: StageId,
@@ -131,7 +131,7 @@ impl Formats {
 
     /// The compressor, likewise.
     #[allow(clippy::option_option, reason = "whether it can be read, and by which stage, which can be `none`")]
-    pub(super) fn compressor<'a>(
+    pub(in crate::cache) fn compressor<'a>(
         &'a self,
         own: Option<&'a Registered<dyn Compressor>>,
         wrote: StageId,
@@ -140,7 +140,7 @@ impl Formats {
     }
 
     /// The ids of the further stages of a kind.
-    pub(super) fn ids(&self, kind: StageKind) -> Vec<StageId> {
+    pub(in crate::cache) fn ids(&self, kind: StageKind) -> Vec<StageId> {
         match kind {
             StageKind::Identity => Vec::new(),
             StageKind::Serializer => self.serializers.iter().map(|stage| stage_id(stage.as_ref())).collect(),

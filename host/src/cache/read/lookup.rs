@@ -7,20 +7,20 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-#[cfg(doc)]
-use super::Resilience;
-use super::failure_notice::is_notice;
-use super::flights::{CacheStore, Expected, FlightOutcome};
-use super::freshness::{Freshness, freshness_at};
-use super::in_process::ComputeOutcome;
-use super::long_wait::EntryWaiter;
-use super::metrics::{Operation, WaitOutcome};
-use super::near::CopyLifetime;
-use super::outage::{is_mistake, is_outage, is_refusal};
 #[cfg(any(test, feature = "component"))]
-use super::read::UndeliveredRead;
-use super::read_memory::Reservation;
-use super::{Cache, Key, Vacancy};
+use super::UndeliveredRead;
+use super::long_wait::EntryWaiter;
+#[cfg(doc)]
+use crate::cache::Resilience;
+use crate::cache::budget::read_memory::Reservation;
+use crate::cache::claim::failure_notice::is_notice;
+use crate::cache::claim::flights::{CacheStore, Expected, FlightOutcome};
+use crate::cache::claim::in_process::ComputeOutcome;
+use crate::cache::freshness::{Freshness, freshness_at};
+use crate::cache::metrics::{Operation, WaitOutcome};
+use crate::cache::near::CopyLifetime;
+use crate::cache::outage::{is_mistake, is_outage, is_refusal};
+use crate::cache::{Cache, Key, Vacancy};
 use crate::clock::{MAX_TIME, after};
 use crate::envelope::{Claim, Envelope};
 use crate::error::{Error, Invalid, Limit, Unavailable, UnavailableReason};
@@ -43,13 +43,13 @@ pub enum Found<T> {
 
 /// What a caller looks up, and how long it waits.
 #[derive(Clone, Copy)]
-pub(super) struct Lookup<'a> {
+pub(in crate::cache) struct Lookup<'a> {
     /// The store's key.
-    pub(super) key: &'a str,
+    pub(in crate::cache) key: &'a str,
     /// The caller's key, for errors.
-    pub(super) name: &'a str,
-    pub(super) wait: Duration,
-    pub(super) deadline: Instant,
+    pub(in crate::cache) name: &'a str,
+    pub(in crate::cache) wait: Duration,
+    pub(in crate::cache) deadline: Instant,
 }
 
 /// A value that the caller has yet to read as its type.
@@ -64,7 +64,7 @@ struct Candidate {
 const MAX_REPLACEMENTS: u32 = 3;
 
 /// Whether a caller that waits this long needs a value in any case.
-pub(super) fn is_endless(wait: Duration) -> bool {
+pub(in crate::cache) fn is_endless(wait: Duration) -> bool {
     wait > MAX_TIME
 }
 
@@ -125,7 +125,6 @@ impl Cache {
     }
 
     /// Whether reads can be answered by copies in this process.
-    #[cfg(any(feature = "component", feature = "http-cache"))]
     pub(crate) fn has_near_cache(&self) -> bool {
         self.near_cache().is_some()
     }
@@ -163,7 +162,7 @@ impl Cache {
     }
 
     /// [`Cache::lookup_key`] with content that is not checked yet.
-    pub(super) async fn lookup_content(
+    pub(in crate::cache) async fn lookup_content(
         &self,
         key: &str,
         content: Option<&[u8]>,
@@ -204,7 +203,7 @@ impl Cache {
     }
 
     /// Looks an entry up in the store, and replaces it if it cannot be read. Does without the store if neither is possible.
-    pub(super) async fn lookup_readable<T>(
+    pub(in crate::cache) async fn lookup_readable<T>(
         &self,
         lookup: Lookup<'_>,
         reserved: &mut Reservation,
@@ -416,14 +415,14 @@ impl Cache {
         Ok(outcome)
     }
 
-    pub(super) fn cache_store(&self, reserved: &Reservation) -> CacheStore<'_> {
+    pub(in crate::cache) fn cache_store(&self, reserved: &Reservation) -> CacheStore<'_> {
         // Callers in Rust have no limit, even with the caches of a guest.
         let memory = self.inner.read_memory.as_ref().filter(|_| reserved.is_limited());
         let (store, key_prefix) = (&self.inner.store, &self.inner.pipeline.key_prefix);
         CacheStore { store, key_prefix, memory, largest_entry: self.largest_entry() }
     }
 
-    pub(super) fn claim_request(&self, seen: Option<Bytes>) -> Result<ClaimRequest, Error> {
+    pub(in crate::cache) fn claim_request(&self, seen: Option<Bytes>) -> Result<ClaimRequest, Error> {
         let lease = self.inner.expiry.rules.lease();
         Ok(ClaimRequest { claim: Claim::random()?, lease, cold: true, early: 0, seen })
     }

@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::Cache;
-use super::tags::TagPreconditions;
 use super::vacancy::ReleaseOnDrop;
+use crate::cache::Cache;
+use crate::cache::tags::TagPreconditions;
 use crate::clock::{after, millis};
 use crate::envelope::{Claim, Tag, tags};
 use crate::store::{ClaimRequest, StaleValue, WriteCondition};
 
 /// A claim that is released if this is dropped: the reader does not know about the claim then, and nobody else would be asked to
 /// compute the value before the claim's lease ends. Without a tokio runtime to release it in, it does end that way.
-pub(super) struct ClaimGuard {
+pub(in crate::cache) struct ClaimGuard {
     key: String,
     request: ClaimRequest,
     requested_at: Instant,
@@ -31,13 +31,13 @@ pub(super) struct ClaimGuard {
 
 impl Cache {
     /// The guard of a claim that is about to be requested.
-    pub(super) fn claim_guard(&self, key: &str, request: ClaimRequest) -> ClaimGuard {
+    pub(in crate::cache) fn claim_guard(&self, key: &str, request: ClaimRequest) -> ClaimGuard {
         let release = ReleaseOnDrop::new(&self.inner.store, self.inner.flights.background(), key, &request).ok();
         ClaimGuard { key: key.to_owned(), request, requested_at: Instant::now(), tags: Vec::new(), kept: None, release }
     }
 
     /// Records a claim after its reader has got the result: the reader's next set answers it.
-    pub(super) fn accept_claim(&self, guard: ClaimGuard) {
+    pub(in crate::cache) fn accept_claim(&self, guard: ClaimGuard) {
         let ClaimGuard { key, request, requested_at, tags, kept, release } = guard;
         let memory = self.inner.expiry.rules.memory();
         // The store measured `kept` after the request was sent, so the entry does not expire before this.
@@ -51,12 +51,12 @@ impl Cache {
 }
 
 impl ClaimGuard {
-    pub(super) fn request(&self) -> &ClaimRequest {
+    pub(in crate::cache) fn request(&self) -> &ClaimRequest {
         &self.request
     }
 
     /// Drops the guard of a claim that was not made, without a release.
-    pub(super) fn disarm(self) {
+    pub(in crate::cache) fn disarm(self) {
         if let Some(release) = self.release {
             release.disarm();
         }
@@ -64,7 +64,7 @@ impl ClaimGuard {
 
     /// Completes the guard of a claim that was made. `read` is the entry as it was read before, in case the store did not return
     /// the stale value.
-    pub(super) fn claimed(mut self, stale: Option<&StaleValue>, read: &[u8]) -> Self {
+    pub(in crate::cache) fn claimed(mut self, stale: Option<&StaleValue>, read: &[u8]) -> Self {
         if let (Some(release), Some(stale)) = (&mut self.release, stale) {
             release.set_stale(stale);
         }
@@ -77,20 +77,20 @@ impl ClaimGuard {
 /// The claims that a handle has not answered yet, by the store's keys. Only the latest are remembered; for a forgotten one, the
 /// set is a normal set.
 #[derive(Debug)]
-pub(super) struct PendingClaims {
+pub(in crate::cache) struct PendingClaims {
     max: usize,
     claims: Mutex<ClaimsByKey>,
 }
 
 /// A claim that a handle has not answered yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PendingClaim {
-    pub(super) claim: Claim,
-    pub(super) claimed_at: Instant,
+pub(in crate::cache) struct PendingClaim {
+    pub(in crate::cache) claim: Claim,
+    pub(in crate::cache) claimed_at: Instant,
     /// From when on the stale value may have expired in the store. Before this, a missing entry was deleted on purpose.
-    pub(super) may_expire_at: Instant,
+    pub(in crate::cache) may_expire_at: Instant,
     /// The tags of the stale value.
-    pub(super) tags: Vec<Tag>,
+    pub(in crate::cache) tags: Vec<Tag>,
 }
 
 #[derive(Debug, Default)]
@@ -110,12 +110,12 @@ const MAX_DELAY: Duration = Duration::from_hours(1);
 
 impl PendingClaims {
     /// Room for all claims that one call can make, which has up to `batch` entries.
-    pub(super) fn new(batch: usize) -> Self {
+    pub(in crate::cache) fn new(batch: usize) -> Self {
         Self { max: batch.max(MIN_CLAIMS), claims: Mutex::default() }
     }
 
     /// Remembers a claim. If there are too many, the oldest is forgotten.
-    pub(super) fn insert(&self, key: &str, claim: PendingClaim) {
+    pub(in crate::cache) fn insert(&self, key: &str, claim: PendingClaim) {
         let mut claims = self.lock();
         claims.remove(key);
         if claims.by_key.len() >= self.max
@@ -130,14 +130,14 @@ impl PendingClaims {
     }
 
     /// The claim of an entry, unless it is so old that nobody can still be computing the value.
-    pub(super) fn get(&self, key: &str, now: Instant) -> Option<PendingClaim> {
+    pub(in crate::cache) fn get(&self, key: &str, now: Instant) -> Option<PendingClaim> {
         let claims = self.lock();
         let claim = claims.by_key.get(key).map(|(_, claim)| claim);
         claim.filter(|claim| now < after(claim.may_expire_at, MAX_DELAY)).cloned()
     }
 
     /// Forgets a claim that was answered, unless the entry has another one by now.
-    pub(super) fn remove(&self, key: &str, claim: Claim) {
+    pub(in crate::cache) fn remove(&self, key: &str, claim: Claim) {
         let mut claims = self.lock();
         if claims.by_key.get(key).is_some_and(|(_, pending)| pending.claim == claim) {
             claims.remove(key);
@@ -150,7 +150,7 @@ impl PendingClaims {
 }
 
 #[cfg(feature = "component")]
-impl super::Cache {
+impl crate::cache::Cache {
     /// Forgets the claims of this handle, as its drop would. The set of a later run is no answer to them.
     pub(crate) fn forget_claims(&self) {
         *self.inner.pending_claims.lock() = ClaimsByKey::default();
@@ -167,12 +167,12 @@ impl ClaimsByKey {
 
 impl PendingClaim {
     /// Under which condition the answer is stored.
-    pub(super) fn write_condition(&self, now: Instant) -> WriteCondition {
+    pub(in crate::cache) fn write_condition(&self, now: Instant) -> WriteCondition {
         if now < self.may_expire_at { WriteCondition::Claimed(self.claim) } else { WriteCondition::ClaimedOrNothing(self.claim) }
     }
 
     /// For how many milliseconds the value has been computed.
-    pub(super) fn took(&self, now: Instant) -> u32 {
+    pub(in crate::cache) fn took(&self, now: Instant) -> u32 {
         u32::try_from(millis(now.saturating_duration_since(self.claimed_at))).unwrap_or(u32::MAX)
     }
 }

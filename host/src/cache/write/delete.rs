@@ -2,9 +2,9 @@
 
 use std::future::Future;
 
-use super::metered_store::MeteredStore;
-use super::metrics::Operation;
-use super::{Cache, Key};
+use crate::cache::budget::metered_store::MeteredStore;
+use crate::cache::metrics::Operation;
+use crate::cache::{Cache, Key};
 use crate::error::Error;
 use crate::glob::Glob;
 

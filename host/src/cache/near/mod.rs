@@ -13,12 +13,12 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join};
 use tokio::time::Instant;
 
+use super::budget::read_memory::Reservation;
+use super::claim::in_process::{InvalidateComputations, Keyed};
 use super::fallbacks::RateLimit;
-use super::format::EntryFormat;
 use super::freshness::fresh_for;
-use super::in_process::{InvalidateComputations, Keyed};
+use super::pipeline::format::EntryFormat;
 use super::read::Read;
-use super::read_memory::Reservation;
 use super::{Cache, Inner};
 use crate::account::{Account, Holding};
 use crate::backoff::random;

@@ -8,11 +8,11 @@ use std::time::Instant;
 use bytes::Bytes;
 use tracing::Instrument as _;
 
-use super::freshness::Freshness;
-use super::metrics::Operation;
-use super::read::UndeliveredRead;
-use super::{Cache, Key};
+use super::UndeliveredRead;
 use crate::account::Account;
+use crate::cache::freshness::Freshness;
+use crate::cache::metrics::Operation;
+use crate::cache::{Cache, Key};
 use crate::error::Error;
 use crate::stage::one_build;
 

@@ -15,7 +15,7 @@ use crate::store::{Entry, FillRequest};
 
 /// The computations of this process, by the store's keys. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(super) struct InProcess(Arc<Inner>);
+pub(in crate::cache) struct InProcess(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -26,7 +26,7 @@ struct Inner {
 
 /// The result of a computation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ComputeOutcome {
+pub(in crate::cache) enum ComputeOutcome {
     /// The value, as CBOR.
     Value(Bytes),
     /// The error, if the computation is not to be repeated for now.
@@ -35,25 +35,32 @@ pub(super) enum ComputeOutcome {
     Unshareable,
 }
 
-type OutcomeReceiver = watch::Receiver<Option<ComputeOutcome>>;
+#[derive(Debug)]
+enum Progress {
+    Running,
+    /// `None`: its caller has given up.
+    Ended(Option<ComputeOutcome>),
+}
+
+type OutcomeReceiver = watch::Receiver<Progress>;
 
 /// The computation of another caller in this process.
 #[derive(Debug)]
-pub(super) struct RunningComputation(OutcomeReceiver);
+pub(in crate::cache) struct RunningComputation(OutcomeReceiver);
 
 /// The exclusive right to compute an entry in this process. Dropping it passes the right to the next waiter.
 #[derive(Debug)]
-pub(super) struct ComputePermit {
+pub(in crate::cache) struct ComputePermit {
     in_process: InProcess,
     key: Arc<str>,
-    outcome: watch::Sender<Option<ComputeOutcome>>,
+    outcome: watch::Sender<Progress>,
     /// Whether the holder has waited for another computation, which ended without a value.
-    pub(super) is_retry: bool,
+    pub(in crate::cache) is_retry: bool,
 }
 
 /// Invalidates the computations of entries when a write begins, and again when this is dropped, after the write. Their results
 /// are still given to callers that wait already, but to no later ones.
-pub(super) struct InvalidateComputations<'a, T: Keyed> {
+pub(in crate::cache) struct InvalidateComputations<'a, T: Keyed> {
     in_process: &'a InProcess,
     written: Written<'a, T>,
 }
@@ -65,7 +72,7 @@ enum Written<'a, T> {
 }
 
 /// Something that has a key in the store.
-pub(super) trait Keyed {
+pub(in crate::cache) trait Keyed {
     fn key(&self) -> &str;
 }
 
@@ -89,17 +96,22 @@ impl Keyed for FillRequest {
 
 impl InProcess {
     /// Registers the computation of an entry that this process has claimed in the store.
-    pub(super) fn begin(&self, key: Arc<str>) -> ComputePermit {
+    pub(in crate::cache) fn begin(&self, key: Arc<str>) -> ComputePermit {
         self.insert(&mut self.lock(), key)
     }
 
     /// A right for which nobody waits, and that waits for nobody.
-    pub(super) fn unshared(&self, key: &str) -> ComputePermit {
-        ComputePermit { in_process: self.clone(), key: key.into(), outcome: watch::Sender::new(None), is_retry: false }
+    pub(in crate::cache) fn unshared(&self, key: &str) -> ComputePermit {
+        ComputePermit {
+            in_process: self.clone(),
+            key: key.into(),
+            outcome: watch::Sender::new(Progress::Running),
+            is_retry: false,
+        }
     }
 
     /// Returns the right to compute an entry, or the result of the caller that has it.
-    pub(super) async fn join(&self, key: &str) -> Result<ComputePermit, ComputeOutcome> {
+    pub(in crate::cache) async fn join(&self, key: &str) -> Result<ComputePermit, ComputeOutcome> {
         let mut is_retry = false;
         loop {
             match self.try_join(key, is_retry) {
@@ -115,7 +127,7 @@ impl InProcess {
     }
 
     /// Returns the right to compute an entry, or the computation of the caller that has it. See [`ComputePermit::is_retry`].
-    pub(super) fn try_join(&self, key: &str, is_retry: bool) -> Result<ComputePermit, RunningComputation> {
+    pub(in crate::cache) fn try_join(&self, key: &str, is_retry: bool) -> Result<ComputePermit, RunningComputation> {
         let mut computations = self.lock();
         if let Some(outcome) = computations.get(key) {
             return Err(RunningComputation(outcome.clone()));
@@ -127,12 +139,12 @@ impl InProcess {
 
     /// Invalidates the computations of entries that are about to be written, and those that begin before the returned guard is
     /// dropped.
-    pub(super) fn invalidate<'a, T: Keyed>(&'a self, written: &'a [T]) -> InvalidateComputations<'a, T> {
+    pub(in crate::cache) fn invalidate<'a, T: Keyed>(&'a self, written: &'a [T]) -> InvalidateComputations<'a, T> {
         InvalidateComputations::begin(self, Written::Entries(written))
     }
 
     /// [`InProcess::invalidate`] for all entries with a prefix.
-    pub(super) fn invalidate_all<'a>(&'a self, key_prefix: &'a str) -> InvalidateComputations<'a, String> {
+    pub(in crate::cache) fn invalidate_all<'a>(&'a self, key_prefix: &'a str) -> InvalidateComputations<'a, String> {
         InvalidateComputations::begin(self, Written::All(key_prefix))
     }
 
@@ -141,7 +153,7 @@ impl InProcess {
     }
 
     fn insert(&self, computations: &mut HashMap<Arc<str>, OutcomeReceiver>, key: Arc<str>) -> ComputePermit {
-        let (outcome, receiver) = watch::channel(None);
+        let (outcome, receiver) = watch::channel(Progress::Running);
         computations.insert(Arc::clone(&key), receiver);
         self.update_count(computations);
         ComputePermit { in_process: self.clone(), key, outcome, is_retry: false }
@@ -158,29 +170,40 @@ impl InProcess {
 
 impl RunningComputation {
     /// Waits for the result; `None` if the caller has given up, so that another one can compute the value.
-    pub(super) async fn outcome(&mut self) -> Option<ComputeOutcome> {
-        self.0.wait_for(Option::is_some).await.ok()?.clone()
+    pub(in crate::cache) async fn outcome(&mut self) -> Option<ComputeOutcome> {
+        match &*self.0.wait_for(|progress| matches!(progress, Progress::Ended(_))).await.ok()? {
+            Progress::Ended(outcome) => outcome.clone(),
+            Progress::Running => None,
+        }
     }
 }
 
 impl ComputePermit {
     /// Gives the result to the callers in this process that wait for it. Later callers do not get it.
-    pub(super) fn finish(&self, outcome: ComputeOutcome) {
+    pub(in crate::cache) fn finish(&self, outcome: ComputeOutcome) {
         self.unregister();
-        self.outcome.send_replace(Some(outcome));
+        self.outcome.send_replace(Progress::Ended(Some(outcome)));
+    }
+
+    /// Passes the right to the next waiter, unless there is a result.
+    pub(in crate::cache) fn give_up(&self) {
+        self.unregister();
+        if matches!(*self.outcome.borrow(), Progress::Running) {
+            self.outcome.send_replace(Progress::Ended(None));
+        }
     }
 
     /// The store's key of the entry.
-    pub(super) fn key(&self) -> &str {
+    pub(in crate::cache) fn key(&self) -> &str {
         &self.key
     }
 
-    pub(super) fn shared_key(&self) -> Arc<str> {
+    pub(in crate::cache) fn shared_key(&self) -> Arc<str> {
         Arc::clone(&self.key)
     }
 
     /// Whether callers wait for the result: the map has one receiver, and each of them another.
-    pub(super) fn has_waiters(&self) -> bool {
+    pub(in crate::cache) fn has_waiters(&self) -> bool {
         self.outcome.receiver_count() > 1
     }
 

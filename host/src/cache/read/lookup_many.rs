@@ -12,21 +12,21 @@ use futures_util::future::{join, join_all};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::failure_notice::is_notice;
-use super::flights::{Expected, FlightOutcome};
-use super::freshness::Freshness;
-use super::in_process::{ComputeOutcome, RunningComputation};
-use super::key::KeyParts;
 use super::long_wait::EntryWaiter;
 use super::lookup::{Lookup, is_endless};
-use super::metrics::Operation;
-use super::near::CopyLifetime;
-use super::ordered_futures::OrderedFutures;
-use super::outage::{is_mistake, is_outage, is_refusal};
-use super::read_memory::Reservation;
-use super::vacancy::ClaimLease;
-use super::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Found, Key, Vacancy};
 use crate::backoff::random;
+use crate::cache::budget::read_memory::Reservation;
+use crate::cache::claim::failure_notice::is_notice;
+use crate::cache::claim::flights::{Expected, FlightOutcome};
+use crate::cache::claim::in_process::{ComputeOutcome, RunningComputation};
+use crate::cache::claim::vacancy::ClaimLease;
+use crate::cache::freshness::Freshness;
+use crate::cache::key::KeyParts;
+use crate::cache::metrics::Operation;
+use crate::cache::near::CopyLifetime;
+use crate::cache::ordered_futures::OrderedFutures;
+use crate::cache::outage::{is_mistake, is_outage, is_refusal};
+use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Found, Key, Vacancy};
 use crate::clock::after;
 use crate::envelope::{EntryHeader, Envelope, is_tagged};
 use crate::error::{Error, Invalid};
@@ -85,7 +85,7 @@ impl Cache {
     /// whose keys overlap cannot deadlock if they fill or drop their vacancies before they ask again.
     ///
     /// An entry is also busy if its key has got a vacancy earlier in the list, or if the values before it have reached
-    /// [`CacheLimits::batch_bytes`](super::CacheLimits::batch_bytes).
+    /// [`CacheLimits::batch_bytes`](crate::cache::CacheLimits::batch_bytes).
     ///
     /// # Errors
     /// [`Limit::Count`](crate::error::Limit::Count) for too many keys, and those of [`Cache::lookup`] for any of them. The
@@ -114,7 +114,7 @@ impl Cache {
     }
 
     /// [`Cache::lookup_keys`] with content that is not checked yet.
-    pub(super) async fn lookup_many_content(
+    pub(in crate::cache) async fn lookup_many_content(
         &self,
         keys: &[String],
         content: Option<&[u8]>,
@@ -132,7 +132,7 @@ impl Cache {
         }
     }
 
-    pub(super) async fn lookup_keys<T>(
+    pub(in crate::cache) async fn lookup_keys<T>(
         &self,
         keys: Vec<KeyParts<'_>>,
         wait: Duration,

@@ -6,19 +6,19 @@
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 
-use super::Cache;
 use super::lookup::is_endless;
-use super::vacancy::ClaimLease;
+use crate::cache::Cache;
+use crate::cache::claim::vacancy::ClaimLease;
 
 /// How many lookups in a row have to miss. At a hit rate of a half, a streak begins before one of 65,000 lookups.
 const LONG: u8 = 16;
 
 /// The number of lookups in a row that found nothing, and got the claims of all their entries.
 #[derive(Debug, Default)]
-pub(super) struct MissStreak(AtomicU8);
+pub(in crate::cache) struct MissStreak(AtomicU8);
 
 impl MissStreak {
-    pub(super) fn record(&self, is_miss: bool) {
+    pub(in crate::cache) fn record(&self, is_miss: bool) {
         let before = self.0.load(Relaxed);
         let now = if is_miss { LONG.min(before + 1) } else { 0 };
         // Hits on all threads pass here, and a write would take the cache line from the others.
@@ -34,13 +34,13 @@ impl MissStreak {
 
 impl Cache {
     /// Whether a lookup is to claim before it reads. One with a deadline does not, because a claim waits while writes are paused.
-    pub(super) fn expects_miss(&self, wait: Duration) -> bool {
+    pub(in crate::cache) fn expects_miss(&self, wait: Duration) -> bool {
         self.inner.miss_streak.is_long() && (wait.is_zero() || is_endless(wait))
     }
 
     /// Claims an entry if the store has nothing under its key. An error is left to the read: a store that is full or read-only still
     /// has hits.
-    pub(super) async fn claim_unread(&self, key: &str) -> Option<Box<ClaimLease>> {
+    pub(in crate::cache) async fn claim_unread(&self, key: &str) -> Option<Box<ClaimLease>> {
         let claim = async {
             let request = self.claim_request(None).ok()?;
             self.inner.flights.claim_missing(&self.inner.store, &[key], &request).await.ok()?.pop()?.ok()?

@@ -1,0 +1,8 @@
+//! Claims: which caller computes the value of an entry, how the others wait for it, and how its computation ends.
+
+pub(super) mod delayed_tasks;
+pub(super) mod failure_notice;
+pub(super) mod flights;
+pub(super) mod in_process;
+pub(super) mod pending;
+pub(super) mod vacancy;

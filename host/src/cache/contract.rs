@@ -1,0 +1,296 @@
+//! The operations of the contract on entries: one function for each, on CBOR and on lists of keys.
+//!
+//! The host calls them for guests, and the SDK for the native tests of guests. Reads stay within the memory of
+//! [`Caches::with_guest_memory`](super::Caches::with_guest_memory), and a value keeps its memory reserved until it is dropped.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use bytes::Bytes;
+use foldhash::HashSet;
+use futures_util::future::try_join_all;
+
+use super::claim::pending::ClaimGuard;
+use super::pipeline::stage_id;
+use super::{CHUNK_CLAIMS, Cache, Found, Key, Ttl, Vacancy};
+use crate::clock::{MAX_TIME, Wait};
+use crate::envelope::StageId;
+use crate::error::{Corrupt, Error};
+
+/// The most gets that can be joined. Their entries have at most 1 MiB together.
+pub const JOINED_GETS: usize = 64;
+
+/// How entries are read.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct GetOptions<'a> {
+    /// The CBOR from which the values are computed.
+    pub content: Option<&'a [u8]>,
+    /// Whether the keys are the gets of independent tasks, of which there are at most [`JOINED_GETS`]. Such a call never claims an
+    /// entry and never waits for memory: it defers the key.
+    pub joined: bool,
+}
+
+/// How entries are looked up.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LookupOptions<'a> {
+    /// The CBOR from which the values are computed.
+    pub content: Option<&'a [u8]>,
+    /// Only a caller that waits for ever gets vacancies while the store is away.
+    pub wait: Wait,
+    /// The tags of the values to compute.
+    pub tags: &'a [String],
+    /// The CRC-32 of each value that the caller cannot decode. Such entries count as missing.
+    pub unreadable: &'a [u32],
+}
+
+/// How values are stored.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct WriteOptions<'a> {
+    /// `None`: the default of the cache.
+    pub expire: Option<Duration>,
+    /// The tags of all values.
+    pub tags: &'a [String],
+}
+
+/// What [`get`] has read for one key. A guest can be gone before it has the answer, so a claim is given back if this is dropped.
+pub struct Answer {
+    reading: Reading,
+    claim: Option<(Cache, Box<ClaimGuard>)>,
+}
+
+/// What a caller gets for one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reading {
+    /// The value.
+    Hit(Bytes),
+    /// There is no value, or the caller is to refresh it.
+    Miss,
+    /// Only for joined gets: the caller has to ask for this key alone.
+    Deferred,
+}
+
+/// What [`fill`] did with a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Filling {
+    /// It is stored.
+    Stored,
+    /// The entry was set or deleted meanwhile, one of its tags was invalidated, or the vacancy had ended.
+    Outdated,
+    /// The vacancy was given out while the store was away.
+    WithoutStore,
+}
+
+/// Which values the serializer of a cache can store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ValueForm {
+    /// Any, as far as the host knows.
+    Any,
+    /// Those that JSON can hold.
+    Json,
+    /// Byte strings, because the cache has no serializer.
+    Bytes,
+}
+
+/// The result of [`fail`].
+#[derive(Debug, Default)]
+pub struct Failure {
+    /// False if the entry was set or deleted meanwhile.
+    pub recorded: bool,
+    /// The value to serve in place of the error, if the cache's tuning allows one. Never with a pause.
+    pub value: Option<Bytes>,
+}
+
+/// Reads entries. Each key has the result that [`Cache::get`] would have for it.
+///
+/// Once the values have reached [`CacheLimits::batch_bytes`](super::CacheLimits::batch_bytes), further ones fail with
+/// [`Error::Limit`], and can be asked for again.
+///
+/// # Errors
+/// For too many keys, and for invalid content.
+pub async fn get(cache: &Cache, keys: &[String], options: GetOptions<'_>) -> Result<Vec<Result<Answer, Error>>, Error> {
+    if options.joined {
+        let joined: Vec<_> = keys.iter().map(|key| (key.as_str(), options.content)).collect();
+        let deferred = || Ok(Answer { reading: Reading::Deferred, claim: None });
+        let read = Box::pin(cache.get_burst_undelivered(&joined)).await.into_iter().map(|read| {
+            read.map_or_else(deferred, |read| {
+                let (value, mut reserved) = read?.take_reserved();
+                Ok(Answer { reading: value.map_or(Reading::Miss, |value| Reading::Hit(reserved.attach(value))), claim: None })
+            })
+        });
+        return Ok(read.collect());
+    }
+    cache.check_count(keys.len())?;
+    let (content, mut answers) = (cache.parse_content(options.content)?, Vec::with_capacity(keys.len()));
+    for key in keys {
+        let mut reserved = if keys.len() == 1 { cache.reservation() } else { Default::default() };
+        let read = cache.read_or_claim(&Key::new(key, content.clone()), &mut reserved).await;
+        answers.push(read.map(|(value, claim)| Answer {
+            reading: value.map_or(Reading::Miss, |value| Reading::Hit(reserved.attach(value))),
+            claim: claim.map(|claim| (cache.clone(), claim)),
+        }));
+    }
+    Ok(answers)
+}
+
+/// Looks entries up, as [`Cache::lookup_many`] does. For one key, that is what [`Cache::lookup`] does.
+///
+/// # Errors
+/// As [`Cache::lookup_many`] and [`Cache::with_tags`].
+pub async fn lookup(cache: &Cache, keys: &[String], options: LookupOptions<'_>) -> Result<Vec<Found<Bytes>>, Error> {
+    let LookupOptions { content, wait, tags, unreadable } = options;
+    let wait = match wait {
+        Wait::None => Duration::ZERO,
+        Wait::UpTo(time) => time.min(MAX_TIME),
+        Wait::Forever => Duration::MAX,
+    };
+    let (cache, mut reserved, read) = (tagged(cache, tags)?, cache.reservation(), rejecting(unreadable));
+    let found = match keys {
+        [key] => vec![cache.lookup_content(key, content, wait, &mut reserved, |value| read(key, value)).await?],
+        keys => Box::pin(cache.lookup_many_content(keys, content, wait, &mut reserved, read)).await?,
+    };
+    let attach = |found| if let Found::Hit(value) = found { Found::Hit(reserved.attach(value)) } else { found };
+    Ok(found.into_iter().map(attach).collect())
+}
+
+/// Stores values, as [`Cache::set_many`] does. Returns false for each that completed a refresh and was discarded.
+///
+/// # Errors
+/// As [`Cache::set_many`] and [`Cache::with_tags`].
+pub async fn set(
+    cache: &Cache,
+    entries: Vec<(String, Bytes)>,
+    content: Option<&[u8]>,
+    options: WriteOptions<'_>,
+) -> Result<Vec<bool>, Error> {
+    let cache = tagged(cache, options.tags)?;
+    cache.check_count(entries.len())?;
+    let content = cache.parse_content(content)?;
+    match <[_; 1]>::try_from(entries) {
+        Ok([(key, value)]) => Ok(vec![cache.write(&Key::new(key, content), value, options.expire).await?]),
+        Err(entries) => {
+            let values = entries.iter().map(|(key, value)| ((key.as_str(), content.as_ref()), value.clone()));
+            // Boxed here and below, so that a call for one entry does not reserve room for this future.
+            Box::pin(cache.write_many(values, options.expire)).await
+        }
+    }
+}
+
+/// Fills vacancies, as [`Vacancy::fill_many`] does. A fill can be repeated after an error.
+pub async fn fill(fills: Vec<(&Vacancy, Bytes)>, options: WriteOptions<'_>) -> Vec<Result<Filling, Error>> {
+    let WriteOptions { expire, tags } = options;
+    let filled = match &fills[..] {
+        [(vacancy, value)] if tags.is_empty() => vec![vacancy.fill_cbor(value.clone(), expire).await],
+        [(vacancy, value)] => vec![Box::pin(vacancy.fill_tagged_cbor(value.clone(), expire, tags)).await],
+        fills => Box::pin(Vacancy::fill_many_cbor(fills.to_vec(), expire, tags)).await,
+    };
+    let filling = |vacancy: &Vacancy, is_stored| match (is_stored, vacancy.is_claimed()) {
+        (true, _) => Filling::Stored,
+        (false, true) => Filling::Outdated,
+        (false, false) => Filling::WithoutStore,
+    };
+    fills.iter().zip(filled).map(|((vacancy, _), filled)| Ok(filling(vacancy, filled?))).collect()
+}
+
+/// Reports a failed computation. Nobody tries again for `pause`, as after [`Vacancy::fail`]. Without one, the cache's tuning
+/// decides, as for [`Vacancy::computation_failed`], and the vacancy ends in any case.
+///
+/// # Errors
+/// As these two.
+pub async fn fail(vacancy: &Vacancy, why: &str, pause: Option<Duration>) -> Result<Failure, Error> {
+    if let Some(pause) = pause {
+        return Ok(Failure { recorded: vacancy.fail(why, pause).await?, value: None });
+    }
+    let cache = &vacancy.cache;
+    let mut reserved = cache.reservation();
+    if cache.inner.expiry.rules.serves_stale_on_error() {
+        reserved.reserve(cache.largest_entry().saturating_add(cache.inner.pipeline.limits.value_bytes)).await;
+    }
+    let reported = vacancy.report_failure(why).await;
+    vacancy.hand_on();
+    let (recorded, value) = reported?;
+    reserved.shrink(value.as_ref().map_or(0, Bytes::len));
+    Ok(Failure { recorded, value: value.map(|value| reserved.attach(value)) })
+}
+
+/// How much longer the store keeps each entry.
+///
+/// # Errors
+/// For too many keys, and as [`Cache::ttl`].
+pub async fn ttl(cache: &Cache, keys: &[String], content: Option<&[u8]>) -> Result<Vec<Ttl>, Error> {
+    cache.check_count(keys.len())?;
+    let (content, mut all) = (cache.parse_content(content)?, Vec::with_capacity(keys.len()));
+    for keys in keys.chunks(CHUNK_CLAIMS) {
+        let requests: Vec<_> = keys.iter().map(|key| cache.ttl(Key::new(key, content.clone()))).collect();
+        all.extend(try_join_all(requests).await?);
+    }
+    Ok(all)
+}
+
+/// Deletes entries, and returns how many existed.
+///
+/// # Errors
+/// As [`Cache::delete_many`].
+pub async fn delete(cache: &Cache, keys: &[String], content: Option<&[u8]>) -> Result<u64, Error> {
+    match keys {
+        [key] => cache.delete(Key::new(key, cache.parse_content(content)?)).await.map(u64::from),
+        keys => cache.delete_many(keys, content).await,
+    }
+}
+
+/// Which values the cache can store.
+#[must_use]
+pub fn value_form(cache: &Cache) -> ValueForm {
+    match stage_id(cache.inner.pipeline.serializer.as_ref()) {
+        StageId::NONE => ValueForm::Bytes,
+        StageId::JSON => ValueForm::Json,
+        _ => ValueForm::Any,
+    }
+}
+
+/// The wait for a caller that gives a time: over 100 years means for ever.
+#[must_use]
+pub fn wait_of(time: Duration) -> Wait {
+    match time {
+        Duration::ZERO => Wait::None,
+        time if time > MAX_TIME => Wait::Forever,
+        time => Wait::UpTo(time),
+    }
+}
+
+impl Answer {
+    /// The size of the value in bytes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        if let Reading::Hit(value) = &self.reading { value.len() } else { 0 }
+    }
+
+    /// The value for the caller. If the get has claimed the entry, the caller's next set completes the refresh.
+    #[must_use]
+    pub fn deliver(self) -> Reading {
+        if let Some((cache, claim)) = self.claim {
+            cache.accept_claim(*claim);
+        }
+        self.reading
+    }
+}
+
+impl Reading {
+    /// The value, if there is one.
+    #[must_use]
+    pub fn into_value(self) -> Option<Bytes> {
+        if let Self::Hit(value) = self { Some(value) } else { None }
+    }
+}
+
+fn tagged<'a>(cache: &'a Cache, tags: &[String]) -> Result<Cow<'a, Cache>, Error> {
+    Ok(if tags.is_empty() { Cow::Borrowed(cache) } else { Cow::Owned(cache.with_tags(tags)?) })
+}
+
+/// Reads the value of a key as it is, unless it has one of these checksums.
+pub(super) fn rejecting(checksums: &[u32]) -> impl Fn(&str, Bytes) -> Result<Bytes, Error> + use<> {
+    let checksums: HashSet<u32> = checksums.iter().copied().collect();
+    move |key, value| {
+        let is_rejected = !checksums.is_empty() && checksums.contains(&crc32fast::hash(&value));
+        if is_rejected { Err(Corrupt::OtherType { key: key.to_owned() }.into()) } else { Ok(value) }
+    }
+}
