@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use bellwether::config::{Config, ConfiguredGuest, HttpConfig};
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Grant;
-use bellwether::lock::LockOptions;
 use bellwether::runtime::{ComponentInfo, GuestPolicy};
 use bellwether::store::address::{Address, Credentials, CredentialsProvider, password_of};
 use bellwether::{Runtime, RuntimeBuilder};
@@ -172,7 +171,7 @@ impl Settings {
             Err(why) => return Err(self.blame(stages, why)),
             Ok(_) => {}
         }
-        match runtime.locks().open(PROBE, LockOptions::default()) {
+        match runtime.locks().lock(PROBE).check() {
             // The name is valid, so the prefix is the cause.
             Err(Error::Invalid(Invalid::Slot { .. })) => {
                 let why = "has a `}` outside a hash tag, so the keys of a lock are not in one cluster slot: remove it";

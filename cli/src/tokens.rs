@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bellwether::Error;
-use bellwether::lock::{Guard, Lock, LockOptions, Locks};
+use bellwether::lock::{Guard, LockHandle, LockOptions, Locks};
 use bellwether::names::Holder;
 use bellwether::own_files::{FileError, PrivateDraft, Replace};
 use bellwether::store::Token;
@@ -120,7 +120,7 @@ pub(crate) async fn acquire(settings: &Settings, options: &Acquire) -> Result<u8
     let done = tokio::select! {
         held = wait::acquire(&target, &options.wait) => match held {
             Ok(Some(held)) => match held.plain() {
-                Some(guard) => hand_over_or_release(guard, file, &locks.open(&options.name, lock_options(options.lease))?).await,
+                Some(guard) => hand_over_or_release(guard, file, &locks.lock(&options.name).options(lock_options(options.lease))).await,
                 None => Ok(0),
             },
             Ok(None) => wait::timed_out(&target, &options.wait, "").await,
@@ -138,7 +138,7 @@ pub(crate) async fn extend(settings: &Settings, options: &Extend) -> Result<u8, 
     let token = read(options.token_file.as_deref())?;
     let file = TokenFile::of(options.token_file.as_deref(), Some(&token))?;
     let locks = open(settings).await?;
-    let guard = adopt(&locks.open(&options.name, lock_options(options.lease))?, &token).await?;
+    let guard = adopt(&locks.lock(&options.name).options(lock_options(options.lease)), &token).await?;
     let renewed = guard.renew().await;
     // The old token is invalid by now, so hand over the new one even if the renewal failed.
     let handed_over = hand_over(&guard, file).await;
@@ -151,7 +151,7 @@ pub(crate) async fn extend(settings: &Settings, options: &Extend) -> Result<u8, 
 pub(crate) async fn release(settings: &Settings, options: &Release) -> Result<u8, Failure> {
     let token = read(options.token_file.as_deref())?;
     let locks = open(settings).await?;
-    let guard = adopt(&locks.open(&options.name, lock_options(Duration::from_mins(1)))?, &token).await?;
+    let guard = adopt(&locks.lock(&options.name).options(lock_options(Duration::from_mins(1))), &token).await?;
     let released = guard.release().await;
     locks.wait_idle().await;
     released?;
@@ -167,7 +167,7 @@ async fn open(settings: &Settings) -> Result<Locks, Failure> {
     Ok(settings.shared_store(&Stages::default()).await?.locks())
 }
 
-async fn adopt(lock: &Lock, token: &str) -> Result<Guard, Failure> {
+async fn adopt(lock: &LockHandle, token: &str) -> Result<Guard, Failure> {
     lock.adopt(token).await.map_err(|why| match why {
         Error::NotHeld(_) => {
             let text = "is no longer held by this token: its lease has ended, or it was released, extended or broken";
@@ -185,7 +185,7 @@ async fn hand_over(guard: &Guard, file: Option<TokenFile>) -> Result<u8, Failure
 }
 
 /// The same for a new lock: it is released if its token cannot be passed on.
-async fn hand_over_or_release(guard: &Guard, file: Option<TokenFile>, lock: &Lock) -> Result<u8, Failure> {
+async fn hand_over_or_release(guard: &Guard, file: Option<TokenFile>, lock: &LockHandle) -> Result<u8, Failure> {
     let fence = guard.fence();
     let token = guard.hand_over().await?;
     let passed_on = pass_on(&token, fence, file);

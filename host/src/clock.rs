@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::error::Invalid;
 #[doc(hidden)]
-pub use crate::former_names::clock::*;
+pub use crate::compat::names::clock::*;
+use crate::error::Invalid;
 
 /// The longest lease, expiry or pause: 100 years. Redis counts in signed 64-bit milliseconds since 1970.
 pub const MAX_TIME: Duration = Duration::from_hours(100 * 366 * 24);

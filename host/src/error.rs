@@ -14,7 +14,7 @@ mod stage;
 mod tenant;
 
 #[doc(hidden)]
-pub use crate::former_names::error::*;
+pub use crate::compat::names::error::*;
 pub use corrupt::Corrupt;
 pub use invalid::{CborFault, Invalid};
 pub use stage::{StageError, StageFault, StageKind};
@@ -59,7 +59,7 @@ impl Error {
     ///
     /// /// Whether somebody holds a lock, even if that takes a while to find out.
     /// async fn is_locked(locks: &Locks, name: &str) -> Result<bool, Error> {
-    ///     let lock = locks.open(name, Default::default())?;
+    ///     let lock = locks.lock(name);
     ///     loop {
     ///         match lock.is_locked().await {
     ///             Err(error) if error.is_transient() => tokio::time::sleep(Duration::from_secs(1)).await,

@@ -43,6 +43,8 @@
 //! them this is a small library with a store in memory. `http` adds guests that handle or send HTTP requests. `http-cache` adds a
 //! shared cache for HTTP services (tower, axum, hyper).
 
+#![cfg_attr(test, allow(deprecated, reason = "the tests of behaviour also cover the former ways"))]
+
 /// The examples of the README are compiled as tests.
 #[cfg(all(doctest, feature = "redis"))]
 #[doc = include_str!("../README.md")]
@@ -54,6 +56,7 @@ mod backoff;
 pub mod cache;
 pub mod cbor;
 pub mod clock;
+mod compat;
 #[cfg(feature = "component")]
 mod component_info;
 #[cfg(feature = "component")]
@@ -61,9 +64,9 @@ pub mod config;
 pub mod envelope;
 pub mod error;
 mod fallback;
-mod former_names;
 pub mod glob;
 #[cfg(feature = "component")]
+#[allow(deprecated, reason = "its conversions are being moved to the present calls")]
 pub mod guest;
 #[cfg(feature = "http-cache")]
 pub mod http_cache;
@@ -93,6 +96,8 @@ pub use wasmtime;
 
 pub use cache::{Cache, Caches};
 pub use error::Error;
-pub use lock::{Lock, Locks};
+#[doc(hidden)]
+pub use lock::Lock;
+pub use lock::Locks;
 #[cfg(feature = "component")]
 pub use runtime::{Guest, GuestError, GuestLimits, GuestRun, Runtime, RuntimeBuilder, Tenant};

@@ -27,7 +27,7 @@ mod lock_type;
 mod tags;
 
 #[doc(hidden)]
-pub use crate::former_names::names::*;
+pub use crate::compat::names::names::*;
 pub use escape::{escape, escape_char, escape_last, escape_last_char, unescape};
 pub use holder::{Holder, MAX_HOLDER};
 pub use key_prefixes::KeyPrefixes;

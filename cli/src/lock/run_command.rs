@@ -73,7 +73,10 @@ fn not_kept(options: &Options, why: &dyn Display) -> String {
 /// Leaves the lock held, with a lease that ends after `rest`.
 async fn keep_for(guard: &Guard, locks: &Locks, options: &Options, rest: Duration) -> Result<(), Error> {
     let lock_options = LockOptions { renew: false, ..options.lock(rest.max(MIN_LEASE)) };
-    let adopted = locks.open(guard.name(), lock_options)?.adopt(&guard.hand_over().await?).await?;
+    let lock = locks.lock(guard.name()).options(lock_options);
+    // Before the lock is given up.
+    lock.check()?;
+    let adopted = lock.adopt(&guard.hand_over().await?).await?;
     let renewed = adopted.renew().await;
     // Dropping the guard would release the lock. If the renewal failed, the rest of the old lease is better than nothing.
     adopted.hand_over().await?;

@@ -2,10 +2,9 @@
 
 use std::time::Instant;
 
-use bellwether::clock::Wait;
 use bellwether::error::{Error, LossReason, Unavailable, UnavailableReason};
 use bellwether::lock::{
-    Guard, HeldLock, Kind, Lock, LockOptions, LockType, Locks, LossReport, MultiGuard, MultiLock, RwLock, Semaphore,
+    Guard, HeldLock, Kind, LockHandle, LockOptions, LockType, Locks, LossReport, MultiGuard, MultiLock, Wait,
 };
 use tokio::time::{Duration, sleep};
 
@@ -40,31 +39,35 @@ const CHECK_VALIDITY: Duration = Duration::from_millis(250);
 const STORE_POLL: Duration = Duration::from_millis(50);
 
 enum Handle {
-    Exclusive(Lock),
-    Several(MultiLock),
-    Shared { exclusive: Lock, readers: Box<RwLock> },
-    Permit(Semaphore),
+    Exclusive(LockHandle),
+    Several(LockHandle<MultiLock>),
+    Shared { exclusive: LockHandle, readers: Box<LockHandle> },
+    Permit(LockHandle),
 }
 
 impl Target {
     /// Checks the names and the options. Sends nothing to the store.
     ///
     /// # Errors
-    /// As [`Locks::open`] and the other `open` functions of locks.
+    /// As [`LockHandle::check`].
     pub(crate) fn new(locks: &Locks, names: &[&str], mode: Mode, options: LockOptions) -> Result<Self, Error> {
-        let handle = match (mode, names) {
-            (Mode::Exclusive, [name]) => Handle::Exclusive(locks.open(name, options)?),
-            (Mode::Exclusive, names) => Handle::Several(locks.open_many(names, options)?),
-            (Mode::Shared, names) => {
-                let name = names.first().copied().unwrap_or_default();
-                Handle::Shared {
-                    exclusive: locks.open(name, options)?,
-                    readers: Box::new(locks.open_rw(&shared_name(name), options)?),
-                }
+        let name = names.first().copied().unwrap_or_default();
+        let checked = |lock: LockHandle| {
+            let lock = lock.options(options);
+            lock.check().map(|()| lock)
+        };
+        let handle = match mode {
+            Mode::Exclusive if names.len() == 1 => Handle::Exclusive(checked(locks.lock(name))?),
+            Mode::Exclusive => {
+                let several = locks.multi_lock(names).options(options);
+                several.check()?;
+                Handle::Several(several)
             }
-            (Mode::Permit(permits), names) => {
-                Handle::Permit(locks.open_semaphore(names.first().copied().unwrap_or_default(), permits, options)?)
-            }
+            Mode::Shared => Handle::Shared {
+                exclusive: checked(locks.lock(name))?,
+                readers: Box::new(checked(locks.read_lock(&shared_name(name)))?),
+            },
+            Mode::Permit(permits) => Handle::Permit(checked(locks.permit(name, permits))?),
         };
         Ok(Self { locks: locks.clone(), names: names.iter().map(|&name| name.to_owned()).collect(), options, handle })
     }
@@ -72,7 +75,7 @@ impl Target {
     /// Acquires it. `None` if others still hold it when `wait` is over.
     ///
     /// # Errors
-    /// As [`Lock::acquire`].
+    /// As [`LockHandle::acquire`].
     pub(crate) async fn acquire(&self, wait: Wait) -> Result<Option<Hold>, Error> {
         let left = RemainingWait { wait, since: Instant::now() };
         self.reach_store(left).await?;
@@ -81,17 +84,18 @@ impl Target {
             let is_shared = self.is_shared().await;
             let hold = match &self.handle {
                 Handle::Permit(semaphore) => {
-                    return Ok(semaphore.acquire(wait).await?.map(|guard| Hold::new(guard, LockType::Semaphore)));
+                    return Ok(semaphore.acquire_with(wait).await?.map(|guard| Hold::new(guard, LockType::Semaphore)));
                 }
                 Handle::Shared { exclusive, readers } => {
                     return Ok(acquire_shared(exclusive, readers, left)
                         .await?
                         .map(|guard| Hold::new(guard, LockType::ReadWrite)));
                 }
-                Handle::Exclusive(lock) => lock.acquire(left.now()).await?.map(|guard| Hold::new(guard, LockType::Plain)),
-                Handle::Several(locks) => {
-                    locks.acquire(left.now()).await?.map(|guard| Hold { guards: Guards::Several(guard), form: LockType::Plain })
-                }
+                Handle::Exclusive(lock) => lock.acquire_with(left.now()).await?.map(|guard| Hold::new(guard, LockType::Plain)),
+                Handle::Several(locks) => locks
+                    .acquire_with(left.now())
+                    .await?
+                    .map(|guard| Hold { guards: Guards::Several(guard), form: LockType::Plain }),
             };
             let Some(hold) = hold else { return Ok(None) };
             if !is_shared && checked.elapsed() < CHECK_VALIDITY {
@@ -162,9 +166,9 @@ impl Target {
                 Ok(Some(_)) if left.wait == Wait::None => return Ok(false),
                 Ok(Some(_)) | Err(_) => {}
             }
-            let readers = self.locks.open_rw(&name, LockOptions { kind: Kind::Simple, ..self.options })?;
+            let readers = self.locks.write_lock(&name).options(LockOptions { kind: Kind::Simple, ..self.options });
             // A writer gets the lock when all readers have released it.
-            let Some(writer) = readers.write(left.now()).await? else { return Ok(false) };
+            let Some(writer) = readers.acquire_with(left.now()).await? else { return Ok(false) };
             // A release that fails continues in the background.
             let _ = writer.release().await;
         }
@@ -207,13 +211,13 @@ fn shared_name(name: &str) -> String {
 }
 
 /// Acquires a lock for a shared holder.
-async fn acquire_shared(exclusive: &Lock, readers: &RwLock, left: RemainingWait) -> Result<Option<Guard>, Error> {
+async fn acquire_shared(exclusive: &LockHandle, readers: &LockHandle, left: RemainingWait) -> Result<Option<Guard>, Error> {
     let mut tries = 0;
     loop {
         // The usual case: there is no exclusive holder.
         let is_locked = exclusive.is_locked().await;
         if matches!(is_locked, Ok(false))
-            && let Some(guard) = readers.read(left.now()).await?
+            && let Some(guard) = readers.acquire_with(left.now()).await?
         {
             sleep(CHECK_VALIDITY).await;
             match exclusive.is_locked().await {
@@ -232,8 +236,8 @@ async fn acquire_shared(exclusive: &Lock, readers: &RwLock, left: RemainingWait)
             sleep(CHECK_VALIDITY / 2).await;
             continue;
         }
-        let Some(turn) = exclusive.acquire(left.now()).await? else { return Ok(None) };
-        let Some(guard) = readers.read(left.now()).await? else { return Ok(None) };
+        let Some(turn) = exclusive.acquire_with(left.now()).await? else { return Ok(None) };
+        let Some(guard) = readers.acquire_with(left.now()).await? else { return Ok(None) };
         sleep(CHECK_VALIDITY).await;
         // If the plain lock was lost meanwhile, there may be an exclusive holder.
         match turn.release().await {

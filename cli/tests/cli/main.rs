@@ -1,5 +1,6 @@
 //! The real program, as a shell runs it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 mod application;
 mod aredis;

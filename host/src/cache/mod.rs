@@ -118,7 +118,7 @@ pub(crate) use read::burst::BURST_GETS;
 pub use read::lookup::Found;
 
 #[doc(hidden)]
-pub use crate::former_names::cache::*;
+pub use crate::compat::names::cache::*;
 pub use crate::stage::StageChoice;
 pub use crate::store::Ttl;
 

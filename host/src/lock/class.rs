@@ -31,7 +31,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(10);
 /// use std::sync::Arc;
 ///
 /// use bellwether::error::{Denied, Error};
-/// use bellwether::lock::{BoxFuture, Guard, LockClass, LockOptions, Locks, Request};
+/// use bellwether::lock::{BoxFuture, Guard, LockClass, Locks, Request};
 /// use bellwether::store::memory::MemoryStore;
 ///
 /// /// Locks that nobody gets without saying what for.
@@ -51,7 +51,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # fn main() -> Result<(), Error> {
 /// let locks = Locks::new(Arc::new(MemoryStore::new())).with_class("explained", Arc::new(Explained))?;
-/// let lock = locks.open_as("explained", "nightly-report", Some("the monthly closing"), LockOptions::default())?;
+/// let lock = locks.lock("nightly-report").class("explained", Some("the monthly closing"));
 /// # Ok(())
 /// # }
 /// ```

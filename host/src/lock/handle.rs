@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{Guard, Kind, Lock, LockOptions, Locks, MultiGuard, MultiLock, Quorum, WaitReason};
 use crate::clock::Wait;
 use crate::error::{Denied, Error, Invalid};
+use crate::names::LockMode;
 
 /// A lock and how it behaves, not (yet) held. [`Locks::lock`], [`Locks::read_lock`], [`Locks::write_lock`], [`Locks::permit`] and
 /// [`Locks::multi_lock`] return one.
@@ -14,7 +15,7 @@ use crate::error::{Denied, Error, Invalid};
 /// The setters can be called in any order. The default is a lock with a lease of 30 s that is renewed while the guard lives.
 /// Every holder and waiter of one name should use the same settings.
 ///
-/// The name and the settings are checked once, by the first acquire, which returns what is wrong with them. So keep the handle
+/// The name and the settings are checked once, by [`LockHandle::check`] or by the first acquire. So keep the handle
 /// where a lock is acquired again and again. Clones are cheap.
 ///
 /// ```
@@ -90,24 +91,34 @@ impl Locks {
     /// ```
     pub fn lock(&self, name: &str) -> LockHandle {
         let lock: Arc<str> = name.into();
-        LockHandle::new(self, name, move |locks, options| locks.open(&lock, options))
+        LockHandle::new(self, name, move |locks, options| locks.open_lock(&lock, LockMode::Alone, options))
     }
 
-    /// A read-write lock, to be acquired for reading, along with other readers. See [`RwLock`](super::RwLock) for the order in
-    /// which readers and writers are served.
+    /// A read-write lock, to be acquired for reading, along with other readers.
+    ///
+    /// It is independent of the lock and the semaphore of the same name, and cannot have a quorum. Waiters are served in the order in
+    /// which they came, over all processes, so neither readers nor writers starve. [`LockOptions::fair`](field@LockOptions::fair) says
+    /// how many waiters of one process have a place in that order.
+    ///
+    /// Do not acquire it for reading again while holding it: the second acquire can wait behind a writer that waits for the first.
     pub fn read_lock(&self, name: &str) -> LockHandle {
         let lock: Arc<str> = name.into();
-        LockHandle::new(self, name, move |locks, options| Ok(locks.open_rw(&lock, options)?.reader))
+        LockHandle::new(self, name, move |locks, options| locks.open_lock(&lock, LockMode::Reader, options))
     }
 
-    /// A read-write lock, to be acquired for writing, by one holder alone.
+    /// A read-write lock, to be acquired for writing, by one holder alone: see [`Locks::read_lock`].
     pub fn write_lock(&self, name: &str) -> LockHandle {
         let lock: Arc<str> = name.into();
-        LockHandle::new(self, name, move |locks, options| Ok(locks.open_rw(&lock, options)?.writer))
+        LockHandle::new(self, name, move |locks, options| locks.open_lock(&lock, LockMode::Writer, options))
     }
 
-    /// One of the `of` permits of a semaphore. Everybody should pass the same number;
-    /// [`Semaphore::acquire`](super::Semaphore::acquire) describes what happens otherwise.
+    /// One of the `of` permits of a semaphore.
+    ///
+    /// Each permit has a lease of its own, so the permits of a holder that died come back by themselves. Waiters are served in order,
+    /// as those of a [read-write lock](Locks::read_lock) are. A semaphore cannot have a quorum.
+    ///
+    /// Everybody should pass the same number, because the store keeps none. Each caller gets a permit when fewer than its own number
+    /// are taken. A waiter with a smaller number is not overtaken by those behind it.
     ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};
@@ -124,11 +135,13 @@ impl Locks {
     /// ```
     pub fn permit(&self, name: &str, of: u32) -> LockHandle {
         let semaphore: Arc<str> = name.into();
-        LockHandle::new(self, name, move |locks, options| Ok(locks.open_semaphore(&semaphore, of, options)?.lock))
+        LockHandle::new(self, name, move |locks, options| locks.open_permit(&semaphore, of, options))
     }
 
-    /// The locks of several names, to be acquired together: all of them or none. See [`Locks::open_many`] for which names can be
-    /// combined.
+    /// The locks of several names, to be acquired together: all of them or none.
+    ///
+    /// It has from 1 to 100 names, and cannot have a quorum. A repeated name counts once, and the order does not matter. In a Redis
+    /// Cluster, all names have to be in one slot, as names with the same hash tag are.
     ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};
@@ -143,7 +156,7 @@ impl Locks {
     /// ```
     pub fn multi_lock(&self, names: impl IntoIterator<Item = impl AsRef<str>>) -> LockHandle<MultiLock> {
         let names: Vec<String> = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
-        LockHandle::new(self, &names.join(", "), move |locks, options| locks.open_many(&names, options))
+        LockHandle::new(self, &names.join(", "), move |locks, options| MultiLock::open(locks, &names, options))
     }
 }
 
@@ -151,6 +164,12 @@ impl<L> LockHandle<L> {
     fn new(locks: &Locks, name: &str, open: impl Fn(&Locks, LockOptions) -> Result<L, Error> + Send + Sync + 'static) -> Self {
         let (locks, settings) = (locks.clone(), Settings::default());
         Self { locks, name: name.into(), open: Arc::new(open), settings, class: None, opened: Arc::default() }
+    }
+
+    /// The lock's name, without the prefix. Several names are joined by commas.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
     }
 
     /// How long the lock stays held if its holder dies, at least 1 ms.
@@ -223,11 +242,19 @@ impl LockHandle {
         self.set(|_| {})
     }
 
+    /// Checks the name and the settings now, and not at the first acquire. Sends nothing.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a name or settings that cannot work; [`Error::Limit`] for a name or a note that is too long.
+    pub fn check(&self) -> Result<(), Error> {
+        self.lock().map(drop)
+    }
+
     /// Acquires the lock, however long that takes. Dropping the future stops the wait, and a lock that it may have acquired by
     /// then is released in the background.
     ///
     /// # Errors
-    /// [`Error::Invalid`] and [`Error::Limit`] for a name or settings that cannot work; otherwise as of [`Lock::acquire`].
+    /// As of [`LockHandle::check`] and [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<Guard, Error> {
         self.lock()?.acquire(Wait::Forever).await?.ok_or_else(|| self.gave_up())
     }
@@ -246,6 +273,14 @@ impl LockHandle {
     /// As of [`LockHandle::acquire`].
     pub async fn acquire_within(&self, time: Duration) -> Result<Option<Guard>, Error> {
         self.lock()?.acquire(Wait::UpTo(time)).await
+    }
+
+    /// Acquires the lock with a wait that is a value. `None` if it is still held by others when the wait is over.
+    ///
+    /// # Errors
+    /// As of [`LockHandle::acquire`].
+    pub async fn acquire_with(&self, wait: Wait) -> Result<Option<Guard>, Error> {
+        self.lock()?.acquire(wait).await
     }
 
     /// Whether the lock is held at the moment: by a reader or a writer if it is a read-write lock, or any permit of a semaphore.
@@ -285,6 +320,14 @@ impl LockHandle {
 }
 
 impl LockHandle<MultiLock> {
+    /// Checks the names and the settings now, and not at the first acquire. Sends nothing.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for names or settings that cannot work; [`Error::Limit`] for a name that is too long, or too many names.
+    pub fn check(&self) -> Result<(), Error> {
+        self.lock().map(drop)
+    }
+
     /// Acquires all of the locks, however long that takes. Dropping the future stops the wait, and what it may have acquired by
     /// then is released in the background.
     ///
@@ -308,6 +351,14 @@ impl LockHandle<MultiLock> {
     /// As of [`LockHandle::acquire`](LockHandle::<MultiLock>::acquire).
     pub async fn acquire_within(&self, time: Duration) -> Result<Option<MultiGuard>, Error> {
         self.lock()?.acquire(Wait::UpTo(time)).await
+    }
+
+    /// Acquires all of the locks with a wait that is a value. `None`, and none of them, if others still hold one when it is over.
+    ///
+    /// # Errors
+    /// As of [`LockHandle::acquire`](LockHandle::<MultiLock>::acquire).
+    pub async fn acquire_with(&self, wait: Wait) -> Result<Option<MultiGuard>, Error> {
+        self.lock()?.acquire(wait).await
     }
 
     /// What the waiters of this process wait for; `None` if there are none. Sends nothing. See [`Lock::waiting_for`].

@@ -31,8 +31,8 @@
 //! # }
 //! ```
 //!
-//! [`Locks::read_lock`], [`Locks::write_lock`], [`Locks::permit`] and [`Locks::multi_lock`] work in the same way. [`Locks::open`]
-//! and [`Lock::acquire`] take options and waits as values, for example from a configuration.
+//! [`Locks::read_lock`], [`Locks::write_lock`], [`Locks::permit`] and [`Locks::multi_lock`] work in the same way.
+//! [`LockHandle::options`] and [`LockHandle::acquire_with`] take options and waits as values, for example from a configuration.
 
 use std::num::NonZeroU32;
 use std::pin::pin;
@@ -49,13 +49,13 @@ use self::options::{HandoffLease, ValidatedOptions};
 use self::owner::Owner;
 use self::wait_queue::WaitQueues;
 use self::wait_reason::RetryError;
-use crate::clock::Wait;
 use crate::error::{Error, Invalid};
 use crate::long_wait::{MentionedNames, watch};
-use crate::names::{Holder, KeyPrefixes, LockKeys, LockMode, Prefix};
+use crate::names::{KeyPrefixes, LockKeys, LockMode, Prefix};
 use crate::store::{Store, Token};
 
-pub use crate::names::LockType;
+pub use crate::clock::Wait;
+pub use crate::names::{Holder, LockType};
 pub use crate::store::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo};
 
 mod acquire;
@@ -71,15 +71,13 @@ mod multi;
 mod options;
 mod owner;
 mod quorum;
-mod read_write;
-mod semaphore;
 #[cfg(test)]
 mod tests;
 mod wait_queue;
 mod wait_reason;
 
 #[doc(hidden)]
-pub use crate::former_names::lock::*;
+pub use crate::compat::names::lock::*;
 pub use class::{BoxFuture, Hold, LockClass, MAX_NOTE, Request};
 pub use guard::Guard;
 pub use handle::LockHandle;
@@ -88,8 +86,6 @@ pub use lease::loss::LossReport;
 pub use multi::{MultiGuard, MultiLock};
 pub use options::{Kind, LockOptions};
 pub use quorum::Quorum;
-pub use read_write::RwLock;
-pub use semaphore::Semaphore;
 pub use wait_reason::WaitReason;
 
 /// The locks of one store. Clones are cheap, and share the work in the background.
@@ -173,7 +169,7 @@ impl Locks {
         Self { handoff_lease, ..self.clone() }
     }
 
-    /// Registers a class of locks, for [`LockHandle::class`] and [`Locks::open_as`].
+    /// Registers a class of locks, for [`LockHandle::class`].
     ///
     /// # Errors
     /// [`Error::Invalid`] for a name that is taken or not allowed.
@@ -181,67 +177,31 @@ impl Locks {
         Ok(Self { classes: self.classes.with(name, class)?, ..self.clone() })
     }
 
-    /// Opens a lock with options that are a value; [`Locks::lock`] has setters. Checks the name and the options, and sends
-    /// nothing.
+    /// How many of the `of` permits of a semaphore are free at the moment. Others may already wait for them.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name or options that cannot work, [`Error::Limit`] for a name that is too long.
-    pub fn open(&self, name: &str, options: LockOptions) -> Result<Lock, Error> {
-        let options = ValidatedOptions::parse(options, self.quorum)?;
+    /// As of [`LockHandle::check`]; [`Error::Unavailable`] if the store cannot be reached.
+    pub async fn available_permits(&self, name: &str, of: u32) -> Result<u32, Error> {
+        self.open_permit(name, of, LockOptions::default())?.available().await
+    }
+
+    /// Checks the name and the options, and sends nothing.
+    pub(crate) fn open_lock(&self, name: &str, mode: LockMode, options: LockOptions) -> Result<Lock, Error> {
+        let options =
+            if mode.is_alone() { ValidatedOptions::parse(options, self.quorum)? } else { ValidatedOptions::shared(options)? };
         if options.quorum.is_some() && self.shared.queues.store().replicas().is_none() {
             return Err(Invalid::NoReplicas { store: self.shared.queues.store().address().to_owned() }.into());
         }
-        self.open_mode(name, LockMode::Alone, options)
+        self.open_mode(name, mode, options)
     }
 
-    /// Opens a lock of a class that [`Locks::with_class`] registered. `note` tells the class why the lock is wanted, in at most
-    /// [`MAX_NOTE`] bytes.
-    ///
-    /// # Errors
-    /// As of [`Locks::open`]; [`Error::Invalid`] for an unknown class, [`Error::Limit`] for a note that is too long.
-    pub fn open_as(&self, class: &str, name: &str, note: Option<&str>, options: LockOptions) -> Result<Lock, Error> {
+    pub(crate) fn open_permit(&self, name: &str, of: u32, options: LockOptions) -> Result<Lock, Error> {
+        self.open_lock(name, LockMode::Permit { of: NonZeroU32::new(of).ok_or(Invalid::NoPermits)? }, options)
+    }
+
+    pub(crate) fn open_in_class(&self, class: &str, name: &str, note: Option<&str>, options: LockOptions) -> Result<Lock, Error> {
         let member = Some(self.classes.member(class, note)?);
-        Ok(Lock { member, ..self.open(name, options)? })
-    }
-
-    /// Opens a read-write lock. Checks the name and the options, and sends nothing.
-    ///
-    /// It is always fair; the option `fair` decides how many waiters of one process have places in the queue. It is independent
-    /// of the lock and the semaphore of the same name.
-    ///
-    /// # Errors
-    /// As of [`Locks::open`]; [`Error::Invalid`] also for kind quorum.
-    pub fn open_rw(&self, name: &str, options: LockOptions) -> Result<RwLock, Error> {
-        let options = ValidatedOptions::shared(options)?;
-        Ok(RwLock {
-            reader: self.open_mode(name, LockMode::Reader, options)?,
-            writer: self.open_mode(name, LockMode::Writer, options)?,
-        })
-    }
-
-    /// Opens a semaphore of `permits` permits. Checks the name and the options, and sends nothing.
-    ///
-    /// It is always fair, as a read-write lock is. It is independent of the lock and the read-write lock of the same name.
-    /// Everybody should open it with the same number of permits; [`Semaphore::acquire`] describes what happens otherwise.
-    ///
-    /// # Errors
-    /// As of [`Locks::open`]; [`Error::Invalid`] also for 0 permits, and for kind quorum.
-    pub fn open_semaphore(&self, name: &str, permits: u32, options: LockOptions) -> Result<Semaphore, Error> {
-        let of = NonZeroU32::new(permits).ok_or(Invalid::NoPermits)?;
-        Ok(Semaphore { permits: of, lock: self.open_mode(name, LockMode::Permit { of }, ValidatedOptions::shared(options)?)? })
-    }
-
-    /// Opens one lock over the plain locks of several names: at least one, and at most 100. Checks the names and the options, and
-    /// sends nothing. A repeated name counts once, and the order does not matter.
-    ///
-    /// In a Redis Cluster, all names have to be in one slot, as names with the same hash tag are: `{order-7}:stock`,
-    /// `{order-7}:till`.
-    ///
-    /// # Errors
-    /// As of [`Locks::open`]; [`Error::Invalid`] also for an empty list, for names in different slots of a cluster, and for kind
-    /// quorum; [`Error::Limit`] for too many names.
-    pub fn open_many(&self, names: impl IntoIterator<Item = impl AsRef<str>>, options: LockOptions) -> Result<MultiLock, Error> {
-        MultiLock::open(self, names, options)
+        Ok(Lock { member, ..self.open_lock(name, LockMode::Alone, options)? })
     }
 
     fn open_mode(&self, name: &str, mode: LockMode, options: ValidatedOptions) -> Result<Lock, Error> {
@@ -266,7 +226,7 @@ impl Locks {
     }
 }
 
-/// A named lock, not (yet) held. Clones are cheap.
+/// What a [`LockHandle`] stands for: a lock whose name and options are checked. A [`LockClass`] gets one. Clones are cheap.
 #[derive(Debug, Clone)]
 pub struct Lock {
     shared: Arc<Shared>,
@@ -340,6 +300,14 @@ impl Lock {
     pub async fn is_locked(&self) -> Result<bool, Error> {
         self.owner.charge(1)?;
         self.shared.queues.store().is_locked(&self.keys).await
+    }
+
+    /// How many permits of its semaphore are free.
+    pub(crate) async fn available(&self) -> Result<u32, Error> {
+        let LockMode::Permit { of } = self.keys.share() else { return Err(Invalid::NoPermits.into()) };
+        self.owner.charge(1)?;
+        let holders = self.shared.queues.store().holders(&self.keys).await?;
+        Ok(of.get().saturating_sub(u32::try_from(holders).unwrap_or(u32::MAX)))
     }
 
     /// Takes over the lock that [`Guard::hand_over`] gave up, with the token that it returned. The lease continues, and is

@@ -28,7 +28,7 @@ use crate::store::{AcquireRequest, AttemptAll, Token};
 /// The most names that one lock can have.
 const MAX_NAMES: usize = 100;
 
-/// A lock over several names, not (yet) held. Clones are cheap.
+/// What the handle of [`Locks::multi_lock`] stands for: a lock over several names. Clones are cheap.
 ///
 /// Its holder has the plain lock of each name, so it excludes their holders and is excluded by them, other programs included. If
 /// all are free, it acquires them in one step. Otherwise it waits for one after the other, in an order that is the same for
@@ -41,8 +41,8 @@ pub struct MultiLock {
 }
 
 impl MultiLock {
-    /// See [`Locks::open_many`].
-    pub(super) fn open<N: AsRef<str>>(
+    /// Checks the names and the options, and sends nothing.
+    pub(crate) fn open<N: AsRef<str>>(
         locks: &Locks,
         names: impl IntoIterator<Item = N>,
         options: LockOptions,
@@ -69,6 +69,7 @@ impl MultiLock {
     }
 
     /// The names, without the prefix, each once and in the order in which they are waited for.
+    #[doc(hidden)]
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.locks.iter().map(Lock::name)
     }
@@ -79,6 +80,7 @@ impl MultiLock {
     ///
     /// # Errors
     /// As of [`Lock::acquire`].
+    #[doc(hidden)]
     pub async fn acquire(&self, wait: Wait) -> Result<Option<MultiGuard>, Error> {
         let Some((first, others)) = self.locks.split_first() else { return Err(Invalid::NoNames.into()) };
         let (labels, names) = (first.labels(), self.locks.len());
@@ -94,6 +96,7 @@ impl MultiLock {
 
     /// What the waiters of this process for any of the locks wait for; see [`Lock::waiting_for`].
     #[must_use]
+    #[doc(hidden)]
     pub fn waiting_for(&self) -> Option<WaitReason> {
         self.locks.iter().find_map(Lock::waiting_for)
     }

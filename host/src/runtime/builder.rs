@@ -228,7 +228,7 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Registers a lock class under this name, for [`Locks::open_as`] and for guests whose grant includes it.
+    /// Registers a lock class under this name, for [`LockHandle::class`](crate::lock::LockHandle::class) and for guests whose grant includes it.
     pub fn lock_class(mut self, name: impl Into<String>, class: Arc<dyn LockClass>) -> Self {
         self.lock_classes.push((name.into(), class));
         self

@@ -36,7 +36,7 @@ mod token;
 pub mod unreliable;
 
 #[doc(hidden)]
-pub use crate::former_names::store::*;
+pub use crate::compat::names::store::*;
 pub use entries::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION, StaleValue,
     TagRequest, TagVersion, Ttl, WriteCondition,

@@ -1,5 +1,6 @@
 //! Locks, caches and stores on real servers: everything that crosses crates and runs no component.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 mod addresses;
 mod attempts;

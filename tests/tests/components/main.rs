@@ -1,5 +1,6 @@
 //! Tests of guests and stages that are components, built from source and run by the library.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 mod code_cache;
 mod guest_runs;

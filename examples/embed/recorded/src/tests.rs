@@ -1,8 +1,6 @@
 //! Tests the class with the guest `example-backup`.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use bellwether::clock::Wait;
-use bellwether::lock::LockOptions;
 use bellwether::runtime::{Capture, Output};
 use bellwether::store::memory::MemoryStore;
 
@@ -24,8 +22,8 @@ async fn recorded_lock_shows_its_holder_and_purpose() {
     let here = runtime(Arc::clone(&store), "the operator").await.unwrap();
     let there = runtime(Arc::clone(&store), "a guest").await.unwrap();
     let record = record(store).unwrap();
-    let lock = here.locks().open_as("recorded", "backup", Some("a drill"), LockOptions::default()).unwrap();
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let lock = here.locks().lock("backup").class("recorded", Some("a drill"));
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     let holder = record.holder("backup").await.unwrap().unwrap();
     assert_eq!((holder.who.as_str(), holder.why.as_str()), ("the operator", "a drill"));
 

@@ -6,8 +6,6 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use bellwether::clock::Wait;
-use bellwether::lock::LockOptions;
 use serde::{Deserialize, Serialize};
 
 use crate::answers::Failure;
@@ -39,8 +37,8 @@ pub(crate) async fn count(State(service): State<Service>, Path(below): Path<u32>
         return Ok(answer("hit", known));
     }
 
-    let lock = service.locks.open(&format!("primes:{key}"), LockOptions::default())?;
-    let Some(guard) = lock.acquire(Wait::UpTo(MAX_WAIT)).await? else {
+    let lock = service.locks.lock(&format!("primes:{key}"));
+    let Some(guard) = lock.acquire_within(MAX_WAIT).await? else {
         return Err(Failure::busy("another request is still computing this"));
     };
     // The previous holder of the lock has probably stored the result.

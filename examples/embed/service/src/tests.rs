@@ -51,7 +51,7 @@ async fn primes_come_from_the_cache_the_second_time() {
     assert_eq!(serde_json::from_str::<Value>(&first).unwrap()["count"], 25);
     let Answer(_, cache, second) = get(&service, "/primes/100").await;
     assert_eq!((cache.as_str(), second), ("hit", first));
-    let lock = runtime.locks().open("primes:100", bellwether::lock::LockOptions::default()).unwrap();
+    let lock = runtime.locks().lock("primes:100");
     assert!(!lock.is_locked().await.unwrap());
 }
 

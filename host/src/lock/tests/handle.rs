@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::error::{Invalid, LossReason};
-use crate::lock::{Guard, Kind, LockClass, Quorum};
+use crate::lock::{Guard, Kind, LockClass, Quorum, Wait};
 
 #[tokio::test(start_paused = true)]
 async fn handle_acquires_waits_and_tries() {
@@ -116,4 +116,27 @@ async fn while_held_returns_the_output_unless_the_lock_is_lost_first() {
     let several = locks.multi_lock(["a", "b"]).lease(3 * SECOND).renew(false).retry(SECOND).acquire().await.unwrap();
     assert_eq!(several.while_held(async { 7 }).await.unwrap(), 7);
     assert_eq!(lost(several.while_held(tokio::time::sleep(9 * SECOND)).await).1, LossReason::Expired);
+}
+
+#[tokio::test(start_paused = true)]
+async fn handle_checks_its_settings_without_an_acquire() {
+    let (_, locks) = setup();
+    assert_eq!((locks.lock("stock").check(), locks.multi_lock(["a", "b"]).check()), (Ok(()), Ok(())));
+    assert!(!locks.lock("stock").is_locked().await.unwrap());
+    assert_eq!(locks.permit("stock", 0).check(), Err(Invalid::NoPermits.into()));
+    assert_eq!(locks.multi_lock([""; 0]).check(), Err(Invalid::NoNames.into()));
+    assert!(matches!(locks.lock("stock").class("unknown", None).check(), Err(Error::Invalid(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn handle_takes_a_wait_as_a_value_and_permits_are_counted() {
+    let (_, locks) = setup();
+    let (permit, both) = (locks.permit("pool", 1), locks.multi_lock(["a", "b"]));
+    assert_eq!((permit.name(), both.name(), locks.available_permits("pool", 1).await), ("pool", "a, b", Ok(1)));
+    let _held = (permit.acquire_with(Wait::Forever).await.unwrap(), both.acquire_with(Wait::None).await.unwrap());
+    assert_eq!(locks.available_permits("pool", 1).await, Ok(0));
+    let began = tokio::time::Instant::now();
+    assert!(permit.acquire_with(Wait::UpTo(SECOND)).await.unwrap().is_none());
+    assert!(both.acquire_with(Wait::UpTo(SECOND)).await.unwrap().is_none());
+    assert!(began.elapsed() >= 2 * SECOND);
 }

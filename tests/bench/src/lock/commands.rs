@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use bellwether::clock::Wait;
-use bellwether::lock::{Guard, Lock};
+use bellwether::lock::{Guard, LockHandle};
 use bellwether_tests::Server;
 use bellwether_tests::commands::{Commands, Counting};
 use tokio::task::JoinSet;
@@ -32,11 +31,11 @@ pub(super) async fn run(server: &Server, report: &mut Report) -> anyhow::Result<
     }
     // Opens locks as two processes, which have both sent every script before.
     let (here, there) = (super::locks(&server.url()).await?, super::locks(&server.url()).await?);
-    let open = |name: &str| anyhow::Ok((here.open(name, super::options())?, there.open(name, super::options())?));
-    let before = open("bench-commands-before")?;
+    let open = |name: &str| (here.lock(name).options(super::options()), there.lock(name).options(super::options()));
+    let before = open("bench-commands-before");
     contend(&before.0, &before.1, async || Ok(())).await?.release().await?;
     // A recent waiter is still subscribed, so another lock is counted.
-    let (here, there) = open("bench-commands")?;
+    let (here, there) = open("bench-commands");
     let mut counting = Counting::on(server)?;
 
     counting.restart()?;
@@ -58,7 +57,7 @@ pub(super) async fn run(server: &Server, report: &mut Report) -> anyhow::Result<
     let mut waiting = JoinSet::new();
     for _ in 0..TASKS {
         let lock = here.clone();
-        waiting.spawn(async move { lock.acquire(Wait::UpTo(WAITING)).await });
+        waiting.spawn(async move { lock.acquire_within(WAITING).await });
     }
     while let Some(waited) = waiting.join_next().await {
         anyhow::ensure!(waited??.is_none(), "the lock was held by another");
@@ -83,18 +82,22 @@ fn print(
     report.print(&figure.against(against).goal(goal).of(commands.to_string()))
 }
 
-async fn now(lock: &Lock) -> anyhow::Result<Guard> {
-    lock.acquire(Wait::None).await?.context("the lock is held by another client")
+async fn now(lock: &LockHandle) -> anyhow::Result<Guard> {
+    lock.try_acquire().await?.context("the lock is held by another client")
 }
 
 /// Makes one process wait for the lock while another holds it, and then acquire it. Calls `meanwhile` before the wait.
-async fn contend(here: &Lock, there: &Lock, meanwhile: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result<Guard> {
+async fn contend(
+    here: &LockHandle,
+    there: &LockHandle,
+    meanwhile: impl AsyncFnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<Guard> {
     let holder = now(here).await?;
     sleep(SETTLE).await;
     meanwhile().await?;
     let lock = there.clone();
-    let waiter = tokio::spawn(async move { lock.acquire(Wait::Forever).await });
+    let waiter = tokio::spawn(async move { lock.acquire().await });
     sleep(SETTLE).await;
     holder.release().await?;
-    waiter.await??.context("a wait without a limit has ended")
+    Ok(waiter.await??)
 }

@@ -1,8 +1,7 @@
 //! The locks that are compared: ours, those of other libraries, and a raw reference.
 
 use anyhow::Context as _;
-use bellwether::clock::Wait;
-use bellwether::lock::{Guard, Lock, LockOptions};
+use bellwether::lock::{Guard, LockHandle, LockOptions};
 use clap::ValueEnum;
 use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
@@ -40,7 +39,7 @@ impl Contender {
 
 /// A client of one lock, in one process.
 pub(super) enum LockClient {
-    Ours { lock: Lock, guard: Option<Guard> },
+    Ours { lock: LockHandle, guard: Option<Guard> },
     Blpop { connection: MultiplexedConnection, name: String },
     Rslock { manager: rslock::LockManager, name: String, held: Option<rslock::Lock> },
 }
@@ -53,7 +52,7 @@ impl LockClient {
             Contender::Bellwether | Contender::Fair | Contender::Unconfirmed => {
                 let options = LockOptions { fair: contender == Contender::Fair, ..super::options() };
                 let locks = super::locks(url).await?.with_full_lease(contender != Contender::Unconfirmed);
-                Self::Ours { lock: locks.open(&name, options)?, guard: None }
+                Self::Ours { lock: locks.lock(&name).options(options), guard: None }
             }
             Contender::Blpop => {
                 // The wait for a token has no limit.
@@ -72,7 +71,7 @@ impl LockClient {
     pub(super) async fn acquire(&mut self) -> anyhow::Result<()> {
         match self {
             Self::Ours { lock, guard } => {
-                *guard = Some(lock.acquire(Wait::Forever).await?.context("a wait without a limit has ended")?);
+                *guard = Some(lock.acquire().await?);
             }
             Self::Blpop { connection, name } => {
                 let mut pop = redis::cmd("BLPOP");

@@ -113,7 +113,7 @@ impl Entrant {
         let (url, name) = (server.url(), name(contender, size));
         if contender == Contender::Fair {
             // If this kind of lock is not available, the error is reported once, and not by every worker.
-            super::locks(&url).await?.open(&name, LockOptions { fair: true, ..super::options() })?;
+            super::locks(&url).await?.lock(&name).options(LockOptions { fair: true, ..super::options() }).check()?;
         }
         Ok(Self { contender, workers: LockWorkers::start(contender, size, &url, &name).await?, times: Vec::new() })
     }

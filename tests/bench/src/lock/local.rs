@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
-use bellwether::clock::Wait;
-use bellwether::lock::{Lock, Locks};
+use bellwether::lock::{LockHandle, Locks};
 use bellwether_tests::Server;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -41,7 +39,7 @@ pub(super) async fn run(server: &Server, rounds: usize, report: &mut Report) -> 
 
 /// Returns how often `tasks` tasks acquired and released the lock while they were counted, and the rate per second.
 async fn cycles(locks: &Locks, tasks: usize) -> anyhow::Result<(usize, f64)> {
-    let lock = locks.open(&format!("bench-local-{tasks}"), super::options())?;
+    let lock = locks.lock(&format!("bench-local-{tasks}")).options(super::options());
     let (done, over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
     let mut running = JoinSet::new();
     for _ in 0..tasks {
@@ -61,9 +59,9 @@ async fn cycles(locks: &Locks, tasks: usize) -> anyhow::Result<(usize, f64)> {
     Ok((cycles, rate))
 }
 
-async fn cycle(lock: Lock, done: Arc<AtomicUsize>, over: Arc<AtomicBool>) -> anyhow::Result<()> {
+async fn cycle(lock: LockHandle, done: Arc<AtomicUsize>, over: Arc<AtomicBool>) -> anyhow::Result<()> {
     while !over.load(Ordering::Relaxed) {
-        let guard = lock.acquire(Wait::Forever).await?.context("a wait without a limit has ended")?;
+        let guard = lock.acquire().await?;
         guard.release().await?;
         done.fetch_add(1, Ordering::Relaxed);
     }

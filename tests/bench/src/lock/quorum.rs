@@ -6,8 +6,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use bellwether::clock::Wait;
-use bellwether::lock::{Kind, Lock, LockOptions};
+use bellwether::lock::{Kind, LockHandle, LockOptions};
 use bellwether_tests::{Cluster, Server};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
@@ -40,7 +39,7 @@ pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
     }
     let cluster = Cluster::start()?;
     let options = LockOptions { kind: Kind::Quorum, ..super::options() };
-    let lock = super::locks(&cluster.url()).await?.open("bench-quorum", options)?;
+    let lock = super::locks(&cluster.url()).await?.lock("bench-quorum").options(options);
     // The key is in the slot of the lock, so both have the same primary.
     let key = "{bench-quorum}raw";
     let mut raw = RawLocks::connect(&cluster.primary_of(key)?.url()).await?;
@@ -87,10 +86,10 @@ struct Tried {
 }
 
 impl Tried {
-    async fn attempt(&mut self, lock: &Lock) -> anyhow::Result<()> {
+    async fn attempt(&mut self, lock: &LockHandle) -> anyhow::Result<()> {
         for _ in 0..TURN {
             let began = Instant::now();
-            match lock.acquire(Wait::None).await {
+            match lock.try_acquire().await {
                 Ok(Some(guard)) => {
                     guard.release().await?;
                     self.times.push(began.elapsed());

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use bellwether::clock::Wait;
 use bellwether::lock::Guard;
 use bellwether_tests::Server;
 use futures_util::future::try_join_all;
@@ -32,8 +31,8 @@ pub(super) async fn run(server: &Server, report: &mut Report) -> anyhow::Result<
     let mut guards: Vec<Guard> = Vec::with_capacity(GUARDS);
     for names in (0..GUARDS).collect::<Vec<_>>().chunks(100) {
         let acquired = names.iter().map(|n| {
-            let lock = locks.open(&format!("bench-renewal-{n}"), super::options());
-            async { lock?.acquire(Wait::None).await?.context("the lock is held by another client") }
+            let lock = locks.lock(&format!("bench-renewal-{n}")).options(super::options());
+            async move { lock.try_acquire().await?.context("the lock is held by another client") }
         });
         guards.extend(try_join_all(acquired).await?);
     }

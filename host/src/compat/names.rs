@@ -1,8 +1,7 @@
-//! Former names of public items. Programs that use them keep compiling, and the compiler warns with the current name.
+//! Former names of public items.
 //!
 //! Each module with renamed items re-exports its part of this file. Required trait methods keep their names, because implementations of the
 //! trait could not use an alias.
-#![allow(missing_docs, reason = "the current name is documented")]
 
 use crate::cache::Caches;
 use crate::error::Error;
@@ -117,6 +116,8 @@ pub(crate) mod error {
 }
 
 pub(crate) mod lock {
+    pub use crate::compat::locks::{RwLock, Semaphore};
+
     #[deprecated(since = "0.1.0", note = "renamed to `BreakOutcome`")]
     pub type Broken = crate::lock::BreakOutcome;
     #[deprecated(since = "0.1.0", note = "renamed to `LockType`")]

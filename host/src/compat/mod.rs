@@ -1,0 +1,8 @@
+//! What released programs call, and new ones should not: former names, and former ways to do a task.
+//!
+//! Everything here is hidden from the documentation. It is deprecated with a note that names the present way, and it calls that way.
+#![allow(deprecated, reason = "the former ways use each other's types")]
+#![allow(missing_docs, clippy::missing_errors_doc, reason = "the present way is documented")]
+
+mod locks;
+pub(crate) mod names;
