@@ -17,6 +17,8 @@ BELLWETHER = os.environ.get("BELLWETHER", "")
 GUEST = Path(__file__).with_name("guest")
 SDK = Path(__file__).parents[1]
 ROOT = SDK.parents[1]
+# The versions that a world can include, and their files.
+CONTRACTS = {"1.0.0": "wit/sync", "0.2.1": "wit/previous/0.2.1/sync"}
 
 pytestmark = pytest.mark.skipif(not BELLWETHER, reason="set BELLWETHER to the path of the program")
 
@@ -75,13 +77,16 @@ def redis(tmp_path_factory):
         primary.stop()
 
 
-@pytest.fixture(scope="module")
-def component(tmp_path_factory):
+@pytest.fixture(scope="module", params=CONTRACTS)
+def component(tmp_path_factory, request):
+    def read(world):
+        return world.read_text().replace("imports@1.0.0", f"imports@{request.param}").replace("{{wasi}}", "0.2.0")
+
     folder = tmp_path_factory.mktemp("component")
-    shutil.copytree(ROOT / "wit/sync", folder / "wit/deps/sync")
-    shutil.copy(GUEST / "world.wit", folder / "wit")
+    shutil.copytree(ROOT / CONTRACTS[request.param], folder / "wit/deps/sync")
+    (folder / "wit/world.wit").write_text(read(GUEST / "world.wit"))
     for template in ("guest/program.wit", "http/handler.wit"):
-        text = (ROOT / "cli/templates/wit" / template).read_text().replace("{{wasi}}", "0.2.0")
+        text = read(ROOT / "cli/templates/wit" / template)
         # Its packages of WASI become a part of this one.
         (folder / "wit" / Path(template).name).write_text(text.partition(";")[2])
     tool = Path(sys.executable).with_name("componentize-py")

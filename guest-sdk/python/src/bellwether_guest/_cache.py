@@ -13,7 +13,7 @@ from . import _host
 from ._arguments import Duration, millis, optional_millis, text, texts
 from ._compute import Lookup
 from ._errors import InvalidError
-from ._host import call
+from ._host import call, unwrap
 from ._values import MISSING, decode, encode, encode_content, item_type, return_type
 
 T = TypeVar("T")
@@ -170,8 +170,7 @@ class Cache:
     def get(self, key: str, default: object = ..., *, type: object = ..., content: object = ...) -> Any: ...
     def get(self, key: str, default: object = None, *, type: object = Any, content: object = MISSING) -> Any:
         """The value of an entry, or else `default`. With `herd`, also `default` if this caller has to recompute and `set` a stale value."""
-        data = call(self._handle.get, text(key, "key"), encode_content(content))
-        return default if data is None else decode(data, type)
+        return self.get_many([key], default, type=type, content=content)[0]
 
     @overload
     def get_many(self, keys: Iterable[str], *, type: type[T], content: object = ...) -> list[T | None]: ...
@@ -181,43 +180,38 @@ class Cache:
     def get_many(self, keys: Iterable[str], default: object = ..., *, type: object = ..., content: object = ...) -> list[Any]: ...
     def get_many(self, keys: Iterable[str], default: object = None, *, type: object = Any, content: object = MISSING) -> list[Any]:
         """The values of many entries, in the order of the keys, in one round trip to each node of the store."""
-        found = call(self._handle.get_many, texts(keys, "key"), encode_content(content))
-        return [default if data is None else decode(data, type) for data in found]
+        wit = _host.cache
+        options = wit.GetOptions(content=encode_content(content), joined=False, extension=None)
+        readings = [unwrap(result) for result in call(self._handle.get, texts(keys, "key"), options)]
+        return [decode(reading.value, type) if isinstance(reading, wit.Reading_Hit) else default for reading in readings]
 
     def set(self, key: str, value: object, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> None:
         """Stores a value. `expire` replaces the cache's own expiry."""
-        arguments = (text(key, "key"), encode(value), encode_content(content), optional_millis(expire))
-        if tags := texts(tags, "tag"):
-            call(self._handle.set_tagged, *arguments, tags)
-        else:
-            call(self._handle.set, *arguments)
+        self.set_many({text(key, "key"): value}, expire=expire, tags=tags, content=content)
 
     def set_many(self, entries: Mapping[str, object], *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> None:
         """Stores many values, in one round trip to each node of the store. After an error, some of them may be stored."""
-        arguments = ([(text(key, "key"), encode(value)) for key, value in entries.items()], encode_content(content), optional_millis(expire))
-        if tags := texts(tags, "tag"):
-            call(self._handle.set_many_tagged, *arguments, tags)
-        else:
-            call(self._handle.set_many, *arguments)
+        options = _host.cache.SetOptions(content=encode_content(content), expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
+        call(self._handle.set, [(text(key, "key"), encode(value)) for key, value in entries.items()], options)
 
     def exists(self, key: str, *, content: object = MISSING) -> bool:
         """Whether the entry exists."""
-        return bool(call(self._handle.exists, text(key, "key"), encode_content(content)))
+        return self.ttl(key, content=content) is not None
 
     def ttl(self, key: str, *, content: object = MISSING) -> float | None:
         """How many seconds the store still keeps an entry, fresh or stale: `math.inf` if it has no expiry, `None` if there is no entry."""
-        ttl = call(self._handle.ttl, text(key, "key"), encode_content(content))
+        [ttl] = call(self._handle.ttl, [text(key, "key")], _entry_options(content))
         if isinstance(ttl, _host.cache.TimeToLive_Remaining):
             return float(ttl.value / 1000)
         return math.inf if isinstance(ttl, _host.cache.TimeToLive_Persistent) else None
 
     def delete(self, key: str, *, content: object = MISSING) -> bool:
         """Deletes an entry. Returns false if there was none."""
-        return bool(call(self._handle.delete, text(key, "key"), encode_content(content)))
+        return self.delete_many([key], content=content) > 0
 
     def delete_many(self, keys: Iterable[str], *, content: object = MISSING) -> int:
         """Deletes many entries and returns how many existed."""
-        return int(call(self._handle.delete_many, texts(keys, "key"), encode_content(content)))
+        return int(call(self._handle.delete, texts(keys, "key"), _entry_options(content)))
 
     def delete_pattern(self, pattern: str) -> int:
         """Deletes the entries whose key matches a pattern as that of Redis' `SCAN`, with any content and version. Returns their number."""
@@ -234,15 +228,12 @@ class Cache:
     @functools.cached_property
     def _handle(self) -> Any:
         """Lives as long as this object: a `set` answers the claim of a `get` only through the same handle. It does not prevent reuse."""
-        wit, options = _host.cache, None
+        wit, types = _host.cache, _host.types
+        expire, herd = types.Expiry_Default(), wit.Herd_Default()
         if any(option is not None for option in (self._expire, self._herd, *self._stages)):
-            stages = [
-                wit.Stage_Default() if name is None else wit.Stage_None_() if name == "none" else wit.Stage_Named(name) for name in self._stages
-            ]
-            options = wit.Options(None if self._herd is None else wit.Herd(*self._herd), self._expire, *stages)
-        if self._version is None:
-            return call(wit.Cache.open, self.name, options)
-        return call(wit.Cache.open_version, self.name, self._version, options)
+            expire = types.Expiry_Never() if self._expire is None else types.Expiry_After(self._expire)
+            herd = wit.Herd_Off() if self._herd is None else wit.Herd_On(wit.HerdTimeouts(*self._herd))
+        return call(wit.Cache.open, self.name, wit.Options(self._version, expire, herd, *map(_stage, self._stages), extension=None))
 
     def _lookup(self, content: object, tags: Iterable[str], wanted: object, expire: Duration | Callable[[Any], Duration | None] | None) -> Lookup:
         # A fixed time is checked before anything is computed.
@@ -252,3 +243,13 @@ class Cache:
             return optional_millis(expire(value)) if callable(expire) else fixed
 
         return Lookup(self._handle, self.name, self._namespace, encode_content(content), texts(tags, "tag"), wanted, expire_of, self._failures)
+
+
+def _stage(name: str | None) -> Any:
+    if name is None:
+        return _host.cache.Stage_Default()
+    return _host.cache.Stage_None_() if name == "none" else _host.cache.Stage_Named(name)
+
+
+def _entry_options(content: object) -> Any:
+    return _host.cache.EntryOptions(content=encode_content(content), extension=None)

@@ -11,8 +11,9 @@ from typing import Any
 
 from . import _host
 from ._arguments import FOREVER, describe
+from ._bindings import drop
 from ._errors import ComputeFailedError, CorruptError, DecodeError, EncodeError, Error, InvalidError, UnavailableError
-from ._host import call, drop
+from ._host import call, wait_for
 from ._values import decode, encode
 
 # How much of an error's text is stored, in bytes. The host would refuse a text that is too long for a call.
@@ -124,11 +125,8 @@ class Lookup:
                 return
 
     def _ask(self, keys: list[str], wait: int, checksums: list[int]) -> Any:
-        if len(keys) > 1 or checksums:
-            return call(self.handle.lookup_many, keys, self.content, wait, self.tags, checksums)
-        if self.tags:
-            return [call(self.handle.lookup_tagged, keys[0], self.content, wait, self.tags)]
-        return [call(self.handle.lookup_or_failure, keys[0], self.content, wait)]
+        options = _host.cache.LookupOptions(content=self.content, wait=wait_for(wait), tags=self.tags, unreadable=checksums, extension=None)
+        return call(self.handle.lookup, keys, options)
 
     def _compute(self, keys: list[str], compute: Callable[[list[str]], Iterable[Any]]) -> None:
         entries = [self._entry(key) for key in keys]
@@ -151,14 +149,11 @@ class Lookup:
             )
         encoded = {key: self._accept(key, value) for key, value in zip(keys, values)}
         fills = [(self._vacancies[key], data) for key, data in encoded.items() if key in self._vacancies]
-        expire = self.expire(values[0])
-        # The host counts and logs what it cannot store. The caller gets its values all the same.
-        with suppress(Error):
-            if len(fills) == 1:
-                [(vacancy, data)] = fills
-                call(vacancy.fill, data, expire)
-            elif fills:
-                call(_host.cache.Vacancy.fill_many, fills, expire)
+        options = _host.cache.FillOptions(expire=self.expire(values[0]), tags=[], extension=None)
+        if fills:
+            # The host counts and logs what it cannot store. The caller gets its values all the same.
+            with suppress(Error):
+                call(_host.cache.Vacancy.fill, fills, options)
 
     def _accept(self, key: str, value: Any) -> bytes:
         """Takes a computed value as a later hit will return it. Returns the bytes to store: none for a value that nobody could read."""
@@ -186,8 +181,5 @@ class Lookup:
             return
         # The error of the computation says more than why there is no old value.
         with suppress(Error):
-            if self.failures is not None:
-                call(self._vacancies[key].fail, why, self.failures)
-            # This call consumes the vacancy.
-            elif (old := call(_host.cache.Vacancy.computation_failed, self._vacancies.pop(key), why)) is not None:
+            if (old := call(self._vacancies[key].fail, why, self.failures).value) is not None:
                 self._values[key] = decode(old, self.wanted)

@@ -4,6 +4,11 @@
 class Error(Exception):
     """A call on a lock or a cache failed. The text names the problem and the remedy."""
 
+    transient: bool = False
+    """Whether the call is worth repeating after a pause."""
+    may_have_happened: bool = False
+    """Whether the store may have carried out the request all the same."""
+
 
 class InvalidError(Error):
     """The call can never work as it was made: a malformed name, option, key or value."""
@@ -18,7 +23,10 @@ class LimitError(Error):
 
 
 class UnavailableError(Error):
-    """The store did not answer in time. The request may or may not have taken effect, unless the text says which."""
+    """The store did not answer in time, or refused."""
+
+    transient = True
+    may_have_happened = True
 
 
 class NotHeldError(Error):

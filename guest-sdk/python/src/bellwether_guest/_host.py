@@ -1,77 +1,47 @@
-"""Finds the bindings of the project's world, or outside a component their counterparts in memory.
-
-A component has no files to import from while it runs. So everything is imported here, while it is being built.
-"""
+"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.0.0`."""
 
 from __future__ import annotations
 
-import importlib
-import inspect
-import pkgutil
-import re
-import sys
 from collections.abc import Callable
-from typing import Any, NoReturn
+from types import SimpleNamespace
+from typing import Any
 
+from . import _records, _v0
+from ._arguments import FOREVER
+from ._bindings import IN_COMPONENT, Absent, Err, find
 from ._errors import CorruptError, DeniedError, Error, InvalidError, LimitError, NotHeldError, StageError, UnavailableError
 
-IN_COMPONENT = sys.platform == "wasi"
-
 _KINDS: dict[str, type[Error]] = {
-    "Error_Invalid": InvalidError,
-    "Error_Denied": DeniedError,
-    "Error_Limit": LimitError,
-    "Error_Unavailable": UnavailableError,
-    "Error_Stage": StageError,
-    "Error_Corrupt": CorruptError,
+    "INVALID": InvalidError,
+    "DENIED": DeniedError,
+    "LIMIT": LimitError,
+    "UNAVAILABLE": UnavailableError,
+    "NOT_HELD": NotHeldError,
+    "STAGE": StageError,
+    "CORRUPT": CorruptError,
 }
 
 
-class _Absent:
-    """An interface that the world lacks. That is an error only when it is used: a stage has none of them."""
+def _interfaces() -> tuple[Any, Any, Any]:
+    if not IN_COMPONENT:
+        from ._memory import caches, locks
 
-    def __init__(self, problem: str) -> None:
-        self._problem = problem
-
-    def __getattr__(self, name: str) -> NoReturn:
-        raise InvalidError(self._problem)
-
-
-def find(package: str, interface: str, resource: str, function: str, remedy: str) -> Any:
-    """The module of an interface, which is known by one of its functions.
-
-    componentize-py adds the package to the module's name if the world has two interfaces of that name, and the version if it has two of those.
-    """
-    pattern = re.compile(rf"({package.replace(':', '_')}_)?{interface.replace('-', '_')}(_[0-9_]+)?")
-    try:
-        imports = importlib.import_module("wit_world.imports")
-        names = [module.name for module in pkgutil.iter_modules(imports.__path__) if pattern.fullmatch(module.name)]
-    except ModuleNotFoundError:
-        names = []
-    for name in sorted(names, reverse=True):
-        module = importlib.import_module(f"wit_world.imports.{name}")
-        found = getattr(getattr(module, resource, None), function, None)
-        if found is not None and not inspect.iscoroutinefunction(found):
-            return module
-    return _Absent(f"the component's world does not import {package}/{interface}: {remedy}")
+        return _stand_ins(caches, locks)
+    package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.0.0;` to it"
+    types = find(package, "types", "ErrorKind", "INVALID", remedy)
+    if isinstance(types, Absent) and _v0.IS_IMPORTED:
+        return _stand_ins(_v0, _v0)
+    return types, find(package, "cache", "Cache", "value_form", remedy), find(package, "lock", "Lock", "available", remedy)
 
 
-def _interface(name: str, resource: str, function: str, in_memory: str) -> Any:
-    if IN_COMPONENT:
-        return find("bellwether:sync", name, resource, function, "add `include bellwether:sync/imports@0.2.1;` to it")
-    return importlib.import_module(f"{__package__}._memory.{in_memory}")
+def _stand_ins(caches: Any, locks: Any) -> tuple[Any, Any, Any]:
+    """Joins resources with the records, as a module of the bindings has both."""
+    cache = SimpleNamespace(**vars(_records), Options=_records.CacheOptions, Cache=caches.Cache, Vacancy=caches.Vacancy)
+    lock = SimpleNamespace(**vars(_records), Options=_records.LockOptions, Lock=locks.Lock)
+    return _records, cache, lock
 
 
-cache = _interface("cache", "Cache", "lookup_many", "caches")
-lock = _interface("lock", "Lock", "adopt", "locks")
-read_write_lock = _interface("read-write-lock", "ReadWriteLock", "read", "locks")
-semaphore = _interface("semaphore", "Semaphore", "available", "locks")
-multi_lock = _interface("multi-lock", "MultiLock", "acquire", "locks")
-
-# The cases of a `result` in the bindings. `Err` is an exception, which nothing raises outside a component.
-_results: Any = importlib.import_module("componentize_py_types") if IN_COMPONENT else None
-Ok: Any = _results.Ok if IN_COMPONENT else None
-Err: Any = _results.Err if IN_COMPONENT else type("Err", (Exception,), {})
+types, cache, lock = _interfaces()
 
 
 def call(function: Callable[..., Any], *arguments: object) -> Any:
@@ -79,11 +49,24 @@ def call(function: Callable[..., Any], *arguments: object) -> Any:
     try:
         return function(*arguments)
     except Err as failure:
-        error = failure.value
-    kind = type(error).__name__
-    raise NotHeldError() if kind == "Error_NotHeld" else _KINDS[kind](error.value)
+        error = _error(failure.value)
+    raise error
 
 
-def drop(resource: Any) -> None:
-    """Drops a handle now. A traceback can keep its object alive, and an instance that still has a guard or a vacancy is not used again."""
-    resource.__exit__(None, None, None)
+def unwrap(result: Any) -> Any:
+    """The value of a `result` within a list. Raises its error as `call` does."""
+    if isinstance(result, Err):
+        raise _error(result.value)
+    return result.value
+
+
+def wait_for(time: int) -> Any:
+    if time == 0:
+        return types.Wait_None_()
+    return types.Wait_Forever() if time == FOREVER else types.Wait_UpTo(time)
+
+
+def _error(record: Any) -> Error:
+    error = _KINDS[record.kind.name](record.message)
+    error.transient, error.may_have_happened = record.transient, record.may_have_happened
+    return error

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 
 from . import _host
 from ._arguments import FOREVER, Duration, millis, optional_millis, text, texts
+from ._bindings import drop
 from ._errors import Error, InvalidError, NotAcquiredError, NotHeldError
-from ._host import call, drop
+from ._host import call, wait_for
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -71,7 +72,11 @@ class _AnyGuard:
 
     def held(self) -> bool:
         """Asks the store whether this guard still holds all that it protects."""
-        return self._handle is not None and bool(call(self._handle.held))
+        try:
+            self.remaining()
+        except NotHeldError:
+            return False
+        return True
 
     def release(self) -> None:
         """Releases what the guard holds, and waits until the store has done so. Raises `NotHeldError` if it was lost before."""
@@ -105,35 +110,39 @@ class MultiGuard(_AnyGuard):
 class _AnyLock:
     """Has a handle only during a call. So it can be a global variable, and an instance that is used again keeps none."""
 
+    _class: tuple[str, str | None] | None = None
+
     def __init__(self, description: str, options: LockOptions) -> None:
         if unknown := options.keys() - LockOptions.__optional_keys__:
             raise TypeError(f"a lock has no option `{min(unknown)}`: choose from {', '.join(sorted(LockOptions.__optional_keys__))}")
-        self._kind = options.get("kind", "simple")
-        if self._kind not in ("simple", "quorum"):
-            raise InvalidError(f'{self._kind!r} is no kind of lock: choose "simple" or "quorum"')
-        lease = optional_millis(options.get("lease", 30))
-        renew = bool(options.get("renew", True)) and lease is not None
-        self._options = (lease, renew, bool(options.get("fair", False)), millis(options.get("retry", 0.2)))
+        kind = options.get("kind", "simple")
+        if kind not in ("simple", "quorum"):
+            raise InvalidError(f'{kind!r} is no kind of lock: choose "simple" or "quorum"')
         self._description = description
+        self._lease = optional_millis(options.get("lease", 30))
+        self._options = {
+            "renew": bool(options.get("renew", True)) and self._lease is not None,
+            "fair": bool(options.get("fair", False)),
+            "quorum": kind == "quorum",
+            "retry": millis(options.get("retry", 0.2)),
+        }
 
-    def _open(self, options: Any) -> Any:
-        raise NotImplementedError
-
-    def _call(self, function: str, *arguments: object) -> Any:
+    def _call(self, target: Any, function: str, *arguments: object) -> Any:
         wit = _host.lock
-        handle = self._open(wit.Options(wit.Kind[self._kind.upper()], *self._options))
+        lease = _host.types.Expiry_Never() if self._lease is None else _host.types.Expiry_After(self._lease)
+        lock_class = None if self._class is None else wit.LockClass(*self._class)
+        handle = call(wit.Lock.open, target, wit.Options(lease=lease, lock_class=lock_class, extension=None, **self._options))
         try:
             return call(getattr(handle, function), *arguments)
         finally:
             drop(handle)
 
-    def _try(self, function: str, wait: Duration | None, guard: type[G]) -> G | None:
-        wit, time = _host.lock, FOREVER if wait is None else millis(wait)
-        handle = self._call(function, wit.Wait_Forever() if time == FOREVER else wit.Wait_UpTo(time) if time else wit.Wait_None_())
+    def _try(self, target: Any, wait: Duration | None, guard: type[G]) -> G | None:
+        handle = self._call(target, "acquire", wait_for(FOREVER if wait is None else millis(wait)))
         return None if handle is None else guard(handle)
 
-    def _acquire(self, function: str, wait: Duration | None, guard: type[G]) -> G:
-        acquired = self._try(function, wait, guard)
+    def _acquire(self, target: Any, wait: Duration | None, guard: type[G]) -> G:
+        acquired = self._try(target, wait, guard)
         if acquired is None:
             raise NotAcquiredError(f"somebody else still held {self._description} when the wait ended: try again, or wait longer")
         return acquired
@@ -147,29 +156,27 @@ class Lock(_AnyLock):
         if note is not None and lock_class is None:
             raise InvalidError("only the class of a lock reads its note: give `lock_class` too")
         self.name = text(name, "name")
-        self._class = None if lock_class is None else text(lock_class, "class")
-        self._note = None if note is None else text(note, "note")
+        if lock_class is not None:
+            self._class = (text(lock_class, "class"), None if note is None else text(note, "note"))
 
     def acquire(self, wait: Duration | None = None) -> Guard:
         """Acquires the lock. Waits as long as that takes, also for the store, or raises `NotAcquiredError` or `UnavailableError` after `wait`."""
-        return self._acquire("acquire", wait, Guard)
+        return self._acquire(self._target(), wait, Guard)
 
     def try_acquire(self) -> Guard | None:
         """Acquires the lock if nobody holds it."""
-        return self._try("acquire", 0, Guard)
+        return self._try(self._target(), 0, Guard)
 
     def is_locked(self) -> bool:
         """Whether anybody holds the lock now."""
-        return bool(self._call("is_locked"))
+        return not self._call(self._target(), "available")
 
     def adopt(self, token: str) -> Guard:
         """Takes over a lock from `Guard.hand_over`. The lease continues, and the fence is new."""
-        return Guard(self._call("adopt", text(token, "token")))
+        return Guard(self._call(self._target(), "adopt", text(token, "token")))
 
-    def _open(self, options: Any) -> Any:
-        if self._class is None:
-            return call(_host.lock.Lock.open, self.name, options)
-        return call(_host.lock.Lock.open_as, self._class, self.name, self._note, options)
+    def _target(self) -> Any:
+        return _host.lock.Target_One(self.name)
 
 
 class RwLock(_AnyLock):
@@ -181,26 +188,23 @@ class RwLock(_AnyLock):
 
     def read(self, wait: Duration | None = None) -> Guard:
         """Acquires the lock together with other readers. Waits as `Lock.acquire` does."""
-        return self._acquire("read", wait, Guard)
+        return self._acquire(_host.lock.Target_Read(self.name), wait, Guard)
 
     def try_read(self) -> Guard | None:
         """Acquires the lock for reading if no writer holds it or waits for it."""
-        return self._try("read", 0, Guard)
+        return self._try(_host.lock.Target_Read(self.name), 0, Guard)
 
     def write(self, wait: Duration | None = None) -> Guard:
         """Acquires the lock alone. Waits as `Lock.acquire` does."""
-        return self._acquire("write", wait, Guard)
+        return self._acquire(_host.lock.Target_Write(self.name), wait, Guard)
 
     def try_write(self) -> Guard | None:
         """Acquires the lock for writing if nobody holds it."""
-        return self._try("write", 0, Guard)
+        return self._try(_host.lock.Target_Write(self.name), 0, Guard)
 
     def is_locked(self) -> bool:
         """Whether anybody holds the lock now, as a reader or as the writer."""
-        return bool(self._call("is_locked"))
-
-    def _open(self, options: Any) -> Any:
-        return call(_host.read_write_lock.ReadWriteLock.open, self.name, options)
+        return not self._call(_host.lock.Target_Write(self.name), "available")
 
 
 class Semaphore(_AnyLock):
@@ -215,18 +219,18 @@ class Semaphore(_AnyLock):
 
     def acquire(self, wait: Duration | None = None) -> Guard:
         """Acquires a permit. Waits as `Lock.acquire` does."""
-        return self._acquire("acquire", wait, Guard)
+        return self._acquire(self._target(), wait, Guard)
 
     def try_acquire(self) -> Guard | None:
         """Acquires a permit if one is free."""
-        return self._try("acquire", 0, Guard)
+        return self._try(self._target(), 0, Guard)
 
     def available(self) -> int:
         """The number of free permits. Others may already be waiting for them."""
-        return int(self._call("available"))
+        return int(self._call(self._target(), "available"))
 
-    def _open(self, options: Any) -> Any:
-        return call(_host.semaphore.Semaphore.open, self.name, self.permits, options)
+    def _target(self) -> Any:
+        return _host.lock.Target_Permit(_host.lock.Semaphore(self.name, self.permits))
 
 
 class MultiLock(_AnyLock):
@@ -238,11 +242,11 @@ class MultiLock(_AnyLock):
 
     def acquire(self, wait: Duration | None = None) -> MultiGuard:
         """Acquires all of the locks. Waits as `Lock.acquire` does."""
-        return self._acquire("acquire", wait, MultiGuard)
+        return self._acquire(self._target(), wait, MultiGuard)
 
     def try_acquire(self) -> MultiGuard | None:
         """Acquires all of the locks if nobody holds any."""
-        return self._try("acquire", 0, MultiGuard)
+        return self._try(self._target(), 0, MultiGuard)
 
-    def _open(self, options: Any) -> Any:
-        return call(_host.multi_lock.MultiLock.open, self.names, options)
+    def _target(self) -> Any:
+        return _host.lock.Target_All(self.names)

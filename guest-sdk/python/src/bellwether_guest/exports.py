@@ -12,8 +12,8 @@ from collections.abc import Callable
 from typing import Any, ParamSpec, TypeVar
 
 from ._arguments import describe
+from ._bindings import IN_COMPONENT, Err
 from ._errors import Error
-from ._host import IN_COMPONENT, Err
 from ._values import decode, encode
 
 __all__ = ["fallible", "program", "serializer"]

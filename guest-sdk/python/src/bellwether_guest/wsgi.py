@@ -21,7 +21,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
-from ._host import Err, Ok, drop, find
+from ._bindings import Err, Ok, drop, find
 
 __all__ = ["handler"]
 

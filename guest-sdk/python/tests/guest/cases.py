@@ -19,6 +19,7 @@ from bellwether_guest import (
     ComputeFailedError,
     DecodeError,
     EncodeError,
+    Error,
     Herd,
     InvalidError,
     LimitError,
@@ -321,6 +322,19 @@ def outage_fails_all_but_computations(world):
         fails(UnavailableError, door.try_acquire)
         fails(UnavailableError, door.acquire, wait=0.3)
     assert cache.get_many(["a", "b"]) == ["stored", None]
+
+
+@case
+def error_says_whether_to_try_again(world):
+    def flags(key):
+        try:
+            cache.get(key)
+        except Error as error:
+            return error.transient, error.may_have_happened
+
+    assert flags("") == (False, False)
+    with world.outage():
+        assert flags("a")[0] is True
 
 
 @case

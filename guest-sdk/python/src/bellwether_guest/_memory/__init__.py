@@ -1,4 +1,7 @@
-"""What a host provides, in memory. The modules have the names and signatures of the bindings, and raise this package's errors."""
+"""What a host provides, in memory.
+
+The resources have the functions of the bindings, raise this package's errors, and return only the results that the SDK reads.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +75,9 @@ class Store:
 
     def reach(self) -> None:
         if not self.is_available:
-            raise UnavailableError("the store does not answer: the test simulates an outage")
+            error = UnavailableError("the store does not answer: the test simulates an outage")
+            error.may_have_happened = False
+            raise error
 
 
 store = Store()

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from .._arguments import FOREVER
+from .. import _records as wit
 from .._errors import Error, InvalidError, LimitError
 from . import Address, Claim, Entry, Resource, check_not_empty, check_time, store
 
@@ -17,111 +17,44 @@ MAX_TAGS = 16
 MAX_TAG_BYTES = 128
 
 
-class Stage_Default: ...
-
-
-class Stage_None_: ...
-
-
-@dataclass
-class Stage_Named:
-    value: str
-
-
-@dataclass
-class Herd:
-    herd_timeout: int
-    extend_timeout: int
-
-
-@dataclass
-class Options:
-    herd: Herd | None = None
-    expire: int | None = None
-    identity: object = None
-    serializer: object = None
-    compressor: object = None
-
-
-class TimeToLive_Absent: ...
-
-
-class TimeToLive_Persistent: ...
-
-
-@dataclass
-class TimeToLive_Remaining:
-    value: int
-
-
-@dataclass
-class Outcome_Hit:
-    value: bytes
-
-
-@dataclass
-class Outcome_Vacant:
-    value: Vacancy
-
-
-class Outcome_Busy: ...
-
-
-@dataclass
-class Outcome_Failed:
-    value: str
-
-
-@dataclass
 class Cache(Resource):
-    name: str
-    version: str
-    options: Options
+    def __init__(self, name: str, options: wit.CacheOptions) -> None:
+        self.name = name
+        self.options = options
+        self.expire = wit.time_of(options.expire)
+        self.herd = options.herd.value if isinstance(options.herd, wit.Herd_On) else None
 
     @classmethod
-    def open(cls, name: str, options: Options | None) -> Cache:
-        return cls.open_version(name, "", options)
-
-    @classmethod
-    def open_version(cls, name: str, version: str, options: Options | None) -> Cache:
-        options = options or Options()
+    def open(cls, name: str, options: wit.CacheOptions) -> Cache:
         check_not_empty(name, "name")
-        check_time(options.expire, "expiry")
-        return cls(name, version, options)
+        check_time(wit.time_of(options.expire), "expiry")
+        return cls(name, options)
 
-    def get(self, key: str, content: bytes | None) -> bytes | None:
-        address = self._reach(key, content)
-        entry = store.entries.get(address)
-        if entry is not None and self.options.herd is not None and _is_due(address, entry):
-            entry.claimed_until = store.now + self.options.herd.extend_timeout
-            return None
-        return None if entry is None else entry.value
+    def get(self, keys: list[str], options: wit.GetOptions) -> list[wit.Ok]:
+        return [wit.Ok(self._read(self._reach(key, options.content))) for key in keys]
 
-    def get_many(self, keys: list[str], content: bytes | None) -> list[bytes | None]:
-        return [self.get(key, content) for key in keys]
+    def lookup(self, keys: list[str], options: wit.LookupOptions) -> list[object]:
+        _check_tags(options.tags)
+        addresses = [self._address(key, options.content) for key in keys]
+        is_endless = isinstance(options.wait, wit.Wait_Forever)
+        if is_endless and not store.is_available:
+            return [wit.Outcome_Vacant(Vacancy(self, address, Claim(list(options.tags)))) for address in addresses]
+        store.reach()
+        outcomes = [self._look(address, options.tags, options.unreadable) for address in addresses]
+        if is_endless and all(isinstance(outcome, wit.Outcome_Busy) for outcome in outcomes):
+            raise RuntimeError(f"the test would wait for ever: it is computing {keys[0]!r} itself")
+        return outcomes
 
-    def set_tagged(self, key: str, value: bytes, content: bytes | None, expire: int | None, tags: Sequence[str] = ()) -> None:
-        _check_tags(tags)
-        self.write(self._reach(key, content), value, expire, tags)
-
-    def set_many_tagged(self, entries: list[tuple[str, bytes]], content: bytes | None, expire: int | None, tags: Sequence[str] = ()) -> None:
+    def set(self, entries: list[tuple[str, bytes]], options: wit.SetOptions) -> None:
+        _check_tags(options.tags)
         for key, value in entries:
-            self.set_tagged(key, value, content, expire, tags)
+            self.write(self._reach(key, options.content), value, options.expire, options.tags)
 
-    def exists(self, key: str, content: bytes | None) -> bool:
-        return self._reach(key, content) in store.entries
+    def ttl(self, keys: list[str], options: wit.EntryOptions) -> list[object]:
+        return [_time_to_live(store.entries.get(self._reach(key, options.content))) for key in keys]
 
-    def ttl(self, key: str, content: bytes | None) -> object:
-        entry = store.entries.get(self._reach(key, content))
-        if entry is None:
-            return TimeToLive_Absent()
-        return TimeToLive_Persistent() if entry.gone_at == math.inf else TimeToLive_Remaining(int(entry.gone_at - store.now))
-
-    def delete(self, key: str, content: bytes | None) -> bool:
-        return _remove(self._reach(key, content))
-
-    def delete_many(self, keys: list[str], content: bytes | None) -> int:
-        return sum(self.delete(key, content) for key in keys)
+    def delete(self, keys: list[str], options: wit.EntryOptions) -> int:
+        return sum(_remove(self._reach(key, options.content)) for key in keys)
 
     def delete_pattern(self, pattern: str) -> int:
         matcher = _compile(pattern)
@@ -141,52 +74,41 @@ class Cache(Resource):
             _remove(address)
         return bool(tagged)
 
-    def lookup_tagged(self, key: str, content: bytes | None, wait: int, tags: Sequence[str] = ()) -> object:
-        return self.lookup_many([key], content, wait, tags, [])[0]
-
-    def lookup_many(self, keys: list[str], content: bytes | None, wait: int, tags: Sequence[str], unreadable: list[int]) -> list[object]:
-        _check_tags(tags)
-        addresses = [self._address(key, content) for key in keys]
-        if wait == FOREVER and not store.is_available:
-            return [Outcome_Vacant(Vacancy(self, address, Claim(list(tags)))) for address in addresses]
-        store.reach()
-        outcomes = [self._look(address, tags, unreadable) for address in addresses]
-        if wait == FOREVER and all(isinstance(outcome, Outcome_Busy) for outcome in outcomes):
-            raise RuntimeError(f"the test would wait for ever: it is computing {keys[0]!r} itself")
-        return outcomes
-
-    set = set_tagged
-    set_many = set_many_tagged
-    lookup_or_failure = lookup_tagged
-
     def write(self, address: Address, value: bytes, expire: int | None, tags: Sequence[str]) -> None:
         check_not_empty(value.hex(), "value")
         check_time(expire, "expiry")
         # The major type 2 of CBOR is a byte string.
-        if isinstance(self.options.serializer, Stage_None_) and value[0] >> 5 != 2:
+        if isinstance(self.options.serializer, wit.Stage_None_) and value[0] >> 5 != 2:
             raise InvalidError("a cache without a serializer stores only bytes: give bytes, or choose a serializer")
-        stale_at = store.now + (expire or self.options.expire or math.inf)
+        stale_at = store.now + (expire or self.expire or math.inf)
         _remove(address)
-        store.entries[address] = Entry(value, stale_at, stale_at + (self.options.herd.herd_timeout if self.options.herd else 0), list(tags))
+        store.entries[address] = Entry(value, stale_at, stale_at + (self.herd.herd_timeout if self.herd else 0), list(tags))
+
+    def _read(self, address: Address) -> object:
+        entry = store.entries.get(address)
+        if entry is not None and self.herd is not None and _is_due(address, entry):
+            entry.claimed_until = store.now + self.herd.extend_timeout
+            return wit.Reading_Miss()
+        return wit.Reading_Miss() if entry is None else wit.Reading_Hit(entry.value)
 
     def _look(self, address: Address, tags: Sequence[str], unreadable: list[int]) -> object:
         if address in store.entries and zlib.crc32(store.entries[address].value) in unreadable:
             del store.entries[address]
         entry = store.entries.get(address)
         if entry is not None and not _is_due(address, entry):
-            return Outcome_Hit(entry.value)
+            return wit.Outcome_Hit(entry.value)
         if address in store.failures:
-            return Outcome_Failed(store.failures[address][0])
+            return wit.Outcome_Failed(store.failures[address][0])
         if address in store.claims:
-            return Outcome_Busy()
+            return wit.Outcome_Busy()
         store.claims[address] = Claim(list(tags))
-        return Outcome_Vacant(Vacancy(self, address, store.claims[address]))
+        return wit.Outcome_Vacant(Vacancy(self, address, store.claims[address]))
 
     def _address(self, key: str, content: bytes | None) -> Address:
         check_not_empty(key, "key")
-        if content is not None and isinstance(self.options.identity, Stage_None_):
+        if content is not None and isinstance(self.options.identity, wit.Stage_None_):
             raise InvalidError("a cache without an identity has no content: leave it out, or choose an identity")
-        return Address(self.name, self.version, key, content)
+        return Address(self.name, self.options.version or "", key, content)
 
     def _reach(self, key: str, content: bytes | None) -> Address:
         address = self._address(key, content)
@@ -200,27 +122,19 @@ class Vacancy(Resource):
     address: Address
     claim: Claim
 
-    def fill(self, value: bytes, expire: int | None) -> bool:
-        if not self._give_back() or not store.is_available:
-            return False
-        self.cache.write(self.address, value, expire, self.claim.tags)
-        return True
-
     @staticmethod
-    def fill_many(fills: list[tuple[Vacancy, bytes]], expire: int | None) -> None:
-        for vacancy, value in fills:
-            with suppress(Error):
-                vacancy.fill(value, expire)
+    def fill(values: list[tuple[Vacancy, bytes]], options: wit.FillOptions) -> None:
+        for vacancy, value in values:
+            if vacancy._give_back() and store.is_available:
+                with suppress(Error):
+                    vacancy.cache.write(vacancy.address, value, options.expire, vacancy.claim.tags)
 
-    def fail(self, why: str, expire: int) -> bool:
-        if not self._give_back() or not store.is_available:
-            return False
-        old = store.entries.get(self.address)
-        store.failures[self.address] = (why, min(store.now + expire, math.inf if old is None else old.gone_at))
-        return True
-
-    def computation_failed(self, why: str) -> None:
-        self._give_back()
+    def fail(self, why: str, pause: int | None) -> wit.Failure:
+        """As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error."""
+        if self._give_back() and store.is_available and pause is not None:
+            old = store.entries.get(self.address)
+            store.failures[self.address] = (why, min(store.now + pause, math.inf if old is None else old.gone_at))
+        return wit.Failure(None)
 
     def __exit__(self, *exception: object) -> None:
         self._give_back()
@@ -236,6 +150,12 @@ class Vacancy(Resource):
 def _is_due(address: Address, entry: Entry) -> bool:
     """Whether the next reader has to recompute the value."""
     return max(entry.stale_at, entry.claimed_until) <= store.now and address not in store.claims and address not in store.failures
+
+
+def _time_to_live(entry: Entry | None) -> object:
+    if entry is None:
+        return wit.TimeToLive_Absent()
+    return wit.TimeToLive_Persistent() if entry.gone_at == math.inf else wit.TimeToLive_Remaining(int(entry.gone_at - store.now))
 
 
 def _remove(address: Address) -> bool:

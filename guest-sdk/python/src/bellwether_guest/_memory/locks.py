@@ -1,40 +1,13 @@
-"""The interfaces `lock`, `read-write-lock`, `semaphore` and `multi-lock`."""
+"""The interface `lock`."""
 
 from __future__ import annotations
 
-import enum
 import math
-from dataclasses import dataclass
+from typing import Any
 
+from .. import _records as wit
 from .._errors import InvalidError, NotHeldError
 from . import Hold, Resource, check_not_empty, check_time, store
-
-
-class Kind(enum.Enum):
-    SIMPLE = 0
-    QUORUM = 1
-
-
-@dataclass
-class Options:
-    kind: Kind
-    lease: int | None
-    renew: bool
-    fair: bool
-    retry: int
-
-
-@dataclass
-class Wait_UpTo:
-    value: float
-
-
-def Wait_None_() -> Wait_UpTo:
-    return Wait_UpTo(0)
-
-
-def Wait_Forever() -> Wait_UpTo:
-    return Wait_UpTo(math.inf)
 
 
 class Guard(Resource):
@@ -57,10 +30,6 @@ class Guard(Resource):
     def remaining(self) -> int | None:
         return None if self._held().lease is None else int(self._hold.ends_at - store.now)
 
-    def held(self) -> bool:
-        store.reach()
-        return self._hold in store.holds
-
     def release(self) -> None:
         store.holds.remove(self._held())
 
@@ -81,38 +50,47 @@ class Guard(Resource):
     __del__ = __exit__
 
     def _held(self) -> Hold:
-        if not self.held():
+        store.reach()
+        if self._hold not in store.holds:
             raise NotHeldError()
         return self._hold
 
 
-class _AnyLock(Resource):
-    def __init__(self, family: str, names: list[str], options: Options, permits: float = math.inf) -> None:
-        for name in names or [""]:
+class Lock(Resource):
+    def __init__(self, target: Any, options: wit.LockOptions) -> None:
+        self._options, self._lease = options, wit.time_of(options.lease)
+        self._is_shared = isinstance(target, (wit.Target_Read, wit.Target_Permit))
+        self._permits = math.inf
+        if isinstance(target, wit.Target_Permit):
+            self._family, names, self._permits = "semaphore", [target.value.name], target.value.permits
+        elif isinstance(target, (wit.Target_Read, wit.Target_Write)):
+            self._family, names = "read-write-lock", [target.value]
+        else:
+            self._family, names = "lock", target.value if isinstance(target, wit.Target_All) else [target.value]
+        self._names = frozenset(names)
+
+    @classmethod
+    def open(cls, target: object, options: wit.LockOptions) -> Lock:
+        lock = cls(target, options)
+        for name in lock._names or [""]:
             check_not_empty(name, "name")
-        check_time(options.lease, "lease")
+        check_time(lock._lease, "lease")
         check_time(options.retry, "retry")
-        if options.lease is not None and options.retry >= options.lease:
+        if lock._lease is not None and options.retry >= lock._lease:
             raise InvalidError("the retry is not less than the lease: give a shorter retry")
-        if options.kind is Kind.QUORUM and (options.lease is None or family != "lock"):
+        if options.quorum and (lock._lease is None or not isinstance(target, wit.Target_One)):
             raise InvalidError("only a plain lock with a lease can have a quorum: choose the kind simple")
-        self._family, self._names, self._options, self._permits = family, frozenset(names), options, permits
+        return lock
 
-    def is_locked(self) -> bool:
-        return bool(self._holds())
-
-    def _holds(self) -> list[Hold]:
-        store.reach()
-        return [hold for hold in store.holds if hold.family == self._family and hold.names & self._names]
-
-    def _take(self, wait: Wait_UpTo, is_shared: bool) -> Guard | None:
-        deadline = store.now + wait.value
+    def acquire(self, wait: object) -> Guard | None:
+        time = math.inf if isinstance(wait, wit.Wait_Forever) else wit.time_of(wait) or 0
+        deadline = store.now + time
         if not store.is_available:
             # A host keeps trying until the wait is over.
             if deadline == math.inf:
                 raise RuntimeError(f"the test would wait for ever for {min(self._names)!r}, as the store is unavailable: give `wait`")
-            store.advance(int(wait.value))
-        while (holds := self._holds()) and not (is_shared and len(holds) < self._permits and all(hold.is_shared for hold in holds)):
+            store.advance(int(time))
+        while (holds := self._holds()) and not (self._is_shared and len(holds) < self._permits and all(hold.is_shared for hold in holds)):
             if store.now >= deadline:
                 return None
             # Nobody else runs meanwhile, so only the end of a lease can free the lock.
@@ -120,23 +98,13 @@ class _AnyLock(Resource):
             if until == math.inf:
                 raise RuntimeError(f"the test would wait for ever: it holds {min(self._names)!r} itself")
             store.advance(int(until - store.now))
-        lease = self._options.lease
-        hold = Hold(self._family, self._names, is_shared, lease, self._options.renew, store.now + (lease or math.inf))
+        hold = Hold(self._family, self._names, self._is_shared, self._lease, self._options.renew, store.now + (self._lease or math.inf))
         store.holds.append(hold)
         return Guard(hold)
 
-
-class Lock(_AnyLock):
-    @classmethod
-    def open(cls, name: str, options: Options) -> Lock:
-        return cls("lock", [name], options)
-
-    @classmethod
-    def open_as(cls, class_: str, name: str, note: str | None, options: Options) -> Lock:
-        return cls.open(name, options)
-
-    def acquire(self, wait: Wait_UpTo) -> Guard | None:
-        return self._take(wait, False)
+    def available(self) -> int:
+        permits = self._permits if self._family == "semaphore" else 1
+        return int(max(permits - len(self._holds()), 0))
 
     def adopt(self, token: str) -> Guard:
         for hold in self._holds():
@@ -145,35 +113,6 @@ class Lock(_AnyLock):
                 return Guard(hold)
         raise NotHeldError()
 
-
-class MultiLock(_AnyLock):
-    @classmethod
-    def open(cls, names: list[str], options: Options) -> MultiLock:
-        return cls("lock", names, options)
-
-    def acquire(self, wait: Wait_UpTo) -> Guard | None:
-        return self._take(wait, False)
-
-
-class ReadWriteLock(_AnyLock):
-    @classmethod
-    def open(cls, name: str, options: Options) -> ReadWriteLock:
-        return cls("read-write-lock", [name], options)
-
-    def read(self, wait: Wait_UpTo) -> Guard | None:
-        return self._take(wait, True)
-
-    def write(self, wait: Wait_UpTo) -> Guard | None:
-        return self._take(wait, False)
-
-
-class Semaphore(_AnyLock):
-    @classmethod
-    def open(cls, name: str, permits: int, options: Options) -> Semaphore:
-        return cls("semaphore", [name], options, permits)
-
-    def acquire(self, wait: Wait_UpTo) -> Guard | None:
-        return self._take(wait, True)
-
-    def available(self) -> int:
-        return int(max(self._permits - len(self._holds()), 0))
+    def _holds(self) -> list[Hold]:
+        store.reach()
+        return [hold for hold in store.holds if hold.family == self._family and hold.names & self._names]
