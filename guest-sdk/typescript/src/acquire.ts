@@ -2,7 +2,7 @@
 
 import { host } from "#host";
 
-import { call, milliseconds } from "./calls";
+import { call, milliseconds, waitFor } from "./calls";
 import { BusyError, LimitError, UnavailableError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
@@ -12,28 +12,27 @@ import { SLICE, Signal, holdsAnything, instance, pause } from "./instance";
 const POLL = 25;
 
 /** One way to acquire a lock. */
-export interface Target<H extends Disposable> {
+export interface Target {
   /** The type and name of each lock. */
   ids: readonly string[];
   fair: boolean;
-  open: () => H;
-  take: (handle: H, wait: wit.Wait) => wit.Guard | undefined;
+  open: () => wit.Lock;
 }
 
-export async function acquire<H extends Disposable>(target: Target<H>, wait: number): Promise<Guard> {
+export async function acquire(target: Target, wait: number): Promise<Guard> {
   const guard = await tryAcquire(target, wait);
   if (guard !== undefined) return guard;
   throw new BusyError(`somebody else still holds the ${target.ids.join(", ")} after ${wait} ms: try again, or wait longer`);
 }
 
-export async function tryAcquire<H extends Disposable>(target: Target<H>, wait: number): Promise<Guard | undefined> {
+export async function tryAcquire(target: Target, wait: number): Promise<Guard | undefined> {
   const deadline = host.now() + Number(milliseconds(wait, "wait"));
   const id = target.ids.join();
   const queue = instance.queues.get(id) ?? [];
   const turn = new Signal();
   instance.queues.set(id, queue);
   queue.push(turn);
-  let handle: H | undefined;
+  let handle: wit.Lock | undefined;
   try {
     while (queue[0] !== turn) {
       if (host.now() >= deadline) return undefined;
@@ -49,7 +48,7 @@ export async function tryAcquire<H extends Disposable>(target: Target<H>, wait: 
       const blocking = isHeldHere && !hasFailed ? 0 : Math.min(holdsAnything() ? slice : Infinity, remaining);
       let failure: Error | undefined;
       try {
-        const guard = call(() => target.take(opened, waitFor(blocking)));
+        const guard = call(() => opened.acquire(waitFor(blocking)));
         if (guard !== undefined) return new Guard(guard, target.ids);
       } catch (error) {
         // While the store is away or full, the host keeps trying until the wait is over, and so do the slices. An error that comes before
@@ -70,9 +69,4 @@ export async function tryAcquire<H extends Disposable>(target: Target<H>, wait: 
     queue[0]?.notify();
     if (queue.length === 0 && instance.queues.get(id) === queue) instance.queues.delete(id);
   }
-}
-
-function waitFor(time: number): wit.Wait {
-  if (time <= 0) return { tag: "none" };
-  return time === Infinity ? { tag: "forever" } : { tag: "up-to", val: milliseconds(time, "wait") };
 }

@@ -3,7 +3,7 @@
 import { host } from "#host";
 
 import { cacheHandle } from "./cache-handles";
-import { call, milliseconds, optionalMilliseconds } from "./calls";
+import { call, milliseconds, optionalMilliseconds, unwrap } from "./calls";
 import { decode, encode, encodeContent } from "./cbor";
 import { DecodeError } from "./errors";
 import type * as wit from "./host";
@@ -63,11 +63,11 @@ export class Cache<T = unknown> {
   readonly #open: () => wit.Cache;
 
   constructor(name: string, options: CacheOptions<T> = {}) {
-    const [given, version] = [convert(options), options.version?.toString()];
+    const given = convert(options);
     this.name = name;
     this.#options = { ...options };
-    this.#id = JSON.stringify([name, version, given], (_, part: unknown) => (typeof part === "bigint" ? String(part) : part));
-    this.#open = () => (version === undefined ? host.Cache.open(name, given) : host.Cache.openVersion(name, version, given));
+    this.#id = JSON.stringify([name, given], (_, part: unknown) => (typeof part === "bigint" ? String(part) : part));
+    this.#open = () => host.Cache.open(name, given);
   }
 
   /** The same cache in another version. `invalidateTag`, `deletePattern` and `clear` reach all versions. */
@@ -99,46 +99,39 @@ export class Cache<T = unknown> {
 
   /** The value of an entry; `undefined` if there is none, or if it is stale and this caller has to recompute and `set` it. */
   async get<V extends T = T>(key: string, options?: EntryOptions): Promise<V | undefined> {
-    const found = this.#call((cache) => cache.get(key, contentOf(options)));
-    return found && (this.#read(found) as V);
+    return this.#get<V>([key], options)[0];
   }
 
   /** The values of many entries, in the order of the keys. */
   async getMany<V extends T = T>(keys: readonly string[], options?: EntryOptions): Promise<(V | undefined)[]> {
-    const found = this.#call((cache) => cache.getMany([...keys], contentOf(options)));
-    return Array.from(found, (value) => value && (this.#read(value) as V));
+    return this.#get<V>([...keys], options);
   }
 
   async set(key: string, value: T, options: WriteOptions = {}): Promise<void> {
-    const [cbor, content, expire, tags] = [encode(value), contentOf(options), expireOf(options), [...(options.tags ?? [])]];
-    this.#call((cache) => (tags.length > 0 ? cache.setTagged(key, cbor, content, expire, tags) : cache.set(key, cbor, content, expire)));
+    this.#set([[key, value]], options);
   }
 
   /** Stores many values: pairs of key and value, such as a `Map` or `Object.entries`. */
   async setMany(entries: Iterable<readonly [string, T]>, options: WriteOptions = {}): Promise<void> {
-    const all = Array.from(entries, ([key, value]): [string, Uint8Array] => [key, encode(value)]);
-    const [content, expire, tags] = [contentOf(options), expireOf(options), [...(options.tags ?? [])]];
-    this.#call((cache) => (tags.length > 0 ? cache.setManyTagged(all, content, expire, tags) : cache.setMany(all, content, expire)));
+    this.#set(entries, options);
   }
 
   async exists(key: string, options?: EntryOptions): Promise<boolean> {
-    return this.#call((cache) => cache.exists(key, contentOf(options)));
+    return this.#ttl(key, options) !== undefined;
   }
 
   async ttl(key: string, options?: EntryOptions): Promise<Ttl> {
-    const ttl = this.#call((cache) => cache.ttl(key, contentOf(options)));
-    if (ttl.tag === "absent") return undefined;
-    return ttl.tag === "persistent" ? Infinity : Number(ttl.val);
+    return this.#ttl(key, options);
   }
 
   /** Deletes an entry. Returns false if there was none. */
   async delete(key: string, options?: EntryOptions): Promise<boolean> {
-    return this.#call((cache) => cache.delete(key, contentOf(options)));
+    return this.#delete([key], options) > 0;
   }
 
   /** Deletes many entries, and returns how many existed. */
   async deleteMany(keys: readonly string[], options?: EntryOptions): Promise<number> {
-    return Number(this.#call((cache) => cache.deleteMany([...keys], contentOf(options))));
+    return this.#delete([...keys], options);
   }
 
   /** Deletes the entries whose key matches a pattern with `*`, `?` and `[a-z]`, and returns how many there were. */
@@ -154,6 +147,27 @@ export class Cache<T = unknown> {
   /** Removes all entries with the tag, also those that are still being computed. Returns false if no entry can have it. */
   async invalidateTag(tag: string): Promise<boolean> {
     return this.#call((cache) => cache.invalidateTag(tag));
+  }
+
+  #get<V>(keys: string[], options: EntryOptions | undefined): (V | undefined)[] {
+    const results = this.#call((cache) => cache.get(keys, { content: contentOf(options), joined: false }));
+    return Array.from(results, unwrap).map((reading) => (reading.tag === "hit" ? (this.#read(reading.val) as V) : undefined));
+  }
+
+  #set(entries: Iterable<readonly [string, T]>, options: WriteOptions): void {
+    const encoded = Array.from(entries, ([key, value]): [string, Uint8Array] => [key, encode(value)]);
+    const given = { content: contentOf(options), expire: expireOf(options), tags: [...(options.tags ?? [])] };
+    this.#call((cache) => cache.set(encoded, given));
+  }
+
+  #ttl(key: string, options: EntryOptions | undefined): Ttl {
+    const [ttl] = this.#call((cache) => cache.ttl([key], { content: contentOf(options) }));
+    if (ttl?.tag === "remaining") return Number(ttl.val);
+    return ttl?.tag === "persistent" ? Infinity : undefined;
+  }
+
+  #delete(keys: string[], options: EntryOptions | undefined): number {
+    return Number(this.#call((cache) => cache.delete(keys, { content: contentOf(options) })));
   }
 
   #call<R>(perform: (cache: wit.Cache) => R): R {
@@ -200,16 +214,18 @@ function stage(name: string | null | undefined): wit.Stage {
   return name === null ? { tag: "none" } : { tag: "named", val: name };
 }
 
-function convert({ expire, herd, identity, serializer, compressor }: CacheOptions): wit.CacheOptions | undefined {
-  if ([expire, herd, identity, serializer, compressor].every((option) => option === undefined)) return undefined;
+function convert({ version, expire, herd, identity, serializer, compressor }: CacheOptions): wit.CacheOptions {
+  const common = { version: version?.toString(), identity: stage(identity), serializer: stage(serializer), compressor: stage(compressor) };
+  if ([expire, herd, identity, serializer, compressor].every((option) => option === undefined)) {
+    return { ...common, expire: { tag: "default" }, herd: { tag: "default" } };
+  }
+  const timeouts = herd && {
+    herdTimeout: milliseconds(herd.herdTimeout, "herdTimeout"),
+    extendTimeout: milliseconds(herd.extendTimeout, "extendTimeout"),
+  };
   return {
-    expire: optionalMilliseconds(expire, "expire"),
-    herd: herd && {
-      herdTimeout: milliseconds(herd.herdTimeout, "herdTimeout"),
-      extendTimeout: milliseconds(herd.extendTimeout, "extendTimeout"),
-    },
-    identity: stage(identity),
-    serializer: stage(serializer),
-    compressor: stage(compressor),
+    ...common,
+    expire: expire === undefined ? { tag: "never" } : { tag: "after", val: milliseconds(expire, "expire") },
+    herd: timeouts ? { tag: "on", val: timeouts } : { tag: "off" },
   };
 }

@@ -1,9 +1,9 @@
 // Calls of the host: their errors, handles and durations.
 
 import { CorruptError, DeniedError, InvalidError, LimitError, NotHeldError, StageError, UnavailableError } from "./errors";
-import type { Failure } from "./host";
+import type { Expiry, Failure, Result, Wait } from "./host";
 
-/** The longest duration. The host takes it for a wait without an end. */
+/** The longest duration. */
 export const ENDLESS = 2n ** 64n - 1n;
 
 const ERRORS = {
@@ -11,19 +11,42 @@ const ERRORS = {
   denied: DeniedError,
   limit: LimitError,
   unavailable: UnavailableError,
+  "not-held": NotHeldError,
   stage: StageError,
   corrupt: CorruptError,
 };
 
 /** Performs a call of the host, and throws its failure as an error of this package. */
 export function call<T>(perform: () => T): T {
+  return unwrap(attempt(perform));
+}
+
+/** Performs a call of the host, and returns its failure. */
+export function attempt<T>(perform: () => T): Result<T> {
   try {
-    return perform();
+    return { tag: "ok", val: perform() };
   } catch (thrown) {
-    const failure = (thrown as { payload?: Failure } | undefined)?.payload;
-    if (failure === undefined) throw thrown;
-    throw failure.tag === "not-held" ? new NotHeldError() : new ERRORS[failure.tag](`${failure.tag}: ${failure.val}`);
+    const payload = (thrown as { payload?: Failure } | undefined)?.payload;
+    if (payload === undefined) throw thrown;
+    return { tag: "err", val: payload };
   }
+}
+
+/** The value of a result. Throws its failure as an error of this package. */
+export function unwrap<T>(result: Result<T>): T {
+  if (result.tag === "ok") return result.val;
+  const { kind, message, transient, mayHaveHappened } = result.val;
+  throw Object.assign(new ERRORS[kind](`${kind}: ${message}`), { transient, mayHaveHappened });
+}
+
+/** Throws as the bindings do. It is for the code that stands in for them. */
+export function fail(payload: Failure): never {
+  throw Object.assign(new Error(payload.message), { payload });
+}
+
+/** The failure of a request that has had no effect. */
+export function failure(kind: Failure["kind"], message: string): Failure {
+  return { kind, message, transient: kind === "unavailable", mayHaveHappened: false };
 }
 
 /** Opens a handle for one call. The garbage collector does not drop handles, and an instance that keeps many is not used again. */
@@ -49,4 +72,14 @@ export function milliseconds(duration: number, what: string): bigint {
 
 export function optionalMilliseconds(duration: number | undefined, what: string): bigint | undefined {
   return duration === undefined ? undefined : milliseconds(duration, what);
+}
+
+export function waitFor(time: number): Wait {
+  if (time <= 0) return { tag: "none" };
+  return time === Infinity ? { tag: "forever" } : { tag: "up-to", val: milliseconds(time, "wait") };
+}
+
+/** The time of a wait or an expiry, if its case has one. */
+export function timeOf(variant: Wait | Expiry): bigint | undefined {
+  return "val" in variant ? variant.val : undefined;
 }

@@ -1,22 +1,14 @@
 // The host of a component.
 
-import { Cache, Vacancy } from "bellwether:sync/cache@0.2.1";
-import { Lock } from "bellwether:sync/lock@0.2.1";
-import { MultiLock } from "bellwether:sync/multi-lock@0.2.1";
-import { ReadWriteLock } from "bellwether:sync/read-write-lock@0.2.1";
-import { Semaphore } from "bellwether:sync/semaphore@0.2.1";
+// The engine cannot find out which imports a world has, so the bundler chooses the version, by the condition `bellwether-1`.
+import { contract } from "#contract";
 
 import type { Host } from "./host";
 
 let current: readonly object[] | undefined;
 
 export const host: Host = {
-  Cache,
-  Vacancy,
-  Lock,
-  ReadWriteLock,
-  Semaphore,
-  MultiLock,
+  ...contract,
   now: () => performance.now(),
   // The engine has no AsyncLocalStorage, so a computation is only known until its first `await`.
   computing: {

@@ -2,9 +2,14 @@
 
 /** Why a call on a lock or a cache failed. */
 export abstract class BellwetherError extends Error {
-  /** Whether the call is worth repeating after a pause, because the store was unavailable. */
+  /** Whether the call is worth repeating after a pause. */
+  readonly transient: boolean = false;
+  /** Whether the store may have carried out the request all the same. */
+  readonly mayHaveHappened: boolean = false;
+
+  /** @deprecated Use `transient`. */
   get isTransient(): boolean {
-    return this instanceof UnavailableError;
+    return this.transient;
   }
 }
 
@@ -23,9 +28,11 @@ export class LimitError extends BellwetherError {
   override readonly name = "LimitError";
 }
 
-/** The store did not answer in time. The request may or may not have taken effect, unless the text says which. */
+/** The store did not answer in time, or refused. */
 export class UnavailableError extends BellwetherError {
   override readonly name = "UnavailableError";
+  override readonly transient: boolean = true;
+  override readonly mayHaveHappened: boolean = true;
 }
 
 /** The guard no longer holds its lock. */

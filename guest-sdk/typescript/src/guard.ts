@@ -1,6 +1,6 @@
 // Held locks.
 
-import { call, callOnce, invalid, milliseconds } from "./calls";
+import { call, callOnce, milliseconds } from "./calls";
 import { NotHeldError } from "./errors";
 import type * as wit from "./host";
 import { type Holding, instance } from "./instance";
@@ -51,7 +51,13 @@ export class Guard {
 
   /** Asks the store whether this guard still holds the lock. */
   async held(): Promise<boolean> {
-    return call(() => this.#handle?.held() ?? false);
+    try {
+      await this.remaining();
+      return true;
+    } catch (error) {
+      if (error instanceof NotHeldError) return false;
+      throw error;
+    }
   }
 
   /** Releases the lock. Throws `NotHeldError` if it was lost before. */
@@ -61,10 +67,7 @@ export class Guard {
 
   /** Gives up the guard of a `Lock` without releasing it. Another guest takes the lock over by passing the token to `adopt`. */
   async handOver(): Promise<string> {
-    return this.#end((handle) => {
-      if (handle.handOver === undefined) throw invalid("the guard of several locks cannot be handed over: release it");
-      return handle.handOver();
-    });
+    return this.#end((handle) => handle.handOver());
   }
 
   #open(): wit.Guard {

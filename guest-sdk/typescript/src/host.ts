@@ -1,25 +1,14 @@
-// What the SDK needs of a host: `bellwether:sync` in the form that jco gives it. "#host" is the real one, or that in memory.
+// What the SDK uses of a host: a part of `bellwether:sync@1.0.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
 
 type Bytes = Uint8Array;
-type Content = Bytes | undefined;
-type Expire = bigint | undefined;
 
-export interface Host {
-  Cache: {
-    open(name: string, options: CacheOptions | undefined): Cache;
-    openVersion(name: string, version: string, options: CacheOptions | undefined): Cache;
-  };
-  Vacancy: {
-    fillMany(fills: [Vacancy, Bytes][], expire: Expire): ({ tag: "ok"; val: boolean } | { tag: "err" })[];
-    computationFailed(vacancy: Vacancy, why: string): Bytes | undefined;
-  };
-  Lock: {
-    open(name: string, options: LockOptions): Lock;
-    openAs(lockClass: string, name: string, note: string | undefined, options: LockOptions): Lock;
-  };
-  ReadWriteLock: { open(name: string, options: LockOptions): ReadWriteLock };
-  Semaphore: { open(name: string, permits: number, options: LockOptions): Semaphore };
-  MultiLock: { open(names: string[], options: LockOptions): MultiLock };
+export interface Contract {
+  Cache: { open(name: string, options: CacheOptions): Cache };
+  Vacancy: { fill(values: [Vacancy, Bytes][], options: FillOptions): Result<Filling>[] };
+  Lock: { open(target: Target, options: LockOptions): Lock };
+}
+
+export interface Host extends Contract {
   /** The time in milliseconds, for deadlines. */
   now(): number;
   /** The entries within whose computations the caller is. */
@@ -29,82 +18,97 @@ export interface Host {
   };
 }
 
+export type Wait = { tag: "none" } | { tag: "up-to"; val: bigint } | { tag: "forever" };
+
+export type Expiry = { tag: "default" } | { tag: "never" } | { tag: "after"; val: bigint };
+
+/** The `payload` of what a failed call throws. */
+export interface Failure {
+  kind: "invalid" | "denied" | "limit" | "unavailable" | "not-held" | "stage" | "corrupt";
+  message: string;
+  transient: boolean;
+  mayHaveHappened: boolean;
+}
+
+export type Result<T> = { tag: "ok"; val: T } | { tag: "err"; val: Failure };
+
 export type Stage = { tag: "default" } | { tag: "none" } | { tag: "named"; val: string };
 
+export type Herd = { tag: "default" } | { tag: "off" } | { tag: "on"; val: { herdTimeout: bigint; extendTimeout: bigint } };
+
 export interface CacheOptions {
-  herd?: { herdTimeout: bigint; extendTimeout: bigint };
-  expire?: bigint;
+  version?: string;
+  expire: Expiry;
+  herd: Herd;
   identity: Stage;
   serializer: Stage;
   compressor: Stage;
 }
 
+export interface EntryOptions {
+  content?: Bytes;
+}
+
+export interface LookupOptions extends EntryOptions {
+  wait: Wait;
+  tags: string[];
+  unreadable: Uint32Array;
+}
+
+export interface FillOptions {
+  expire?: bigint;
+  tags: string[];
+}
+
 export type TimeToLive = { tag: "absent" } | { tag: "persistent" } | { tag: "remaining"; val: bigint };
+
+export type Reading = { tag: "hit"; val: Bytes } | { tag: "miss" } | { tag: "deferred" };
 
 export type Outcome = { tag: "hit"; val: Bytes } | { tag: "vacant"; val: Vacancy } | { tag: "busy" } | { tag: "failed"; val: string };
 
+export type Filling = "stored" | "outdated" | "without-store";
+
 export interface Cache extends Disposable {
-  get(key: string, content: Content): Bytes | undefined;
-  getMany(keys: string[], content: Content): (Bytes | undefined)[];
-  set(key: string, value: Bytes, content: Content, expire: Expire): void;
-  setTagged(key: string, value: Bytes, content: Content, expire: Expire, tags: string[]): void;
-  setMany(entries: [string, Bytes][], content: Content, expire: Expire): void;
-  setManyTagged(entries: [string, Bytes][], content: Content, expire: Expire, tags: string[]): void;
-  exists(key: string, content: Content): boolean;
-  ttl(key: string, content: Content): TimeToLive;
-  delete(key: string, content: Content): boolean;
-  deleteMany(keys: string[], content: Content): bigint;
+  get(keys: string[], options: EntryOptions & { joined: boolean }): Result<Reading>[];
+  lookup(keys: string[], options: LookupOptions): Outcome[];
+  set(entries: [string, Bytes][], options: EntryOptions & FillOptions): void;
+  ttl(keys: string[], options: EntryOptions): TimeToLive[];
+  delete(keys: string[], options: EntryOptions): bigint;
   deletePattern(pattern: string): bigint;
   clear(): bigint;
   invalidateTag(tag: string): boolean;
-  lookupTagged(key: string, content: Content, wait: bigint, tags: string[]): Outcome;
-  lookupMany(keys: string[], content: Content, wait: bigint, tags: string[], unreadable: Uint32Array): Outcome[];
 }
 
 export interface Vacancy extends Disposable {
-  fillTagged(value: Bytes, expire: Expire, tags: string[]): boolean;
-  fail(why: string, expire: bigint): boolean;
+  fail(why: string, pause: bigint | undefined): { value?: Bytes };
 }
+
+export type Target =
+  | { tag: "one"; val: string }
+  | { tag: "all"; val: string[] }
+  | { tag: "read" | "write"; val: string }
+  | { tag: "permit"; val: { name: string; permits: number } };
 
 export interface LockOptions {
-  kind: "simple" | "quorum";
-  lease?: bigint;
+  lease: Expiry;
   renew: boolean;
   fair: boolean;
+  quorum: boolean;
   retry: bigint;
+  lockClass?: { name: string; note?: string };
 }
 
-export type Wait = { tag: "none" } | { tag: "up-to"; val: bigint } | { tag: "forever" };
+export interface Lock extends Disposable {
+  acquire(wait: Wait): Guard | undefined;
+  available(): number;
+  adopt(token: string): Guard;
+}
 
 export interface Guard extends Disposable {
   fence(): bigint;
   extend(by: bigint): void;
   renew(): void;
   remaining(): bigint | undefined;
-  held(): boolean;
   release(): void;
-  /** The guard of several locks does not have it. */
-  handOver?(): string;
+  handOver(): string;
 }
-
-export interface MultiLock extends Disposable {
-  acquire(wait: Wait): Guard | undefined;
-}
-
-export interface Lock extends MultiLock {
-  isLocked(): boolean;
-  adopt(token: string): Guard;
-}
-
-export interface ReadWriteLock extends Disposable {
-  read(wait: Wait): Guard | undefined;
-  write(wait: Wait): Guard | undefined;
-  isLocked(): boolean;
-}
-
-export interface Semaphore extends MultiLock {
-  available(): number;
-}
-
-/** The `payload` of what a failed call throws. */
-export type Failure = { tag: "not-held" } | { tag: "invalid" | "denied" | "limit" | "unavailable" | "stage" | "corrupt"; val: string };

@@ -60,11 +60,11 @@ export async function withPermit<T>(name: string, permits: number, work: Work<T>
 }
 
 /** A lock with one way to acquire it. It has a handle only during a call, so it can be created while a module is loaded. */
-abstract class Acquirable<H extends wit.MultiLock> {
-  protected readonly target: Target<H>;
+abstract class Acquirable {
+  protected readonly target: Target;
 
-  constructor(ids: string[], fair: boolean, open: () => H) {
-    this.target = { ids, fair, open, take: (handle, wait) => handle.acquire(wait) };
+  constructor(target: Target) {
+    this.target = target;
   }
 
   /** Acquires it. Throws `BusyError` if that was not possible within `wait`. */
@@ -79,16 +79,15 @@ abstract class Acquirable<H extends wit.MultiLock> {
 }
 
 /** A named lock. */
-export class Lock extends Acquirable<wit.Lock> {
+export class Lock extends Acquirable {
   constructor(name: string, options: NamedLockOptions = {}) {
-    const [given, lockClass, note] = [convert(options), options.class, options.note];
-    const open = () => (lockClass === undefined ? host.Lock.open(name, given) : host.Lock.openAs(lockClass, name, note, given));
-    super([id("lock", name)], given.fair, open);
+    const lockClass = options.class === undefined ? undefined : { name: options.class, note: options.note };
+    super(targetOf({ tag: "one", val: name }, [id("lock", name)], { ...convert(options), lockClass }));
   }
 
   /** Whether anybody holds the lock now. */
   async isLocked(): Promise<boolean> {
-    return callOnce(this.target.open, (lock) => lock.isLocked());
+    return available(this.target) === 0;
   }
 
   /** Takes over a lock from `Guard.handOver`. The lease continues unchanged; the fence is new and larger. */
@@ -98,39 +97,37 @@ export class Lock extends Acquirable<wit.Lock> {
 }
 
 /** Several locks, of which a caller gets all or none. Each excludes a `Lock` of the same name. Their order does not matter. */
-export class MultiLock extends Acquirable<wit.MultiLock> {
+export class MultiLock extends Acquirable {
   constructor(names: readonly string[], options: LockOptions = {}) {
-    const [given, sorted] = [convert(options), [...new Set(names)].sort()];
+    const sorted = [...new Set(names)].sort();
     const ids = sorted.map((name) => id("lock", name));
-    super(ids, given.fair, () => host.MultiLock.open(sorted, given));
+    super(targetOf({ tag: "all", val: sorted }, ids, convert(options)));
   }
 }
 
 /** A fixed number of permits. It is always fair, and independent of the `Lock` of the same name. */
-export class Semaphore extends Acquirable<wit.Semaphore> {
+export class Semaphore extends Acquirable {
   constructor(name: string, permits: number, options: LockOptions = {}) {
     // The bindings would wrap it around.
     if (permits !== permits >>> 0) throw invalid(`a semaphore cannot have ${permits} permits: give a whole number, at least 1`);
-    const given = convert(options);
-    super([id("semaphore", name)], true, () => host.Semaphore.open(name, permits, given));
+    super(targetOf({ tag: "permit", val: { name, permits } }, [id("semaphore", name)], convert(options)));
   }
 
   /** The number of free permits. Others may already be waiting for them. */
   async available(): Promise<number> {
-    return callOnce(this.target.open, (semaphore) => semaphore.available());
+    return available(this.target);
   }
 }
 
 /** A lock for many readers or one writer. It is always fair, and independent of the `Lock` of the same name. */
 export class RwLock {
-  readonly #reader: Target<wit.ReadWriteLock>;
-  readonly #writer: Target<wit.ReadWriteLock>;
+  readonly #reader: Target;
+  readonly #writer: Target;
 
   constructor(name: string, options: LockOptions = {}) {
-    const given = convert(options);
-    const both = { ids: [id("read-write lock", name)], fair: true, open: () => host.ReadWriteLock.open(name, given) };
-    this.#reader = { ...both, take: (lock, wait) => lock.read(wait) };
-    this.#writer = { ...both, take: (lock, wait) => lock.write(wait) };
+    const [ids, given] = [[id("read-write lock", name)], convert(options)];
+    this.#reader = targetOf({ tag: "read", val: name }, ids, given);
+    this.#writer = targetOf({ tag: "write", val: name }, ids, given);
   }
 
   /** Acquires it together with other readers. Never read again while you hold it: a writer may be waiting in between. */
@@ -155,8 +152,17 @@ export class RwLock {
 
   /** Whether anybody holds the lock now, as a reader or as the writer. */
   async isLocked(): Promise<boolean> {
-    return callOnce(this.#reader.open, (lock) => lock.isLocked());
+    return available(this.#writer) === 0;
   }
+}
+
+function targetOf(target: wit.Target, ids: string[], options: wit.LockOptions): Target {
+  const isAlwaysFair = target.tag !== "one" && target.tag !== "all";
+  return { ids, fair: options.fair || isAlwaysFair, open: () => host.Lock.open(target, options) };
+}
+
+function available(target: Target): number {
+  return callOnce(target.open, (lock) => lock.available());
 }
 
 function id(type: string, name: string): string {
@@ -164,6 +170,13 @@ function id(type: string, name: string): string {
 }
 
 function convert({ kind = "simple", lease = 30_000, renew = true, fair = false, retry = 200 }: LockOptions): wit.LockOptions {
-  const options = { kind, renew: false, fair, retry: milliseconds(retry, "retry") };
-  return lease === null ? options : { ...options, renew, lease: milliseconds(lease, "lease") };
+  // Without the check, a misspelled "quorum" would give a simple lock.
+  if (!["simple", "quorum"].includes(kind)) throw invalid(`${JSON.stringify(kind)} is no kind of lock: choose "simple" or "quorum"`);
+  return {
+    lease: lease === null ? { tag: "never" } : { tag: "after", val: milliseconds(lease, "lease") },
+    renew: renew && lease !== null,
+    fair,
+    quorum: kind === "quorum",
+    retry: milliseconds(retry, "retry"),
+  };
 }

@@ -2,7 +2,7 @@
 
 import { host } from "#host";
 
-import { ENDLESS, call, invalid, optionalMilliseconds } from "./calls";
+import { call, invalid, optionalMilliseconds, waitFor } from "./calls";
 import { encode } from "./cbor";
 import { crc32 } from "./crc32";
 import { BellwetherError, ComputationFailedError, CorruptError, DeniedError, InvalidError } from "./errors";
@@ -103,7 +103,7 @@ function flightsOf(request: Request<unknown>, keys: string[]): Map<string, Fligh
 /** Looks up entries of which this instance is computing one. That must not wait, but there may be a stale or a newer value. */
 function lookBesideFlights<T>(request: Request<T>, keys: string[]): Map<string, Found<T>> {
   try {
-    return look(request, keys, 0n);
+    return look(request, keys, 0);
   } catch (error) {
     if (isMistake(error)) throw error;
     return new Map(keys.map((key) => [key, { tag: "busy" }]));
@@ -113,7 +113,7 @@ function lookBesideFlights<T>(request: Request<T>, keys: string[]): Map<string, 
 function lookAndWait<T>(request: Request<T>, keys: string[]): Map<string, Found<T>> {
   if (holdsAnything()) {
     try {
-      return look(request, keys, BigInt(SLICE));
+      return look(request, keys, SLICE);
     } catch (error) {
       if (isMistake(error) || error instanceof CorruptError) throw error;
       // If the store is back by then, an endless wait could be for somebody who needs this instance's lock.
@@ -123,17 +123,17 @@ function lookAndWait<T>(request: Request<T>, keys: string[]): Map<string, Found<
       for (const flight of instance.claims) takeVacancy(flight)?.[Symbol.dispose]();
     }
   }
-  return look(request, keys, ENDLESS);
+  return look(request, keys, Infinity);
 }
 
 /** Asks the host, and asks it again for the entries whose values have another type. It replaces those that have not changed. */
-function look<T>(request: Request<T>, keys: string[], wait: bigint): Map<string, Found<T>> {
+function look<T>(request: Request<T>, keys: string[], wait: number): Map<string, Found<T>> {
   const found = new Map<string, Found<T>>();
   let [open, checksums, hasWork] = [keys, [] as number[], false];
   for (let lookups = 0; lookups < MAX_LOOKUPS && open.length > 0; lookups++) {
     let outcomes: wit.Outcome[];
     try {
-      outcomes = ask(request, open, hasWork ? 0n : wait, checksums);
+      outcomes = ask(request, open, hasWork ? 0 : wait, checksums);
     } catch (error) {
       if (!hasWork) throw error;
       // The caller deals with the other entries, and then asks again with its own wait.
@@ -159,12 +159,9 @@ function look<T>(request: Request<T>, keys: string[], wait: bigint): Map<string,
   return found;
 }
 
-function ask(request: Request<unknown>, keys: string[], wait: bigint, unreadable: number[]): wit.Outcome[] {
-  const [{ content, tags }, [key]] = [request, keys];
-  if (key !== undefined && keys.length === 1 && unreadable.length === 0) {
-    return [request.call((cache) => cache.lookupTagged(key, content, wait, tags))];
-  }
-  return request.call((cache) => cache.lookupMany(keys, content, wait, tags, Uint32Array.from(unreadable)));
+function ask(request: Request<unknown>, keys: string[], wait: number, unreadable: number[]): wit.Outcome[] {
+  const options = { content: request.content, wait: waitFor(wait), tags: request.tags, unreadable: Uint32Array.from(unreadable) };
+  return request.call((cache) => cache.lookup(keys, options));
 }
 
 /** `undefined` for a value of another type. */
@@ -208,7 +205,7 @@ async function computeBatch<T>(
     if (count !== batch.length) {
       throw invalid(`the computation got ${batch.length} keys and returned ${count} values: return one value for each key, in their order`);
     }
-    store(request, batch, values, entry);
+    store(flights, values, entry);
     return batch.map(({ key }, at) => [key, values[at] as T]);
   } finally {
     for (const { key, flight } of batch) {
@@ -219,38 +216,27 @@ async function computeBatch<T>(
   }
 }
 
-function store(request: Request<unknown>, batch: Part[], values: readonly unknown[], entry: ComputedEntry): void {
-  const expire = optionalMilliseconds(entry.expire, "expire");
-  const fills = batch.flatMap(({ key, flight }, at) => {
+function store(flights: Flight[], values: readonly unknown[], { expire, tags }: ComputedEntry): void {
+  const options = { expire: optionalMilliseconds(expire, "expire"), tags };
+  const fills = flights.flatMap((flight, at) => {
     flight.shared = orUndefined(() => encode(values[at]));
     // The host counts and logs what it cannot store. That includes no bytes, for a value that cannot be encoded.
-    return flight.vacancy === undefined ? [] : [{ key, flight, vacancy: flight.vacancy, cbor: flight.shared ?? new Uint8Array() }];
+    return flight.vacancy === undefined ? [] : [{ flight, vacancy: flight.vacancy, cbor: flight.shared ?? new Uint8Array() }];
   });
-  let stored: (boolean | undefined)[] | undefined;
-  if (fills.length > 1 && entry.tags.length === 0) {
-    const pairs = fills.map(({ vacancy, cbor }): [wit.Vacancy, Uint8Array] => [vacancy, cbor]);
-    stored = orUndefined(() => host.Vacancy.fillMany(pairs, expire))?.map((result) => (result.tag === "ok" ? result.val : undefined));
-  } else {
-    stored = fills.map(({ vacancy, cbor }) => orUndefined(() => vacancy.fillTagged(cbor, expire, entry.tags)));
-  }
-  for (const [at, { key, flight }] of fills.entries()) {
-    if (stored?.[at] !== false || !flight.ended.hasWaiters) continue;
-    // If the store answers, it has refused the value because the entry was changed meanwhile. The waiters must not get it then.
-    if (orUndefined(() => request.call((cache) => cache.exists(key, request.content))) !== undefined) flight.shared = undefined;
+  if (fills.length === 0) return;
+  const pairs = fills.map(({ vacancy, cbor }): [wit.Vacancy, Uint8Array] => [vacancy, cbor]);
+  const results = orUndefined(() => host.Vacancy.fill(pairs, options));
+  for (const [at, { flight }] of fills.entries()) {
+    // The entry was changed during the computation, so the waiters must not get the value.
+    if (results?.[at]?.val === "outdated") flight.shared = undefined;
   }
 }
 
 /** Reports a failed computation. Returns the old value, if the platform serves it in place of the error. */
 function fail<T>(request: Request<T>, flight: Flight, why: string): T[] {
-  const { failures } = request;
   flight.failure = why;
-  if (failures !== undefined) {
-    orUndefined(() => flight.vacancy?.fail(why, failures));
-    return [];
-  }
-  // The call consumes the vacancy. The error of the computation says more than why there is no old value.
-  const vacancy = takeVacancy(flight);
-  const old = vacancy && orUndefined(() => host.Vacancy.computationFailed(vacancy, why));
+  // The error of the computation says more than why there is no old value.
+  const old = orUndefined(() => flight.vacancy?.fail(why, request.failures).value);
   const read = old && tryRead(request, old);
   if (read === undefined) return [];
   [flight.shared, flight.failure] = [old, undefined];

@@ -82,6 +82,14 @@ export const CASES: Record<string, Case> = {
     await rejects(withPermit(name, -1, unexpected), sdk.InvalidError);
   },
 
+  async "misspelled kind of lock is refused"(name) {
+    await rejects(withLock(name, unexpected, { kind: "qourum" as "quorum" }), sdk.InvalidError, /no kind of lock/);
+  },
+
+  async "guard of several locks cannot be handed over"(name) {
+    await rejects((await new MultiLock([name]).acquire()).handOver(), sdk.InvalidError);
+  },
+
   async "caches can be many"(name) {
     await times(40, (at) => new Cache(`${name} ${at}`).getOrCompute("key", () => sleep(1).then(() => at)));
     equal(await times(40, (at) => new Cache(`${name} ${at}`).get("key")), await times(40, async (at) => at));
@@ -252,6 +260,12 @@ export const OUTAGE_CASES: Record<string, Case> = {
     await rejects(new Cache(name).set("key", 1), sdk.UnavailableError);
     await rejects(withLock(name, unexpected, { wait: 50 }), sdk.UnavailableError);
     await rejects(new Cache(name).getOrCompute("key", () => withLock(name, unexpected, { wait: 50 })), sdk.UnavailableError);
+  },
+
+  async "error says whether to try again"(name) {
+    const [mistake, outage] = await Promise.all(["", name].map((cache) => new Cache(cache).get("key").catch((error: unknown) => error)));
+    equal(mistake instanceof sdk.InvalidError && [mistake.transient, mistake.mayHaveHappened], [false, false]);
+    equal(outage instanceof sdk.UnavailableError && outage.transient, true);
   },
 
   async "outage computes once for many promises, and keeps nothing"(name) {

@@ -1,96 +1,71 @@
 // Caches in memory. They have no stages.
 
-import { ENDLESS } from "../calls";
+import { attempt, fail, failure, timeOf } from "../calls";
 import { crc32 } from "../crc32";
 import type * as wit from "../host";
-import { type Entry, checkAvailable, checkName, checkSize, checkTime, fail, refuse, store } from "./store";
+import { type Entry, checkAvailable, checkName, checkSize, checkTime, refuse, store } from "./store";
 
 const MAX_TAGS = 16;
 const MAX_TAG = 128;
 
 type Content = Uint8Array | undefined;
-type Expire = bigint | undefined;
 
-export const caches: Pick<wit.Host, "Cache" | "Vacancy"> = {
-  Cache: {
-    open: (name, options) => new Cache(name, "", options),
-    openVersion: (name, version, options) => new Cache(name, version, options),
-  },
-  Vacancy: {
-    fillMany: (fills, expire) =>
-      fills.map(([vacancy, cbor]) => {
-        try {
-          return { tag: "ok", val: vacancy.fillTagged(cbor, expire, []) };
-        } catch {
-          return { tag: "err" };
-        }
-      }),
-    // As on a platform without settings for failures: the next caller tries at once, and nobody gets an old value instead.
-    computationFailed(vacancy) {
-      vacancy[Symbol.dispose]();
-      return undefined;
-    },
-  },
+interface Vacancy extends wit.Vacancy {
+  fill(cbor: Uint8Array, options: wit.FillOptions): wit.Filling;
+}
+
+export const caches: Pick<wit.Contract, "Cache" | "Vacancy"> = {
+  Cache: { open: (name, options) => new Cache(name, options) },
+  Vacancy: { fill: (values: [Vacancy, Uint8Array][], options) => values.map(([vacancy, cbor]) => attempt(() => vacancy.fill(cbor, options))) },
 };
 
 class Cache implements wit.Cache {
   readonly #name: string;
   readonly #version: string;
-  readonly #options: wit.CacheOptions | undefined;
+  readonly #expire: bigint | undefined;
+  readonly #herd: { herdTimeout: bigint; extendTimeout: bigint } | undefined;
 
-  constructor(name: string, version: string, options: wit.CacheOptions | undefined) {
-    checkName("cache name", name);
-    if (version !== "") checkName("version", version);
-    checkTime("expiry", options?.expire);
+  constructor(name: string, { version = "", expire, herd }: wit.CacheOptions) {
     this.#name = name;
     this.#version = version;
-    this.#options = options;
+    this.#expire = timeOf(expire);
+    this.#herd = herd.tag === "on" ? herd.val : undefined;
+    checkName("cache name", name);
+    if (version !== "") checkName("version", version);
+    checkTime("expiry", this.#expire);
   }
 
-  get(key: string, content: Content): Uint8Array | undefined {
-    const entry = this.#entry(key, content);
-    if (entry.value === undefined || !isDue(entry)) return entry.value?.cbor;
-    this.#claim(entry, []);
-    return undefined;
+  get(keys: string[], { content }: wit.EntryOptions): wit.Result<wit.Reading>[] {
+    return keys.map((key) => attempt(() => this.#read(this.#entry(key, content))));
   }
 
-  getMany(keys: string[], content: Content): (Uint8Array | undefined)[] {
-    return keys.map((key) => this.get(key, content));
+  lookup(keys: string[], { content, wait, tags, unreadable }: wit.LookupOptions): wit.Outcome[] {
+    checkTags(tags);
+    return keys.map((key) => {
+      if (store.isDown && wait.tag === "forever") return { tag: "vacant", val: this.#vacancy({ cache: this.#name, key }, undefined) };
+      const entry = this.#entry(key, content);
+      if (entry.value !== undefined && unreadable.length > 0 && unreadable.includes(crc32(entry.value.cbor))) remove(entry);
+      if (isDue(entry)) return { tag: "vacant", val: this.#vacancy(entry, this.#claim(entry, tags)) };
+      if (entry.value !== undefined) return { tag: "hit", val: entry.value.cbor };
+      return entry.failure === undefined ? { tag: "busy" } : { tag: "failed", val: entry.failure.why };
+    });
   }
 
-  set(key: string, cbor: Uint8Array, content: Content, expire: Expire): void {
-    this.setTagged(key, cbor, content, expire, []);
+  set(entries: [string, Uint8Array][], { content, expire, tags }: wit.EntryOptions & wit.FillOptions): void {
+    for (const [key, cbor] of entries) this.#write(this.#entry(key, content), cbor, expire, tags);
   }
 
-  setTagged(key: string, cbor: Uint8Array, content: Content, expire: Expire, tags: string[]): void {
-    this.#write(this.#entry(key, content), cbor, expire, tags);
+  ttl(keys: string[], { content }: wit.EntryOptions): wit.TimeToLive[] {
+    return keys.map((key) => {
+      const { value } = this.#entry(key, content);
+      if (value === undefined) return { tag: "absent" };
+      if (value.expires === Infinity) return { tag: "persistent" };
+      return { tag: "remaining", val: BigInt(Math.ceil(Math.max(0, value.expires - store.now))) };
+    });
   }
 
-  setMany(entries: [string, Uint8Array][], content: Content, expire: Expire): void {
-    this.setManyTagged(entries, content, expire, []);
-  }
-
-  setManyTagged(entries: [string, Uint8Array][], content: Content, expire: Expire, tags: string[]): void {
-    for (const [key, cbor] of entries) this.setTagged(key, cbor, content, expire, tags);
-  }
-
-  exists(key: string, content: Content): boolean {
-    return this.#entry(key, content).value !== undefined;
-  }
-
-  ttl(key: string, content: Content): wit.TimeToLive {
-    const { value } = this.#entry(key, content);
-    if (value === undefined) return { tag: "absent" };
-    if (value.expires === Infinity) return { tag: "persistent" };
-    return { tag: "remaining", val: BigInt(Math.ceil(Math.max(0, value.expires - store.now))) };
-  }
-
-  delete(key: string, content: Content): boolean {
-    return remove(this.#entry(key, content));
-  }
-
-  deleteMany(keys: string[], content: Content): bigint {
-    return BigInt(keys.filter((key) => this.delete(key, content)).length);
+  delete(keys: string[], { content }: wit.EntryOptions): bigint {
+    return BigInt(keys.filter((key) => remove(this.#entry(key, content))).length);
   }
 
   deletePattern(pattern: string): bigint {
@@ -109,22 +84,6 @@ class Cache implements wit.Cache {
     for (const { claim } of entries) claim?.invalidated.add(tag);
     tagged.forEach(remove);
     return tagged.length > 0;
-  }
-
-  lookupTagged(key: string, content: Content, wait: bigint, tags: string[], unreadable: Uint32Array = new Uint32Array()): wit.Outcome {
-    checkTags(tags);
-    if (store.isDown && wait === ENDLESS) {
-      return { tag: "vacant", val: this.#vacancy({ cache: this.#name, key }, undefined) };
-    }
-    const entry = this.#entry(key, content);
-    if (entry.value !== undefined && unreadable.length > 0 && unreadable.includes(crc32(entry.value.cbor))) remove(entry);
-    if (isDue(entry)) return { tag: "vacant", val: this.#vacancy(entry, this.#claim(entry, tags)) };
-    if (entry.value !== undefined) return { tag: "hit", val: entry.value.cbor };
-    return entry.failure === undefined ? { tag: "busy" } : { tag: "failed", val: entry.failure.why };
-  }
-
-  lookupMany(keys: string[], content: Content, wait: bigint, tags: string[], unreadable: Uint32Array): wit.Outcome[] {
-    return keys.map((key) => this.lookupTagged(key, content, wait, tags, unreadable));
   }
 
   [Symbol.dispose](): void {
@@ -146,38 +105,46 @@ class Cache implements wit.Cache {
     return [...store.entries.values()].filter(({ cache }) => cache === this.#name).map(withoutExpired);
   }
 
-  #write(entry: Entry, cbor: Uint8Array, expire: Expire, tags: string[]): void {
+  #read(entry: Entry): wit.Reading {
+    if (entry.value === undefined) return { tag: "miss" };
+    if (!isDue(entry)) return { tag: "hit", val: entry.value.cbor };
+    this.#claim(entry, []);
+    return { tag: "miss" };
+  }
+
+  #write(entry: Entry, cbor: Uint8Array, expire: bigint | undefined, tags: string[]): void {
     checkTags(tags);
     checkTime("expiry", expire);
     if (cbor.length === 0) refuse("the value is not CBOR");
-    const expires = store.now + Number(expire ?? this.#options?.expire ?? Infinity);
+    const expires = store.now + Number(expire ?? this.#expire ?? Infinity);
     remove(entry);
-    entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: expires + Number(this.#options?.herd?.herdTimeout ?? 0) };
+    entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: expires + Number(this.#herd?.herdTimeout ?? 0) };
   }
 
   #claim(entry: Entry, tags: string[]): Entry["claim"] {
     // Only a reader of a stale value has a time limit.
-    const until = store.now + Number((entry.value && this.#options?.herd?.extendTimeout) ?? Infinity);
+    const until = store.now + Number((entry.value && this.#herd?.extendTimeout) ?? Infinity);
     return (entry.claim = { until, tags, invalidated: new Set() });
   }
 
   /** Without a claim, it stores nothing. */
-  #vacancy(entry: Entry, claim: Entry["claim"]): wit.Vacancy {
+  #vacancy(entry: Entry, claim: Entry["claim"]): Vacancy {
     const isValid = () => claim !== undefined && entry.claim === claim;
     return {
-      fillTagged: (cbor, expire, tags) => {
-        if (claim === undefined) return false;
+      fill: (cbor, { expire, tags }) => {
+        if (claim === undefined) return "without-store";
         checkAvailable();
-        if (!isValid() || tags.some((tag) => claim.invalidated.has(tag))) return false;
+        if (!isValid() || tags.some((tag) => claim.invalidated.has(tag))) return "outdated";
         this.#write(entry, cbor, expire, [...claim.tags, ...tags]);
-        return true;
+        return "stored";
       },
-      fail(why, expire) {
-        if (!isValid()) return false;
-        checkAvailable();
+      // As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error.
+      fail(why, pause) {
+        if (!isValid()) return {};
         entry.claim = undefined;
-        entry.failure = { why, until: Math.min(store.now + Number(expire), entry.value?.staleUntil ?? Infinity) };
-        return true;
+        checkAvailable();
+        if (pause !== undefined) entry.failure = { why, until: Math.min(store.now + Number(pause), entry.value?.staleUntil ?? Infinity) };
+        return {};
       },
       [Symbol.dispose]() {
         if (isValid()) entry.claim = undefined;
@@ -205,7 +172,7 @@ function remove(entry: Entry): boolean {
 }
 
 function checkTags(tags: string[]): void {
-  if (new Set(tags).size > MAX_TAGS) fail({ tag: "limit", val: `an entry has more than ${MAX_TAGS} tags` });
+  if (new Set(tags).size > MAX_TAGS) fail(failure("limit", `an entry has more than ${MAX_TAGS} tags`));
   for (const tag of tags) checkSize("tag", tag, MAX_TAG);
 }
 

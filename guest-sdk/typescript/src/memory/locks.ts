@@ -1,87 +1,76 @@
 // Locks in memory.
 
+import { fail, failure, timeOf } from "../calls";
 import type * as wit from "../host";
-import { type Holder, checkAvailable, checkName, checkTime, fail, harmless, refuse, store } from "./store";
+import { type Holder, checkAvailable, checkName, checkTime, refuse, store } from "./store";
 
 const MAX_NAMES = 100;
 
-export const locks: Pick<wit.Host, "Lock" | "MultiLock" | "ReadWriteLock" | "Semaphore"> = {
-  Lock: { open: openLock, openAs: (_class, name, _note, options) => openLock(name, options) },
-  MultiLock: {
-    open(names, options) {
-      if (names.length === 0) refuse("there are no names of locks");
-      if (names.length > MAX_NAMES) fail({ tag: "limit", val: `there are more than ${MAX_NAMES} names of locks` });
-      check(names, options);
-      return { ...harmless, acquire: () => (holders(names, "lock").length > 0 ? undefined : hold("lock", names, options)) };
-    },
-  },
-  ReadWriteLock: {
-    open(name, options) {
-      check([name], options, "a read-write lock");
-      const isLocked = () => holders([name], "read", "write").length > 0;
-      return {
-        ...harmless,
-        read: () => (holders([name], "write").length > 0 ? undefined : hold("read", [name], options)),
-        write: () => (isLocked() ? undefined : hold("write", [name], options)),
-        isLocked,
-      };
-    },
-  },
-  Semaphore: {
-    open(name, permits, options) {
-      check([name], options, "a semaphore");
-      if (permits === 0) refuse("a semaphore needs at least 1 permit");
-      const available = () => Math.max(0, permits - holders([name], "permit").length);
-      return { ...harmless, acquire: () => (available() === 0 ? undefined : hold("permit", [name], options)), available };
-    },
-  },
+export const locks: Pick<wit.Contract, "Lock"> = { Lock: { open } };
+
+/** The types of holders that count for a target. */
+const RIVALS: Record<wit.Target["tag"], Holder["type"][]> = {
+  one: ["one", "all"],
+  all: ["one", "all"],
+  read: ["read", "write"],
+  write: ["read", "write"],
+  permit: ["permit"],
 };
 
-function openLock(name: string, options: wit.LockOptions): wit.Lock {
-  check([name], options);
-  const isLocked = () => holders([name], "lock").length > 0;
+function open(target: wit.Target, options: wit.LockOptions): wit.Lock {
+  const type = target.tag;
+  const [names, permits] = target.tag === "permit" ? [[target.val.name], target.val.permits] : [[target.val].flat(), 1];
+  check(type, names, options);
+  if (permits === 0) refuse("a semaphore needs at least 1 permit");
+  const available = () => Math.max(0, permits - holders(names, RIVALS[type]).length);
+  const isFree = () => (type === "read" ? holders(names, ["write"]).length === 0 : available() > 0);
   return {
-    ...harmless,
-    acquire: () => (isLocked() ? undefined : hold("lock", [name], options)),
-    isLocked,
+    acquire: () => (isFree() ? hold(type, names, options) : undefined),
+    available,
     adopt(token) {
-      const earlier = holders([name], "lock").find((holder) => holder.token === token) ?? fail({ tag: "not-held" });
+      const earlier = holders(names, ["one"]).find((holder) => holder.token === token) ?? notHeld();
       store.holders.delete(earlier);
-      return hold("lock", [name], options, earlier.expires);
+      return hold(type, names, options, earlier.expires);
+    },
+    [Symbol.dispose]() {
+      // Only guards hold something.
     },
   };
 }
 
-/** `onlySimple` names a type of lock that cannot have a quorum. */
-function check(names: string[], { kind, lease, retry }: wit.LockOptions, onlySimple?: string): void {
+function check(type: Holder["type"], names: string[], options: wit.LockOptions): void {
+  const [lease, { quorum, retry }] = [timeOf(options.lease), options];
+  if (names.length === 0) refuse("there are no names of locks");
+  if (names.length > MAX_NAMES) fail(failure("limit", `there are more than ${MAX_NAMES} names of locks`));
   for (const name of names) checkName("lock name", name);
   checkTime("lease", lease);
   checkTime("retry", retry);
   if (lease !== undefined && retry >= lease) refuse("`retry` is not less than the lease");
-  if (kind === "quorum" && lease === undefined) refuse("a quorum lock needs a lease");
-  if (kind === "quorum" && onlySimple !== undefined) refuse(`${onlySimple} cannot have a quorum`);
+  if (quorum && lease === undefined) refuse("a quorum lock needs a lease");
+  if (quorum && type !== "one") refuse("only a single lock can have a quorum");
+}
+
+function notHeld(): never {
+  fail(failure("not-held", "the lock is not held"));
 }
 
 function isAlive(holder: Holder): boolean {
   return store.holders.has(holder) && (holder.isRenewed || holder.expires > store.now);
 }
 
-function holders(names: string[], ...types: Holder["type"][]): Holder[] {
+function holders(names: string[], types: Holder["type"][]): Holder[] {
   checkAvailable();
   return [...store.holders].filter((holder) => isAlive(holder) && types.includes(holder.type) && holder.names.some((n) => names.includes(n)));
 }
 
 function hold(type: Holder["type"], names: string[], options: wit.LockOptions, expires?: number): wit.Guard {
-  const lease = Number(options.lease ?? Infinity);
+  const lease = Number(timeOf(options.lease) ?? Infinity);
   const holder: Holder = { type, names, expires: expires ?? store.now + lease, isRenewed: options.renew };
   const fence = ++store.lastFence;
   store.holders.add(holder);
-  const held = () => {
-    checkAvailable();
-    return isAlive(holder);
-  };
   const current = () => {
-    if (!held()) fail({ tag: "not-held" });
+    checkAvailable();
+    if (!isAlive(holder)) notHeld();
     if (holder.isRenewed) holder.expires = Math.max(holder.expires, store.now + lease);
     return holder;
   };
@@ -95,12 +84,11 @@ function hold(type: Holder["type"], names: string[], options: wit.LockOptions, e
       current().expires = store.now + lease;
     },
     remaining: () => (current().expires === Infinity ? undefined : BigInt(Math.ceil(holder.expires - store.now))),
-    held,
     release() {
       store.holders.delete(current());
     },
     handOver() {
-      if (type !== "lock" || names.length > 1) refuse("only the guard of a single lock can be handed over");
+      if (type !== "one") refuse("only the guard of a single lock can be handed over");
       current().isRenewed = false;
       return (holder.token = `token-${fence}`);
     },

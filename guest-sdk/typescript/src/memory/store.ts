@@ -1,6 +1,7 @@
 // The state of locks and caches in memory, and the checks that both share.
 
-import type { Failure } from "../host";
+import { fail, failure } from "../calls";
+import type { Target } from "../host";
 
 const MAX_NAME = 512;
 
@@ -14,7 +15,7 @@ export interface Entry {
 }
 
 export interface Holder {
-  readonly type: "lock" | "read" | "write" | "permit";
+  readonly type: Target["tag"];
   readonly names: string[];
   /** The end of the lease, as far as nobody renews it. */
   expires: number;
@@ -36,22 +37,17 @@ export const store = {
   },
 };
 
-/** Fails as the bindings do. */
-export function fail(payload: Failure): never {
-  throw Object.assign(new Error(payload.tag), { payload });
-}
-
 export function refuse(why: string): never {
-  fail({ tag: "invalid", val: why });
+  fail(failure("invalid", why));
 }
 
 export function checkAvailable(): void {
-  if (store.isDown) fail({ tag: "unavailable", val: "the store is down: end the outage with `setOutage(false)`" });
+  if (store.isDown) fail(failure("unavailable", "the store is down: end the outage with `setOutage(false)`"));
 }
 
 export function checkSize(what: string, text: string, most: number): void {
   if (text === "") refuse(`the ${what} is empty`);
-  if (new TextEncoder().encode(text).length > most) fail({ tag: "limit", val: `the ${what} has more than ${most} bytes` });
+  if (new TextEncoder().encode(text).length > most) fail(failure("limit", `the ${what} has more than ${most} bytes`));
 }
 
 export function checkName(what: string, name: string): void {
@@ -62,6 +58,3 @@ export function checkName(what: string, name: string): void {
 export function checkTime(what: string, time: bigint | undefined): void {
   if (time === 0n) refuse(`the ${what} is 0: give at least 1 ms`);
 }
-
-/** For a handle that holds nothing. */
-export const harmless: Disposable = { [Symbol.dispose]: () => undefined };

@@ -1,20 +1,23 @@
 // Builds `handler.ts`, and tests it on a real host and Redis. `BELLWETHER` is the path of the program; `redis-server` is needed too.
+// `CONTRACT` is the version that the world includes.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
+import path from "node:path";
 import { after, before, test } from "node:test";
 
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
 
-const COMPONENT = "build/handler.wasm";
+const PROJECT = `build/${process.env.CONTRACT ?? "1.0.0"}`;
+const COMPONENT = `${PROJECT}/handler.wasm`;
 const children: ChildProcess[] = [];
 let [primary, url] = ["", ""];
 let stopPrimary: () => Promise<unknown>;
 
 const redis = (...command: string[]) => execFileSync("redis-cli", ["-p", primary, ...command], { encoding: "utf8", stdio: "pipe" });
-const get = async (path: string) => (await fetch(url + path, { signal: AbortSignal.timeout(30_000) })).text();
+const get = async (target: string) => (await fetch(url + target, { signal: AbortSignal.timeout(30_000) })).text();
 const runCase = async (name: string) => assert.equal(await get(`/case/${encodeURIComponent(name)}`), "passed");
 
 async function freePort(): Promise<string> {
@@ -45,9 +48,9 @@ function startRedis(port: string, ready: RegExp, ...more: string[]): Promise<Chi
 }
 
 before(async () => {
-  const bundle = "../../../cli/templates/typescript/common/bundle.mjs";
-  const options = ["--bundle-config", bundle, "--wit", "build/wit", "--world-name", "handler", "--disable", "fetch-event"];
-  execFileSync("jco", ["componentize", "host/handler.ts", ...options, "--out", COMPONENT]);
+  const bundle = path.resolve("../../../cli/templates/typescript/common/bundle.mjs");
+  const options = ["--bundle-config", bundle, "--wit", "wit", "--world-name", "handler", "--disable", "fetch-event"];
+  execFileSync("jco", ["componentize", "../../host/handler.ts", ...options, "--out", "handler.wasm"], { cwd: PROJECT });
   primary = await freePort();
   const server = await startRedis(primary, /Ready to accept/);
   stopPrimary = () => (server.kill("SIGKILL") ? once(server, "exit") : Promise.resolve());
