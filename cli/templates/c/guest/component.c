@@ -5,14 +5,24 @@
 #include "greeting.h"
 #include "program.h"
 
-// Prints the text of an error, which names the problem and the remedy.
-static bool failed(bellwether_sync_types_error_t *error) {
-    if (error->tag == BELLWETHER_SYNC_TYPES_ERROR_NOT_HELD) {
-        fprintf(stderr, "the lock was lost\n");
-    } else {
-        fprintf(stderr, "%.*s\n", (int)error->val.invalid.len, (char *)error->val.invalid.ptr);
-    }
+// Prints why the program ends. The message of an error names the problem and the remedy.
+static bool failed(program_string_t *why) {
+    fprintf(stderr, "%.*s\n", (int)why->len, (char *)why->ptr);
     return false;
+}
+
+// Stores a value for an hour, and wakes the callers that wait for it.
+static bool fill(bellwether_sync_cache_own_vacancy_t vacancy, bellwether_sync_cache_cbor_t value) {
+    bellwether_sync_cache_tuple2_borrow_vacancy_cbor_t entry = {bellwether_sync_cache_borrow_vacancy(vacancy), value};
+    bellwether_sync_cache_list_tuple2_borrow_vacancy_cbor_t entries = {&entry, 1};
+    bellwether_sync_cache_fill_options_t options = {.expire = {true, 3600000}};
+    bellwether_sync_cache_list_result_filling_error_t results;
+    bellwether_sync_types_error_t error;
+    if (!bellwether_sync_cache_static_vacancy_fill(&entries, &options, &results, &error)) return failed(&error.message);
+    if (results.ptr[0].is_err) return failed(&results.ptr[0].val.err.message);
+    bellwether_sync_cache_list_result_filling_error_free(&results);
+    bellwether_sync_cache_vacancy_drop_own(vacancy);
+    return true;
 }
 
 bool exports_wasi_cli_run_run(void) {
@@ -21,27 +31,31 @@ bool exports_wasi_cli_run_run(void) {
     program_string_set(&cache_name, "greetings");
     program_string_set(&key, "Ann");
 
+    // An option that is zero has its default.
+    bellwether_sync_cache_options_t defaults = {0};
     bellwether_sync_cache_own_cache_t own_cache;
-    if (!bellwether_sync_cache_static_cache_open(&cache_name, NULL, &own_cache, &error)) return failed(&error);
+    if (!bellwether_sync_cache_static_cache_open(&cache_name, &defaults, &own_cache, &error)) return failed(&error.message);
     bellwether_sync_cache_borrow_cache_t greetings = bellwether_sync_cache_borrow_cache(own_cache);
 
     // If the greeting is missing, one caller gets the vacancy and computes it. The others wait in `lookup`.
-    bellwether_sync_cache_found_t found;
+    program_list_string_t keys = {&key, 1};
+    bellwether_sync_cache_lookup_options_t options = {.wait = {BELLWETHER_SYNC_TYPES_WAIT_UP_TO, {30000}}};
+    bellwether_sync_cache_outcome_t found;
     do {
-        if (!bellwether_sync_cache_method_cache_lookup(greetings, &key, NULL, 30000, &found, &error)) return failed(&error);
-    } while (found.tag == BELLWETHER_SYNC_CACHE_FOUND_BUSY);
+        bellwether_sync_cache_list_outcome_t outcomes;
+        if (!bellwether_sync_cache_method_cache_lookup(greetings, &keys, &options, &outcomes, &error)) return failed(&error.message);
+        found = outcomes.ptr[0];
+        free(outcomes.ptr);
+    } while (found.tag == BELLWETHER_SYNC_CACHE_OUTCOME_BUSY);
+    if (found.tag == BELLWETHER_SYNC_CACHE_OUTCOME_FAILED) return failed(&found.val.failed);
 
     bellwether_sync_cache_cbor_t value;
-    if (found.tag == BELLWETHER_SYNC_CACHE_FOUND_HIT) {
+    if (found.tag == BELLWETHER_SYNC_CACHE_OUTCOME_HIT) {
         value = found.val.hit;
     } else {
         // If the program ends early, the host passes the vacancy to the next caller.
-        bellwether_sync_cache_borrow_vacancy_t vacancy = bellwether_sync_cache_borrow_vacancy(found.val.vacant);
         value.ptr = greet("Ann", &value.len);
-        bellwether_sync_cache_milliseconds_t hour = 3600000;
-        bool stored;
-        if (!bellwether_sync_cache_method_vacancy_fill(vacancy, &value, &hour, &stored, &error)) return failed(&error);
-        bellwether_sync_cache_vacancy_drop_own(found.val.vacant);
+        if (!fill(found.val.vacant, value)) return false;
     }
 
     size_t start = text_start(value.ptr);

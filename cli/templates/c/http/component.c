@@ -6,23 +6,48 @@
 #include "handler.h"
 #include "counts.h"
 
-// Counts a visit. False with an error.
+// Reads the count of a page. This function and the next three return false with an error.
+static bool read_count(bellwether_sync_cache_borrow_cache_t visits, handler_string_t *page, uint32_t *count,
+                       bellwether_sync_types_error_t *error) {
+    handler_list_string_t keys = {page, 1};
+    // An option that is zero has its default.
+    bellwether_sync_cache_get_options_t options = {0};
+    bellwether_sync_cache_list_result_reading_error_t results;
+    if (!bellwether_sync_cache_method_cache_get(visits, &keys, &options, &results, error)) return false;
+    bellwether_sync_cache_result_reading_error_t result = results.ptr[0];
+    free(results.ptr);
+    if (result.is_err) {
+        *error = result.val.err;
+        return false;
+    }
+    bellwether_sync_cache_reading_t *known = &result.val.ok;
+    *count = known->tag == BELLWETHER_SYNC_CACHE_READING_HIT ? decode(known->val.hit.ptr, known->val.hit.len) : 0;
+    bellwether_sync_cache_reading_free(known);
+    return true;
+}
+
+static bool write_count(bellwether_sync_cache_borrow_cache_t visits, handler_string_t *page, uint32_t count,
+                        bellwether_sync_types_error_t *error) {
+    uint8_t cbor[5];
+    encode(count, cbor);
+    bellwether_sync_cache_tuple2_string_cbor_t entry = {*page, {cbor, sizeof cbor}};
+    bellwether_sync_cache_list_tuple2_string_cbor_t entries = {&entry, 1};
+    bellwether_sync_cache_set_options_t options = {0};
+    handler_list_bool_t stored;
+    if (!bellwether_sync_cache_method_cache_set(visits, &entries, &options, &stored, error)) return false;
+    handler_list_bool_free(&stored);
+    return true;
+}
+
+// Counts a visit.
 static bool count_visit(handler_string_t *page, uint32_t *count, bellwether_sync_types_error_t *error) {
     handler_string_t name;
     handler_string_set(&name, "visits");
+    bellwether_sync_cache_options_t options = {0};
     bellwether_sync_cache_own_cache_t own_cache;
-    if (!bellwether_sync_cache_static_cache_open(&name, NULL, &own_cache, error)) return false;
+    if (!bellwether_sync_cache_static_cache_open(&name, &options, &own_cache, error)) return false;
     bellwether_sync_cache_borrow_cache_t visits = bellwether_sync_cache_borrow_cache(own_cache);
-    bellwether_sync_cache_option_cbor_t known;
-    bool counted = bellwether_sync_cache_method_cache_get(visits, page, NULL, &known, error);
-    if (counted) {
-        *count = known.is_some ? decode(known.val.ptr, known.val.len) + 1 : 1;
-        if (known.is_some) free(known.val.ptr);
-        uint8_t cbor[5];
-        encode(*count, cbor);
-        bellwether_sync_cache_cbor_t value = {cbor, sizeof cbor};
-        counted = bellwether_sync_cache_method_cache_set(visits, page, &value, NULL, NULL, error);
-    }
+    bool counted = read_count(visits, page, count, error) && write_count(visits, page, ++*count, error);
     // With reuse, the instance outlives the request. So handles are dropped, and memory is freed.
     bellwether_sync_cache_cache_drop_own(own_cache);
     return counted;
@@ -30,11 +55,11 @@ static bool count_visit(handler_string_t *page, uint32_t *count, bellwether_sync
 
 // The same with a lock, as two visitors can come at the same time.
 static bool visit(handler_string_t *page, uint32_t *count, bellwether_sync_types_error_t *error) {
-    bellwether_sync_lock_options_t options = {
-        .kind = BELLWETHER_SYNC_LOCK_KIND_SIMPLE, .lease = {true, 30000}, .renew = true, .fair = false, .retry = 200};
+    bellwether_sync_lock_target_t target = {.tag = BELLWETHER_SYNC_LOCK_TARGET_ONE, .val.one = *page};
+    bellwether_sync_lock_options_t options = {0};
     bellwether_sync_lock_own_lock_t lock;
-    if (!bellwether_sync_lock_static_lock_open(page, &options, &lock, error)) return false;
-    bellwether_sync_lock_wait_t forever = {.tag = BELLWETHER_SYNC_LOCK_WAIT_FOREVER};
+    if (!bellwether_sync_lock_static_lock_open(&target, &options, &lock, error)) return false;
+    bellwether_sync_lock_wait_t forever = {.tag = BELLWETHER_SYNC_TYPES_WAIT_FOREVER};
     bellwether_sync_lock_option_own_guard_t guard;
     bool acquired = bellwether_sync_lock_method_lock_acquire(bellwether_sync_lock_borrow_lock(lock), &forever, &guard, error);
     bellwether_sync_lock_lock_drop_own(lock);
@@ -78,9 +103,7 @@ void exports_wasi_http_incoming_handler_handle(exports_wasi_http_incoming_handle
         snprintf(text, sizeof text, "visit %u of %.*s\n", (unsigned)count, (int)page.len, (char *)page.ptr);
         respond(out, 200, text);
     } else {
-        // Only the error of a lock that was lost has no text.
-        bool has_text = error.tag != BELLWETHER_SYNC_TYPES_ERROR_NOT_HELD;
-        snprintf(text, sizeof text, "%.*s\n", has_text ? (int)error.val.invalid.len : 17, has_text ? (char *)error.val.invalid.ptr : "the lock was lost");
+        snprintf(text, sizeof text, "%.*s\n", (int)error.message.len, (char *)error.message.ptr);
         respond(out, 503, text);
         bellwether_sync_types_error_free(&error);
     }
