@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use bellwether::own_files::{self, FileError, Replace};
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::failure::Failure;
+use crate::output;
 
 /// Writes the WIT files of locks, caches and stages.
 ///
@@ -13,7 +14,10 @@ use crate::failure::Failure;
 /// uses of WASI. The folder `sync` has the package `bellwether:sync`, with the same imports for guests that are not asynchronous. Rust
 /// components use the crate `bellwether-guest` and do not need them. Files that differ are not replaced without --force.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  bellwether wit wit\n  bellwether wit wit --force     after an upgrade")]
+#[command(after_help = "Examples:
+  bellwether wit wit
+  bellwether wit wit --force              after an upgrade
+  bellwether wit wit --contract 0.2.1     for a world that names this version")]
 pub(crate) struct Options {
     /// The directory for the files. It is created if it does not exist.
     #[arg(value_name = "DIR")]
@@ -22,30 +26,44 @@ pub(crate) struct Options {
     /// Replaces files that differ.
     #[arg(short, long)]
     force: bool,
+
+    /// The version of the packages.
+    #[arg(long, value_name = "VERSION", default_value = "1.0.0")]
+    contract: Contract,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Contract {
+    #[value(name = "1.0.0")]
+    Present,
+    #[value(name = "0.2.1")]
+    Previous,
 }
 
 macro_rules! contents {
-    ($($file:literal),*) => { &[$(($file, include_str!(concat!("../wit/", $file)))),*] };
+    ($folder:literal: $($file:literal),*) => { &[$(($file, include_str!(concat!("../wit/", $folder, $file)))),*] };
 }
 
 /// The files with their paths within the directory.
-pub(crate) const FILES: &[(&str, &str)] = contents![
-    "cache.wit",
-    "deps/wasi-cli.wit",
-    "lock.wit",
-    "stages.wit",
-    "sync/cache.wit",
-    "sync/lock.wit",
-    "sync/types.wit",
-    "sync/worlds.wit",
-    "types.wit",
-    "worlds.wit"
+pub(crate) const FILES: &[(&str, &str)] = contents!["":
+    "cache.wit", "deps/wasi-cli.wit", "lock.wit", "stages.wit", "sync/cache.wit", "sync/lock.wit", "sync/types.wit", "sync/worlds.wit",
+    "types.wit", "worlds.wit"
+];
+
+const PREVIOUS_FILES: &[(&str, &str)] = contents!["previous/0.2.1/":
+    "cache.wit", "deps/wasi-cli.wit", "lock.wit", "multi-lock.wit", "read-write-lock.wit", "semaphore.wit", "stages.wit",
+    "sync/cache.wit", "sync/lock.wit", "sync/multi-lock.wit", "sync/read-write-lock.wit", "sync/semaphore.wit", "sync/types.wit",
+    "sync/worlds.wit", "types.wit", "worlds.wit"
 ];
 
 /// Performs [`Options`].
 pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
+    let contract = match options.contract {
+        Contract::Present => FILES,
+        Contract::Previous => PREVIOUS_FILES,
+    };
     let replace = if options.force { Replace::Anything } else { Replace::Nothing };
-    let files = || FILES.iter().map(|(name, text)| (options.directory.join(name), text.as_bytes()));
+    let files = || contract.iter().map(|(name, text)| (options.directory.join(name), text.as_bytes()));
     files().try_for_each(|(path, text)| own_files::check(&path, text, replace)).map_err(|error| match error {
         FileError::Foreign(path) => {
             Failure::usage(format!("{} exists and differs, so nothing was written: give --force to replace it", path.display()))
@@ -55,6 +73,16 @@ pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
     for (path, text) in files() {
         let folder = path.parent().map_or(Ok(()), own_files::create_folders);
         folder.and_then(|()| own_files::write(&path, text, replace)).map_err(|why| failure(&why))?;
+    }
+    // Tools refuse a folder whose files name different versions.
+    for (name, text) in PREVIOUS_FILES.iter().filter(|(name, _)| contract.iter().all(|(other, _)| other != name)) {
+        let is_ours = |found: &[u8]| found == text.as_bytes() || found == text.replace("@0.2.1;", "@0.2.0;").as_bytes();
+        match own_files::remove(&options.directory.join(name), &is_ours) {
+            Err(FileError::Foreign(path)) => {
+                output::note(&format!("{} is no part of this version, but has changes: move it away yourself", path.display()));
+            }
+            removed => removed.map_err(|why| failure(&why))?,
+        }
     }
     Ok(0)
 }
@@ -74,13 +102,16 @@ mod tests {
 
     #[test]
     fn wit_files_are_all_included() {
-        let names = |directory: &str| {
-            let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("wit").join(directory)).unwrap();
-            let paths = entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|it| it == "wit"));
-            paths.map(|path| format!("{directory}{}", path.file_name().unwrap().display())).collect::<Vec<_>>()
-        };
-        let mut found = [names(""), names("deps/"), names("sync/")].concat();
-        found.sort();
-        assert_eq!(found, FILES.iter().map(|(name, _)| *name).collect::<Vec<_>>());
+        for (version, files) in [("wit", FILES), ("wit/previous/0.2.1", PREVIOUS_FILES)] {
+            let names = |directory: &str| {
+                let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(version).join(directory)).unwrap();
+                let paths =
+                    entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|it| it == "wit"));
+                paths.map(|path| format!("{directory}{}", path.file_name().unwrap().display())).collect::<Vec<_>>()
+            };
+            let mut found = [names(""), names("deps/"), names("sync/")].concat();
+            found.sort();
+            assert_eq!(found, files.iter().map(|(name, _)| *name).collect::<Vec<_>>());
+        }
     }
 }

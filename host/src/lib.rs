@@ -66,7 +66,6 @@ pub mod error;
 mod fallback;
 pub mod glob;
 #[cfg(feature = "component")]
-#[allow(deprecated, reason = "its conversions are being moved to the present calls")]
 pub mod guest;
 #[cfg(feature = "http-cache")]
 pub mod http_cache;

@@ -74,6 +74,21 @@ pub fn write_private(path: &Path, contents: &[u8]) -> Result<(), FileError> {
     PrivateDraft::begin(path, Replace::Nothing)?.finish(contents, Replace::Nothing)
 }
 
+/// Deletes a file that `is_ours` recognises by its contents. A missing file is no error.
+///
+/// # Errors
+/// [`FileError::Foreign`] for anything else, also for a link.
+pub fn remove(path: &Path, is_ours: &dyn Fn(&[u8]) -> bool) -> Result<(), FileError> {
+    let found = match path.symlink_metadata() {
+        Err(why) if why.kind() == ErrorKind::NotFound => return Ok(()),
+        found => found.map_err(failed(path))?,
+    };
+    if found.is_file() && read(path).is_ok_and(|contents| is_ours(&contents)) {
+        return fs::remove_file(path).map_err(failed(path));
+    }
+    Err(FileError::Foreign(path.to_owned()))
+}
+
 /// Creates a folder and those around it, as far as they are missing.
 ///
 /// # Errors

@@ -85,6 +85,22 @@ fn wit_files_are_written_and_other_ones_kept() {
 }
 
 #[test]
+fn wit_files_of_the_previous_version_are_written_and_upgraded() {
+    let directory = tempfile::tempdir().unwrap();
+    let (wit, arguments) = (directory.path(), ["wit", directory.path().to_str().unwrap()]);
+    let first_line = |name| std::fs::read_to_string(wit.join(name)).unwrap().lines().next().unwrap().to_owned();
+    run(&[&arguments[..], &["--contract", "0.2.1"]].concat()).ok();
+    assert_eq!(first_line("sync/semaphore.wit"), "package bellwether:sync@0.2.1;");
+    assert!(run(&arguments).failed(2).contains("give --force") && wit.join("semaphore.wit").exists());
+
+    std::fs::write(wit.join("multi-lock.wit"), "mine").unwrap();
+    run(&[&arguments[..], &["--force"]].concat()).ok();
+    assert_eq!(first_line("lock.wit"), "package bellwether:core@1.0.0;");
+    assert!(!wit.join("semaphore.wit").exists() && !wit.join("sync/multi-lock.wit").exists());
+    assert_eq!(first_line("multi-lock.wit"), "mine");
+}
+
+#[test]
 fn closed_output_pipe_is_no_failure() {
     let mut child = bellwether(&["completions", "bash"]).spawn().unwrap();
     drop(child.stdout.take());

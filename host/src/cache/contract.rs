@@ -258,6 +258,12 @@ pub fn wait_of(time: Duration) -> Wait {
 }
 
 impl Answer {
+    /// Whether the caller has to ask for this key alone.
+    #[must_use]
+    pub fn is_deferred(&self) -> bool {
+        self.reading == Reading::Deferred
+    }
+
     /// The size of the value in bytes.
     #[must_use]
     pub fn size(&self) -> usize {

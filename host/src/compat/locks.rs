@@ -15,7 +15,7 @@ impl Locks {
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `lock(name).class(class, note)`")]
     pub fn open_as(&self, class: &str, name: &str, note: Option<&str>, options: LockOptions) -> Result<Lock, Error> {
-        self.open_in_class(class, name, note, options)
+        self.put_in_class(self.open(name, options)?, class, note)
     }
 
     #[doc(hidden)]

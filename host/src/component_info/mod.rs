@@ -156,7 +156,7 @@ impl ComponentInfo {
         self.imports.iter().map(|import| import.name.as_str())
     }
 
-    /// The packages of bellwether that it was built against, such as `bellwether:core@0.2.1`.
+    /// The packages of bellwether that it was built against, such as `bellwether:core@1.0.0`.
     #[must_use]
     pub fn contracts(&self) -> Vec<String> {
         let package = |name: &str| {

@@ -236,6 +236,12 @@ pub enum Invalid {
     /// A value that is not a CBOR byte string, with serializer `none`.
     #[error("serializer `none` takes only CBOR byte strings, and this value is not one: wrap it in one, or name a serializer")]
     NotByteString,
+    /// A guest asked a lock over several names for what only a lock of one name has.
+    #[error("{what} needs a lock of one name: open it with the target `one`")]
+    NeedsOneName {
+        /// What was asked for.
+        what: &'static str,
+    },
     /// A guest gave one vacancy several values in one call.
     #[error("a vacancy is in the list twice: give each vacancy one value")]
     VacancyTwice,

@@ -9,12 +9,9 @@ wasmtime::component::bindgen!({
     with: {
         "bellwether:core/lock.lock": crate::guest::lock::LockEntry,
         "bellwether:core/lock.guard": crate::guest::lock::GuardEntry,
-        "bellwether:core/read-write-lock.read-write-lock": crate::guest::read_write_lock::RwLockEntry,
-        "bellwether:core/semaphore.semaphore": crate::guest::semaphore::SemaphoreEntry,
-        "bellwether:core/multi-lock.multi-lock": crate::guest::multi_lock::MultiLockEntry,
-        "bellwether:core/multi-lock.multi-guard": crate::guest::multi_lock::MultiGuardEntry,
+        "bellwether:core/lock.extension": crate::guest::call::ExtensionEntry,
         "bellwether:core/cache.cache": crate::guest::cache::CacheEntry,
         "bellwether:core/cache.vacancy": crate::guest::cache::VacancyEntry,
-        "bellwether:core/cache.get-queue": crate::guest::get_queue::GetQueueEntry,
+        "bellwether:core/cache.extension": crate::guest::call::ExtensionEntry,
     },
 });

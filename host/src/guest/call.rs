@@ -22,12 +22,10 @@ use wasmtime::component::Resource;
 
 use super::convert::Failure;
 use super::interface::Caller;
-use super::lock::GuardEntry;
 use super::quota::{CallShare, Share};
 use super::view::BellwetherCtxView;
 use crate::account::Account;
 use crate::error::{Error, Limit};
-use crate::lock::Guard;
 
 /// A resource in the guest's table: the native object, and its share of the quota.
 #[derive(Debug)]
@@ -46,6 +44,13 @@ impl<N> Entry<N> {
         self.share.amount
     }
 }
+
+/// The resource `extension`, which no function of this version creates.
+#[derive(Debug)]
+pub enum Extension {}
+
+/// What options borrow.
+pub type ExtensionEntry = Entry<Extension>;
 
 /// Quota that is reserved for a new resource. It is reserved before the store is asked, so that no lock is acquired for which there is no
 /// quota.
@@ -109,22 +114,6 @@ async fn perform_boxed<A: Send + 'static>(
     let (answer, _share) = run_detached(&executor, work).await.map_err(aborted)?;
     pause();
     Ok(answer?)
-}
-
-/// Waits for a guard and adds it to the guest's table. Its quota is reserved before.
-pub(super) async fn keep_guard<N: Send + Sync + 'static, F>(
-    mut guest: Caller<'_>,
-    call: Call<N>,
-    acquire: impl FnOnce(Arc<N>) -> F,
-) -> Result<Option<Resource<GuardEntry>>, Failure>
-where
-    F: Future<Output = Result<Option<Guard>, Error>> + Send + 'static,
-{
-    let reserved = guest.with(|view| view.reserve(1))?;
-    match call.perform(acquire).await? {
-        Some(guard) => guest.with(|mut view| view.insert(guard, reserved)).map(Some),
-        None => Ok(None),
-    }
 }
 
 impl BellwetherCtxView<'_> {

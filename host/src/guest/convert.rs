@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use super::bindings::bellwether::core::types::ErrorKind;
 use super::bindings::bellwether::core::{cache, lock, types};
-use crate::cache::{CacheOptions, EnvelopeChoice, Herd, StageChoice};
+use crate::cache::contract::{Filling, ValueForm};
+use crate::cache::{CacheBuilder, Herd, StageChoice};
 use crate::clock::{Wait, millis};
 use crate::error::Error;
-use crate::lock::{Kind, LockOptions};
+use crate::lock::LockOptions;
+use crate::lock::contract::{self as lock_contract, Target};
 use crate::store::Ttl;
 
 /// How a guest's call ends without a value.
@@ -34,16 +37,19 @@ impl<E: Into<Error>> From<E> for Failure {
     }
 }
 
-/// The corresponding error of the WIT. The text does not repeat what the variant says.
-pub(super) fn error_for_guests(error: &Error) -> types::Error {
-    match error {
-        Error::Invalid(why) => types::Error::Invalid(why.to_string()),
-        Error::Denied(why) => types::Error::Denied(why.to_string()),
-        Error::Limit(why) => types::Error::Limit(why.to_string()),
-        Error::Unavailable(why) => types::Error::Unavailable(why.to_string()),
-        Error::NotHeld(_) => types::Error::NotHeld,
-        Error::Stage(why) => types::Error::Stage(why.to_string()),
-        Error::Corrupt(why) => types::Error::Corrupt(why.to_string()),
+impl From<Error> for types::Error {
+    fn from(error: Error) -> Self {
+        // The message does not repeat what the kind says.
+        let (kind, message) = match &error {
+            Error::Invalid(why) => (ErrorKind::Invalid, why.to_string()),
+            Error::Denied(why) => (ErrorKind::Denied, why.to_string()),
+            Error::Limit(why) => (ErrorKind::Limit, why.to_string()),
+            Error::Unavailable(why) => (ErrorKind::Unavailable, why.to_string()),
+            Error::NotHeld(why) => (ErrorKind::NotHeld, why.to_string()),
+            Error::Stage(why) => (ErrorKind::Stage, why.to_string()),
+            Error::Corrupt(why) => (ErrorKind::Corrupt, why.to_string()),
+        };
+        Self { kind, message, transient: error.is_transient(), may_have_happened: error.may_have_happened() }
     }
 }
 
@@ -57,51 +63,51 @@ impl From<lock::Wait> for Wait {
     }
 }
 
-impl From<lock::Options> for LockOptions {
-    fn from(options: lock::Options) -> Self {
-        Self {
-            kind: match options.kind {
-                lock::Kind::Simple => Kind::Simple,
-                lock::Kind::Quorum => Kind::Quorum,
-            },
-            lease: time(options.lease),
-            renew: options.renew,
-            fair: options.fair,
-            retry: Duration::from_millis(options.retry),
+impl From<lock::Target> for Target {
+    fn from(target: lock::Target) -> Self {
+        match target {
+            lock::Target::One(name) => Self::One(name),
+            lock::Target::All(names) => Self::All(names),
+            lock::Target::Read(name) => Self::Read(name),
+            lock::Target::Write(name) => Self::Write(name),
+            lock::Target::Permit(lock::Semaphore { name, permits }) => Self::Permit { name, permits },
         }
     }
 }
 
-impl From<cache::Options> for CacheOptions {
-    fn from(options: cache::Options) -> Self {
-        Self {
-            herd: options.herd.map(|herd| Herd {
+impl From<&lock::Options> for LockOptions {
+    fn from(&lock::Options { lease, renew, fair, quorum, retry, .. }: &lock::Options) -> Self {
+        lock_contract::Options { lease: expiry(lease), renew, fair, quorum, retry: time(retry) }.into()
+    }
+}
+
+impl cache::Options {
+    /// Sets the options that the guest does not leave to the platform.
+    pub(super) fn apply(self, mut builder: CacheBuilder) -> CacheBuilder {
+        if let Some(version) = self.version {
+            builder = builder.version(version);
+        }
+        if let Some(expire) = expiry(self.expire) {
+            builder = builder.expire(expire);
+        }
+        builder = match self.herd {
+            cache::Herd::Default => builder,
+            cache::Herd::Off => builder.herd(None),
+            cache::Herd::On(herd) => builder.herd(Herd {
                 herd_timeout: Duration::from_millis(herd.herd_timeout),
                 extend_timeout: Duration::from_millis(herd.extend_timeout),
             }),
-            expire: time(options.expire),
-            // The WIT has no such option: the platform decides.
-            near: None,
-            identity: options.identity.into(),
-            serializer: options.serializer.into(),
-            compressor: options.compressor.into(),
-            // The platform's settings apply.
-            reads_serializers: None,
-            reads_compressors: None,
-            envelope: EnvelopeChoice::Default,
-            // The WIT has no such option.
-            tuning: None,
+        };
+        if let Some(stage) = stage(self.identity) {
+            builder = builder.identity(stage);
         }
-    }
-}
-
-impl From<cache::Stage> for StageChoice {
-    fn from(stage: cache::Stage) -> Self {
-        match stage {
-            cache::Stage::Default => Self::Default,
-            cache::Stage::None => Self::None,
-            cache::Stage::Named(name) => Self::Named(name),
+        if let Some(stage) = stage(self.serializer) {
+            builder = builder.serializer(stage);
         }
+        if let Some(stage) = stage(self.compressor) {
+            builder = builder.compressor(stage);
+        }
+        builder
     }
 }
 
@@ -115,7 +121,46 @@ impl From<Ttl> for cache::TimeToLive {
     }
 }
 
+impl From<ValueForm> for cache::ValueForm {
+    fn from(form: ValueForm) -> Self {
+        match form {
+            ValueForm::Any => Self::Any,
+            ValueForm::Json => Self::Json,
+            ValueForm::Bytes => Self::Bytes,
+        }
+    }
+}
+
+impl From<Filling> for cache::Filling {
+    fn from(filling: Filling) -> Self {
+        match filling {
+            Filling::Stored => Self::Stored,
+            Filling::Outdated => Self::Outdated,
+            Filling::WithoutStore => Self::WithoutStore,
+        }
+    }
+}
+
 /// Converts an optional time.
 pub(super) fn time(time: Option<types::Milliseconds>) -> Option<Duration> {
     time.map(Duration::from_millis)
+}
+
+/// `None` if the platform decides.
+#[allow(clippy::option_option, reason = "the inner one is how the library says \"never\"")]
+fn expiry(expiry: types::Expiry) -> Option<Option<Duration>> {
+    match expiry {
+        types::Expiry::Default => None,
+        types::Expiry::Never => Some(None),
+        types::Expiry::After(time) => Some(Some(Duration::from_millis(time))),
+    }
+}
+
+/// `None` if the platform decides.
+fn stage(stage: cache::Stage) -> Option<StageChoice> {
+    match stage {
+        cache::Stage::Default => None,
+        cache::Stage::None => Some(StageChoice::None),
+        cache::Stage::Named(name) => Some(StageChoice::Named(name)),
+    }
 }

@@ -3,21 +3,27 @@
 //! Wasmtime generates much code for each type of closure that it gets. So functions are passed as pointers, and [`Caller`] hides the
 //! type of the store: functions with the same signature share that code, and each body is compiled once.
 
+use std::marker::PhantomData;
+
 use futures_util::future::BoxFuture;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Accessor, ComponentNamedList, Lift, LinkerInstance, Lower, Resource, ResourceType};
 
 use super::bindings::bellwether::core::types;
 use super::call::Entry;
-use super::convert::{Failure, error_for_guests};
+use super::convert::Failure;
 use super::view::{BellwetherCtxView, BellwetherView};
 use crate::error::Error;
 
-/// An interface that guests can import, while it is added to a linker.
-pub(super) struct Interface<'l, T: 'static> {
+/// An interface that guests can import, while it is added to a linker. `E` is the `error` of its version.
+pub(super) struct Interface<'l, T: 'static, E = types::Error> {
     instance: LinkerInstance<'l, T>,
     calls: Calls,
+    error: PhantomData<E>,
 }
+
+/// The results of a function that can fail. The outer error is a trap.
+type Returned<A, E> = wasmtime::Result<(Result<A, E>,)>;
 
 /// How a guest calls what takes time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,9 +34,9 @@ pub(crate) enum Calls {
     Blocking,
 }
 
-impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
+impl<'l, T: BellwetherView + 'static, E: From<Error> + Lower + 'static> Interface<'l, T, E> {
     pub(super) fn new(instance: LinkerInstance<'l, T>, calls: Calls) -> Self {
-        Self { instance, calls }
+        Self { instance, calls, error: PhantomData }
     }
 
     /// Adds a resource.
@@ -41,19 +47,51 @@ impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
     }
 
     /// Adds a function that returns at once.
-    pub(super) fn function<P, A>(&mut self, name: &str, function: fn(BellwetherCtxView<'_>, P) -> A) -> wasmtime::Result<()>
+    pub(super) fn function<P, A>(
+        &mut self,
+        name: &str,
+        function: fn(BellwetherCtxView<'_>, P) -> Result<A, Failure>,
+    ) -> wasmtime::Result<()>
     where
         P: ComponentNamedList + Lift + 'static,
-        A: Answer + 'static,
+        A: Lower + 'static,
     {
         self.instance.func_wrap(name, move |mut store: StoreContextMut<'_, T>, arguments| {
             let answer = function(store.data_mut().bellwether(), arguments);
-            returned(Caller::Suspended(store.data_mut().bellwether()), answer)
+            returned::<A, E>(Caller::Suspended(store.data_mut().bellwether()), answer)
+        })
+    }
+
+    /// The same for a function without an `error`.
+    pub(super) fn plain_function<P, R>(
+        &mut self,
+        name: &str,
+        function: fn(&BellwetherCtxView<'_>, P) -> wasmtime::Result<R>,
+    ) -> wasmtime::Result<()>
+    where
+        P: ComponentNamedList + Lift + 'static,
+        R: ComponentNamedList + Lower + 'static,
+    {
+        self.instance.func_wrap(name, move |mut store: StoreContextMut<'_, T>, arguments| {
+            function(&store.data_mut().bellwether(), arguments)
         })
     }
 
     /// Adds a function that takes time, in the form in which the guest calls it. Use it through the macro [`call!`].
-    pub(super) fn call<P, R>(
+    pub(super) fn call<P, A>(
+        &mut self,
+        name: &str,
+        function: fn(Caller<'_>, P) -> BoxFuture<'_, Returned<A, E>>,
+    ) -> wasmtime::Result<()>
+    where
+        P: ComponentNamedList + Lift + 'static,
+        A: Lower + 'static,
+    {
+        self.plain_call(name, function)
+    }
+
+    /// The same for a function with any results.
+    pub(super) fn plain_call<P, R>(
         &mut self,
         name: &str,
         function: fn(Caller<'_>, P) -> BoxFuture<'_, wasmtime::Result<R>>,
@@ -75,7 +113,7 @@ impl<'l, T: BellwetherView + 'static> Interface<'l, T> {
 
 /// Adds an `async fn`, whose first parameter is a [`Caller`], to an [`Interface`].
 macro_rules! call {
-    ($interface:expr, $name:literal, $function:ident($($argument:ident),*)) => {
+    ($interface:expr, $name:expr, $function:ident($($argument:ident),*)) => {
         $interface.call($name, |mut guest, ($($argument,)*)| {
             Box::pin(async move {
                 let answer = $function(guest.reborrow(), $($argument),*).await;
@@ -86,20 +124,13 @@ macro_rules! call {
 }
 pub(super) use call;
 
-/// Converts the answer of a call, and keeps an error for the case that the guest ends without a word about it.
-pub(super) fn returned<A: Answer>(mut guest: Caller<'_>, answer: A) -> wasmtime::Result<A::Return> {
-    if let Some(error) = answer.error() {
-        guest.with(|view| view.ctx.last_error = Some(error.clone()));
+/// Converts the answer of a call.
+pub(super) fn returned<A, E: From<Error>>(mut guest: Caller<'_>, answer: Result<A, Failure>) -> Returned<A, E> {
+    match answer {
+        Ok(answer) => Ok((Ok(answer),)),
+        Err(Failure::Answer(error)) => Ok((Err(guest.told(error)),)),
+        Err(Failure::Trap(trap)) => Err(trap),
     }
-    answer.into_return()
-}
-
-/// The same for one of many results of a call.
-pub(super) fn item<R>(guest: &mut Caller<'_>, result: Result<R, Failure>) -> Result<Result<R, types::Error>, Failure>
-where
-    (Result<R, types::Error>,): ComponentNamedList + Lower + 'static,
-{
-    returned(guest.reborrow(), result).map(|(result,)| result).map_err(Failure::Trap)
 }
 
 /// The guest that has made a call.
@@ -121,6 +152,12 @@ impl Caller<'_> {
             Caller::Suspended(view) => borrower(view),
         }
         result.expect("the borrower is called once")
+    }
+
+    /// Converts an error that the guest gets, and keeps it for the case that the guest ends without a word about it.
+    pub(super) fn told<E: From<Error>>(&mut self, error: Error) -> E {
+        self.with(|view| view.ctx.last_error = Some(error.clone()));
+        error.into()
     }
 
     pub(super) fn reborrow(&mut self) -> Caller<'_> {
@@ -146,57 +183,5 @@ pub(super) trait SharedContext: Sync {
 impl<T: BellwetherView + 'static> SharedContext for Accessor<T> {
     fn lend(&self, borrower: &mut dyn FnMut(BellwetherCtxView<'_>)) {
         self.with(|mut access| borrower(access.data_mut().bellwether()));
-    }
-}
-
-/// What a function returns, before it is converted for the guest.
-pub(super) trait Answer {
-    /// The results in the WIT.
-    type Return: ComponentNamedList + Lower + 'static;
-
-    /// The error that the guest gets, if any.
-    fn error(&self) -> Option<&Error> {
-        None
-    }
-
-    /// An error is a trap.
-    fn into_return(self) -> wasmtime::Result<Self::Return>;
-}
-
-impl<R> Answer for Result<R, Failure>
-where
-    (Result<R, types::Error>,): ComponentNamedList + Lower + 'static,
-{
-    type Return = (Result<R, types::Error>,);
-
-    fn error(&self) -> Option<&Error> {
-        match self {
-            Err(Failure::Answer(error)) => Some(error),
-            _ => None,
-        }
-    }
-
-    fn into_return(self) -> wasmtime::Result<Self::Return> {
-        match self {
-            Ok(answer) => Ok((Ok(answer),)),
-            Err(Failure::Answer(error)) => Ok((Err(error_for_guests(&error)),)),
-            Err(Failure::Trap(trap)) => Err(trap),
-        }
-    }
-}
-
-impl Answer for wasmtime::Result<()> {
-    type Return = ();
-
-    fn into_return(self) -> Self {
-        self
-    }
-}
-
-impl Answer for wasmtime::Result<u64> {
-    type Return = (u64,);
-
-    fn into_return(self) -> wasmtime::Result<(u64,)> {
-        self.map(|number| (number,))
     }
 }

@@ -4,122 +4,142 @@ use std::time::Duration;
 
 use wasmtime::component::Resource;
 
-use super::bindings::bellwether::core::lock::{Options, Token, Wait};
+use super::bindings::bellwether::core::lock::{Options, Target, Wait};
 use super::bindings::bellwether::core::types::Milliseconds;
-use super::call::{Call, Entry, keep_guard};
+use super::call::{Call, Entry, Extension, Reservation};
 use super::convert::Failure;
 use super::interface::{Caller, Interface, call};
 use super::quota::LockUse;
-use super::view::{BellwetherCtxView, BellwetherView};
+use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
 use crate::clock::millis;
-use crate::error::Error;
-use crate::lock::{Guard, Lock, LockOptions, Locks};
+use crate::lock::LockOptions;
+use crate::lock::contract::{self, AnyGuard, AnyLock, Class};
 
 /// A lock in the guest's table.
-pub type LockEntry = Entry<Lock>;
+pub type LockEntry = Entry<AnyLock>;
 
 /// A guard in the guest's table. Removing it or dropping the table releases the lock in the background.
-pub type GuardEntry = Entry<Guard>;
-
-impl BellwetherCtxView<'_> {
-    /// Opens a lock of any type within the guest's grant and quotas.
-    pub(super) fn open_lock<L: Send + Sync + 'static>(
-        &mut self,
-        name: &str,
-        options: LockOptions,
-        open: impl FnOnce(&Locks, LockOptions) -> Result<L, Error>,
-    ) -> Result<Resource<Entry<L>>, Failure> {
-        self.ctx.grant.lock(name)?;
-        let reserved = self.reserve(1)?;
-        let lock = open(&self.ctx.locks, self.ctx.lock_use.rules().apply(options)?)?;
-        self.ctx.lock_use.add(name, options.lease.is_none())?;
-        self.insert(lock, reserved)
-    }
-}
-
-/// The guest's use of locks, for a call.
-pub(super) fn lock_use(guest: &mut Caller<'_>) -> LockUse {
-    guest.with(|view| view.ctx.lock_use.clone())
-}
+pub type GuardEntry = Entry<AnyGuard>;
 
 /// Adds the interface to a linker.
 pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T>) -> wasmtime::Result<()> {
-    to.resource::<Lock>("lock")?;
-    to.function("[static]lock.open", |mut guest, (name, options): (String, Options)| {
-        guest.open_lock(&name, options.into(), |locks, options| locks.open(&name, options))
-    })?;
-    to.function("[static]lock.open-as", |mut guest, (class, name, note, options): (String, String, Option<String>, Options)| {
-        guest.ctx.grant.lock_class(&class)?;
-        guest.open_lock(&name, options.into(), |locks, options| locks.open_as(&class, &name, note.as_deref(), options))
-    })?;
+    to.resource::<Extension>("extension")?;
+
+    to.resource::<AnyLock>("lock")?;
+    to.function("[static]lock.open", open)?;
     call!(to, "[method]lock.acquire", acquire(this, wait))?;
-    call!(to, "[method]lock.is-locked", is_locked(this))?;
+    call!(to, "[method]lock.available", available(this))?;
     call!(to, "[method]lock.adopt", adopt(this, token))?;
 
-    to.resource::<Guard>("guard")?;
-    to.function("[method]guard.fence", |guest, (this,): (Resource<GuardEntry>,)| guest.native(&this).map(Guard::fence))?;
+    to.resource::<AnyGuard>("guard")?;
+    to.plain_function("[method]guard.fence", fence)?;
     call!(to, "[method]guard.extend", extend(this, by))?;
     call!(to, "[method]guard.renew", renew(this))?;
     call!(to, "[method]guard.remaining", remaining(this))?;
-    call!(to, "[method]guard.held", held(this))?;
     call!(to, "[method]guard.lost", lost(this))?;
     call!(to, "[method]guard.release", release(this))?;
     call!(to, "[method]guard.hand-over", hand_over(this))
 }
 
-async fn acquire(mut guest: Caller<'_>, this: Resource<LockEntry>, wait: Wait) -> Result<Option<Resource<GuardEntry>>, Failure> {
-    let call = Call::begin(&mut guest, &this, 0)?;
-    keep_guard(guest, call, |lock| async move { lock.acquire(wait.into()).await }).await
+pub(super) fn open(
+    mut guest: BellwetherCtxView<'_>,
+    (target, options): (Target, Options),
+) -> Result<Resource<LockEntry>, Failure> {
+    let (lock, reserved) = open_target(&guest, target, &options)?;
+    guest.insert(lock, reserved)
 }
 
-async fn is_locked(mut guest: Caller<'_>, this: Resource<LockEntry>) -> Result<bool, Failure> {
-    let call = Call::begin(&mut guest, &this, 0)?;
-    call.perform(|lock| async move { lock.is_locked().await }).await
+/// Opens a lock within the guest's grant and quotas.
+pub(super) fn open_target(
+    guest: &BellwetherCtxView<'_>,
+    target: Target,
+    options: &Options,
+) -> Result<(AnyLock, Reservation), Failure> {
+    let BellwetherCtx { locks, grant, lock_use, .. } = &*guest.ctx;
+    let target = contract::Target::from(target);
+    let class = options.lock_class.as_ref().map(|class| Class { name: &class.name, note: class.note.as_deref() });
+    class.map_or(Ok(()), |class| grant.lock_class(class.name))?;
+    target.names().iter().try_for_each(|name| grant.lock(name))?;
+    let options = LockOptions::from(options);
+    let lock = AnyLock::open(locks, &target, class, lock_use.rules().apply(options)?)?;
+    let reserved = guest.reserve(lock.name_count())?;
+    target.names().iter().try_for_each(|name| lock_use.add(name, options.lease.is_none()))?;
+    Ok((lock, reserved))
 }
 
-async fn adopt(mut guest: Caller<'_>, this: Resource<LockEntry>, token: Token) -> Result<Resource<GuardEntry>, Failure> {
+pub(super) async fn acquire(
+    mut guest: Caller<'_>,
+    this: Resource<LockEntry>,
+    wait: Wait,
+) -> Result<Option<Resource<GuardEntry>>, Failure> {
+    let call = Call::begin(&mut guest, &this, 0)?;
+    keep_guard(guest, call, wait).await
+}
+
+/// Waits for a guard and adds it to the guest's table. Its quota is reserved before.
+pub(super) async fn keep_guard(
+    mut guest: Caller<'_>,
+    call: Call<AnyLock>,
+    wait: Wait,
+) -> Result<Option<Resource<GuardEntry>>, Failure> {
+    let reserved = guest.with(|view| view.reserve(call.native.name_count()))?;
+    let guard = call.perform(|lock| async move { lock.acquire(wait.into()).await }).await?;
+    guard.map(|guard| guest.with(|mut view| view.insert(guard, reserved))).transpose()
+}
+
+pub(super) async fn available(mut guest: Caller<'_>, this: Resource<LockEntry>) -> Result<u32, Failure> {
+    let call = Call::begin(&mut guest, &this, 0)?;
+    call.perform(|lock| async move { lock.available().await }).await
+}
+
+pub(super) async fn adopt(
+    mut guest: Caller<'_>,
+    this: Resource<LockEntry>,
+    token: String,
+) -> Result<Resource<GuardEntry>, Failure> {
     let call = Call::begin(&mut guest, &this, token.len())?;
     let reserved = guest.with(|view| view.reserve(1))?;
     let guard = call.perform(|lock| async move { lock.adopt(&token).await }).await?;
     guest.with(|mut view| view.insert(guard, reserved))
 }
 
-async fn extend(mut guest: Caller<'_>, this: Resource<GuardEntry>, by: Milliseconds) -> Result<(), Failure> {
-    let call = Call::begin(&mut guest, &this, 0)?;
-    let lock_use = lock_use(&mut guest);
-    call.perform(|guard| async move { lock_use.extend(&*guard, Duration::from_millis(by)).await }).await
+pub(super) fn fence(guest: &BellwetherCtxView<'_>, (this,): (Resource<GuardEntry>,)) -> wasmtime::Result<(u64,)> {
+    Ok((guest.native(&this)?.fence(),))
 }
 
-async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
+pub(super) async fn extend(mut guest: Caller<'_>, this: Resource<GuardEntry>, by: Milliseconds) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
-    call.charge_renewals(1)?;
+    let lock_use = lock_use(&mut guest);
+    call.perform(|guard| async move { lock_use.extend(&guard, Duration::from_millis(by)).await }).await
+}
+
+pub(super) async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
+    let call = Call::begin(&mut guest, &this, 0)?;
+    call.charge_renewals(call.native.name_count())?;
     call.perform(|guard| async move { guard.renew().await }).await
 }
 
-async fn remaining(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Option<Milliseconds>, Failure> {
+pub(super) async fn remaining(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Option<Milliseconds>, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     let lock_use = lock_use(&mut guest);
-    Ok(call.perform(|guard| async move { lock_use.remaining(&*guard).await }).await?.map(millis))
+    Ok(call.perform(|guard| async move { lock_use.remaining(&guard).await }).await?.map(millis))
 }
 
-async fn held(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<bool, Failure> {
+pub(super) async fn lost(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
-    call.perform(|guard| async move { guard.held().await }).await
+    call.perform(|guard| async move { Ok(guard.lost().await) }).await.map(drop)
 }
 
-async fn lost(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> wasmtime::Result<()> {
-    // This function cannot return an error, so a guest that exceeds its quota of calls traps.
-    let call = Call::begin(&mut guest, &this, 0).map_err(Failure::into_trap)?;
-    call.perform(|guard| async move { Ok(guard.lost().await) }).await.map_err(Failure::into_trap)?;
-    Ok(())
-}
-
-async fn release(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
+pub(super) async fn release(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.release().await }).await
 }
 
-async fn hand_over(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Token, Failure> {
+pub(super) async fn hand_over(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<String, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
     call.perform(|guard| async move { guard.hand_over().await }).await
+}
+
+fn lock_use(guest: &mut Caller<'_>) -> LockUse {
+    guest.with(|view| view.ctx.lock_use.clone())
 }

@@ -39,22 +39,15 @@ mod cache;
 mod call;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod convert;
-#[allow(unreachable_pub, reason = "the bindings re-export its types")]
-mod get_queue;
 mod grant;
 mod interface;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod keyvalue;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod lock;
-#[allow(unreachable_pub, reason = "the bindings re-export its types")]
-mod multi_lock;
 mod quota;
-#[allow(unreachable_pub, reason = "the bindings re-export its types")]
-mod read_write_lock;
 mod reuse;
-#[allow(unreachable_pub, reason = "the bindings re-export its types")]
-mod semaphore;
+mod v0;
 mod view;
 
 pub use grant::{Directory, Grant, Names};

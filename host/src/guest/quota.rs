@@ -12,7 +12,8 @@ use super::view::BellwetherCtx;
 use crate::account::{Account, MemoryShare};
 use crate::clock::{MAX_TIME, Millis};
 use crate::error::{Denied, Error, Limit, limited};
-use crate::lock::{Guard, Kind, LockOptions, MultiGuard};
+use crate::lock::contract::AnyGuard;
+use crate::lock::{Kind, LockOptions};
 use crate::units::show_time;
 
 /// How much of the host one guest may use at once. Calls that exceed it fail with `error.limit`.
@@ -253,13 +254,13 @@ impl LockUse {
     }
 
     /// The time that is left of a guest's lock.
-    pub(super) async fn remaining(&self, guard: &impl AnyGuard) -> Result<Option<Duration>, Error> {
+    pub(super) async fn remaining(&self, guard: &AnyGuard) -> Result<Option<Duration>, Error> {
         let remaining = guard.remaining().await?;
         Ok(remaining.filter(|_| !self.is_without_lease(guard.name())))
     }
 
     /// Extends the lease of a guest's lock, but not over the longest one.
-    pub(super) async fn extend(&self, guard: &impl AnyGuard, by: Duration) -> Result<(), Error> {
+    pub(super) async fn extend(&self, guard: &AnyGuard, by: Duration) -> Result<(), Error> {
         let LockUseState { rules, long_extension, .. } = &*self.0;
         let by = Millis::new("extension", by)?.duration();
         // Long extensions take turns. Otherwise thousands of them at once would each find room for themselves.
@@ -276,42 +277,6 @@ impl LockUse {
     fn names(&self) -> MutexGuard<'_, UsedNames> {
         // Nothing that holds the lock can panic.
         self.0.names.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The guard of one or several locks.
-pub(super) trait AnyGuard: Sync {
-    /// The name of one of the locks.
-    fn name(&self) -> &str;
-    fn remaining(&self) -> impl Future<Output = Result<Option<Duration>, Error>> + Send;
-    fn extend(&self, by: Duration) -> impl Future<Output = Result<(), Error>> + Send;
-}
-
-impl AnyGuard for Guard {
-    fn name(&self) -> &str {
-        self.name()
-    }
-
-    fn remaining(&self) -> impl Future<Output = Result<Option<Duration>, Error>> + Send {
-        self.remaining()
-    }
-
-    fn extend(&self, by: Duration) -> impl Future<Output = Result<(), Error>> + Send {
-        self.extend(by)
-    }
-}
-
-impl AnyGuard for MultiGuard {
-    fn name(&self) -> &str {
-        self.names().next().unwrap_or_default()
-    }
-
-    fn remaining(&self) -> impl Future<Output = Result<Option<Duration>, Error>> + Send {
-        self.remaining()
-    }
-
-    fn extend(&self, by: Duration) -> impl Future<Output = Result<(), Error>> + Send {
-        self.extend(by)
     }
 }
 

@@ -6,10 +6,12 @@ use std::any::Any;
 
 use super::call::Entry;
 use super::keyvalue::{Bucket, Cas};
+use super::v0::ReadWriteLock;
 use super::view::{BellwetherCtx, BellwetherCtxView};
 use crate::cache::Cache;
 use crate::error::LossReason;
-use crate::lock::{Guard, Lock, LossReport, MultiGuard, MultiLock, RwLock, Semaphore};
+use crate::lock::LossReport;
+use crate::lock::contract::{AnyGuard, AnyLock};
 
 impl BellwetherCtxView<'_> {
     /// Ends a call that has returned, and resets what is counted for each run. An error says why no further call may follow.
@@ -57,12 +59,9 @@ fn keep(resource: &dyn Any) -> Option<u64> {
         cache.native().forget_claims();
         return Some(cache.share());
     }
-    share(resource, |_: &Lock| true)
-        .or_else(|| share(resource, |guard: &Guard| is_given_up(guard.loss())))
-        .or_else(|| share(resource, |_: &RwLock| true))
-        .or_else(|| share(resource, |_: &Semaphore| true))
-        .or_else(|| share(resource, |_: &MultiLock| true))
-        .or_else(|| share(resource, |guard: &MultiGuard| is_given_up(guard.loss())))
+    share(resource, |_: &AnyLock| true)
+        .or_else(|| share(resource, |guard: &AnyGuard| is_given_up(guard.loss())))
+        .or_else(|| share(resource, |_: &ReadWriteLock| true))
         .or_else(|| share(resource, |_: &Bucket| true))
         .or_else(|| share(resource, |_: &Cas| true))
 }

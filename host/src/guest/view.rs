@@ -8,9 +8,8 @@ use wasmtime::component::{HasData, Linker, ResourceTable};
 use super::call::CallExecutor;
 use super::grant::Grant;
 use super::interface::{Calls, Interface};
-use super::keyvalue;
 use super::quota::{LockRules, LockUse, Quota, Quotas};
-use super::{cache, lock, multi_lock, read_write_lock, semaphore};
+use super::{cache, keyvalue, lock, v0};
 use crate::account::Account;
 use crate::cache::Caches;
 use crate::error::Error;
@@ -26,23 +25,32 @@ pub(crate) struct Package {
 }
 
 /// The newest first. Guests that were built against earlier versions keep running.
-pub(crate) const PACKAGES: [Package; 5] = [
-    Package { name: "bellwether:core", version: "0.2.1", interfaces: INTERFACES, calls: Calls::Concurrent },
-    Package { name: "bellwether:sync", version: "0.2.1", interfaces: INTERFACES, calls: Calls::Blocking },
-    Package { name: "bellwether:core", version: "0.2.0", interfaces: INTERFACES, calls: Calls::Concurrent },
-    Package { name: "bellwether:sync", version: "0.2.0", interfaces: INTERFACES, calls: Calls::Blocking },
-    Package { name: "bellwether:core", version: "0.1.0", interfaces: &["types", "lock", "cache"], calls: Calls::Concurrent },
+pub(crate) const PACKAGES: [Package; 7] = [
+    Package { name: "bellwether:core", version: VERSION, interfaces: INTERFACES, calls: Calls::Concurrent },
+    Package { name: "bellwether:sync", version: VERSION, interfaces: INTERFACES, calls: Calls::Blocking },
+    Package { name: "bellwether:core", version: "0.2.1", interfaces: INTERFACES_0_2, calls: Calls::Concurrent },
+    Package { name: "bellwether:sync", version: "0.2.1", interfaces: INTERFACES_0_2, calls: Calls::Blocking },
+    Package { name: "bellwether:core", version: "0.2.0", interfaces: INTERFACES_0_2, calls: Calls::Concurrent },
+    Package { name: "bellwether:sync", version: "0.2.0", interfaces: INTERFACES_0_2, calls: Calls::Blocking },
+    Package { name: "bellwether:core", version: "0.1.0", interfaces: INTERFACES, calls: Calls::Concurrent },
 ];
 
 impl Package {
-    /// Whether a linker that has this package serves the imports of another one too. It does if only their patch numbers differ.
+    /// Whether a linker that has this package serves the imports of an older one too. It does if their versions are compatible.
     fn serves(&self, older: &Self) -> bool {
-        let minor = |package: &Self| package.version.rsplit_once('.').map(|(minor, _)| minor);
-        self.name == older.name && minor(self) == minor(older)
+        // As in 0.2 and 1.
+        let series = |Self { version, .. }: &Self| {
+            if version.starts_with("0.") { version.rsplit_once('.') } else { version.split_once('.') }.map(|(series, _)| series)
+        };
+        self.name == older.name && series(self) == series(older)
     }
 }
 
-const INTERFACES: &[&str] = &["types", "lock", "read-write-lock", "semaphore", "multi-lock", "cache"];
+/// The version in `wit/`.
+const VERSION: &str = "1.0.0";
+
+const INTERFACES: &[&str] = &["types", "lock", "cache"];
+const INTERFACES_0_2: &[&str] = &["types", "lock", "read-write-lock", "semaphore", "multi-lock", "cache"];
 
 /// Adds everything that guests can import from all versions of `bellwether:core` and `bellwether:sync`, and from
 /// `wasi:keyvalue`. The linker's engine needs `Config::wasm_component_model_async`.
@@ -56,15 +64,11 @@ pub fn add_to_linker<T: BellwetherView + 'static>(linker: &mut Linker<T>) -> was
         PACKAGES.iter().enumerate().filter(|(at, package)| !PACKAGES.iter().take(*at).any(|newer| newer.serves(package)));
     for (_, Package { name: package, version, interfaces, calls }) in newest {
         for interface in *interfaces {
-            let to = Interface::new(linker.instance(&format!("{package}/{interface}@{version}"))?, *calls);
-            // Later versions only added functions, so the same ones serve all. A function that changes needs types of its own for the old
-            // version, from `wit/previous/`.
+            let instance = linker.instance(&format!("{package}/{interface}@{version}"))?;
             match *interface {
-                "lock" => lock::add_to_linker(to)?,
-                "read-write-lock" => read_write_lock::add_to_linker(to)?,
-                "semaphore" => semaphore::add_to_linker(to)?,
-                "multi-lock" => multi_lock::add_to_linker(to)?,
-                "cache" => cache::add_to_linker(to)?,
+                _ if *version != VERSION => v0::add_interface(interface, instance, *calls)?,
+                "lock" => lock::add_to_linker(Interface::new(instance, *calls))?,
+                "cache" => cache::add_to_linker(Interface::new(instance, *calls))?,
                 // `types` has no functions.
                 _ => {}
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{Guard, Kind, Lock, LockOptions, Locks, MultiGuard, MultiLock, Quorum, WaitReason};
 use crate::clock::Wait;
-use crate::error::{Denied, Error, Invalid};
+use crate::error::{Denied, Error};
 use crate::names::LockMode;
 
 /// A lock and how it behaves, not (yet) held. [`Locks::lock`], [`Locks::read_lock`], [`Locks::write_lock`], [`Locks::permit`] and
@@ -309,11 +309,7 @@ impl LockHandle {
         let open = || {
             let lock = self.open()?;
             let Some((class, note)) = &self.class else { return Ok(lock) };
-            if !lock.keys.share().is_alone() {
-                let what = "a class for a read-write lock or a semaphore";
-                return Err(Invalid::NotYet { what, instead: "use a lock, or leave the class out" }.into());
-            }
-            Ok(Lock { member: Some(self.locks.classes.member(class, note.as_deref())?), ..lock })
+            self.locks.put_in_class(lock, class, note.as_deref())
         };
         self.opened.get_or_init(open).as_ref().map_err(Error::clone)
     }

@@ -61,6 +61,8 @@ pub use crate::store::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo};
 mod acquire;
 mod background;
 mod class;
+#[doc(hidden)]
+pub mod contract;
 mod guard;
 mod handle;
 mod inspect;
@@ -199,9 +201,12 @@ impl Locks {
         self.open_lock(name, LockMode::Permit { of: NonZeroU32::new(of).ok_or(Invalid::NoPermits)? }, options)
     }
 
-    pub(crate) fn open_in_class(&self, class: &str, name: &str, note: Option<&str>, options: LockOptions) -> Result<Lock, Error> {
-        let member = Some(self.classes.member(class, note)?);
-        Ok(Lock { member, ..self.open_lock(name, LockMode::Alone, options)? })
+    pub(crate) fn put_in_class(&self, lock: Lock, class: &str, note: Option<&str>) -> Result<Lock, Error> {
+        if !lock.keys.share().is_alone() {
+            let what = "a class for a read-write lock or a semaphore";
+            return Err(Invalid::NotYet { what, instead: "use a lock, or leave the class out" }.into());
+        }
+        Ok(Lock { member: Some(self.classes.member(class, note)?), ..lock })
     }
 
     fn open_mode(&self, name: &str, mode: LockMode, options: ValidatedOptions) -> Result<Lock, Error> {
@@ -302,9 +307,9 @@ impl Lock {
         self.shared.queues.store().is_locked(&self.keys).await
     }
 
-    /// How many permits of its semaphore are free.
+    /// How many permits are free. A lock that is no semaphore has one.
     pub(crate) async fn available(&self) -> Result<u32, Error> {
-        let LockMode::Permit { of } = self.keys.share() else { return Err(Invalid::NoPermits.into()) };
+        let LockMode::Permit { of } = self.keys.share() else { return Ok(u32::from(!self.is_locked().await?)) };
         self.owner.charge(1)?;
         let holders = self.shared.queues.store().holders(&self.keys).await?;
         Ok(of.get().saturating_sub(u32::try_from(holders).unwrap_or(u32::MAX)))

@@ -156,7 +156,10 @@ pub(super) fn without_run(exports: &[&str], language: Option<Language>) -> Strin
 
 /// The text for a component with synchronous exports that imports an asynchronous function. It would trap when it waits.
 pub(super) fn cannot_wait(import: &str, function: &str, exports: &str) -> String {
-    let synchronous = PACKAGES.iter().find(|package| package.calls == Calls::Blocking);
+    // Only a package of the same major version has the same functions.
+    let major = import.rsplit_once('@').and_then(|(_, version)| version.split('.').next());
+    let blocking = || PACKAGES.iter().filter(|package| package.calls == Calls::Blocking);
+    let synchronous = blocking().find(|package| package.version.split('.').next() == major).or_else(|| blocking().next());
     let synchronous = synchronous.map(|Package { name, version, .. }| format!("{name}@{version}")).unwrap_or_default();
     format!(
         "imports the asynchronous `{import}` ({function}), and {exports} could not wait for it: import the same interface of `{synchronous}`, \

@@ -3,6 +3,7 @@
 mod caches;
 mod classes;
 mod components;
+mod contract;
 mod embedding;
 mod grants;
 mod herds;
@@ -28,8 +29,11 @@ static PROBE: LazyLock<PathBuf> = LazyLock::new(|| bellwether_tests::component("
 
 /// Returns a builder for a runtime with a separate memory store and guests with all rights.
 fn builder() -> RuntimeBuilder {
-    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
-    Runtime::builder().grant(Grant::all()).code_cache(code_cache)
+    Runtime::builder().grant(Grant::all()).code_cache(code_cache())
+}
+
+fn code_cache() -> CodeCache {
+    CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"))
 }
 
 /// Loads the guest `probe` into such a runtime.

@@ -70,6 +70,19 @@ async fn guests_of_0_2_0_use_everything_also_beside_the_sdk() {
 }
 
 #[tokio::test]
+async fn guests_of_0_2_1_use_everything() {
+    for (name, contract) in [("test-v0-2-1", "bellwether:core@0.2.1"), ("test-v0-2-1-sync", "bellwether:sync@0.2.1")] {
+        let file = bellwether_tests::component(name).unwrap();
+        assert_eq!(bellwether::runtime::ComponentInfo::read(&file).unwrap().contracts(), [contract]);
+        let server = bellwether_tests::Server::start().unwrap();
+        for store in ["memory:".to_owned(), server.url()] {
+            let runtime = builder().store(store).build().await.unwrap();
+            assert_eq!(run(&runtime.load(&file).unwrap(), "").await.lines(), ["works"], "{name}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn guests_of_both_versions_exclude_each_other_and_share_a_grant() {
     let (runtime, guest) = old().await;
     let new = runtime.load(&*PROBE).unwrap();

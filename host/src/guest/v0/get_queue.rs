@@ -3,10 +3,11 @@
 //! Wasmtime keeps a task for each asynchronous call, and enters the guest once for each result. A plain function needs neither. So only the
 //! wait for answers is asynchronous here. Each get is still a call of its own, with its own share of the quotas and its own result.
 //!
-//! Consecutive gets of one cache are read together, as a burst. One that the burst cannot answer goes on alone.
+//! Consecutive gets of one cache with the same content are joined, as a burst. One that is deferred goes on alone.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry as MapEntry;
+use std::slice;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -15,21 +16,24 @@ use foldhash::HashMap;
 use futures_util::future::BoxFuture;
 use wasmtime::component::{ComponentType, Lower, Resource};
 
-use super::bindings::bellwether::core::types::{self, Cbor};
-use super::cache::{CacheEntry, PendingGet, deliver};
-use super::call::{Call, CallExecutor, Entry, lock};
-use super::convert::Failure;
-use super::interface::{Caller, Interface, call, item};
-use super::view::{BellwetherCtxView, BellwetherView};
-use crate::cache::{BURST_GETS, Cache, UndeliveredRead};
+use super::cache::{deliver, only};
+use super::{OldInterface, types};
+use crate::cache::Cache;
+use crate::cache::contract::{self, Answer as Read, GetOptions, JOINED_GETS};
 use crate::error::{Error, Invalid};
+use crate::guest::bindings::bellwether::core::types::Cbor;
+use crate::guest::cache::{self as present, Answers, CacheEntry};
+use crate::guest::call::{Call, CallExecutor, Entry, lock};
+use crate::guest::convert::Failure;
+use crate::guest::interface::{Caller, call, returned};
+use crate::guest::view::{BellwetherCtxView, BellwetherView};
 
 /// A queue in the guest's table.
-pub type GetQueueEntry = Entry<GetQueue>;
+type GetQueueEntry = Entry<GetQueue>;
 
 /// The gets that were started, and whose answers the guest has not taken. The quota of calls limits their number.
 #[derive(Default)]
-pub struct GetQueue {
+struct GetQueue {
     gets: Mutex<Gets>,
     /// Apart from the gets, because they wake it while they are polled.
     woken: Arc<Mutex<Woken>>,
@@ -64,8 +68,14 @@ struct Burst {
     wanted: usize,
 }
 
-type Read = UndeliveredRead<Option<Bytes>>;
-type BurstAnswers = (Vec<(u64, PendingGet)>, Vec<Option<Result<Read, Error>>>);
+/// A get within the quota that has not asked the store yet.
+struct PendingGet {
+    call: Call<Cache>,
+    key: String,
+    content: Option<Cbor>,
+}
+
+type BurstAnswers = (Vec<(u64, PendingGet)>, Result<Answers, Error>);
 type Value = Result<Option<Bytes>, Failure>;
 
 /// A list of answers ends with the value that reaches this size. A guest that handles its values one by one then needs no memory for all.
@@ -107,14 +117,14 @@ struct Answer {
 }
 
 /// Adds the resource to the interface `cache`.
-pub(super) fn add_to_linker<T: BellwetherView + 'static>(to: &mut Interface<'_, T>) -> wasmtime::Result<()> {
+pub(super) fn add_to_linker<T: BellwetherView + 'static>(to: &mut OldInterface<'_, T>) -> wasmtime::Result<()> {
     to.resource::<GetQueue>("get-queue")?;
     to.function("[static]get-queue.open", |mut guest, (): ()| {
         let reserved = guest.reserve(1)?;
         guest.insert(GetQueue::default(), reserved)
     })?;
     to.function("[method]get-queue.start", start)?;
-    to.function("[method]get-queue.cancel", |guest, (this, ticket): (Resource<GetQueueEntry>, u64)| {
+    to.plain_function("[method]get-queue.cancel", |guest, (this, ticket): (Resource<GetQueueEntry>, u64)| {
         guest.native(&this).map(|queue| queue.cancel(ticket))
     })?;
     call!(to, "[method]get-queue.answers", answers(this))
@@ -125,7 +135,8 @@ fn start(
     (this, cache, key, content): (Resource<GetQueueEntry>, Resource<CacheEntry>, String, Option<Cbor>),
 ) -> Result<Started, Failure> {
     let queue = guest.shared(&this).map_err(Failure::Trap)?;
-    let get = PendingGet::begin(&mut guest.caller(), &cache, key, content)?;
+    let call = present::begin(&mut guest.caller(), &cache, slice::from_ref(&key), content.as_ref())?;
+    let get = PendingGet { call, key, content };
     let started = queue.start(get, &guest.ctx.executor);
     // A call that waits for answers begins the others, when the guest yields.
     let waiter = lock(&queue.woken).waiter.take();
@@ -138,14 +149,27 @@ async fn answers(mut guest: Caller<'_>, this: Resource<GetQueueEntry>) -> Result
     let waiter = Waiter::of(queue).ok_or(Invalid::QueueHasWaiter)?;
     let executor = guest.with(|view| view.ctx.executor.clone());
     let values = std::future::poll_fn(|cx| waiter.0.poll_answers(&executor, cx)).await?;
-    values.into_iter().map(|(ticket, value)| Ok(Answer { ticket, value: item(&mut guest, value)? })).collect()
+    values
+        .into_iter()
+        .map(|(ticket, value)| Ok(Answer { ticket, value: returned(guest.reborrow(), value).map_err(Failure::Trap)?.0 }))
+        .collect()
+}
+
+impl PendingGet {
+    async fn perform(self) -> Result<Read, Failure> {
+        Ok(only(present::read(self.call, vec![self.key], self.content).await?)??)
+    }
+
+    fn can_join(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.call.native, &other.call.native) && self.content == other.content
+    }
 }
 
 impl GetQueue {
     fn start(&self, get: PendingGet, executor: &CallExecutor) -> Result<Started, Failure> {
         let mut gets = lock(&self.gets);
         let ticket = gets.new_ticket();
-        if !get.call.native.reads_bursts() {
+        if get.call.native.has_near_cache() {
             let (mut reading, waker) = (Box::pin(get.perform()), self.waker(ticket));
             // A copy in this process is there at once.
             if let Poll::Ready(read) = reading.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -154,12 +178,12 @@ impl GetQueue {
             gets.by_ticket.insert(ticket, Get::Alone(reading, waker));
             return Ok(Started::Waiting(ticket));
         }
-        if gets.unsent.first().is_some_and(|(_, first)| !Arc::ptr_eq(&first.call.native, &get.call.native)) {
+        if gets.unsent.first().is_some_and(|(_, first)| !first.can_join(&get)) {
             self.send_burst(&mut gets, executor)?;
         }
         gets.by_ticket.insert(ticket, Get::Unsent);
         gets.unsent.push((ticket, get));
-        if gets.unsent.len() >= BURST_GETS {
+        if gets.unsent.len() >= JOINED_GETS {
             self.send_burst(&mut gets, executor)?;
         }
         Ok(Started::Waiting(ticket))
@@ -168,12 +192,13 @@ impl GetQueue {
     /// Begins the gets that have waited for others.
     fn send_burst(&self, gets: &mut Gets, executor: &CallExecutor) -> Result<(), Failure> {
         let Some((_, first)) = gets.unsent.first() else { return Ok(()) };
-        let (cache, members, number) = (Arc::clone(&first.call.native), std::mem::take(&mut gets.unsent), gets.new_ticket());
+        let (cache, content) = (Arc::clone(&first.call.native), first.content.clone());
+        let (members, number) = (std::mem::take(&mut gets.unsent), gets.new_ticket());
         gets.by_ticket.extend(members.iter().map(|(ticket, _)| (*ticket, Get::InBurst(number))));
         let wanted = members.len();
         let reading = executor.clone().perform(async move {
-            let keys: Vec<_> = members.iter().map(|(_, get)| (get.key.as_str(), get.content.as_deref())).collect();
-            let reads = cache.get_burst_undelivered(&keys).await;
+            let keys: Vec<_> = members.iter().map(|(_, get)| get.key.clone()).collect();
+            let reads = contract::get(&cache, &keys, GetOptions { content: content.as_deref(), joined: true }).await;
             (members, reads)
         });
         gets.bursts.insert(number, Burst { reading: Box::pin(reading), waker: self.waker(number), wanted });
@@ -187,7 +212,10 @@ impl GetQueue {
         gets.bursts.remove(&number);
         let (members, reads) = answers?;
         let mut tickets = Vec::with_capacity(members.len());
-        for ((ticket, get), read) in members.into_iter().zip(reads) {
+        // After an error of the whole burst, each get finds out alone whether the error concerns it.
+        let mut reads = reads.unwrap_or_default().into_iter();
+        for (ticket, get) in members {
+            let read = reads.next().filter(|read| !read.as_ref().is_ok_and(Read::is_deferred));
             let Some(state) = gets.by_ticket.get_mut(&ticket) else { continue };
             *state = match read {
                 Some(read) => Get::Answered { read, _call: get.call },

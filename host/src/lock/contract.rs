@@ -1,0 +1,199 @@
+//! Locks as `wit/lock.wit` describes them: one type for the locks of all targets, and one for their guards.
+//!
+//! The host calls them for guests, and the SDK for the native tests of guests.
+
+#![allow(missing_docs, clippy::missing_errors_doc, reason = "the WIT documents each item under the same name")]
+
+use std::slice;
+use std::time::Duration;
+
+use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, MultiGuard, MultiLock};
+use crate::clock::Wait;
+use crate::error::{Error, Invalid, LossReason};
+use crate::names::LockMode;
+
+#[derive(Debug, Clone)]
+pub enum Target {
+    One(String),
+    All(Vec<String>),
+    Read(String),
+    Write(String),
+    Permit { name: String, permits: u32 },
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Class<'a> {
+    pub name: &'a str,
+    pub note: Option<&'a str>,
+}
+
+/// What a guest has chosen. `None` leaves an option to the platform.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Options {
+    pub lease: Option<Option<Duration>>,
+    pub renew: Option<bool>,
+    pub fair: Option<bool>,
+    pub quorum: Option<bool>,
+    pub retry: Option<Duration>,
+}
+
+impl From<Options> for LockOptions {
+    /// The defaults give way to what was chosen, so that one option alone never contradicts them.
+    fn from(Options { lease, renew, fair, quorum, retry }: Options) -> Self {
+        let default = Self::default();
+        let default = match lease {
+            None => default,
+            Some(None) => default.no_lease(),
+            Some(Some(lease)) => default.lease(lease).retry((lease / 2).clamp(Duration::from_millis(1), default.retry)),
+        };
+        Self {
+            kind: quorum.map_or(default.kind, |quorum| if quorum { Kind::Quorum } else { Kind::Simple }),
+            lease: default.lease,
+            renew: renew.unwrap_or(default.renew),
+            fair: fair.unwrap_or(default.fair),
+            retry: retry.unwrap_or(default.retry),
+        }
+    }
+}
+
+/// A lock of any target.
+#[derive(Debug)]
+pub enum AnyLock {
+    OneName(Lock),
+    ManyNames(MultiLock),
+}
+
+/// The guard of such a lock.
+#[derive(Debug)]
+pub enum AnyGuard {
+    OneName(Guard),
+    ManyNames(MultiGuard),
+}
+
+/// Evaluates an expression for the guard of either type.
+macro_rules! either {
+    ($any:expr, $guard:ident => $expression:expr) => {
+        match $any {
+            AnyGuard::OneName($guard) => $expression,
+            AnyGuard::ManyNames($guard) => $expression,
+        }
+    };
+}
+
+impl Target {
+    #[must_use]
+    pub fn names(&self) -> &[String] {
+        match self {
+            Self::One(name) | Self::Read(name) | Self::Write(name) | Self::Permit { name, .. } => slice::from_ref(name),
+            Self::All(names) => names,
+        }
+    }
+}
+
+impl AnyLock {
+    pub fn open(locks: &Locks, target: &Target, class: Option<Class<'_>>, options: LockOptions) -> Result<Self, Error> {
+        let lock = match target {
+            Target::One(name) => locks.open_lock(name, LockMode::Alone, options),
+            Target::Read(name) => locks.open_lock(name, LockMode::Reader, options),
+            Target::Write(name) => locks.open_lock(name, LockMode::Writer, options),
+            Target::Permit { name, permits } => locks.open_permit(name, *permits, options),
+            Target::All(_) if class.is_some() => return Err(needs_one_name("a class")),
+            Target::All(names) => return MultiLock::open(locks, names, options).map(Self::ManyNames),
+        }?;
+        match class {
+            Some(Class { name, note }) => locks.put_in_class(lock, name, note).map(Self::OneName),
+            None => Ok(Self::OneName(lock)),
+        }
+    }
+
+    /// A lock and its guard each use as much quota as that many locks of one name.
+    #[must_use]
+    pub fn name_count(&self) -> usize {
+        match self {
+            Self::OneName(_) => 1,
+            Self::ManyNames(lock) => lock.names().count(),
+        }
+    }
+
+    pub async fn acquire(&self, wait: Wait) -> Result<Option<AnyGuard>, Error> {
+        Ok(match self {
+            Self::OneName(lock) => lock.acquire(wait).await?.map(AnyGuard::OneName),
+            // Boxed, so that the usual call does not reserve room for this future.
+            Self::ManyNames(lock) => Box::pin(lock.acquire(wait)).await?.map(AnyGuard::ManyNames),
+        })
+    }
+
+    pub async fn available(&self) -> Result<u32, Error> {
+        match self {
+            Self::OneName(lock) => lock.available().await,
+            Self::ManyNames(_) => Err(needs_one_name("`available`")),
+        }
+    }
+
+    pub async fn adopt(&self, token: &str) -> Result<AnyGuard, Error> {
+        match self {
+            Self::OneName(lock) => lock.adopt(token).await.map(AnyGuard::OneName),
+            Self::ManyNames(_) => Err(needs_one_name("a hand-over")),
+        }
+    }
+}
+
+impl AnyGuard {
+    /// The name of one of its locks.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::OneName(guard) => guard.name(),
+            Self::ManyNames(guard) => guard.names().next().unwrap_or_default(),
+        }
+    }
+
+    #[must_use]
+    pub fn name_count(&self) -> usize {
+        match self {
+            Self::OneName(_) => 1,
+            Self::ManyNames(guard) => guard.names().count(),
+        }
+    }
+
+    #[must_use]
+    pub fn fence(&self) -> u64 {
+        either!(self, guard => guard.fence())
+    }
+
+    #[must_use]
+    pub fn loss(&self) -> Option<LossReport> {
+        either!(self, guard => guard.loss())
+    }
+
+    pub async fn extend(&self, by: Duration) -> Result<(), Error> {
+        either!(self, guard => guard.extend(by).await)
+    }
+
+    pub async fn renew(&self) -> Result<(), Error> {
+        either!(self, guard => guard.renew().await)
+    }
+
+    pub async fn remaining(&self) -> Result<Option<Duration>, Error> {
+        either!(self, guard => guard.remaining().await)
+    }
+
+    pub async fn lost(&self) -> LossReason {
+        either!(self, guard => guard.lost().await)
+    }
+
+    pub async fn release(&self) -> Result<(), Error> {
+        either!(self, guard => guard.release().await)
+    }
+
+    pub async fn hand_over(&self) -> Result<String, Error> {
+        match self {
+            Self::OneName(guard) => guard.hand_over().await,
+            Self::ManyNames(_) => Err(needs_one_name("a hand-over")),
+        }
+    }
+}
+
+fn needs_one_name(what: &'static str) -> Error {
+    Invalid::NeedsOneName { what }.into()
+}

@@ -1,0 +1,32 @@
+//! A guest that uses `bellwether:sync` without an SDK. Its argument names a scenario, and it traps if a result is unexpected.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a trap is how a test guest fails")]
+
+#[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
+mod bindings {
+    wit_bindgen::generate!({ path: "../../../wit/sync", world: "imports" });
+}
+mod caches;
+mod locks;
+
+use bindings::bellwether::sync::types::{Error, ErrorKind};
+
+fn main() {
+    match std::env::args().nth(1).unwrap().as_str() {
+        "lock-options" => locks::options(),
+        "targets" => locks::targets(),
+        "outage" => locks::outage(),
+        "cache-options" => caches::options(),
+        "hidden-meanings" => caches::hidden_meanings(),
+        "results" => caches::results(),
+        "herd" => caches::herd(),
+        "joined" => caches::joined(),
+        "lookups" => caches::lookups(),
+        other => panic!("there is no scenario {other}"),
+    }
+    println!("works");
+}
+
+fn kind<T>(result: Result<T, Error>) -> Option<ErrorKind> {
+    result.err().map(|error| error.kind)
+}

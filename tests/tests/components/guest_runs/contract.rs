@@ -1,0 +1,85 @@
+//! The present contract, as a guest without an SDK sees it.
+
+use bellwether::config::Config;
+use bellwether::lock::{BoxFuture, Guard, LockClass, Request};
+use bellwether_tests::Server;
+
+use super::*;
+
+#[derive(Debug)]
+struct PlainClass;
+
+impl LockClass for PlainClass {
+    fn acquire<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Option<Guard>, bellwether::Error>> {
+        Box::pin(request.lock.acquire(request.wait))
+    }
+}
+
+/// Loads the guest into a runtime with these lines of configuration.
+async fn load_contract(store: &str, settings: &str) -> (Runtime, Guest) {
+    let config = Config::parse(&format!("version = 1\n{settings}")).unwrap().with_store(store);
+    let builder = config.into_builder().unwrap().grant(Grant::all()).code_cache(code_cache());
+    let runtime = builder.lock_class("audited", std::sync::Arc::new(PlainClass)).build().await.unwrap();
+    let guest = runtime.load(bellwether_tests::component("test-contract").unwrap()).unwrap();
+    (runtime, guest)
+}
+
+/// Runs a scenario in memory and on a server.
+async fn assert_works(scenario: &str, settings: &str) {
+    let server = Server::start().unwrap();
+    for store in ["memory:", &server.url()] {
+        let (_runtime, guest) = load_contract(store, settings).await;
+        assert_eq!(run(&guest, scenario).await.lines(), ["works"], "on {store}");
+    }
+}
+
+#[tokio::test]
+async fn contract_lock_option_works_without_the_others() {
+    assert_works("lock-options", "").await;
+}
+
+#[tokio::test]
+async fn contract_lock_serves_all_targets() {
+    assert_works("targets", "").await;
+}
+
+#[tokio::test]
+async fn contract_cache_option_leaves_the_others_to_the_platform() {
+    assert_works("cache-options", "[cache]\nexpire = '1h'\nserializer = 'json'").await;
+}
+
+#[tokio::test]
+async fn contract_hides_nothing_in_names_and_tags() {
+    assert_works("hidden-meanings", "").await;
+}
+
+#[tokio::test]
+async fn contract_get_has_a_result_for_each_key() {
+    assert_works("results", "").await;
+}
+
+#[tokio::test]
+async fn contract_get_of_a_stale_entry_is_completed_by_a_set() {
+    assert_works("herd", "").await;
+}
+
+#[tokio::test]
+async fn contract_joined_gets_count_as_calls_and_claim_nothing() {
+    assert_works("joined", "[guest]\ncalls = 4").await;
+}
+
+#[tokio::test]
+async fn contract_lookup_is_ended_by_a_fill_or_a_failure() {
+    assert_works("lookups", "").await;
+}
+
+#[tokio::test]
+async fn contract_error_says_whether_the_call_may_have_happened() {
+    let server = Server::start().unwrap();
+    let (_runtime, guest) = load_contract(&server.url(), "").await;
+    server.command::<()>(&["ACL", "SETUSER", "default", "resetkeys"]).unwrap();
+    assert_eq!(run(&guest, "outage").await.lines()[0], "transient false, may have happened false");
+    server.pause().unwrap();
+    assert_eq!(run(&guest, "outage").await.lines()[0], "transient true, may have happened true");
+    server.resume().unwrap();
+}
