@@ -22,7 +22,7 @@
 //!
 //! The functions import the WIT package `bellwether:sync`. A component that does not use this module does not import it.
 
-#[allow(clippy::useless_conversion, reason = "functions that are not awaited borrow what the others own")]
+#[allow(clippy::useless_conversion, clippy::needless_pass_by_value, reason = "functions that are not awaited borrow what the others own")]
 #[allow(clippy::redundant_closure_for_method_calls, clippy::redundant_closure, reason = "they were asynchronous")]
 #[rustfmt::skip]
 mod generated;

@@ -4,20 +4,31 @@ use std::time::Duration;
 
 /// The options of a cache. The platform can fix any of them; opening a cache with another value is then denied.
 ///
-/// By default there is no herd protection, entries do not expire, and the stages are the platform's.
+/// By default there is no herd protection, entries do not expire, and the stages are the platform's. Begin with
+/// [`CacheOptions::platform`] to leave all that you do not set to the platform.
 ///
 /// ```
 /// # use {bellwether_guest::CacheOptions, std::time::Duration};
 /// let options = CacheOptions::default().expire(Duration::from_secs(600)).serializer("msgpack").compressor("lz4");
+/// let readable = CacheOptions::platform().serializer("json");
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[must_use = "options have no effect until a cache is opened with them"]
 pub struct CacheOptions {
-    pub(crate) herd: Option<Herd>,
-    pub(crate) expire: Option<Duration>,
+    pub(crate) herd: Setting<Herd>,
+    pub(crate) expire: Setting<Duration>,
     pub(crate) identity: StageChoice,
     pub(crate) serializer: StageChoice,
     pub(crate) compressor: StageChoice,
+}
+
+/// An option that can be off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Setting<T> {
+    Platform,
+    #[default]
+    Off,
+    On(T),
 }
 
 /// Herd protection: when an entry expires, only one reader recomputes it.
@@ -43,15 +54,20 @@ pub enum StageChoice {
 }
 
 impl CacheOptions {
+    /// The options of [`Cache::open`](crate::Cache::open): all are the platform's, also the expiry and the herd protection.
+    pub fn platform() -> Self {
+        Self { herd: Setting::Platform, expire: Setting::Platform, ..Self::default() }
+    }
+
     /// Sets the herd protection.
     pub fn herd(mut self, herd: Herd) -> Self {
-        self.herd = Some(herd);
+        self.herd = Setting::On(herd);
         self
     }
 
     /// Sets the expiry of entries that are stored without their own, at least 1 ms.
     pub fn expire(mut self, expire: Duration) -> Self {
-        self.expire = Some(expire);
+        self.expire = Setting::On(expire);
         self
     }
 

@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 mod values;
 
 pub use ciborium::Value;
-pub(crate) use values::{ValueFormat, Write};
+pub(crate) use values::ValueFormat;
 
 /// Encodes a value as one CBOR data item, with every type in its compact form. The digests of content are made of these bytes, so they never
 /// change.
@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(encode(&value).unwrap(), of_host, "content has one digest");
         assert_eq!(decode::<Event>(&of_host).unwrap(), value);
         assert_eq!(
-            bellwether::cbor::from_slice::<Event>(&ValueFormat::new(false).write().encode(&value).unwrap()).unwrap(),
+            bellwether::cbor::from_slice::<Event>(&ValueFormat { is_json: false }.encode(&value).unwrap()).unwrap(),
             value
         );
     }

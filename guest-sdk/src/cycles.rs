@@ -27,10 +27,11 @@ struct Computing {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) cache: Rc<str>,
+    pub(crate) version: Option<Rc<str>>,
     /// Part of it, because caches with the same name and different identities can have different entries for one key.
     pub(crate) identity: Rc<StageChoice>,
     pub(crate) key: String,
-    pub(crate) content: Option<Vec<u8>>,
+    pub(crate) content: Option<Rc<[u8]>>,
 }
 
 /// Entries that differ only in their keys.
@@ -56,8 +57,8 @@ impl Entries {
     }
 
     fn contains(&self, entry: &Entry) -> bool {
-        let Entry { cache, identity, key, content } = &self.first;
-        (cache, identity, content) == (&entry.cache, &entry.identity, &entry.content)
+        let Entry { cache, version, identity, key, content } = &self.first;
+        (cache, version, identity, content) == (&entry.cache, &entry.version, &entry.identity, &entry.content)
             && (*key == entry.key || self.other_keys.contains(&entry.key))
     }
 }
@@ -127,7 +128,7 @@ mod tests {
     use crate::join_all;
 
     fn entry(key: &str) -> Entry {
-        Entry { cache: "pages".into(), identity: Rc::default(), key: key.to_owned(), content: None }
+        Entry { cache: "pages".into(), version: None, identity: Rc::default(), key: key.to_owned(), content: None }
     }
 
     fn run<T>(future: impl Future<Output = T>) -> T {
@@ -174,7 +175,8 @@ mod tests {
     #[test]
     fn cycle_needs_the_same_content_identity_and_cache() {
         let other = [
-            Entry { content: Some(vec![1]), ..entry("a") },
+            Entry { content: Some([1].into()), ..entry("a") },
+            Entry { version: Some("2".into()), ..entry("a") },
             Entry { identity: Rc::new("own".into()), ..entry("a") },
             Entry { cache: "other".into(), ..entry("a") },
         ];

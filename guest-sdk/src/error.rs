@@ -2,7 +2,7 @@
 
 use thiserror::Error as ThisError;
 
-use crate::bindings::guest::bellwether::core::types::Error as WitError;
+use crate::bindings::guest::bellwether::core::types::{Error as WitError, ErrorKind};
 
 /// The result of a call on a lock or a cache.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -59,17 +59,27 @@ impl Error {
 }
 
 impl From<WitError> for Error {
-    fn from(error: WitError) -> Self {
-        match error {
-            WitError::Invalid(text) => Self::Invalid(text),
-            WitError::Denied(text) => Self::Denied(text),
-            WitError::Limit(text) => Self::Limit(text),
-            WitError::Unavailable(text) => Self::Unavailable(text),
-            WitError::NotHeld => Self::NotHeld,
-            WitError::Stage(text) => Self::Stage(text),
-            WitError::Corrupt(text) => Self::Corrupt(text),
+    fn from(WitError { kind, message, .. }: WitError) -> Self {
+        match kind {
+            ErrorKind::Invalid => Self::Invalid(message),
+            ErrorKind::Denied => Self::Denied(message),
+            ErrorKind::Limit => Self::Limit(message),
+            ErrorKind::Unavailable => Self::Unavailable(message),
+            ErrorKind::NotHeld => Self::NotHeld,
+            ErrorKind::Stage => Self::Stage(message),
+            ErrorKind::Corrupt => Self::Corrupt(message),
         }
     }
+}
+
+/// The error for an answer that the contract rules out. No host gives one, but a guest should not trap if it does.
+pub(crate) fn unanswered() -> Error {
+    Error::Unavailable("the host ended the call without a result: try again".to_owned())
+}
+
+/// The result for a list of one.
+pub(crate) fn only<T>(mut results: Vec<T>) -> Result<T> {
+    results.pop().ok_or_else(unanswered)
 }
 
 /// Why [`Cache::get_or_try_insert_with`](crate::Cache::get_or_try_insert_with) returned no value.
@@ -94,12 +104,13 @@ mod tests {
     #[test]
     fn errors_of_the_host_keep_their_variant_and_text() {
         let text = || "the key is empty".to_owned();
-        assert_eq!(Error::from(WitError::Invalid(text())), Error::Invalid(text()));
-        assert_eq!(Error::from(WitError::Denied(text())), Error::Denied(text()));
-        assert_eq!(Error::from(WitError::Limit(text())), Error::Limit(text()));
-        assert_eq!(Error::from(WitError::Unavailable(text())), Error::Unavailable(text()));
-        assert_eq!(Error::from(WitError::NotHeld), Error::NotHeld);
-        assert_eq!(Error::from(WitError::Stage(text())), Error::Stage(text()));
-        assert_eq!(Error::from(WitError::Corrupt(text())), Error::Corrupt(text()));
+        let of = |kind| Error::from(WitError { kind, message: text(), transient: false, may_have_happened: false });
+        assert_eq!(of(ErrorKind::Invalid), Error::Invalid(text()));
+        assert_eq!(of(ErrorKind::Denied), Error::Denied(text()));
+        assert_eq!(of(ErrorKind::Limit), Error::Limit(text()));
+        assert_eq!(of(ErrorKind::Unavailable), Error::Unavailable(text()));
+        assert_eq!(of(ErrorKind::NotHeld), Error::NotHeld);
+        assert_eq!(of(ErrorKind::Stage), Error::Stage(text()));
+        assert_eq!(of(ErrorKind::Corrupt), Error::Corrupt(text()));
     }
 }

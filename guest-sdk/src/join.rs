@@ -4,17 +4,18 @@ use std::future::Future;
 
 use futures_util::stream::{self, StreamExt};
 
-pub(crate) mod scope;
+mod gets;
+mod scope;
 
 use scope::Scope;
 
-/// How many futures of a join make their calls on their own. A queue is worth its cost only for more.
-const UNQUEUED: usize = 8;
+/// How many futures of a join make their gets alone. Joining saves little for so few, and a get that is deferred takes longer.
+const UNJOINED: usize = 8;
 
 /// Runs futures at the same time, and returns their outputs in the order of the futures.
 ///
-/// Many [gets](crate::Cache::get) cost less here than with other joins, because their answers are fetched from the host together. Each
-/// keeps its own result and error.
+/// Many [gets](crate::Cache::get) cost less here than with other joins, because those of one cache and content share calls of the
+/// host. Each keeps its own result and error.
 ///
 /// ```
 /// # async fn example(cache: bellwether_guest::Cache) -> bellwether_guest::Result<()> {
@@ -25,7 +26,7 @@ const UNQUEUED: usize = 8;
 pub async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let scope = Scope::new();
     let members =
-        futures_util::future::join_all(futures.into_iter().enumerate().map(|(at, future)| scope.member(future, at >= UNQUEUED)));
+        futures_util::future::join_all(futures.into_iter().enumerate().map(|(at, future)| scope.member(future, at >= UNJOINED)));
     scope.run(members).await
 }
 
@@ -35,7 +36,7 @@ pub async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F:
 pub async fn join_at_most<F: Future>(limit: usize, futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let scope = Scope::new();
     let numbered = futures.into_iter().enumerate().map(|(at, future)| {
-        let member = scope.member(future, at.min(limit) >= UNQUEUED);
+        let member = scope.member(future, at.min(limit) >= UNJOINED);
         async move { (at, member.await) }
     });
     let mut outputs: Vec<_> = scope.run(stream::iter(numbered).buffer_unordered(limit.max(1)).collect()).await;
@@ -44,6 +45,8 @@ pub async fn join_at_most<F: Future>(limit: usize, futures: impl IntoIterator<It
 }
 
 pub(crate) mod asynchronous {
+    pub(crate) use super::gets::joined_get;
+
     /// Few enough for any usual quota of calls.
     const AT_ONCE: usize = 128;
 
@@ -54,6 +57,11 @@ pub(crate) mod asynchronous {
 }
 
 pub(crate) mod blocking {
+    /// A get that is not awaited has no others beside it.
+    pub(crate) fn joined_get<C, T>(_cache: &C, _key: &str, _content: Option<&T>) -> Option<super::gets::Value> {
+        None
+    }
+
     /// Makes a call for each item, and returns the results in the order of the items.
     pub(crate) fn map_all<I, O>(items: Vec<I>, call: impl Fn(I) -> O) -> Vec<O> {
         items.into_iter().map(call).collect()

@@ -86,7 +86,6 @@ mod cache_options;
 pub mod cbor;
 mod cycles;
 mod error;
-mod gets;
 mod imports;
 mod join;
 mod lock;

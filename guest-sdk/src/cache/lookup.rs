@@ -1,23 +1,18 @@
-//! Lookups that let one caller among all processes compute a missing value.
+//! Lookups, which give one caller among all processes the task of computing a missing value.
 
-use std::convert::Infallible;
-use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Cache, wit};
+use super::{Cache, convert, owned, wit};
 use crate::cbor::{self, ValueFormat};
 use crate::cycles::Entry;
-use crate::cycles::asynchronous::compute_entry;
-use crate::imports::asynchronous::list;
+use crate::error::only;
+use crate::imports::asynchronous::argument;
 use crate::time::millis;
-use crate::{ComputeError, Error, Result};
-
-/// How much of an error's text is stored, in bytes.
-const MAX_TEXT: usize = 1024;
+use crate::{Error, Result};
 
 /// How often one call asks the host, while others keep storing values of another type or keep failing.
 pub(super) const MAX_LOOKUPS: u32 = 3;
@@ -40,8 +35,8 @@ pub enum Found<T> {
 #[derive(Debug)]
 #[must_use = "dropping a vacancy leaves the computation to the next waiter"]
 pub struct Vacancy {
-    pub(super) inner: wit::Vacancy,
-    pub(super) format: ValueFormat,
+    inner: wit::Vacancy,
+    format: ValueFormat,
 }
 
 impl Cache {
@@ -59,214 +54,117 @@ impl Cache {
     /// As [`Cache::get`]; [`Error::Invalid`] if the caller would wait for an entry that it is computing itself with
     /// [`Cache::get_or_try_insert_with`].
     pub async fn lookup<T: DeserializeOwned>(&self, key: impl AsRef<str>, wait: Duration) -> Result<Found<T>> {
-        let entry = self.entry(key.as_ref());
-        if !wait.is_zero() && entry.is_being_computed_here() {
-            // Others may have set it meanwhile. If not, nobody will while this waits.
-            return match self.look(&entry, Duration::ZERO).await {
-                Ok(found @ (Found::Hit(_) | Found::Failed(_))) => Ok(found),
-                Ok(Found::Vacant(_) | Found::Busy) | Err(Error::Unavailable(_)) => Err(self.recursive(&entry)),
-                Err(error) => Err(error),
-            };
+        only(self.lookup_many([key], wait).await?)
+    }
+
+    /// [`Cache::lookup`] for many entries at once: returns what it finds, in the order of the keys. Compute the values of all vacancies,
+    /// store them with [`Vacancy::fill_many`], and then ask again for the entries that were [`Found::Busy`].
+    /// [`Cache::get_or_try_insert_many_with`] does all that.
+    ///
+    /// The call waits only while all entries are busy, for at most `wait`. Callers whose keys overlap cannot deadlock if they fill or drop
+    /// their vacancies before they ask again. An entry is also busy if its key has got a vacancy earlier in the list, or if the values
+    /// before it have reached the platform's limit for one call.
+    ///
+    /// # Errors
+    /// Those of [`Cache::lookup`] for any of the keys. [`Error::Limit`] for too many keys: until the call returns, each counts as an open
+    /// resource of the guest. The caller has no vacancy after an error.
+    pub async fn lookup_many<T: DeserializeOwned>(
+        &self,
+        keys: impl IntoIterator<Item = impl AsRef<str>>,
+        wait: Duration,
+    ) -> Result<Vec<Found<T>>> {
+        self.look_many(&owned(keys), wait).await?.into_iter().collect()
+    }
+
+    /// The same, with an error of its own for each value that has another type and could not be replaced.
+    pub(super) async fn look_many<T: DeserializeOwned>(&self, keys: &[String], wait: Duration) -> Result<Vec<Result<Found<T>>>> {
+        let entries = keys.iter().map(|key| self.entry(key)).enumerate();
+        let own: Vec<_> = entries.filter(|(_, entry)| !wait.is_zero() && entry.is_being_computed_here()).collect();
+        let Some((_, first)) = own.first() else { return self.look_replacing(keys, wait).await };
+        // Others may have set them meanwhile. If not, nobody will while this waits.
+        let found = match self.look_replacing(keys, Duration::ZERO).await {
+            Err(Error::Unavailable(_)) => return Err(self.recursive(first)),
+            found => found?,
+        };
+        match own.iter().find(|(at, _)| !matches!(found.get(*at), Some(Ok(Found::Hit(_) | Found::Failed(_))))) {
+            Some((_, entry)) => Err(self.recursive(entry)),
+            None => Ok(found),
         }
-        self.look(&entry, wait).await
+    }
+
+    /// Asks the host, and asks it again for the entries whose values have another type. Only the guest knows the type. The host replaces
+    /// an entry if it still has the value with the checksum that the guest names.
+    async fn look_replacing<T: DeserializeOwned>(&self, keys: &[String], given: Duration) -> Result<Vec<Result<Found<T>>>> {
+        let mut wait = given;
+        let mut found: Vec<_> = keys.iter().map(|_| Ok(Found::Busy)).collect();
+        let (mut open, mut unreadable): (Vec<_>, _) = (keys.iter().zip(&mut found).collect(), Vec::new());
+        for _ in 0..MAX_LOOKUPS {
+            let outcomes = self.ask(owned(open.iter().map(|(key, _)| key)), wait, std::mem::take(&mut unreadable)).await;
+            let outcomes = match (outcomes, open.first()) {
+                (Err(_), _) if wait != given => {
+                    // The caller asks again with its own wait, which decides whether a value is computed without the store.
+                    for (_, place) in open {
+                        *place = Ok(Found::Busy);
+                    }
+                    break;
+                }
+                (Err(Error::Corrupt(why)), Some((_, Err(mismatch)))) => {
+                    return Err(Error::Corrupt(format!("{why} ({mismatch})")));
+                }
+                (outcomes, _) => outcomes?,
+            };
+            for ((key, place), outcome) in std::mem::take(&mut open).into_iter().zip(outcomes) {
+                *place = match self.found(outcome) {
+                    Ok(Found::Busy) => Ok(Found::Busy),
+                    Ok(found) => {
+                        // The caller has something to do, and may have a vacancy that others wait for.
+                        wait = Duration::ZERO;
+                        Ok(found)
+                    }
+                    Err((mismatch, checksum)) => {
+                        unreadable.push(checksum);
+                        *place = Err(mismatch);
+                        open.push((key, place));
+                        continue;
+                    }
+                };
+            }
+            if open.is_empty() {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    async fn ask(&self, keys: Vec<String>, wait: Duration, unreadable: Vec<u32>) -> Result<Vec<wit::Outcome>> {
+        let (content, wait, tags) = (self.content(), convert::wait(wait), self.tags.to_vec());
+        let options = wit::LookupOptions { content, wait, tags, unreadable, extension: None };
+        Ok(self.inner.lookup(argument!(keys), argument!(options)).await?)
+    }
+
+    /// What the host has found. For a value of another type the error comes with its checksum.
+    fn found<T: DeserializeOwned>(&self, outcome: wit::Outcome) -> Result<Found<T>, (Error, u32)> {
+        Ok(match outcome {
+            wit::Outcome::Hit(value) => Found::Hit(cbor::decode(&value).map_err(|mismatch| (mismatch, crc32fast::hash(&value)))?),
+            wit::Outcome::Vacant(inner) => Found::Vacant(Vacancy { inner, format: self.format }),
+            wit::Outcome::Busy => Found::Busy,
+            wit::Outcome::Failed(why) => Found::Failed(why),
+        })
     }
 
     /// What identifies an entry.
     pub(super) fn entry(&self, key: &str) -> Entry {
-        let (cache, identity) = (Rc::clone(&self.versioned_name), Rc::clone(&self.identity));
-        Entry { cache, identity, key: key.to_owned(), content: self.content.clone() }
+        let (cache, version, identity) = (Rc::clone(&self.name), self.version.clone(), Rc::clone(&self.identity));
+        Entry { cache, version, identity, key: key.to_owned(), content: self.content.clone() }
     }
 
     /// The error of a lookup within its own computation, with the text that the host uses.
-    pub(super) fn recursive(&self, entry: &Entry) -> Error {
+    fn recursive(&self, entry: &Entry) -> Error {
         Error::Invalid(format!(
             "the entry {:?} of the cache {:?} is looked up within its own computation, which would wait for itself: compute it without \
              that lookup",
             entry.key, self.name
         ))
-    }
-
-    async fn look<T: DeserializeOwned>(&self, entry: &Entry, wait: Duration) -> Result<Found<T>> {
-        let (key, wait) = (entry.key.as_str(), millis(wait));
-        let mut outcome = if self.tags.is_empty() {
-            self.inner.lookup_or_failure(key.into(), self.content(), wait).await?
-        } else {
-            self.inner.lookup_tagged(key.into(), self.content(), wait, self.tags()).await?
-        };
-        let mut lookups = 1;
-        loop {
-            let (mismatch, checksum) = match self.found(outcome) {
-                Err(unreadable) if lookups < MAX_LOOKUPS => unreadable,
-                found => return found.map_err(|(mismatch, _)| mismatch),
-            };
-            lookups += 1;
-            // Only the guest knows the type. The host replaces the entry if it still has this value.
-            let (keys, unreadable) = (vec![key.to_owned()], vec![checksum]);
-            let outcomes = self.inner.lookup_many(list!(keys), self.content(), wait, self.tags(), list!(unreadable)).await;
-            outcome = match outcomes.map_err(Error::from) {
-                Err(Error::Corrupt(why)) => return Err(Error::Corrupt(format!("{why} ({mismatch})"))),
-                outcomes => outcomes?.pop().ok_or(mismatch)?,
-            };
-        }
-    }
-}
-
-impl Cache {
-    /// The value of an entry. If there is none, one caller among all processes computes it, and the others wait as long as that takes. If
-    /// the computation fails or its process dies, the next caller tries. With herd protection, the others get the old value meanwhile if
-    /// there is one.
-    ///
-    /// [`Cache::with_failures`] sets how long a failure counts for other callers. Without it the platform decides, as after
-    /// [`Vacancy::computation_failed`]; if it has no setting either, the next caller tries at once. If a caller that has waited fails
-    /// too, all that still wait get [`ComputeError::Failed`].
-    ///
-    /// An entry that cannot be read counts as missing: see [`Cache::lookup`]. A value that cannot be stored, for whatever reason, is
-    /// returned all the same.
-    ///
-    /// While the store is unreachable, one caller in each host process computes the value, and the others in that process wait for it. The
-    /// value is not stored. The platform can choose the store's error or old copies instead.
-    ///
-    /// ```
-    /// # use bellwether_guest::{Cache, ComputeError};
-    /// # async fn example(pages: Cache) -> Result<(), ComputeError<std::io::Error>> {
-    /// let page: String = pages.get_or_try_insert_with("home", async || std::fs::read_to_string("home.html")).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// [`ComputeError::Compute`] with the error of this caller's own computation; [`ComputeError::Failed`] with the error of another's;
-    /// [`ComputeError::Cache`] with the errors of [`Cache::lookup`]. One of them is [`Error::Invalid`] for an entry that is looked up
-    /// within its own computation, also indirectly.
-    pub async fn get_or_try_insert_with<T, E>(
-        &self,
-        key: impl AsRef<str>,
-        compute: impl AsyncFnOnce() -> Result<T, E>,
-    ) -> Result<T, ComputeError<E>>
-    where
-        T: Serialize + DeserializeOwned,
-        E: Display,
-    {
-        self.get_or_try_insert_with_expiry(key, async || Ok((compute().await?, None::<Duration>))).await
-    }
-
-    /// The same for a computation that cannot fail.
-    ///
-    /// ```
-    /// # use bellwether_guest::Cache;
-    /// # async fn example(answers: Cache) -> bellwether_guest::Result<()> {
-    /// let answer: u32 = answers.get_or_insert_with("everything", async || 42).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// Those of the cache, as [`Cache::get_or_try_insert_with`]; [`Error::Unavailable`] if another caller, whose computation of this entry
-    /// can fail, failed recently.
-    pub async fn get_or_insert_with<T>(&self, key: impl AsRef<str>, compute: impl AsyncFnOnce() -> T) -> Result<T>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        // The failures of others do not mean that this computation would fail.
-        let compute = async || Ok::<_, Infallible>((compute().await, None::<Duration>));
-        self.get_or_compute(key.as_ref(), MAX_LOOKUPS, compute).await.map_err(|error| self.without_computation(error))
-    }
-
-    /// The error for a caller whose computation cannot fail.
-    pub(super) fn without_computation(&self, error: ComputeError<Infallible>) -> Error {
-        match error {
-            ComputeError::Cache(error) => error,
-            ComputeError::Compute(never) => match never {},
-            ComputeError::Failed(why) => Error::Unavailable(format!(
-                "the cache {:?} has no value for this entry: computing it failed recently: {why}",
-                self.name
-            )),
-        }
-    }
-
-    /// The same as [`Cache::get_or_try_insert_with`] for a value with its own lifetime, which the computation returns with it: a
-    /// [`Duration`] of at least 1 ms, or an [`Option`] of one. With `None` it lives as long as the cache's other entries.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # use bellwether_guest::{Cache, ComputeError};
-    /// # async fn log_in() -> Result<(String, u64), String> { Ok((String::new(), 60)) }
-    /// # async fn example(tokens: Cache) -> Result<(), ComputeError<String>> {
-    /// let compute = async || {
-    ///     let (token, seconds) = log_in().await?;
-    ///     Ok((token, Duration::from_secs(seconds)))
-    /// };
-    /// let token: String = tokens.get_or_try_insert_with_expiry("api", compute).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// As [`Cache::get_or_try_insert_with`].
-    pub async fn get_or_try_insert_with_expiry<T, E, X>(
-        &self,
-        key: impl AsRef<str>,
-        compute: impl AsyncFnOnce() -> Result<(T, X), E>,
-    ) -> Result<T, ComputeError<E>>
-    where
-        T: Serialize + DeserializeOwned,
-        E: Display,
-        X: Into<Option<Duration>>,
-    {
-        self.get_or_compute(key.as_ref(), 1, compute).await
-    }
-
-    /// `lookups`: how often to ask for the vacancy when other callers fail.
-    async fn get_or_compute<T, E, X>(
-        &self,
-        key: &str,
-        mut lookups: u32,
-        compute: impl AsyncFnOnce() -> Result<(T, X), E>,
-    ) -> Result<T, ComputeError<E>>
-    where
-        T: Serialize + DeserializeOwned,
-        E: Display,
-        X: Into<Option<Duration>>,
-    {
-        let entry = self.entry(key);
-        let vacancy = loop {
-            match self.lookup(key, Duration::MAX).await {
-                Ok(Found::Hit(value)) => return Ok(value),
-                Ok(Found::Vacant(vacancy)) => break Some(vacancy),
-                Err(Error::Decode { .. }) if entry.is_being_computed_here() => return Err(self.recursive(&entry).into()),
-                // After a wait of more than a century, or if a value of another type could not be replaced.
-                Ok(Found::Busy) | Err(Error::Decode { .. }) => break None,
-                Ok(Found::Failed(_)) if lookups > 1 => lookups -= 1,
-                Ok(Found::Failed(why)) => return Err(ComputeError::Failed(why)),
-                Err(error) => return Err(error.into()),
-            }
-        };
-        let (value, expire, vacancy) = match (compute_entry(entry, compute).await, vacancy) {
-            (Ok((value, expire)), Some(vacancy)) => (value, expire.into(), vacancy),
-            (Ok((value, _)), None) => return Ok(value),
-            (Err(error), vacancy) => {
-                return self.old_value(vacancy, &error.to_string()).await.ok_or(ComputeError::Compute(error));
-            }
-        };
-        // The host counts and logs what it cannot store. That includes no bytes, for a value that cannot be encoded.
-        let mut write = self.format.write();
-        loop {
-            let bytes = write.encode_readable(&value).unwrap_or_default();
-            let result = vacancy.inner.fill(list!(bytes), expire.map(millis)).await.map_err(Error::from);
-            if write.ends_with(&result) {
-                return Ok(value);
-            }
-        }
-    }
-
-    /// Reports a failed computation, and returns the old value if the platform serves it in place of the error.
-    pub(super) async fn old_value<T: DeserializeOwned>(&self, vacancy: Option<Vacancy>, why: &str) -> Option<T> {
-        let vacancy = vacancy?;
-        // The host would refuse a text that is too long for a call.
-        let why = why.get(..why.floor_char_boundary(MAX_TEXT)).unwrap_or_default();
-        let old = match self.failures {
-            Some(expire) => vacancy.fail(why, expire).await.map(|_| None),
-            None => vacancy.computation_failed(why).await,
-        };
-        // The error of the computation says more than why there is no old value.
-        old.unwrap_or_default()
     }
 }
 
@@ -277,13 +175,7 @@ impl Vacancy {
     /// # Errors
     /// As [`Cache::set`].
     pub async fn fill<T: Serialize + ?Sized>(self, value: &T, expire: Option<Duration>) -> Result<bool> {
-        let mut write = self.format.write();
-        loop {
-            let result = self.inner.fill(list!(write.encode(value)?), expire.map(millis)).await.map_err(Error::from);
-            if write.ends_with(&result) {
-                return result;
-            }
-        }
+        self.fill_tagged(value, expire, Vec::<String>::new()).await
     }
 
     /// The same with additional tags that became known during the computation. Give tags that are known before it to
@@ -297,15 +189,25 @@ impl Vacancy {
         expire: Option<Duration>,
         tags: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<bool> {
-        let tags: Vec<String> = tags.into_iter().map(Into::into).collect();
-        let mut write = self.format.write();
-        loop {
-            let (bytes, tags) = (write.encode(value)?, tags.clone());
-            let result = self.inner.fill_tagged(list!(bytes), expire.map(millis), list!(tags)).await.map_err(Error::from);
-            if write.ends_with(&result) {
-                return result;
-            }
+        let fill = (&self, self.format.encode(value)?);
+        only(Self::fill_cbor(vec![fill], expire, tags.into_iter().map(Into::into).collect()).await?)?
+    }
+
+    /// [`Vacancy::fill`] for many vacancies, in one round trip to each node of the store. Returns the result of each, in their order: one
+    /// value that cannot be stored does not keep the others from it.
+    pub async fn fill_many<T: Serialize>(
+        fills: impl IntoIterator<Item = (Self, T)>,
+        expire: Option<Duration>,
+    ) -> Vec<Result<bool>> {
+        let fills: Vec<_> = fills.into_iter().collect();
+        let (mut encoded, mut errors) = (Vec::new(), Vec::new());
+        for (vacancy, value) in &fills {
+            errors.push(vacancy.format.encode(value).map(|bytes| encoded.push((vacancy, bytes))).err());
         }
+        let count = encoded.len();
+        let filled = Self::fill_cbor(encoded, expire, Vec::new()).await;
+        let mut filled = filled.unwrap_or_else(|error| vec![Err(error); count]).into_iter();
+        errors.into_iter().map(|error| error.map_or_else(|| filled.next().unwrap_or(Ok(false)), Err)).collect()
     }
 
     /// Reports that the value cannot be computed, and why. Nobody tries again for the time `expire`, at least 1 ms. Until then, lookups
@@ -316,7 +218,7 @@ impl Vacancy {
     /// # Errors
     /// As [`Cache::set`].
     pub async fn fail(self, why: &str, expire: Duration) -> Result<bool> {
-        Ok(self.inner.fail(why.into(), millis(expire)).await?)
+        Ok(self.inner.fail(why.into(), Some(millis(expire))).await?.recorded)
     }
 
     /// Reports that the computation failed, and why, and lets the platform decide how long the failure counts. For that time nobody tries
@@ -329,7 +231,20 @@ impl Vacancy {
     /// [`Error::Unavailable`] and [`Error::Limit`]: the failure may then not be recorded, and the next caller tries at once. The errors of
     /// [`Cache::get`] if the value cannot be read.
     pub async fn computation_failed<T: DeserializeOwned>(self, why: &str) -> Result<Option<T>> {
-        let value = wit::Vacancy::computation_failed(self.inner, why.into()).await?;
-        value.as_deref().map(cbor::decode).transpose()
+        self.inner.fail(why.into(), None).await?.value.as_deref().map(cbor::decode).transpose()
+    }
+
+    pub(super) async fn fill_cbor(
+        fills: Vec<(&Self, Vec<u8>)>,
+        expire: Option<Duration>,
+        tags: Vec<String>,
+    ) -> Result<Vec<Result<bool>>> {
+        if fills.is_empty() {
+            return Ok(Vec::new());
+        }
+        let values: Vec<_> = fills.into_iter().map(|(vacancy, value)| (&vacancy.inner, value)).collect();
+        let options = wit::FillOptions { expire: expire.map(millis), tags, extension: None };
+        let fillings = wit::Vacancy::fill(argument!(values), argument!(options)).await?;
+        Ok(fillings.into_iter().map(|filling| Ok(filling? == wit::Filling::Stored)).collect())
     }
 }

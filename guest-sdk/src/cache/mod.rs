@@ -1,7 +1,7 @@
 //! Caches, shared by all processes that open them by the same name.
 
 // `cargo xtask wit` makes the caches of `crate::blocking` from `src/cache`. Functions that are awaited take their arguments
-// by value, and the others borrow them, so `into` and `list!` convert to either.
+// by value, and the others borrow them, so `into` and `argument!` convert to either.
 
 use std::fmt;
 use std::rc::Rc;
@@ -11,12 +11,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::cbor::{self, ByteBuf, Bytes, ValueFormat};
-use crate::gets::asynchronous::get;
-use crate::imports::asynchronous::{cache as wit, list};
+use crate::error::only;
+use crate::imports::asynchronous::{argument, cache as wit};
+use crate::join::asynchronous::joined_get;
 use crate::time::millis;
 use crate::{CacheOptions, Result, StageChoice, Ttl};
 
-mod batch;
+mod compute;
 mod convert;
 mod lookup;
 
@@ -29,11 +30,11 @@ pub use lookup::{Found, Vacancy};
 pub struct Cache {
     inner: Rc<wit::Cache>,
     name: Rc<str>,
-    /// The name, and after a character that no name has the version if there is one.
-    versioned_name: Rc<str>,
-    options: Option<Rc<wit::Options>>,
+    /// `None` for the platform's.
+    version: Option<Rc<str>>,
+    options: Rc<CacheOptions>,
     identity: Rc<StageChoice>,
-    content: Option<Vec<u8>>,
+    content: Option<Rc<[u8]>>,
     tags: Rc<[String]>,
     failures: Option<Duration>,
     format: ValueFormat,
@@ -45,7 +46,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Invalid`](crate::Error::Invalid), [`Error::Limit`](crate::Error::Limit) for a name that is too long.
     pub fn open(name: &str) -> Result<Self> {
-        Self::open_wit(name, StageChoice::Default, None)
+        Self::open_with(name, CacheOptions::platform())
     }
 
     /// Opens a cache with these options. Does not access the store.
@@ -53,7 +54,18 @@ impl Cache {
     /// # Errors
     /// As [`Cache::open`]; [`Error::Denied`](crate::Error::Denied) for an option that the platform has fixed to another value.
     pub fn open_with(name: &str, options: CacheOptions) -> Result<Self> {
-        Self::open_wit(name, options.identity.clone(), Some(convert::options(options)))
+        let inner = wit::Cache::open(name, &convert::options(&options, None))?;
+        Ok(Self {
+            format: ValueFormat { is_json: inner.value_form() == wit::ValueForm::Json },
+            inner: Rc::new(inner),
+            name: name.into(),
+            version: None,
+            identity: Rc::new(options.identity.clone()),
+            options: Rc::new(options),
+            content: None,
+            tags: Rc::default(),
+            failures: None,
+        })
     }
 
     /// The cache's name.
@@ -72,8 +84,8 @@ impl Cache {
     /// As [`Cache::open`], as a version follows the rules for names.
     pub fn with_version(&self, version: impl fmt::Display) -> Result<Self> {
         let version = version.to_string();
-        let inner = Rc::new(wit::Cache::open_version(&self.name, &version, self.options.as_deref())?);
-        Ok(Self { inner, versioned_name: format!("{}\u{1f}{version}", self.name).into(), ..self.clone() })
+        let inner = Rc::new(wit::Cache::open(&self.name, &convert::options(&self.options, Some(&version)))?);
+        Ok(Self { inner, version: Some(version.into()), ..self.clone() })
     }
 
     /// The same cache, for entries that are computed from `content`: the same key with different content is a different entry.
@@ -91,7 +103,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Encode`](crate::Error::Encode).
     pub fn with_content<C: Serialize + ?Sized>(&self, content: &C) -> Result<Self> {
-        Ok(Self { content: Some(cbor::encode(content)?), ..self.clone() })
+        Ok(Self { content: Some(cbor::encode(content)?.into()), ..self.clone() })
     }
 
     /// The same cache, which stores entries with these tags, in all setters and lookups. [Invalidating](Cache::invalidate_tag) one of its
@@ -146,8 +158,8 @@ impl Cache {
     /// # Errors
     /// As [`Cache::get`], for any of them.
     pub async fn get_many<T: DeserializeOwned>(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Vec<Option<T>>> {
-        let found = self.inner.get_many(list!(owned(keys)), self.content()).await?;
-        found.into_iter().map(|value| value.as_deref().map(cbor::decode).transpose()).collect()
+        let readings = self.read(owned(keys)).await?;
+        readings.into_iter().map(|reading| convert::value(reading)?.as_deref().map(cbor::decode).transpose()).collect()
     }
 
     /// Stores a value with the cache's expiry.
@@ -160,7 +172,7 @@ impl Cache {
     /// # Errors
     /// Any [`Error`](crate::Error) except `NotHeld`, `Decode` and `Corrupt`.
     pub async fn set<T: Serialize + ?Sized>(&self, key: impl AsRef<str>, value: &T) -> Result<()> {
-        self.set_one(key.as_ref(), value, None).await
+        self.set_cbor(key, self.format.encode(value)?, None).await
     }
 
     /// Stores a value that lives this long, at least 1 ms.
@@ -168,7 +180,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::set`].
     pub async fn set_for<T: Serialize + ?Sized>(&self, key: impl AsRef<str>, value: &T, expire: Duration) -> Result<()> {
-        self.set_one(key.as_ref(), value, Some(expire)).await
+        self.set_cbor(key, self.format.encode(value)?, Some(expire)).await
     }
 
     /// Stores many values, in one round trip to each node of the store.
@@ -213,7 +225,10 @@ impl Cache {
     /// # Errors
     /// As [`Cache::get`].
     pub async fn get_cbor(&self, key: impl AsRef<str>) -> Result<Option<Vec<u8>>> {
-        Ok(get(&self.inner, key.as_ref(), self.content.as_deref()).await?)
+        if let Some(value) = joined_get(&self.inner, key.as_ref(), self.content.as_ref()).await {
+            return value;
+        }
+        convert::value(only(self.read(owned([key])).await?)?)
     }
 
     /// Stores a value given as exactly one CBOR data item. With `expire`, it lives this long.
@@ -221,11 +236,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::set`]; [`Error::Invalid`](crate::Error::Invalid) for bytes that are not one item.
     pub async fn set_cbor(&self, key: impl AsRef<str>, value: Vec<u8>, expire: Option<Duration>) -> Result<()> {
-        let (key, expire) = (key.as_ref(), expire.map(millis));
-        if self.tags.is_empty() {
-            return Ok(self.inner.set(key.into(), list!(value), self.content(), expire).await?);
-        }
-        Ok(self.inner.set_tagged(key.into(), list!(value), self.content(), expire, self.tags()).await?)
+        self.write(vec![(key.as_ref().to_owned(), value)], expire).await
     }
 
     /// Whether the entry exists.
@@ -233,7 +244,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable), and those of the key, content and identity.
     pub async fn exists(&self, key: impl AsRef<str>) -> Result<bool> {
-        Ok(self.inner.exists(key.as_ref().into(), self.content()).await?)
+        Ok(self.ttl(key).await? != Ttl::Absent)
     }
 
     /// The remaining lifetime of an entry.
@@ -241,11 +252,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::exists`].
     pub async fn ttl(&self, key: impl AsRef<str>) -> Result<Ttl> {
-        Ok(match self.inner.ttl(key.as_ref().into(), self.content()).await? {
-            wit::TimeToLive::Absent => Ttl::Absent,
-            wit::TimeToLive::Persistent => Ttl::Persistent,
-            wit::TimeToLive::Remaining(ms) => Ttl::Remaining(Duration::from_millis(ms)),
-        })
+        only(self.inner.ttl(argument!(owned([key])), argument!(self.entry_options())).await?).map(convert::ttl)
     }
 
     /// Deletes an entry. Returns false if there was none.
@@ -253,7 +260,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::exists`].
     pub async fn delete(&self, key: impl AsRef<str>) -> Result<bool> {
-        Ok(self.inner.delete(key.as_ref().into(), self.content()).await?)
+        Ok(self.delete_many([key]).await? > 0)
     }
 
     /// Deletes many entries and returns how many existed.
@@ -261,7 +268,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::exists`].
     pub async fn delete_many(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<u64> {
-        Ok(self.inner.delete_many(list!(owned(keys)), self.content()).await?)
+        Ok(self.inner.delete(argument!(owned(keys)), argument!(self.entry_options())).await?)
     }
 
     /// Deletes all entries of this cache whose key matches, with any content, and returns how many there were.
@@ -294,30 +301,9 @@ impl Cache {
         Ok(self.inner.invalidate_tag(tag.into()).await?)
     }
 
-    fn open_wit(name: &str, identity: StageChoice, options: Option<wit::Options>) -> Result<Self> {
-        let is_json =
-            options.as_ref().is_some_and(|options| matches!(&options.serializer, wit::Stage::Named(name) if name == "json"));
-        Ok(Self {
-            inner: Rc::new(wit::Cache::open(name, options.as_ref())?),
-            versioned_name: name.into(),
-            options: options.map(Rc::new),
-            name: name.into(),
-            identity: Rc::new(identity),
-            content: None,
-            tags: Rc::default(),
-            failures: None,
-            format: ValueFormat::new(is_json),
-        })
-    }
-
-    async fn set_one<T: Serialize + ?Sized>(&self, key: &str, value: &T, expire: Option<Duration>) -> Result<()> {
-        let mut write = self.format.write();
-        loop {
-            let result = self.set_cbor(key, write.encode(value)?, expire).await;
-            if write.ends_with(&result) {
-                return result;
-            }
-        }
+    async fn read(&self, keys: Vec<String>) -> Result<Vec<Result<wit::Reading, wit::Error>>> {
+        let options = wit::GetOptions { content: self.content(), joined: false, extension: None };
+        Ok(self.inner.get(argument!(keys), argument!(options)).await?)
     }
 
     async fn set_all<T: Serialize>(
@@ -325,33 +311,22 @@ impl Cache {
         entries: impl IntoIterator<Item = (impl AsRef<str>, T)>,
         expire: Option<Duration>,
     ) -> Result<()> {
-        let entries: Vec<_> = entries.into_iter().collect();
-        let mut write = self.format.write();
-        loop {
-            let encoded = entries.iter().map(|(key, value)| Ok((key.as_ref().to_owned(), write.encode(value)?)));
-            let result = self.set_all_cbor(encoded.collect::<Result<_>>()?, expire).await;
-            if write.ends_with(&result) {
-                return result;
-            }
-        }
+        let encoded = entries.into_iter().map(|(key, value)| Ok((key.as_ref().to_owned(), self.format.encode(&value)?)));
+        self.write(encoded.collect::<Result<_>>()?, expire).await
     }
 
-    async fn set_all_cbor(&self, entries: Vec<(String, Vec<u8>)>, expire: Option<Duration>) -> Result<()> {
-        let expire = expire.map(millis);
-        if self.tags.is_empty() {
-            return Ok(self.inner.set_many(list!(entries), self.content(), expire).await?);
-        }
-        Ok(self.inner.set_many_tagged(list!(entries), self.content(), expire, self.tags()).await?)
+    async fn write(&self, entries: Vec<(String, Vec<u8>)>, expire: Option<Duration>) -> Result<()> {
+        let (content, expire, tags) = (self.content(), expire.map(millis), self.tags.to_vec());
+        self.inner.set(argument!(entries), argument!(wit::SetOptions { content, expire, tags, extension: None })).await?;
+        Ok(())
     }
 
-    /// The content as the argument of a function, which is bytes or borrows them.
-    fn content<'a, C: From<&'a [u8]>>(&'a self) -> Option<C> {
-        self.content.as_deref().map(C::from)
+    fn entry_options(&self) -> wit::EntryOptions<'static> {
+        wit::EntryOptions { content: self.content(), extension: None }
     }
 
-    /// The tags as the argument of a function.
-    fn tags<'a, T: From<&'a [String]>>(&'a self) -> T {
-        T::from(&self.tags)
+    fn content(&self) -> Option<Vec<u8>> {
+        self.content.as_deref().map(Vec::from)
     }
 }
 
@@ -370,23 +345,31 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::collections::BTreeMap;
 
+    use bellwether::cache::CachePolicy;
+
     use super::*;
+    use crate::testing::Host;
 
     #[test]
     fn json_cache_stores_numbered_maps_whoever_chose_the_serializer() {
         let stock = BTreeMap::from([(12, 3)]);
         for is_known in [true, false] {
-            let cache = Cache::open_with(&is_known.to_string(), CacheOptions::default().serializer("json")).unwrap();
-            let open = || if is_known { cache.clone() } else { Cache { format: ValueFormat::new(false), ..cache.clone() } };
+            let options = if is_known { CacheOptions::default().serializer("json") } else { CacheOptions::platform() };
+            let mut host = Host::new();
+            if !is_known {
+                let defaults = bellwether::cache::CacheOptions::default().serializer("json");
+                host.caches = host.caches.with_policy(CachePolicy { defaults, ..CachePolicy::default() });
+            }
+            let cache = host.enter(|| Cache::open_with("stock", options)).unwrap();
             crate::testing::block_on(async {
-                open().set("set", &stock).await.unwrap();
-                open().set_many([("many", &stock)]).await.unwrap();
-                open().get_or_insert_with("computed", async || stock.clone()).await.unwrap();
-                if let Found::Vacant(vacancy) = open().lookup::<()>("filled", Duration::ZERO).await.unwrap() {
+                cache.set("set", &stock).await.unwrap();
+                cache.set_many([("many", &stock)]).await.unwrap();
+                cache.get_or_insert_with("computed", async || stock.clone()).await.unwrap();
+                if let Found::Vacant(vacancy) = cache.lookup::<()>("filled", Duration::ZERO).await.unwrap() {
                     vacancy.fill(&stock, None).await.unwrap();
                 }
                 assert_eq!(cache.get_many(["set", "many", "computed", "filled"]).await.unwrap(), vec![Some(stock.clone()); 4]);
-                assert!(open().set("bytes", &cbor::Value::Bytes(vec![0])).await.is_err());
+                assert!(cache.set("bytes", &cbor::Value::Bytes(vec![0])).await.is_err());
             });
         }
     }

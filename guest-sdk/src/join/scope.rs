@@ -21,8 +21,8 @@ thread_local! {
 }
 
 /// What a join does for its members.
-pub(crate) trait SharedWork: Any {
-    /// Ready whenever it has woken members. It is polled again after them.
+pub(super) trait SharedWork: Any {
+    /// Ready whenever it may have woken members. It is polled again after them.
     fn poll(&self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
@@ -46,21 +46,23 @@ pin_project_lite::pin_project! {
 /// Restores the previous value of [`POLLING`], also after a panic.
 struct RestoreOnDrop(Option<(JoinId, *const ())>);
 
-/// The work of the join that polls the caller, which `new` begins if there is none yet.
-///
-/// `None` also if something with its own waker is between the two. That could be an executor, which would keep the join from running.
-pub(crate) fn shared_work<W: SharedWork>(cx: &Context<'_>, new: impl FnOnce() -> Option<W>) -> Option<Rc<W>> {
-    let (join, _) = POLLING.get().filter(|(_, waker)| *waker == cx.waker().data())?;
-    if let Some(work) = work_of(join) {
-        return (work as Rc<dyn Any>).downcast().ok();
+impl JoinId {
+    /// The join that polls the caller.
+    ///
+    /// `None` also if something with its own waker is between the two. That could be an executor, which would keep the join from running.
+    pub(super) fn polling(cx: &Context<'_>) -> Option<Self> {
+        POLLING.get().filter(|(_, waker)| *waker == cx.waker().data()).map(|(join, _)| join)
     }
-    let work = Rc::new(new()?);
-    WORK.with_borrow_mut(|all| all.insert(join, work.clone()));
-    Some(work)
-}
 
-fn work_of(join: JoinId) -> Option<Rc<dyn SharedWork>> {
-    WORK.with_borrow(|all| all.get(&join).cloned())
+    /// The work of this join, which begins now if there is none yet.
+    pub(super) fn share<W: SharedWork + Default>(self) -> Option<Rc<W>> {
+        let work = WORK.with_borrow_mut(|all| Rc::clone(all.entry(self).or_insert_with(|| Rc::new(W::default()))));
+        (work as Rc<dyn Any>).downcast().ok()
+    }
+
+    fn work(self) -> Option<Rc<dyn SharedWork>> {
+        WORK.with_borrow(|all| all.get(&self).cloned())
+    }
 }
 
 impl Scope {
@@ -79,7 +81,7 @@ impl Scope {
         poll_fn(|cx| {
             loop {
                 let output = members.as_mut().poll(cx);
-                if output.is_ready() || work_of(self.0).is_none_or(|work| work.poll(cx).is_pending()) {
+                if output.is_ready() || self.0.work().is_none_or(|work| work.poll(cx).is_pending()) {
                     return output;
                 }
             }

@@ -4,9 +4,12 @@
 
 use std::time::Duration;
 
+#[cfg(doc)]
+use crate::Error;
+use crate::error::unanswered;
 use crate::imports::asynchronous::lock as wit;
 use crate::time::millis;
-use crate::{Error, LockOptions, Result, Token};
+use crate::{LockOptions, Result, Token};
 
 mod convert;
 mod guard;
@@ -32,7 +35,7 @@ impl Lock {
     /// # Errors
     /// [`Error::Invalid`], [`Error::Limit`] for a name that is too long, [`Error::Denied`].
     pub fn open(name: &str, options: LockOptions) -> Result<Self> {
-        Ok(Self { inner: wit::Lock::open(name, convert::options(options))?, name: name.to_owned() })
+        Self::open_target(name, &wit::Target::One(name.to_owned()), options, None)
     }
 
     /// Opens a lock of a class. The platform registers classes, which add behaviour: recording the current holder, for example. `note`
@@ -41,7 +44,8 @@ impl Lock {
     /// # Errors
     /// As [`Lock::open`]; [`Error::Invalid`] for an unknown class, [`Error::Limit`] for a note that is too long.
     pub fn open_as(class: &str, name: &str, note: Option<&str>, options: LockOptions) -> Result<Self> {
-        Ok(Self { inner: wit::Lock::open_as(class, name, note, convert::options(options))?, name: name.to_owned() })
+        let class = wit::LockClass { name: class.to_owned(), note: note.map(str::to_owned) };
+        Self::open_target(name, &wit::Target::One(name.to_owned()), options, Some(class))
     }
 
     /// The lock's name.
@@ -56,7 +60,7 @@ impl Lock {
     /// # Errors
     /// [`Error::Unavailable`] if the store cannot be reached.
     pub async fn acquire(&self) -> Result<Guard> {
-        self.take(wit::Wait::Forever).await?.ok_or_else(|| gave_up("lock", &self.name))
+        self.take(wit::Wait::Forever).await?.ok_or_else(unanswered)
     }
 
     /// Acquires the lock if nobody holds it.
@@ -80,7 +84,7 @@ impl Lock {
     /// # Errors
     /// [`Error::Unavailable`] if the store cannot be reached.
     pub async fn is_locked(&self) -> Result<bool> {
-        Ok(self.inner.is_locked().await?)
+        Ok(self.inner.available().await? == 0)
     }
 
     /// Takes over a lock from [`Guard::hand_over`]. The lease continues unchanged; the fence is new and larger.
@@ -92,12 +96,15 @@ impl Lock {
         Ok(Guard { inner: self.inner.adopt(token.as_str().into()).await? })
     }
 
+    /// The other types of this module are locks on other targets.
+    fn open_target(name: &str, target: &wit::Target, options: LockOptions, lock_class: Option<wit::LockClass>) -> Result<Self> {
+        Ok(Self {
+            inner: wit::Lock::open(target, &wit::Options { lock_class, ..convert::options(options) })?,
+            name: name.to_owned(),
+        })
+    }
+
     async fn take(&self, wait: wit::Wait) -> Result<Option<Guard>> {
         Ok(self.inner.acquire(wait).await?.map(|inner| Guard { inner }))
     }
-}
-
-/// The error for a wait without a limit that ended all the same. No host does that.
-fn gave_up(what: &str, name: &str) -> Error {
-    Error::Unavailable(format!("the host gave up waiting for the {what} {name:?}: try again"))
 }

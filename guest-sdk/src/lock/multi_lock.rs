@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use super::{MultiGuard, convert, gave_up};
-use crate::imports::asynchronous::lock::Wait;
-use crate::imports::asynchronous::multi_lock as wit;
-use crate::time::millis;
+use super::{Lock, MultiGuard, wit};
 use crate::{LockOptions, Result};
 
-/// Several named locks, of which a caller gets all or none. Each excludes a [`Lock`](super::Lock) of the same name.
+/// Several named locks, of which a caller gets all or none. Each excludes a [`Lock`] of the same name.
 ///
 /// ```no_run
 /// # use bellwether_guest::{LockOptions, MultiLock};
@@ -20,7 +17,7 @@ use crate::{LockOptions, Result};
 /// ```
 #[derive(Debug)]
 pub struct MultiLock {
-    inner: wit::MultiLock,
+    all: Lock,
     names: Vec<String>,
 }
 
@@ -35,7 +32,7 @@ impl MultiLock {
     /// names, [`Error::Denied`](crate::Error::Denied).
     pub fn open<N: Into<String>>(names: impl IntoIterator<Item = N>, options: LockOptions) -> Result<Self> {
         let names: Vec<String> = names.into_iter().map(Into::into).collect();
-        Ok(Self { inner: wit::MultiLock::open(&names, convert::options(options))?, names })
+        Ok(Self { all: Lock::open_target(&names.join(", "), &wit::Target::All(names.clone()), options, None)?, names })
     }
 
     /// The names of the locks, as they were given.
@@ -50,7 +47,7 @@ impl MultiLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn acquire(&self) -> Result<MultiGuard> {
-        self.take(Wait::Forever).await?.ok_or_else(|| gave_up("locks", &self.names.join(", ")))
+        self.all.acquire().await.map(MultiGuard::of)
     }
 
     /// Acquires all of the locks if none of them is held.
@@ -58,7 +55,7 @@ impl MultiLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn try_acquire(&self) -> Result<Option<MultiGuard>> {
-        self.take(Wait::None).await
+        Ok(self.all.try_acquire().await?.map(MultiGuard::of))
     }
 
     /// Acquires all of the locks, and waits for up to `time`; `None` if somebody else still holds one then.
@@ -66,10 +63,6 @@ impl MultiLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn acquire_within(&self, time: Duration) -> Result<Option<MultiGuard>> {
-        self.take(Wait::UpTo(millis(time))).await
-    }
-
-    async fn take(&self, wait: Wait) -> Result<Option<MultiGuard>> {
-        Ok(self.inner.acquire(wait).await?.map(|inner| MultiGuard { inner }))
+        Ok(self.all.acquire_within(time).await?.map(MultiGuard::of))
     }
 }

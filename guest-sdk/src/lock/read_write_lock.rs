@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Guard, convert, gave_up};
-use crate::imports::asynchronous::lock::Wait;
-use crate::imports::asynchronous::read_write_lock as wit;
-use crate::time::millis;
+use super::{Guard, Lock, wit};
 use crate::{LockOptions, Result};
 
-/// A named lock that many readers or one writer can hold. It is independent of a [`Lock`](super::Lock) of the same name.
+/// A named lock that many readers or one writer can hold. It is independent of a [`Lock`] of the same name.
 ///
 /// The lock is always fair: a waiting writer blocks readers that arrive later, and waits for those that arrived before. So never read
 /// again while you already hold the lock for reading: a writer may be waiting in between, and both would wait for ever. Only the first 16
@@ -26,24 +23,27 @@ use crate::{LockOptions, Result};
 /// ```
 #[derive(Debug)]
 pub struct RwLock {
-    inner: wit::ReadWriteLock,
-    name: String,
+    reading: Lock,
+    writing: Lock,
 }
 
 impl RwLock {
-    /// Checks the name and the options. Does not access the store.
+    /// Checks the name and the options. Does not access the store. The lock counts as two of the guest's open resources.
     ///
     /// # Errors
     /// [`Error::Invalid`](crate::Error::Invalid), [`Error::Limit`](crate::Error::Limit) for a name that is too long,
     /// [`Error::Denied`](crate::Error::Denied).
     pub fn open(name: &str, options: LockOptions) -> Result<Self> {
-        Ok(Self { inner: wit::ReadWriteLock::open(name, convert::options(options))?, name: name.to_owned() })
+        Ok(Self {
+            reading: Lock::open_target(name, &wit::Target::Read(name.to_owned()), options.clone(), None)?,
+            writing: Lock::open_target(name, &wit::Target::Write(name.to_owned()), options, None)?,
+        })
     }
 
     /// The lock's name.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        self.reading.name()
     }
 
     /// Acquires the lock for reading, and waits as long as that takes.
@@ -52,7 +52,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn read(&self) -> Result<Guard> {
-        self.take(false, Wait::Forever).await?.ok_or_else(|| gave_up("lock", &self.name))
+        self.reading.acquire().await
     }
 
     /// Acquires the lock for reading if there is no writer, neither holding nor waiting.
@@ -60,7 +60,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn try_read(&self) -> Result<Option<Guard>> {
-        self.take(false, Wait::None).await
+        self.reading.try_acquire().await
     }
 
     /// Acquires the lock for reading, and waits for up to `time`; `None` if that was not possible.
@@ -68,7 +68,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn read_within(&self, time: Duration) -> Result<Option<Guard>> {
-        self.take(false, Wait::UpTo(millis(time))).await
+        self.reading.acquire_within(time).await
     }
 
     /// Acquires the lock for writing, and waits as long as that takes.
@@ -77,7 +77,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn write(&self) -> Result<Guard> {
-        self.take(true, Wait::Forever).await?.ok_or_else(|| gave_up("lock", &self.name))
+        self.writing.acquire().await
     }
 
     /// Acquires the lock for writing if nobody holds it.
@@ -85,7 +85,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn try_write(&self) -> Result<Option<Guard>> {
-        self.take(true, Wait::None).await
+        self.writing.try_acquire().await
     }
 
     /// Acquires the lock for writing, and waits for up to `time`; `None` if somebody else still holds it then.
@@ -93,7 +93,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn write_within(&self, time: Duration) -> Result<Option<Guard>> {
-        self.take(true, Wait::UpTo(millis(time))).await
+        self.writing.acquire_within(time).await
     }
 
     /// Whether anybody holds the lock now, as a reader or as the writer.
@@ -101,11 +101,6 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn is_locked(&self) -> Result<bool> {
-        Ok(self.inner.is_locked().await?)
-    }
-
-    async fn take(&self, alone: bool, wait: Wait) -> Result<Option<Guard>> {
-        let taken = if alone { self.inner.write(wait).await } else { self.inner.read(wait).await };
-        Ok(taken?.map(|inner| Guard { inner }))
+        self.writing.is_locked().await
     }
 }

@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Guard, convert, gave_up};
-use crate::imports::asynchronous::lock::Wait;
-use crate::imports::asynchronous::semaphore as wit;
-use crate::time::millis;
+use super::{Guard, Lock, wit};
 use crate::{LockOptions, Result};
 
-/// A named semaphore: it has a fixed number of permits for all processes together. It is independent of a [`Lock`](super::Lock) of the
+/// A named semaphore: it has a fixed number of permits for all processes together. It is independent of a [`Lock`] of the
 /// same name.
 ///
 /// The semaphore is always fair. Each permit has its own lease, so the permit of a holder that died becomes free by itself. Only the first
@@ -26,8 +23,7 @@ use crate::{LockOptions, Result};
 /// ```
 #[derive(Debug)]
 pub struct Semaphore {
-    inner: wit::Semaphore,
-    name: String,
+    permit: Lock,
 }
 
 impl Semaphore {
@@ -38,13 +34,14 @@ impl Semaphore {
     /// [`Error::Invalid`](crate::Error::Invalid), [`Error::Limit`](crate::Error::Limit) for a name that is too long,
     /// [`Error::Denied`](crate::Error::Denied).
     pub fn open(name: &str, permits: u32, options: LockOptions) -> Result<Self> {
-        Ok(Self { inner: wit::Semaphore::open(name, permits, convert::options(options))?, name: name.to_owned() })
+        let target = wit::Target::Permit(wit::Semaphore { name: name.to_owned(), permits });
+        Ok(Self { permit: Lock::open_target(name, &target, options, None)? })
     }
 
     /// The semaphore's name.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        self.permit.name()
     }
 
     /// Acquires a permit, and waits as long as that takes.
@@ -53,7 +50,7 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn acquire(&self) -> Result<Guard> {
-        self.take(Wait::Forever).await?.ok_or_else(|| gave_up("semaphore", &self.name))
+        self.permit.acquire().await
     }
 
     /// Acquires a permit if one is free.
@@ -61,7 +58,7 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn try_acquire(&self) -> Result<Option<Guard>> {
-        self.take(Wait::None).await
+        self.permit.try_acquire().await
     }
 
     /// Acquires a permit, and waits for up to `time`; `None` if none is free then.
@@ -69,7 +66,7 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn acquire_within(&self, time: Duration) -> Result<Option<Guard>> {
-        self.take(Wait::UpTo(millis(time))).await
+        self.permit.acquire_within(time).await
     }
 
     /// The number of free permits. Others may already be waiting for them.
@@ -77,10 +74,6 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub async fn available(&self) -> Result<u32> {
-        Ok(self.inner.available().await?)
-    }
-
-    async fn take(&self, wait: Wait) -> Result<Option<Guard>> {
-        Ok(self.inner.acquire(wait).await?.map(|inner| Guard { inner }))
+        Ok(self.permit.inner.available().await?)
     }
 }

@@ -1,205 +1,120 @@
 //! Caches.
 
-use std::marker::PhantomData;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bellwether::cache::{self, Found, Key};
+use bellwether::cache::{self, Found, contract};
 
-use super::{Mode, convert, error};
-use crate::bindings::guest::bellwether::core::cache::{Options, TimeToLive};
-use crate::bindings::guest::bellwether::core::types::Error;
+use super::{Mode, Resource, convert, error};
+use crate::bindings::guest::bellwether::core::cache::{
+    Cbor, EntryOptions, Error, Failure, FillOptions, Filling, GetOptions, LookupOptions, Options, Reading, SetOptions,
+    TimeToLive, ValueForm,
+};
 use crate::testing::Host;
 
-#[derive(Debug)]
-pub(crate) struct Cache<M> {
-    native: cache::Cache,
-    mode: PhantomData<M>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Vacancy<M> {
-    native: Arc<cache::Vacancy>,
-    mode: PhantomData<M>,
-}
+pub(crate) type Cache<M> = Resource<cache::Cache, M>;
+pub(crate) type Vacancy<M> = Resource<cache::Vacancy, M>;
 
 #[derive(Debug)]
 pub(crate) enum Outcome<M> {
-    Hit(Vec<u8>),
+    Hit(Cbor),
     Vacant(Vacancy<M>),
     Busy,
     Failed(String),
 }
 
-type Bytes = Vec<u8>;
-
 impl<M: Mode> Cache<M> {
-    pub(crate) fn open(name: &str, options: Option<&Options>) -> Result<Self, Error> {
-        Self::open_in(&Host::current().caches, name, options)
+    pub(crate) fn open(name: &str, options: &Options<'_>) -> Result<Self, Error> {
+        convert::cache_options(Host::current().caches.cache(name), options).open().map(Self::new).map_err(|why| error(&why))
     }
 
-    pub(crate) fn open_version(name: &str, version: &str, options: Option<&Options>) -> Result<Self, Error> {
-        Self::open_in(&Host::current().caches.with_version_of(name, version), name, options)
+    pub(crate) fn value_form(&self) -> ValueForm {
+        match contract::value_form(&self.native) {
+            contract::ValueForm::Any => ValueForm::Any,
+            contract::ValueForm::Json => ValueForm::Json,
+            contract::ValueForm::Bytes => ValueForm::Bytes,
+        }
     }
 
-    fn open_in(caches: &cache::Caches, name: &str, options: Option<&Options>) -> Result<Self, Error> {
-        let native = caches.open_for_guest(name, options.map(convert::cache_options), |_| Ok(())).map_err(|why| error(&why))?;
-        Ok(Self { native, mode: PhantomData })
-    }
-
-    pub(crate) fn get(&self, key: String, content: Option<Bytes>) -> M::Call<Option<Bytes>> {
-        let cache = self.native.clone();
-        M::call(async move { Ok(cache.get_cbor(&key, content.as_deref()).await?.map(Vec::from)) })
-    }
-
-    pub(crate) fn get_many(&self, keys: Vec<String>, content: Option<Bytes>) -> M::Call<Vec<Option<Bytes>>> {
-        let cache = self.native.clone();
-        M::call(async move {
-            let values = cache.get_many_cbor(&keys, content.as_deref()).await?;
-            Ok(values.into_iter().map(|value| value.map(Vec::from)).collect())
+    pub(crate) fn get(&self, keys: Vec<String>, options: GetOptions<'_>) -> M::Call<Vec<Result<Reading, Error>>> {
+        let GetOptions { content, joined, .. } = options;
+        let reading = |answer: contract::Answer| match answer.deliver() {
+            contract::Reading::Hit(value) => Reading::Hit(value.into()),
+            contract::Reading::Miss => Reading::Miss,
+            contract::Reading::Deferred => Reading::Deferred,
+        };
+        self.call(|cache| async move {
+            let answers = contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined }).await?;
+            Ok(convert::each(answers, reading))
         })
     }
 
-    pub(crate) fn set(&self, key: String, value: Bytes, content: Option<Bytes>, expire: Option<u64>) -> M::Call<()> {
-        self.set_tagged(key, value, content, expire, Vec::new())
-    }
-
-    pub(crate) fn set_tagged(
-        &self,
-        key: String,
-        value: Bytes,
-        content: Option<Bytes>,
-        expire: Option<u64>,
-        tags: Vec<String>,
-    ) -> M::Call<()> {
-        let cache = self.native.clone();
-        M::call(
-            async move { cache.with_tags(tags)?.set_cbor(&key, value.into(), content.as_deref(), convert::time(expire)).await },
-        )
-    }
-
-    pub(crate) fn set_many(&self, entries: Vec<(String, Bytes)>, content: Option<Bytes>, expire: Option<u64>) -> M::Call<()> {
-        self.set_many_tagged(entries, content, expire, Vec::new())
-    }
-
-    pub(crate) fn set_many_tagged(
-        &self,
-        entries: Vec<(String, Bytes)>,
-        content: Option<Bytes>,
-        expire: Option<u64>,
-        tags: Vec<String>,
-    ) -> M::Call<()> {
-        let cache = self.native.clone();
-        M::call(async move {
-            let entries = entries.into_iter().map(|(key, value)| (key, value.into())).collect();
-            cache.with_tags(tags)?.set_many_cbor(entries, content.as_deref(), convert::time(expire)).await
+    pub(crate) fn lookup(&self, keys: Vec<String>, options: LookupOptions<'_>) -> M::Call<Vec<Outcome<M>>> {
+        let LookupOptions { content, wait, tags, unreadable, .. } = options;
+        self.call(|cache| async move {
+            let (content, wait) = (content.as_deref(), convert::wait(wait));
+            let options = contract::LookupOptions { content, wait, tags: &tags, unreadable: &unreadable };
+            let outcomes = contract::lookup(&cache, &keys, options).await?.into_iter().map(|found| match found {
+                Found::Hit(value) => Outcome::Hit(value.into()),
+                Found::Vacant(vacancy) => Outcome::Vacant(Vacancy::new(vacancy)),
+                Found::Busy => Outcome::Busy,
+                Found::Failed(why) => Outcome::Failed(why),
+            });
+            Ok(outcomes.collect())
         })
     }
 
-    pub(crate) fn exists(&self, key: String, content: Option<Bytes>) -> M::Call<bool> {
-        let cache = self.native.clone();
-        M::call(async move { cache.exists(full_key(key, content)?).await })
+    pub(crate) fn set(&self, entries: Vec<(String, Cbor)>, options: SetOptions<'_>) -> M::Call<Vec<bool>> {
+        let SetOptions { content, expire, tags, .. } = options;
+        let entries = entries.into_iter().map(|(key, value)| (key, value.into())).collect();
+        self.call(|cache| async move {
+            let options = contract::WriteOptions { expire: convert::time(expire), tags: &tags };
+            contract::set(&cache, entries, content.as_deref(), options).await
+        })
     }
 
-    pub(crate) fn ttl(&self, key: String, content: Option<Bytes>) -> M::Call<TimeToLive> {
-        let cache = self.native.clone();
-        M::call(async move { Ok(convert::time_to_live(cache.ttl(full_key(key, content)?).await?)) })
+    pub(crate) fn ttl(&self, keys: Vec<String>, EntryOptions { content, .. }: EntryOptions<'_>) -> M::Call<Vec<TimeToLive>> {
+        self.call(|cache| async move {
+            Ok(contract::ttl(&cache, &keys, content.as_deref()).await?.into_iter().map(convert::time_to_live).collect())
+        })
     }
 
-    pub(crate) fn delete(&self, key: String, content: Option<Bytes>) -> M::Call<bool> {
-        let cache = self.native.clone();
-        M::call(async move { cache.delete(full_key(key, content)?).await })
-    }
-
-    pub(crate) fn delete_many(&self, keys: Vec<String>, content: Option<Bytes>) -> M::Call<u64> {
-        let cache = self.native.clone();
-        M::call(async move { cache.delete_many(&keys, content.as_deref()).await })
+    pub(crate) fn delete(&self, keys: Vec<String>, EntryOptions { content, .. }: EntryOptions<'_>) -> M::Call<u64> {
+        self.call(|cache| async move { contract::delete(&cache, &keys, content.as_deref()).await })
     }
 
     pub(crate) fn delete_pattern(&self, pattern: String) -> M::Call<u64> {
-        let cache = self.native.clone();
-        M::call(async move { cache.delete_pattern(&pattern).await })
+        self.call(|cache| async move { cache.delete_pattern(&pattern).await })
     }
 
     pub(crate) fn clear(&self) -> M::Call<u64> {
-        let cache = self.native.clone();
-        M::call(async move { cache.clear().await })
+        self.call(|cache| async move { cache.clear().await })
     }
 
     pub(crate) fn invalidate_tag(&self, tag: String) -> M::Call<bool> {
-        let cache = self.native.clone();
-        M::call(async move { cache.invalidate_tag(&tag).await })
-    }
-
-    pub(crate) fn lookup_or_failure(&self, key: String, content: Option<Bytes>, wait: u64) -> M::Call<Outcome<M>> {
-        self.lookup_tagged(key, content, wait, Vec::new())
-    }
-
-    pub(crate) fn lookup_tagged(&self, key: String, content: Option<Bytes>, wait: u64, tags: Vec<String>) -> M::Call<Outcome<M>> {
-        let cache = self.native.clone();
-        M::call(async move {
-            Ok(Outcome::of(cache.lookup_for_guest(&key, content.as_deref(), Duration::from_millis(wait), &tags).await?))
-        })
-    }
-
-    pub(crate) fn lookup_many(
-        &self,
-        keys: Vec<String>,
-        content: Option<Bytes>,
-        wait: u64,
-        tags: Vec<String>,
-        unreadable: Vec<u32>,
-    ) -> M::Call<Vec<Outcome<M>>> {
-        let (cache, wait) = (self.native.clone(), Duration::from_millis(wait));
-        M::call(async move {
-            let found = cache.lookup_many_for_guest(&keys, content.as_deref(), wait, &tags, &unreadable).await?;
-            Ok(found.into_iter().map(Outcome::of).collect())
-        })
-    }
-}
-
-impl<M> Outcome<M> {
-    fn of(found: Found<impl Into<Bytes>>) -> Self {
-        match found {
-            Found::Hit(value) => Self::Hit(value.into()),
-            Found::Vacant(vacancy) => Self::Vacant(Vacancy { native: Arc::new(vacancy), mode: PhantomData }),
-            Found::Busy => Self::Busy,
-            Found::Failed(why) => Self::Failed(why),
-        }
+        self.call(|cache| async move { cache.invalidate_tag(&tag).await })
     }
 }
 
 impl<M: Mode> Vacancy<M> {
-    pub(crate) fn fill_many(fills: Vec<(&Self, Bytes)>, expire: Option<u64>) -> M::Call<Vec<Result<bool, Error>>> {
+    pub(crate) fn fill(values: Vec<(&Self, Cbor)>, options: FillOptions<'_>) -> M::Call<Vec<Result<Filling, Error>>> {
+        let FillOptions { expire, tags, .. } = options;
         let (vacancies, values): (Vec<_>, Vec<_>) =
-            fills.into_iter().map(|(vacancy, value)| (Arc::clone(&vacancy.native), value.into())).unzip();
+            values.into_iter().map(|(vacancy, value)| (Arc::clone(&vacancy.native), value.into())).unzip();
         M::call(async move {
-            let fills = vacancies.iter().map(|vacancy| &**vacancy).zip(values).collect();
-            let results = cache::Vacancy::fill_many_cbor(fills, convert::time(expire), &[]).await;
-            Ok(results.into_iter().map(|result| result.map_err(|why| error(&why))).collect())
+            let fills = vacancies.iter().map(Arc::as_ref).zip(values).collect();
+            let fillings = contract::fill(fills, contract::WriteOptions { expire: convert::time(expire), tags: &tags }).await;
+            Ok(convert::each(fillings, |filling| match filling {
+                contract::Filling::Stored => Filling::Stored,
+                contract::Filling::Outdated => Filling::Outdated,
+                contract::Filling::WithoutStore => Filling::WithoutStore,
+            }))
         })
     }
 
-    pub(crate) fn fill(&self, value: Bytes, expire: Option<u64>) -> M::Call<bool> {
-        self.fill_tagged(value, expire, Vec::new())
+    pub(crate) fn fail(&self, why: String, pause: Option<u64>) -> M::Call<Failure> {
+        self.call(|vacancy| async move {
+            let contract::Failure { recorded, value } = contract::fail(&vacancy, &why, convert::time(pause)).await?;
+            Ok(Failure { recorded, value: value.map(Vec::from) })
+        })
     }
-
-    pub(crate) fn fill_tagged(&self, value: Bytes, expire: Option<u64>, tags: Vec<String>) -> M::Call<bool> {
-        let vacancy = Arc::clone(&self.native);
-        M::call(async move { vacancy.fill_tagged_cbor(value.into(), convert::time(expire), tags).await })
-    }
-
-    pub(crate) fn fail(&self, why: String, expire: u64) -> M::Call<bool> {
-        let vacancy = Arc::clone(&self.native);
-        M::call(async move { vacancy.fail(&why, Duration::from_millis(expire)).await })
-    }
-
-    pub(crate) fn computation_failed(this: Self, why: String) -> M::Call<Option<Bytes>> {
-        M::call(async move { Ok(this.native.computation_failed_cbor(&why).await?.map(Vec::from)) })
-    }
-}
-
-fn full_key(key: String, content: Option<Bytes>) -> Result<Key<'static>, bellwether::Error> {
-    let content = content.map(|content| cache::Content::from_cbor(&content)).transpose()?;
-    Ok(Key::new(key, content))
 }

@@ -3,8 +3,9 @@
 //! The types are those of the bindings. Each exists for both [modes](Mode): its calls either return futures or wait.
 
 use std::future::{Future, pending};
+use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::{io, thread};
 
 use tokio::runtime::{Builder, Handle};
@@ -15,58 +16,60 @@ use crate::testing::block_on;
 
 mod caches;
 mod convert;
-mod get_queue;
 mod locks;
 
 pub(crate) use convert::error;
+use convert::unavailable;
 
 /// The modules of the bindings for a mode.
 macro_rules! bindings {
-    ($mode:ident $(, $of_caches:item)*) => {
+    ($mode:ident) => {
         use super::{caches, locks, $mode};
         use crate::bindings::guest::bellwether::core;
 
         pub(crate) mod lock {
-            pub(crate) use super::core::lock::{Kind, Options, Wait};
+            pub(crate) use super::core::lock::*;
             pub(crate) type Lock = super::locks::Lock<super::$mode>;
             pub(crate) type Guard = super::locks::Guard<super::$mode>;
         }
 
-        pub(crate) mod read_write_lock {
-            pub(crate) type ReadWriteLock = super::locks::ReadWriteLock<super::$mode>;
-        }
-
-        pub(crate) mod semaphore {
-            pub(crate) type Semaphore = super::locks::Semaphore<super::$mode>;
-        }
-
-        pub(crate) mod multi_lock {
-            pub(crate) type MultiLock = super::locks::MultiLock<super::$mode>;
-            pub(crate) type MultiGuard = super::locks::MultiGuard<super::$mode>;
-        }
-
         pub(crate) mod cache {
-            pub(crate) use super::core::cache::{Herd, Options, Stage, TimeToLive};
+            pub(crate) use super::core::cache::*;
             pub(crate) type Cache = super::caches::Cache<super::$mode>;
             pub(crate) type Vacancy = super::caches::Vacancy<super::$mode>;
             pub(crate) type Outcome = super::caches::Outcome<super::$mode>;
-            $($of_caches)*
         }
     };
 }
 
 /// The functions that a guest awaits.
 pub(crate) mod asynchronous {
-    bindings!(
-        Asynchronous,
-        pub(crate) use super::core::cache::{Answer, Started};,
-        pub(crate) use crate::memory::get_queue::GetQueue;
-    );
+    bindings!(Asynchronous);
 }
 
 /// The functions that return when they are done.
 pub(crate) mod blocking {
     bindings!(Blocking);
+}
+
+/// A resource of the bindings: an object of the library, which calls share.
+#[derive(Debug)]
+pub(crate) struct Resource<N, M> {
+    native: Arc<N>,
+    mode: PhantomData<M>,
+}
+
+impl<N, M: Mode> Resource<N, M> {
+    fn new(native: N) -> Self {
+        Self { native: Arc::new(native), mode: PhantomData }
+    }
+
+    fn call<T: Send + 'static, F>(&self, work: impl FnOnce(Arc<N>) -> F) -> M::Call<T>
+    where
+        F: Future<Output = Result<T, bellwether::Error>> + Send + 'static,
+    {
+        M::call(work(Arc::clone(&self.native)))
+    }
 }
 
 /// How calls return.
@@ -95,7 +98,7 @@ impl Mode for Asynchronous {
             let _withdraw = AbortOnDrop(task.abort_handle());
             // The other thread may be done already. Futures beside this one make their calls first all the same, as they do on a host.
             tokio::task::yield_now().await;
-            let answer = task.await.map_err(|why| Error::Unavailable(format!("the call was not finished: {why}")))?;
+            let answer = task.await.map_err(|why| unavailable(format!("the call was not finished: {why}")))?;
             answer.map_err(|why| error(&why))
         })
     }
@@ -128,5 +131,5 @@ fn runtime() -> Result<&'static Handle, Error> {
         Ok(handle)
     };
     let started = RUNTIME.get_or_init(start).as_ref();
-    started.map_err(|why| Error::Unavailable(format!("the locks and caches for tests cannot start: {why}")))
+    started.map_err(|why| unavailable(format!("the locks and caches for tests cannot start: {why}")))
 }

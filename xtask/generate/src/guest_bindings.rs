@@ -39,10 +39,11 @@ pub(crate) fn generate(root: &Path) -> Result<crate::Files> {
             runtime_path: Some("::wit_bindgen::rt".to_owned()),
             ..Opts::default()
         };
-        if module.name == "blocking" {
-            // Both have the same errors.
-            let types = "crate::bindings::guest::bellwether::core::types".to_owned();
-            options.with.push((packages.packages[package].name.interface_id("types"), WithOption::Path(types)));
+        let types = packages.packages[package].name.interface_id("types");
+        if module.name != "guest" && packages.worlds[world].imports.keys().any(|key| packages.name_world_key(key) == types) {
+            // All modules share these, so that the SDK has one type of errors.
+            let shared = "crate::bindings::guest::bellwether::core::types".to_owned();
+            options.with.push((types, WithOption::Path(shared)));
         }
         let mut files = Files::default();
         options.build().generate(&mut packages, world, &mut files)?;

@@ -249,3 +249,18 @@ pub(crate) async fn computing_despite_the_cache() -> Result<()> {
     assert_eq!((expired, cache.exists("b").await?), (Ok(1), false));
     Ok(())
 }
+
+/// For a platform whose entries expire, and whose serializer is `json`.
+pub(crate) async fn options_of_the_platform() -> Result<()> {
+    let expires = async |cache: Cache| {
+        // JSON has no numbers as keys, so the SDK has to know the serializer.
+        let stock = BTreeMap::from([(12, 3)]);
+        cache.set("stock", &stock).await?;
+        assert_eq!(cache.get("stock").await?, Some(stock));
+        Ok::<_, Error>(cache.ttl("stock").await? != Ttl::Persistent)
+    };
+    let one_option = Cache::open_with("one", CacheOptions::platform().compressor(StageChoice::None))?;
+    assert!(expires(Cache::open("all")?).await? && expires(one_option.with_version(2)?).await? && expires(one_option).await?);
+    assert!(!expires(Cache::open_with("own", CacheOptions::default())?).await?);
+    Ok(())
+}

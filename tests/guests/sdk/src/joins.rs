@@ -1,4 +1,4 @@
-//! Tests of many gets in one join, whose answers come through a queue.
+//! Tests of many gets in one join, which share calls of the host.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -11,6 +11,16 @@ use bellwether_guest::{Cache, CacheOptions, Error, Herd, Result, StageChoice, jo
 /// The future's output, if one poll gives it.
 async fn poll_once<F: Future>(mut future: Pin<&mut F>) -> Option<F::Output> {
     poll_fn(|cx| Poll::Ready(if let Poll::Ready(output) = future.as_mut().poll(cx) { Some(output) } else { None })).await
+}
+
+/// Lets the join run once.
+async fn pause() {
+    let mut paused = false;
+    poll_fn(|cx| {
+        cx.waker().wake_by_ref();
+        if std::mem::replace(&mut paused, true) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
 }
 
 async fn numbers() -> Result<Cache> {
@@ -107,6 +117,41 @@ pub(crate) async fn given_up() -> Result<()> {
             }
         }
     }
+    Ok(())
+}
+
+/// Exactly one future is asked to refresh a stale value, and never one that has given up its get.
+pub(crate) async fn stale() -> Result<()> {
+    let herd = Herd { herd_timeout: Duration::from_hours(1), extend_timeout: Duration::from_hours(1) };
+    let cache = Cache::open_with("stale", CacheOptions::default().herd(herd))?;
+    cache.set_for("key", &1, Duration::from_millis(1)).await?;
+    std::thread::sleep(Duration::from_millis(5));
+    // The first futures of a join make their gets alone.
+    let is_joined = |at| at >= 10;
+
+    let give_up = async |at| {
+        if is_joined(at) {
+            let mut get = pin!(cache.get::<u32>("key"));
+            assert_eq!(poll_once(get.as_mut()).await, None);
+            pause().await;
+        }
+    };
+    join_all((0..20).map(give_up)).await;
+
+    let get = async |at| if is_joined(at) { cache.get::<u32>("key").await } else { Ok(Some(1)) };
+    let values = join_all((0..200).map(get)).await.into_iter().collect::<Result<Vec<_>>>()?;
+    assert_eq!(values.iter().filter(|value| value.is_none()).count(), 1);
+    cache.set("key", &2).await?;
+    assert_eq!(cache.get("key").await?, Some(2));
+    Ok(())
+}
+
+/// Reads 45 MB in values that are small enough to share calls.
+pub(crate) async fn small_values() -> Result<()> {
+    let cache = Cache::open_with("small", CacheOptions::default().compressor(StageChoice::None))?;
+    cache.set_bytes("value", &vec![7; 15_000], None).await?;
+    let size = async |_| cache.get_cbor("value").await.map(|value| value.unwrap().len());
+    assert!(join_all((0..3_000).map(size)).await.iter().all(|size| *size == Ok(15_003)));
     Ok(())
 }
 

@@ -49,7 +49,10 @@ async fn try_out(subject: &str) -> Result<(), Box<dyn Error>> {
         "joined gets" => joins::own_results().await?,
         "joined gets of one cache" => joins::one_cache().await?,
         "joined gets that are given up" => joins::given_up().await?,
+        "joined gets of a stale entry" => joins::stale().await?,
+        "joined gets of small values" => joins::small_values().await?,
         "joined gets of large values" => joins::large_values().await?,
+        "options of the platform" => caches::options_of_the_platform().await?,
         "tags" => caches::tags().await?,
         "writing for others" => plain::write().await?,
         "reading of others" => plain::read().await?,
@@ -57,6 +60,7 @@ async fn try_out(subject: &str) -> Result<(), Box<dyn Error>> {
         "waiting" => locks::waiting().await?,
         "handing over" => locks::handing_over().await?,
         "losing" => locks::losing().await?,
+        "watching without quota" => locks::watching_without_quota().await?,
         "classes" => locks::classes()?,
         "fair" => kinds::fair().await?,
         "read-write" => kinds::read_write().await?,
@@ -91,7 +95,7 @@ mod tests {
     use super::*;
 
     /// What does not depend on the settings of a platform.
-    const SUBJECTS: [&str; 30] = [
+    const SUBJECTS: [&str; 31] = [
         "values",
         "content",
         "raw",
@@ -112,6 +116,7 @@ mod tests {
         "overlapping batches",
         "joined gets",
         "joined gets that are given up",
+        "joined gets of a stale entry",
         "tags",
         "holding",
         "waiting",

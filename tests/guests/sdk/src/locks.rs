@@ -83,6 +83,14 @@ pub(crate) async fn losing() -> Result<()> {
     Ok(())
 }
 
+/// For a guest that may have one call in flight.
+pub(crate) async fn watching_without_quota() -> Result<()> {
+    let guard = Lock::open("watched", LockOptions::default())?.acquire().await?;
+    let watched_twice = guard.while_held(guard.while_held(pending::<()>())).await?;
+    assert!(matches!(watched_twice, Err(Error::Limit(_))), "{watched_twice:?}");
+    Ok(())
+}
+
 pub(crate) fn classes() -> Result<()> {
     Lock::open_as("ordinary", "classes", Some("a note"), LockOptions::default())?;
     let unknown = Lock::open_as("nobody", "classes", None, LockOptions::default());

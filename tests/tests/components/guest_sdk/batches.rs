@@ -32,7 +32,7 @@ async fn batches_and_joins_work_on_every_store() {
     let (server, cluster) = (Server::start().unwrap(), Cluster::start().unwrap());
     for store in ["memory:".to_owned(), server.url(), cluster.url()] {
         let (_runtime, guest) = load(builder().store(store)).await;
-        let joins = ["joined gets", "joined gets of one cache", "joined gets that are given up"];
+        let joins = ["joined gets", "joined gets of one cache", "joined gets that are given up", "joined gets of a stale entry"];
         for subject in ["batches", "failing batches", "vacancies of batches"].into_iter().chain(joins) {
             printed(&guest, subject, GuestRun::default()).await;
         }
@@ -113,11 +113,21 @@ async fn joined_gets_count_as_calls_and_wait_for_memory() {
     let limits = GuestLimits { memory: 24 << 20, ..GuestLimits::default() };
     assert_eq!(printed(&guest, "joined gets of large values", GuestRun::default().limits(limits)).await, "300 0\n");
     let few_calls = within(Quotas { calls: 50, ..Quotas::default() });
-    // The first eight gets of a join are not in its queue. Each of them can end, and make room, while the others are started.
+    // The first eight gets of a join are not joined. Each of them can end, and make room, while the others are started.
     let counts = printed(&guest, "joined gets of large values", few_calls).await;
     assert!((50..=58).any(|values| counts == format!("{values} {}\n", 300 - values)), "{counts}");
-    let no_queue = within(Quotas { resources: 1, ..Quotas::default() });
-    assert_eq!(printed(&guest, "joined gets of large values", no_queue).await, "300 0\n");
+    let one_resource = within(Quotas { resources: 1, ..Quotas::default() });
+    assert_eq!(printed(&guest, "joined gets of large values", one_resource).await, "300 0\n");
+}
+
+#[tokio::test]
+async fn joined_gets_of_small_values_need_no_memory_for_all() {
+    let limits = GuestLimits { memory: 32 << 20, ..GuestLimits::default() };
+    let server = Server::start().unwrap();
+    for store in ["memory:".to_owned(), server.url()] {
+        let (_runtime, guest) = load(builder().store(store)).await;
+        printed(&guest, "joined gets of small values", GuestRun::default().limits(limits)).await;
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,9 @@
 //! All features of the SDK, tested by a guest that traps if something differs from the documentation.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bellwether::cache::{CacheOptions, CachePolicy};
 use bellwether::lock::LockClass;
 
 use super::*;
@@ -128,6 +130,32 @@ async fn multi_lock_is_acquired_as_one() {
 #[tokio::test]
 async fn work_stops_when_its_lock_is_lost() {
     works("losing").await;
+}
+
+#[tokio::test]
+async fn work_is_refused_if_its_lock_cannot_be_watched() {
+    let runtime = builder().build().await.unwrap();
+    let guest = runtime.load(component("test-sdk").unwrap()).unwrap();
+    let limits = GuestLimits { quotas: Quotas { calls: 1, ..Quotas::default() }, ..GuestLimits::default() };
+    let ran = run(&guest, ["watching without quota"], GuestRun::default().limits(limits)).await;
+    assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
+}
+
+#[tokio::test]
+async fn options_that_are_not_set_can_be_left_to_the_platform() {
+    let defaults = CacheOptions::default().expire(Duration::from_hours(1)).serializer("json");
+    let runtime = builder().cache_policy(CachePolicy { defaults, ..CachePolicy::default() }).build().await.unwrap();
+    let guest = runtime.load(component("test-sdk").unwrap()).unwrap();
+    let ran = run(&guest, ["options of the platform"], GuestRun::default()).await;
+    assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
+}
+
+#[tokio::test]
+async fn sdk_works_beside_bindings_of_an_earlier_version() {
+    let runtime = builder().build().await.unwrap();
+    let guest = runtime.load(component("test-mixed").unwrap()).unwrap();
+    let ran = run(&guest, [""; 0], GuestRun::default()).await;
+    assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
 }
 
 #[tokio::test]

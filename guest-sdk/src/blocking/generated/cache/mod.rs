@@ -2,7 +2,7 @@
 //! Caches, shared by all processes that open them by the same name.
 
 // `cargo xtask wit` makes the caches of `crate::blocking` from `src/cache`. Functions that are awaited take their arguments
-// by value, and the others borrow them, so `into` and `list!` convert to either.
+// by value, and the others borrow them, so `into` and `argument!` convert to either.
 
 use std::fmt;
 use std::rc::Rc;
@@ -12,12 +12,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::cbor::{self, ByteBuf, Bytes, ValueFormat};
-use crate::gets::blocking::get;
-use crate::imports::blocking::{cache as wit, list};
+use crate::error::only;
+use crate::imports::blocking::{argument, cache as wit};
+use crate::join::blocking::joined_get;
 use crate::time::millis;
 use crate::{CacheOptions, Result, StageChoice, Ttl};
 
-mod batch;
+mod compute;
 mod convert;
 mod lookup;
 
@@ -30,11 +31,11 @@ pub use lookup::{Found, Vacancy};
 pub struct Cache {
     inner: Rc<wit::Cache>,
     name: Rc<str>,
-    /// The name, and after a character that no name has the version if there is one.
-    versioned_name: Rc<str>,
-    options: Option<Rc<wit::Options>>,
+    /// `None` for the platform's.
+    version: Option<Rc<str>>,
+    options: Rc<CacheOptions>,
     identity: Rc<StageChoice>,
-    content: Option<Vec<u8>>,
+    content: Option<Rc<[u8]>>,
     tags: Rc<[String]>,
     failures: Option<Duration>,
     format: ValueFormat,
@@ -46,7 +47,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Invalid`](crate::Error::Invalid), [`Error::Limit`](crate::Error::Limit) for a name that is too long.
     pub fn open(name: &str) -> Result<Self> {
-        Self::open_wit(name, StageChoice::Default, None)
+        Self::open_with(name, CacheOptions::platform())
     }
 
     /// Opens a cache with these options. Does not access the store.
@@ -54,7 +55,18 @@ impl Cache {
     /// # Errors
     /// As [`Cache::open`]; [`Error::Denied`](crate::Error::Denied) for an option that the platform has fixed to another value.
     pub fn open_with(name: &str, options: CacheOptions) -> Result<Self> {
-        Self::open_wit(name, options.identity.clone(), Some(convert::options(options)))
+        let inner = wit::Cache::open(name, &convert::options(&options, None))?;
+        Ok(Self {
+            format: ValueFormat { is_json: inner.value_form() == wit::ValueForm::Json },
+            inner: Rc::new(inner),
+            name: name.into(),
+            version: None,
+            identity: Rc::new(options.identity.clone()),
+            options: Rc::new(options),
+            content: None,
+            tags: Rc::default(),
+            failures: None,
+        })
     }
 
     /// The cache's name.
@@ -73,8 +85,8 @@ impl Cache {
     /// As [`Cache::open`], as a version follows the rules for names.
     pub fn with_version(&self, version: impl fmt::Display) -> Result<Self> {
         let version = version.to_string();
-        let inner = Rc::new(wit::Cache::open_version(&self.name, &version, self.options.as_deref())?);
-        Ok(Self { inner, versioned_name: format!("{}\u{1f}{version}", self.name).into(), ..self.clone() })
+        let inner = Rc::new(wit::Cache::open(&self.name, &convert::options(&self.options, Some(&version)))?);
+        Ok(Self { inner, version: Some(version.into()), ..self.clone() })
     }
 
     /// The same cache, for entries that are computed from `content`: the same key with different content is a different entry.
@@ -92,7 +104,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Encode`](crate::Error::Encode).
     pub fn with_content<C: Serialize + ?Sized>(&self, content: &C) -> Result<Self> {
-        Ok(Self { content: Some(cbor::encode(content)?), ..self.clone() })
+        Ok(Self { content: Some(cbor::encode(content)?.into()), ..self.clone() })
     }
 
     /// The same cache, which stores entries with these tags, in all setters and lookups. [Invalidating](Cache::invalidate_tag) one of its
@@ -147,8 +159,8 @@ impl Cache {
     /// # Errors
     /// As [`Cache::get`], for any of them.
     pub fn get_many<T: DeserializeOwned>(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Vec<Option<T>>> {
-        let found = self.inner.get_many(list!(owned(keys)), self.content())?;
-        found.into_iter().map(|value| value.as_deref().map(cbor::decode).transpose()).collect()
+        let readings = self.read(owned(keys))?;
+        readings.into_iter().map(|reading| convert::value(reading)?.as_deref().map(cbor::decode).transpose()).collect()
     }
 
     /// Stores a value with the cache's expiry.
@@ -161,7 +173,7 @@ impl Cache {
     /// # Errors
     /// Any [`Error`](crate::Error) except `NotHeld`, `Decode` and `Corrupt`.
     pub fn set<T: Serialize + ?Sized>(&self, key: impl AsRef<str>, value: &T) -> Result<()> {
-        self.set_one(key.as_ref(), value, None)
+        self.set_cbor(key, self.format.encode(value)?, None)
     }
 
     /// Stores a value that lives this long, at least 1 ms.
@@ -169,7 +181,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::set`].
     pub fn set_for<T: Serialize + ?Sized>(&self, key: impl AsRef<str>, value: &T, expire: Duration) -> Result<()> {
-        self.set_one(key.as_ref(), value, Some(expire))
+        self.set_cbor(key, self.format.encode(value)?, Some(expire))
     }
 
     /// Stores many values, in one round trip to each node of the store.
@@ -214,7 +226,10 @@ impl Cache {
     /// # Errors
     /// As [`Cache::get`].
     pub fn get_cbor(&self, key: impl AsRef<str>) -> Result<Option<Vec<u8>>> {
-        Ok(get(&self.inner, key.as_ref(), self.content.as_deref())?)
+        if let Some(value) = joined_get(&self.inner, key.as_ref(), self.content.as_ref()) {
+            return value;
+        }
+        convert::value(only(self.read(owned([key]))?)?)
     }
 
     /// Stores a value given as exactly one CBOR data item. With `expire`, it lives this long.
@@ -222,11 +237,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::set`]; [`Error::Invalid`](crate::Error::Invalid) for bytes that are not one item.
     pub fn set_cbor(&self, key: impl AsRef<str>, value: Vec<u8>, expire: Option<Duration>) -> Result<()> {
-        let (key, expire) = (key.as_ref(), expire.map(millis));
-        if self.tags.is_empty() {
-            return Ok(self.inner.set(key.into(), list!(value), self.content(), expire)?);
-        }
-        Ok(self.inner.set_tagged(key.into(), list!(value), self.content(), expire, self.tags())?)
+        self.write(vec![(key.as_ref().to_owned(), value)], expire)
     }
 
     /// Whether the entry exists.
@@ -234,7 +245,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable), and those of the key, content and identity.
     pub fn exists(&self, key: impl AsRef<str>) -> Result<bool> {
-        Ok(self.inner.exists(key.as_ref().into(), self.content())?)
+        Ok(self.ttl(key)? != Ttl::Absent)
     }
 
     /// The remaining lifetime of an entry.
@@ -242,11 +253,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::exists`].
     pub fn ttl(&self, key: impl AsRef<str>) -> Result<Ttl> {
-        Ok(match self.inner.ttl(key.as_ref().into(), self.content())? {
-            wit::TimeToLive::Absent => Ttl::Absent,
-            wit::TimeToLive::Persistent => Ttl::Persistent,
-            wit::TimeToLive::Remaining(ms) => Ttl::Remaining(Duration::from_millis(ms)),
-        })
+        only(self.inner.ttl(argument!(owned([key])), argument!(self.entry_options()))?).map(convert::ttl)
     }
 
     /// Deletes an entry. Returns false if there was none.
@@ -254,7 +261,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::exists`].
     pub fn delete(&self, key: impl AsRef<str>) -> Result<bool> {
-        Ok(self.inner.delete(key.as_ref().into(), self.content())?)
+        Ok(self.delete_many([key])? > 0)
     }
 
     /// Deletes many entries and returns how many existed.
@@ -262,7 +269,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::exists`].
     pub fn delete_many(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<u64> {
-        Ok(self.inner.delete_many(list!(owned(keys)), self.content())?)
+        Ok(self.inner.delete(argument!(owned(keys)), argument!(self.entry_options()))?)
     }
 
     /// Deletes all entries of this cache whose key matches, with any content, and returns how many there were.
@@ -295,30 +302,9 @@ impl Cache {
         Ok(self.inner.invalidate_tag(tag.into())?)
     }
 
-    fn open_wit(name: &str, identity: StageChoice, options: Option<wit::Options>) -> Result<Self> {
-        let is_json =
-            options.as_ref().is_some_and(|options| matches!(&options.serializer, wit::Stage::Named(name) if name == "json"));
-        Ok(Self {
-            inner: Rc::new(wit::Cache::open(name, options.as_ref())?),
-            versioned_name: name.into(),
-            options: options.map(Rc::new),
-            name: name.into(),
-            identity: Rc::new(identity),
-            content: None,
-            tags: Rc::default(),
-            failures: None,
-            format: ValueFormat::new(is_json),
-        })
-    }
-
-    fn set_one<T: Serialize + ?Sized>(&self, key: &str, value: &T, expire: Option<Duration>) -> Result<()> {
-        let mut write = self.format.write();
-        loop {
-            let result = self.set_cbor(key, write.encode(value)?, expire);
-            if write.ends_with(&result) {
-                return result;
-            }
-        }
+    fn read(&self, keys: Vec<String>) -> Result<Vec<Result<wit::Reading, wit::Error>>> {
+        let options = wit::GetOptions { content: self.content(), joined: false, extension: None };
+        Ok(self.inner.get(argument!(keys), argument!(options))?)
     }
 
     fn set_all<T: Serialize>(
@@ -326,33 +312,22 @@ impl Cache {
         entries: impl IntoIterator<Item = (impl AsRef<str>, T)>,
         expire: Option<Duration>,
     ) -> Result<()> {
-        let entries: Vec<_> = entries.into_iter().collect();
-        let mut write = self.format.write();
-        loop {
-            let encoded = entries.iter().map(|(key, value)| Ok((key.as_ref().to_owned(), write.encode(value)?)));
-            let result = self.set_all_cbor(encoded.collect::<Result<_>>()?, expire);
-            if write.ends_with(&result) {
-                return result;
-            }
-        }
+        let encoded = entries.into_iter().map(|(key, value)| Ok((key.as_ref().to_owned(), self.format.encode(&value)?)));
+        self.write(encoded.collect::<Result<_>>()?, expire)
     }
 
-    fn set_all_cbor(&self, entries: Vec<(String, Vec<u8>)>, expire: Option<Duration>) -> Result<()> {
-        let expire = expire.map(millis);
-        if self.tags.is_empty() {
-            return Ok(self.inner.set_many(list!(entries), self.content(), expire)?);
-        }
-        Ok(self.inner.set_many_tagged(list!(entries), self.content(), expire, self.tags())?)
+    fn write(&self, entries: Vec<(String, Vec<u8>)>, expire: Option<Duration>) -> Result<()> {
+        let (content, expire, tags) = (self.content(), expire.map(millis), self.tags.to_vec());
+        self.inner.set(argument!(entries), argument!(wit::SetOptions { content, expire, tags, extension: None }))?;
+        Ok(())
     }
 
-    /// The content as the argument of a function, which is bytes or borrows them.
-    fn content<'a, C: From<&'a [u8]>>(&'a self) -> Option<C> {
-        self.content.as_deref().map(C::from)
+    fn entry_options(&self) -> wit::EntryOptions<'static> {
+        wit::EntryOptions { content: self.content(), extension: None }
     }
 
-    /// The tags as the argument of a function.
-    fn tags<'a, T: From<&'a [String]>>(&'a self) -> T {
-        T::from(&self.tags)
+    fn content(&self) -> Option<Vec<u8>> {
+        self.content.as_deref().map(Vec::from)
     }
 }
 
@@ -371,23 +346,31 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::collections::BTreeMap;
 
+    use bellwether::cache::CachePolicy;
+
     use super::*;
+    use crate::testing::Host;
 
     #[test]
     fn json_cache_stores_numbered_maps_whoever_chose_the_serializer() {
         let stock = BTreeMap::from([(12, 3)]);
         for is_known in [true, false] {
-            let cache = Cache::open_with(&is_known.to_string(), CacheOptions::default().serializer("json")).unwrap();
-            let open = || if is_known { cache.clone() } else { Cache { format: ValueFormat::new(false), ..cache.clone() } };
+            let options = if is_known { CacheOptions::default().serializer("json") } else { CacheOptions::platform() };
+            let mut host = Host::new();
+            if !is_known {
+                let defaults = bellwether::cache::CacheOptions::default().serializer("json");
+                host.caches = host.caches.with_policy(CachePolicy { defaults, ..CachePolicy::default() });
+            }
+            let cache = host.enter(|| Cache::open_with("stock", options)).unwrap();
             crate::testing::block_on(async {
-                open().set("set", &stock).unwrap();
-                open().set_many([("many", &stock)]).unwrap();
-                open().get_or_insert_with("computed", || stock.clone()).unwrap();
-                if let Found::Vacant(vacancy) = open().lookup::<()>("filled", Duration::ZERO).unwrap() {
+                cache.set("set", &stock).unwrap();
+                cache.set_many([("many", &stock)]).unwrap();
+                cache.get_or_insert_with("computed", || stock.clone()).unwrap();
+                if let Found::Vacant(vacancy) = cache.lookup::<()>("filled", Duration::ZERO).unwrap() {
                     vacancy.fill(&stock, None).unwrap();
                 }
                 assert_eq!(cache.get_many(["set", "many", "computed", "filled"]).unwrap(), vec![Some(stock.clone()); 4]);
-                assert!(open().set("bytes", &cbor::Value::Bytes(vec![0])).is_err());
+                assert!(cache.set("bytes", &cbor::Value::Bytes(vec![0])).is_err());
             });
         }
     }

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-#[cfg(doc)]
-use crate::Error;
-use crate::imports::blocking::{lock, multi_lock};
+use crate::imports::blocking::lock;
 use crate::time::millis;
-use crate::{Result, Token};
+use crate::{Error, Result, Token};
 
 /// A held lock. Dropping it releases the lock in the background.
 #[derive(Debug)]
@@ -20,10 +18,10 @@ pub struct Guard {
 #[derive(Debug)]
 #[must_use = "dropping a guard releases its locks"]
 pub struct MultiGuard {
-    pub(crate) inner: multi_lock::MultiGuard,
+    pub(crate) inner: lock::Guard,
 }
 
-/// The methods that both guards have. Their bindings have the same functions, but different types.
+/// The methods that both guards have.
 macro_rules! guard_methods {
     () => {
         /// A number strictly larger than that of every earlier holder. Send it along with each write to what the guard protects, and
@@ -62,7 +60,10 @@ macro_rules! guard_methods {
         /// # Errors
         /// [`Error::Unavailable`].
         pub fn held(&self) -> Result<bool> {
-            Ok(self.inner.held()?)
+            match self.remaining() {
+                Err(Error::NotHeld) => Ok(false),
+                remaining => remaining.map(|_| true),
+            }
         }
 
         /// Releases what the guard holds, and waits until the store has done so.
@@ -90,4 +91,8 @@ impl Guard {
 
 impl MultiGuard {
     guard_methods!();
+
+    pub(super) fn of(Guard { inner }: Guard) -> Self {
+        Self { inner }
+    }
 }

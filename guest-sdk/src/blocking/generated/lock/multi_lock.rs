@@ -3,13 +3,10 @@
 
 use std::time::Duration;
 
-use super::{MultiGuard, convert, gave_up};
-use crate::imports::blocking::lock::Wait;
-use crate::imports::blocking::multi_lock as wit;
-use crate::time::millis;
+use super::{Lock, MultiGuard, wit};
 use crate::{LockOptions, Result};
 
-/// Several named locks, of which a caller gets all or none. Each excludes a [`Lock`](super::Lock) of the same name.
+/// Several named locks, of which a caller gets all or none. Each excludes a [`Lock`] of the same name.
 ///
 /// ```no_run
 /// # use bellwether_guest::blocking::{LockOptions, MultiLock};
@@ -21,7 +18,7 @@ use crate::{LockOptions, Result};
 /// ```
 #[derive(Debug)]
 pub struct MultiLock {
-    inner: wit::MultiLock,
+    all: Lock,
     names: Vec<String>,
 }
 
@@ -36,7 +33,7 @@ impl MultiLock {
     /// names, [`Error::Denied`](crate::Error::Denied).
     pub fn open<N: Into<String>>(names: impl IntoIterator<Item = N>, options: LockOptions) -> Result<Self> {
         let names: Vec<String> = names.into_iter().map(Into::into).collect();
-        Ok(Self { inner: wit::MultiLock::open(&names, convert::options(options))?, names })
+        Ok(Self { all: Lock::open_target(&names.join(", "), &wit::Target::All(names.clone()), options, None)?, names })
     }
 
     /// The names of the locks, as they were given.
@@ -51,7 +48,7 @@ impl MultiLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn acquire(&self) -> Result<MultiGuard> {
-        self.take(Wait::Forever)?.ok_or_else(|| gave_up("locks", &self.names.join(", ")))
+        self.all.acquire().map(MultiGuard::of)
     }
 
     /// Acquires all of the locks if none of them is held.
@@ -59,7 +56,7 @@ impl MultiLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn try_acquire(&self) -> Result<Option<MultiGuard>> {
-        self.take(Wait::None)
+        Ok(self.all.try_acquire()?.map(MultiGuard::of))
     }
 
     /// Acquires all of the locks, and waits for up to `time`; `None` if somebody else still holds one then.
@@ -67,10 +64,6 @@ impl MultiLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn acquire_within(&self, time: Duration) -> Result<Option<MultiGuard>> {
-        self.take(Wait::UpTo(millis(time)))
-    }
-
-    fn take(&self, wait: Wait) -> Result<Option<MultiGuard>> {
-        Ok(self.inner.acquire(wait)?.map(|inner| MultiGuard { inner }))
+        Ok(self.all.acquire_within(time)?.map(MultiGuard::of))
     }
 }

@@ -3,13 +3,10 @@
 
 use std::time::Duration;
 
-use super::{Guard, convert, gave_up};
-use crate::imports::blocking::lock::Wait;
-use crate::imports::blocking::read_write_lock as wit;
-use crate::time::millis;
+use super::{Guard, Lock, wit};
 use crate::{LockOptions, Result};
 
-/// A named lock that many readers or one writer can hold. It is independent of a [`Lock`](super::Lock) of the same name.
+/// A named lock that many readers or one writer can hold. It is independent of a [`Lock`] of the same name.
 ///
 /// The lock is always fair: a waiting writer blocks readers that arrive later, and waits for those that arrived before. So never read
 /// again while you already hold the lock for reading: a writer may be waiting in between, and both would wait for ever. Only the first 16
@@ -27,24 +24,27 @@ use crate::{LockOptions, Result};
 /// ```
 #[derive(Debug)]
 pub struct RwLock {
-    inner: wit::ReadWriteLock,
-    name: String,
+    reading: Lock,
+    writing: Lock,
 }
 
 impl RwLock {
-    /// Checks the name and the options. Does not access the store.
+    /// Checks the name and the options. Does not access the store. The lock counts as two of the guest's open resources.
     ///
     /// # Errors
     /// [`Error::Invalid`](crate::Error::Invalid), [`Error::Limit`](crate::Error::Limit) for a name that is too long,
     /// [`Error::Denied`](crate::Error::Denied).
     pub fn open(name: &str, options: LockOptions) -> Result<Self> {
-        Ok(Self { inner: wit::ReadWriteLock::open(name, convert::options(options))?, name: name.to_owned() })
+        Ok(Self {
+            reading: Lock::open_target(name, &wit::Target::Read(name.to_owned()), options.clone(), None)?,
+            writing: Lock::open_target(name, &wit::Target::Write(name.to_owned()), options, None)?,
+        })
     }
 
     /// The lock's name.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        self.reading.name()
     }
 
     /// Acquires the lock for reading, and waits as long as that takes.
@@ -53,7 +53,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn read(&self) -> Result<Guard> {
-        self.take(false, Wait::Forever)?.ok_or_else(|| gave_up("lock", &self.name))
+        self.reading.acquire()
     }
 
     /// Acquires the lock for reading if there is no writer, neither holding nor waiting.
@@ -61,7 +61,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn try_read(&self) -> Result<Option<Guard>> {
-        self.take(false, Wait::None)
+        self.reading.try_acquire()
     }
 
     /// Acquires the lock for reading, and waits for up to `time`; `None` if that was not possible.
@@ -69,7 +69,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn read_within(&self, time: Duration) -> Result<Option<Guard>> {
-        self.take(false, Wait::UpTo(millis(time)))
+        self.reading.acquire_within(time)
     }
 
     /// Acquires the lock for writing, and waits as long as that takes.
@@ -78,7 +78,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn write(&self) -> Result<Guard> {
-        self.take(true, Wait::Forever)?.ok_or_else(|| gave_up("lock", &self.name))
+        self.writing.acquire()
     }
 
     /// Acquires the lock for writing if nobody holds it.
@@ -86,7 +86,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn try_write(&self) -> Result<Option<Guard>> {
-        self.take(true, Wait::None)
+        self.writing.try_acquire()
     }
 
     /// Acquires the lock for writing, and waits for up to `time`; `None` if somebody else still holds it then.
@@ -94,7 +94,7 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn write_within(&self, time: Duration) -> Result<Option<Guard>> {
-        self.take(true, Wait::UpTo(millis(time)))
+        self.writing.acquire_within(time)
     }
 
     /// Whether anybody holds the lock now, as a reader or as the writer.
@@ -102,11 +102,6 @@ impl RwLock {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn is_locked(&self) -> Result<bool> {
-        Ok(self.inner.is_locked()?)
-    }
-
-    fn take(&self, alone: bool, wait: Wait) -> Result<Option<Guard>> {
-        let taken = if alone { self.inner.write(wait) } else { self.inner.read(wait) };
-        Ok(taken?.map(|inner| Guard { inner }))
+        self.writing.is_locked()
     }
 }

@@ -3,13 +3,10 @@
 
 use std::time::Duration;
 
-use super::{Guard, convert, gave_up};
-use crate::imports::blocking::lock::Wait;
-use crate::imports::blocking::semaphore as wit;
-use crate::time::millis;
+use super::{Guard, Lock, wit};
 use crate::{LockOptions, Result};
 
-/// A named semaphore: it has a fixed number of permits for all processes together. It is independent of a [`Lock`](super::Lock) of the
+/// A named semaphore: it has a fixed number of permits for all processes together. It is independent of a [`Lock`] of the
 /// same name.
 ///
 /// The semaphore is always fair. Each permit has its own lease, so the permit of a holder that died becomes free by itself. Only the first
@@ -27,8 +24,7 @@ use crate::{LockOptions, Result};
 /// ```
 #[derive(Debug)]
 pub struct Semaphore {
-    inner: wit::Semaphore,
-    name: String,
+    permit: Lock,
 }
 
 impl Semaphore {
@@ -39,13 +35,14 @@ impl Semaphore {
     /// [`Error::Invalid`](crate::Error::Invalid), [`Error::Limit`](crate::Error::Limit) for a name that is too long,
     /// [`Error::Denied`](crate::Error::Denied).
     pub fn open(name: &str, permits: u32, options: LockOptions) -> Result<Self> {
-        Ok(Self { inner: wit::Semaphore::open(name, permits, convert::options(options))?, name: name.to_owned() })
+        let target = wit::Target::Permit(wit::Semaphore { name: name.to_owned(), permits });
+        Ok(Self { permit: Lock::open_target(name, &target, options, None)? })
     }
 
     /// The semaphore's name.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        self.permit.name()
     }
 
     /// Acquires a permit, and waits as long as that takes.
@@ -54,7 +51,7 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn acquire(&self) -> Result<Guard> {
-        self.take(Wait::Forever)?.ok_or_else(|| gave_up("semaphore", &self.name))
+        self.permit.acquire()
     }
 
     /// Acquires a permit if one is free.
@@ -62,7 +59,7 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn try_acquire(&self) -> Result<Option<Guard>> {
-        self.take(Wait::None)
+        self.permit.try_acquire()
     }
 
     /// Acquires a permit, and waits for up to `time`; `None` if none is free then.
@@ -70,7 +67,7 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn acquire_within(&self, time: Duration) -> Result<Option<Guard>> {
-        self.take(Wait::UpTo(millis(time)))
+        self.permit.acquire_within(time)
     }
 
     /// The number of free permits. Others may already be waiting for them.
@@ -78,10 +75,6 @@ impl Semaphore {
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if the store cannot be reached.
     pub fn available(&self) -> Result<u32> {
-        Ok(self.inner.available()?)
-    }
-
-    fn take(&self, wait: Wait) -> Result<Option<Guard>> {
-        Ok(self.inner.acquire(wait)?.map(|inner| Guard { inner }))
+        Ok(self.permit.inner.available()?)
     }
 }
