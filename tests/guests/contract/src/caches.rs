@@ -77,7 +77,7 @@ pub(crate) fn hidden_meanings() {
     assert_eq!(kind(lookup(&cache, &["key"], &["", "unreadable=1"], &[])), Some(ErrorKind::Invalid));
 }
 
-/// Each key of a call has its own result.
+/// Only joined keys have errors of their own.
 pub(crate) fn results() {
     let cache = Cache::open("results", &defaults()).unwrap();
     set(&cache, "good", &[1], None);
@@ -87,7 +87,9 @@ pub(crate) fn results() {
         &[2],
         None,
     );
-    assert_eq!(get(&cache, &["good", "other", "", "none", "good"], false).unwrap(), "1 Corrupt Invalid miss 1");
+    assert_eq!(get(&cache, &["good", "none", "good"], false).unwrap(), "1 miss 1");
+    assert_eq!(kind(get(&cache, &["good", "other"], false)), Some(ErrorKind::Corrupt));
+    assert_eq!(get(&cache, &["good", "other", "none"], true).unwrap(), "1 Corrupt miss");
     assert_eq!(get(&cache, &[], false).unwrap(), "");
     let times = cache.ttl(&texts(&["none", "good"]), &ENTRY).unwrap();
     assert!(matches!(times[..], [TimeToLive::Absent, TimeToLive::Persistent]), "{times:?}");

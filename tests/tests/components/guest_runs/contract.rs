@@ -54,7 +54,7 @@ async fn contract_hides_nothing_in_names_and_tags() {
 }
 
 #[tokio::test]
-async fn contract_get_has_a_result_for_each_key() {
+async fn contract_get_fails_as_a_whole_unless_it_is_joined() {
     assert_works("results", "").await;
 }
 
