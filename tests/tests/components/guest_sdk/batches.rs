@@ -126,7 +126,7 @@ async fn joined_gets_of_small_values_need_no_memory_for_all() {
     let server = Server::start().unwrap();
     for store in ["memory:".to_owned(), server.url()] {
         let (_runtime, guest) = load(builder().store(store)).await;
-        printed(&guest, "joined gets of small values", GuestRun::default().limits(limits)).await;
+        printed(&guest, "joined gets of small values", GuestRun::default().limits(limits.clone())).await;
     }
 }
 
