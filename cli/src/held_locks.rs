@@ -1,8 +1,7 @@
 //! `bellwether locks`: lists the locks that are held, and breaks one.
 
 use bellwether::clock::millis;
-use bellwether::lock::{BreakOutcome, HeldLock, HolderAccess, HolderInfo, LockType, Locks};
-use bellwether::names::Holder;
+use bellwether::lock::{BreakOutcome, HeldLock, Holder, HolderAccess, HolderInfo, LockType, Locks};
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 

@@ -4,8 +4,7 @@ use std::ffi::OsString;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use bellwether::lock::{Kind, LockOptions, Quorum};
-use bellwether::names::Holder;
+use bellwether::lock::{Holder, Kind, LockOptions, Quorum};
 use clap::Args;
 
 use self::target::{Mode, Target};

@@ -76,8 +76,7 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
     let env = options.rights.env()?;
     let prepare = async {
         let runtime = settings.runtime(&options.stages).await?;
-        let guest = load(settings, &runtime, &options.component).await?;
-        let guest = guest.with_policy(options.policy(guest.policy().clone()))?;
+        let guest = load(settings, &runtime, options).await?;
         let stdin = if options.repeat.get() > 1 && !io::stdin().is_terminal() {
             Input::Bytes(entry::read_stdin(u64::MAX).await?.into())
         } else {
@@ -110,25 +109,17 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
     status
 }
 
-async fn load(settings: &Settings, runtime: &Runtime, component: &Path) -> Result<Guest, Failure> {
-    let configured = settings.guest(component)?;
-    let component = configured.as_ref().map_or(component, ConfiguredGuest::component);
+async fn load(settings: &Settings, runtime: &Runtime, options: &Options) -> Result<Guest, Failure> {
+    let configured = settings.guest(&options.component)?;
+    let component = configured.as_ref().map_or(&*options.component, ConfiguredGuest::component);
     check_file(component)?;
-    match &configured {
-        Some(guest) => Ok(guest.tenant(runtime)?.load(guest.read()?).await?),
-        None => load_without_tenant(runtime, component.into(), Runtime::load).await,
-    }
+    let tenant = settings.tenant(runtime, component, configured.as_ref(), |policy| options.policy(policy))?;
+    Ok(tenant.load(read(component, configured.as_ref())?).await?)
 }
 
-/// Loads a component that was given by its path. As a tenant it would have default quotas, and its id in every warning.
-pub(crate) async fn load_without_tenant<T: Send + 'static>(
-    runtime: &Runtime,
-    wasm: Wasm,
-    load: impl FnOnce(&Runtime, Wasm) -> Result<T, bellwether::Error> + Send + 'static,
-) -> Result<T, Failure> {
-    let runtime = runtime.clone();
-    let loaded = tokio::task::spawn_blocking(move || load(&runtime, wasm)).await;
-    Ok(loaded.map_err(|why| Failure::system("cannot compile the component", &why))??)
+/// The component in a file. That of a configured guest is checked against its digest.
+pub(crate) fn read(file: &Path, configured: Option<&ConfiguredGuest>) -> Result<Wasm, bellwether::Error> {
+    configured.map_or_else(|| Ok(file.into()), ConfiguredGuest::read)
 }
 
 /// Fails if there is no such file, which has another exit status than an invalid component.
@@ -157,9 +148,8 @@ async fn repeat(guest: &Guest, run: &GuestRun, times: NonZeroU32) -> Result<u8, 
 impl Options {
     /// The policy of the configuration, extended by the options.
     fn policy(&self, policy: GuestPolicy) -> GuestPolicy {
-        let mut policy = self.rights.extend(policy);
-        policy.limits.deadline = self.timeout.or(policy.limits.deadline);
-        policy
+        let limits = policy.get_call_limits();
+        self.rights.extend(policy).call_limits(limits.deadline(self.timeout.or(limits.deadline)))
     }
 }
 

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use bellwether::config::{Config, ConfiguredGuest, HttpConfig};
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Grant;
-use bellwether::runtime::{ComponentInfo, GuestPolicy};
+use bellwether::runtime::{CallLimits, ComponentInfo, GuestPolicy};
+use bellwether::store::StoreBuilder;
 use bellwether::store::address::{Address, Credentials, CredentialsProvider, password_of};
-use bellwether::{Runtime, RuntimeBuilder};
+use bellwether::{Runtime, RuntimeBuilder, Tenant};
 use clap::{ArgAction, Args};
 
 use crate::failure::{Failure, status};
@@ -65,7 +66,7 @@ impl Settings {
     /// # Errors
     /// For an invalid configuration, component or store.
     pub(crate) async fn runtime(&self, stages: &Stages) -> Result<Runtime, Failure> {
-        self.build(self.builder(stages)?.lazy_store(true), stages).await
+        self.runtime_for(stages, 0).await
     }
 
     /// The same for this many guests at once.
@@ -73,7 +74,8 @@ impl Settings {
     /// # Errors
     /// As [`Settings::runtime`].
     pub(crate) async fn runtime_for(&self, stages: &Stages, instances: u32) -> Result<Runtime, Failure> {
-        self.build(self.builder(stages)?.lazy_store(true).reserve_instances(instances), stages).await
+        let (builder, store) = self.builder(stages)?;
+        self.build(builder.store(store.lazy(true)).reserve_instances(instances), stages).await
     }
 
     /// The runtime for a command that works on a shared store.
@@ -81,7 +83,8 @@ impl Settings {
     /// # Errors
     /// As [`Settings::runtime`], and for a store in memory, as that begins empty and ends with the command.
     pub(crate) async fn shared_store(&self, stages: &Stages) -> Result<Runtime, Failure> {
-        self.build(self.shared_builder(stages)?, stages).await
+        let (builder, store) = self.shared_builder(stages)?;
+        self.build(builder.store(store), stages).await
     }
 
     /// The same for a command that waits for a store that is not up yet.
@@ -89,7 +92,8 @@ impl Settings {
     /// # Errors
     /// As [`Settings::shared_store`], but not for a store that cannot be reached.
     pub(crate) async fn lazy_store(&self, stages: &Stages) -> Result<Runtime, Failure> {
-        self.build(self.shared_builder(stages)?.lazy_store(true), stages).await
+        let (builder, store) = self.shared_builder(stages)?;
+        self.build(builder.store(store.lazy(true)), stages).await
     }
 
     /// The file of the configuration.
@@ -121,6 +125,26 @@ impl Settings {
         }
     }
 
+    /// The tenant of a guest, with the policy of the configuration as `extend` changes it.
+    ///
+    /// # Errors
+    /// For an invalid configuration.
+    pub(crate) fn tenant(
+        &self,
+        runtime: &Runtime,
+        component: &Path,
+        configured: Option<&ConfiguredGuest>,
+        extend: impl FnOnce(GuestPolicy) -> GuestPolicy,
+    ) -> Result<Tenant, Failure> {
+        let policy = match (configured, &self.config) {
+            (Some(guest), _) => return Ok(runtime.tenant(guest.name(), extend(guest.policy().clone()))?),
+            (None, Some(file)) => load(file)?.guest_policy().clone(),
+            (None, None) => own_program(),
+        };
+        // A listed tenant would have default quotas, and its id in every warning.
+        Ok(runtime.unlisted_tenant(&component.display().to_string(), extend(policy))?)
+    }
+
     /// The settings of the runtime without its store, and the guests of the configuration.
     ///
     /// # Errors
@@ -150,21 +174,21 @@ impl Settings {
         settings.build(builder, &Stages::default()).await.map(drop)
     }
 
-    fn shared_builder(&self, stages: &Stages) -> Result<RuntimeBuilder, Failure> {
-        let builder = self.builder(stages)?;
-        if builder.store_url().trim_start().starts_with("memory:") {
+    fn shared_builder(&self, stages: &Stages) -> Result<(RuntimeBuilder, StoreBuilder), Failure> {
+        let (builder, store) = self.builder(stages)?;
+        if store.url().trim_start().starts_with("memory:") {
             return Err(Failure::usage(
                 "a memory store is empty when this command starts and gone when it ends: give --store redis://HOST or set BELLWETHER_STORE",
             ));
         }
-        Ok(builder)
+        Ok((builder, store))
     }
 
     async fn build(&self, builder: RuntimeBuilder, stages: &Stages) -> Result<Runtime, Failure> {
         let runtime = builder.build().await.map_err(|why| self.blame(stages, why))?;
         // These calls send nothing to the store. They find errors that every name of a cache or lock would cause, while it is known which
         // setting causes them.
-        match runtime.caches().open(PROBE, None) {
+        match runtime.caches().cache(PROBE).open() {
             Err(Error::Invalid(Invalid::UnknownStage { kind, name, .. })) if stages.file_of(kind).is_some() => {
                 return Err(stages.wrong_kind(&runtime, kind, &name));
             }
@@ -204,20 +228,21 @@ impl Settings {
         }
     }
 
-    fn builder(&self, stages: &Stages) -> Result<RuntimeBuilder, Failure> {
-        let mut builder = match (&self.config, &self.store) {
-            (Some(file), Some(store)) => load(file)?.with_store(store).into_builder()?,
-            (Some(file), None) => load(file)?.into_builder()?,
-            (None, Some(store)) => Runtime::builder().guest_policy(own_program()).store(store),
-            (None, None) => Runtime::builder().guest_policy(own_program()),
+    /// The store is separate, because each command decides whether it has to be up.
+    fn builder(&self, stages: &Stages) -> Result<(RuntimeBuilder, StoreBuilder), Failure> {
+        let of_config = |config: Config| Ok::<_, Error>((config.store()?, config.into_builder()?));
+        let (mut store, mut builder) = match (&self.config, &self.store) {
+            (Some(file), Some(store)) => of_config(load(file)?.with_store(store))?,
+            (Some(file), None) => of_config(load(file)?)?,
+            (None, store) => (StoreBuilder::new(store.as_deref().unwrap_or("memory:")), Runtime::builder()),
         };
         if let Some(password) = self.password()? {
-            builder = builder.open_store_by(|store| store.credentials(password));
+            store = store.credentials(password);
         }
         if let Some(prefix) = &self.prefix {
             builder = builder.prefix(prefix);
         }
-        stages.choose(self.with_imports(builder).proxies_from_env(true))
+        Ok((stages.choose(self.with_imports(builder).proxies_from_env(true))?, store))
     }
 
     /// Why a component cannot be used; `None` if it can.
@@ -247,7 +272,7 @@ impl Settings {
 
 /// The policy of a guest without a configuration: all locks and caches, and no limit on its output. The user started it like any program.
 fn own_program() -> GuestPolicy {
-    GuestPolicy::default().grant(Grant::all()).output(u64::MAX)
+    GuestPolicy::default().grant(Grant::all()).call_limits(CallLimits::default().output(u64::MAX))
 }
 
 /// Reads the configuration.

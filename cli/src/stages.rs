@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use bellwether::cache::{CacheOptions, EnvelopeChoice, StageChoice};
+use bellwether::cache::{CacheSettings, EnvelopeChoice, StageChoice};
 use bellwether::error::StageKind;
 use bellwether::runtime::StageOptions;
 use bellwether::{Runtime, RuntimeBuilder};
@@ -82,14 +82,8 @@ impl Stages {
     /// The failure of a component that is no stage of this kind. The message says which kinds it is.
     pub(crate) fn wrong_kind(&self, runtime: &Runtime, kind: StageKind, name: &str) -> Failure {
         let exports = |kind: &StageKind| {
-            let named = |of| if of == *kind { StageChoice::Named(name.to_owned()) } else { StageChoice::None };
-            let options = CacheOptions {
-                identity: named(StageKind::Identity),
-                serializer: named(StageKind::Serializer),
-                compressor: named(StageKind::Compressor),
-                ..CacheOptions::default()
-            };
-            runtime.caches().open(PROBE, Some(options)).is_ok()
+            let settings = CacheSettings::default().identity("none").serializer("none").compressor("none");
+            runtime.caches().cache(PROBE).settings(settings.stage(*kind, StageChoice::Named(name.to_owned()))).open().is_ok()
         };
         let article = |kind: &StageKind| if *kind == StageKind::Identity { "an" } else { "a" };
         let others: Vec<String> =
@@ -108,11 +102,12 @@ impl Stages {
 
     /// Registers the components and makes them the defaults.
     pub(crate) fn choose(&self, mut builder: RuntimeBuilder) -> Result<RuntimeBuilder, Failure> {
+        let mut defaults = CacheSettings::default();
         if let Some(envelope) = self.envelope {
-            builder = builder.default_envelope(envelope);
+            defaults = defaults.envelope(envelope);
         }
         if let Some(version) = &self.cache_version {
-            builder = builder.cache_version(version);
+            defaults = defaults.version(version);
         }
         for kind in KINDS {
             let Some(choice) = self.of(kind) else { continue };
@@ -121,14 +116,14 @@ impl Stages {
                 None => StageChoice::Named(choice.to_owned()),
                 Some((name, _)) => StageChoice::Named(name),
             };
-            builder = builder.default_stage(kind, default);
+            defaults = defaults.stage(kind, default);
         }
         let components = self.components()?;
         let settings = self.settings.of(&components.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>())?;
         for ((name, file), settings) in components.into_iter().zip(settings) {
             builder = builder.stage_with(name, file.as_path(), StageOptions::default().settings(settings));
         }
-        Ok(builder)
+        Ok(builder.cache_defaults(defaults))
     }
 
     /// Each of the files once, because one component can have several stages.

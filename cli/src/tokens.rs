@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bellwether::Error;
-use bellwether::lock::{Guard, LockHandle, LockOptions, Locks};
-use bellwether::names::Holder;
+use bellwether::lock::{Guard, Holder, LockHandle, LockOptions, Locks};
 use bellwether::own_files::{FileError, PrivateDraft, Replace};
 use bellwether::store::Token;
 use clap::Args;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 #[doc(hidden)]
-pub use crate::compat::names::clock::*;
+pub use crate::compat::renamed::clock::*;
 use crate::error::Invalid;
 
 /// The longest lease, expiry or pause: 100 years. Redis counts in signed 64-bit milliseconds since 1970.

@@ -73,7 +73,7 @@ mod layout;
 mod tags;
 
 #[doc(hidden)]
-pub use crate::compat::names::envelope::*;
+pub use crate::compat::renamed::envelope::*;
 pub use digests::{Digest, Digests, digests};
 pub use header::{Claim, EntryHeader, EntryOrigin, has_no_value};
 pub use tags::{Generation, Tag, TagState, is_tagged, tags};

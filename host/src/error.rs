@@ -14,7 +14,7 @@ mod stage;
 mod tenant;
 
 #[doc(hidden)]
-pub use crate::compat::names::error::*;
+pub use crate::compat::renamed::error::*;
 pub use corrupt::Corrupt;
 pub use invalid::{CborFault, Invalid};
 pub use stage::{StageError, StageFault, StageKind};

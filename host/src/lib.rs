@@ -54,16 +54,20 @@ struct Readme;
 mod account;
 mod backoff;
 pub mod cache;
+#[doc(hidden)]
 pub mod cbor;
+#[doc(hidden)]
 pub mod clock;
 mod compat;
 #[cfg(feature = "component")]
 mod component_info;
 #[cfg(feature = "component")]
 pub mod config;
+#[doc(hidden)]
 pub mod envelope;
 pub mod error;
 mod fallback;
+#[doc(hidden)]
 pub mod glob;
 #[cfg(feature = "component")]
 pub mod guest;
@@ -72,6 +76,7 @@ pub mod http_cache;
 pub mod lock;
 mod long_wait;
 mod migrating_task;
+#[doc(hidden)]
 pub mod names;
 #[doc(hidden)]
 pub mod own_files;
@@ -84,7 +89,9 @@ pub mod store;
 mod test_log;
 #[cfg(test)]
 mod test_recorder;
+#[doc(hidden)]
 pub mod text;
+#[doc(hidden)]
 pub mod units;
 #[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
 mod weak_set;
@@ -94,9 +101,11 @@ mod weak_set;
 pub use wasmtime;
 
 pub use cache::{Cache, Caches};
-pub use error::Error;
 #[doc(hidden)]
-pub use lock::Lock;
+pub use compat::renamed::root::*;
+pub use error::Error;
 pub use lock::Locks;
+#[doc(inline)]
+pub use names::Prefix;
 #[cfg(feature = "component")]
-pub use runtime::{Guest, GuestError, GuestLimits, GuestRun, Runtime, RuntimeBuilder, Tenant};
+pub use runtime::{CallLimits, Guest, GuestError, GuestPolicy, GuestRun, Runtime, RuntimeBuilder, Tenant, TenantQuotas};

@@ -10,10 +10,6 @@
 //! - In version `v` of a cache, `:{}v:v` follows the identity.
 //! - The tag `t` of the cache `c` has the key `Pcache:c:{}tag:t`. No identity contains braces, so no entry has such a key.
 //! - An entry of a cache with [`KeyPrefixes`] has the key `P` + its identity, which begins with one of them. No lock's name can.
-//!
-//! Two prefixes keep their names apart only if neither is the start of the other. For example, the lock `b:x` under `a` has the same key as
-//! the lock `x` under `ab:`, and the lock `b:cache:c:x` that of an entry. The empty prefix is the start of every other. Prefixes that end
-//! in a character which they contain only there, such as `tenant-1:` and `tenant-10:`, are safe.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -27,7 +23,7 @@ mod lock_type;
 mod tags;
 
 #[doc(hidden)]
-pub use crate::compat::names::names::*;
+pub use crate::compat::renamed::names::*;
 pub use escape::{escape, escape_char, escape_last, escape_last_char, unescape};
 pub use holder::{Holder, MAX_HOLDER};
 pub use key_prefixes::KeyPrefixes;
@@ -45,8 +41,9 @@ pub(crate) const COMPANION: &str = ":bellwether:";
 
 /// The start of all names of a platform's guests in the store. It can be empty.
 ///
-/// It is put before names unchanged. Tenants that share a store are kept apart only if no tenant's prefix is the start of another's; the
-/// empty prefix always is: see [this module](self).
+/// It is put before names unchanged. So two prefixes keep their names apart only if neither is the start of the other: the lock `b:x`
+/// under `a` has the same key as the lock `x` under `ab:`. The empty prefix is the start of every other. Prefixes that end in a
+/// character which they contain only there, such as `tenant-1:` and `tenant-10:`, are safe.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Prefix(String);
 

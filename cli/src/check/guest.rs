@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bellwether::guest::Grant;
-use bellwether::runtime::{Capture, GuestError, GuestLimits, GuestPolicy, GuestRun, Input, Output, Runtime, Wasm};
+use bellwether::runtime::{
+    CallLimits, Capture, GuestError, GuestPolicy, GuestRun, Input, Output, Runtime, StoreChoice, Tenant, Wasm,
+};
 use bellwether::store::unreliable::{Fate, Request, UnreliableStore};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -14,7 +16,7 @@ use super::Options;
 use super::report::Report;
 use crate::entry::read_stdin;
 use crate::failure::Failure;
-use crate::run::{load_without_tenant, without_output};
+use crate::run::without_output;
 use crate::settings::Settings;
 
 /// How long a run can take.
@@ -47,8 +49,8 @@ pub(super) async fn check_program(settings: &Settings, options: &Options, report
     let env = options.rights.env()?;
     let stdin = if io::stdin().is_terminal() { Vec::new() } else { read_stdin(u64::MAX).await? };
     let stdin = Input::Bytes(stdin.into());
-    check(settings, options, report, async |runtime: &Runtime, wasm, stdout, stderr| {
-        let guest = load_without_tenant(runtime, wasm, Runtime::load).await?;
+    check(settings, options, report, async |tenant: &Tenant, wasm: Wasm, stdout, stderr| {
+        let guest = tenant.load(wasm).await?;
         let run = GuestRun { env: env.clone(), ..GuestRun::default() }.args(options.args.clone()).stdin(stdin.clone());
         let run = run.stdout(stdout).stderr(stderr);
         Ok(match guest.run(run).await {
@@ -61,8 +63,8 @@ pub(super) async fn check_program(settings: &Settings, options: &Options, report
 }
 
 pub(super) async fn check_handler(settings: &Settings, options: &Options, report: &mut Report) -> Result<(), Failure> {
-    check(settings, options, report, async |runtime: &Runtime, wasm, stdout, stderr| {
-        let guest = load_without_tenant(runtime, wasm, Runtime::load_http).await?;
+    check(settings, options, report, async |tenant: &Tenant, wasm: Wasm, stdout, stderr| {
+        let guest = tenant.load_http(wasm).await?;
         let run = GuestRun { env: options.rights.env()?, ..GuestRun::default() };
         let guest = guest.with_settings(run.stdout(stdout).stderr(stderr));
         let request = http::Request::get(&options.path).header("host", "localhost").body(Full::<Bytes>::default());
@@ -88,7 +90,7 @@ async fn check(
     settings: &Settings,
     options: &Options,
     report: &mut Report,
-    run: impl AsyncFn(&Runtime, Wasm, Output, Output) -> Result<End, Failure>,
+    run: impl AsyncFn(&Tenant, Wasm, Output, Output) -> Result<End, Failure>,
 ) -> Result<(), Failure> {
     let bytes = std::fs::read(&options.file).map_err(|why| Failure::system("cannot read the component", &why))?;
     let wasm = Wasm::named(options.file.display().to_string(), bytes);
@@ -101,12 +103,12 @@ async fn check(
                 fate(number, request)
             }
         });
-        let limits = GuestLimits { deadline: Some(DEADLINE), ..GuestLimits::default() };
-        let policy = options.rights.extend(GuestPolicy::default().grant(Grant::all()).limits(limits));
-        let runtime =
-            settings.with_imports(Runtime::builder()).opened_store(Arc::new(store)).guest_policy(policy).build().await?;
+        let limits = CallLimits::default().deadline(DEADLINE);
+        let policy = options.rights.extend(GuestPolicy::default().grant(Grant::all()).call_limits(limits));
+        let runtime = settings.with_imports(Runtime::builder()).store(StoreChoice::Opened(Arc::new(store))).build().await?;
+        let tenant = runtime.unlisted_tenant(&options.file.display().to_string(), policy)?;
         let (stdout, stderr) = (Capture::default(), Capture::default());
-        let end = run(&runtime, wasm.clone(), Output::Capture(stdout.clone()), Output::Capture(stderr.clone())).await?;
+        let end = run(&tenant, wasm.clone(), Output::Capture(stdout.clone()), Output::Capture(stderr.clone())).await?;
         let requests = seen.lock().unwrap_or_else(PoisonError::into_inner).clone();
         Ok::<_, Failure>(Run { end, printed: [stderr.text(), stdout.text()].concat(), requests })
     };

@@ -4,9 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use bellwether::Runtime;
-use bellwether::clock::Wait;
-use bellwether::lock::{HeldLock, HolderInfo};
-use bellwether::names::Holder;
+use bellwether::lock::{HeldLock, Holder, HolderInfo, Wait};
 use clap::Args;
 use tokio::time::{Instant, sleep, timeout};
 

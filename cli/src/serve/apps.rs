@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use bellwether::Runtime;
 use bellwether::config::{ConfiguredGuest, HttpConfig, HttpRoute};
 use bellwether::http_cache::HttpCache;
-use bellwether::runtime::{Capture, GuestRun, HttpGuest, HttpLimits, Output, Wasm};
+use bellwether::runtime::{CallLimits, Capture, GuestRun, HttpGuest, Output};
 use futures_util::future::{join_all, select_all};
 use http::{Request, header};
 use tower_layer::Layer as _;
@@ -66,9 +66,8 @@ impl Apps {
             }
             None => config.routes.clone(),
         };
-        let limits = limits(config, options);
-        if limits.concurrency < concurrency(config, options) {
-            let most = limits.concurrency;
+        let most = fitting_concurrency(config, options);
+        if most < concurrency(config, options) {
             output::note(&format!(
                 "a guest handles only {most} requests at once, because each needs 4 GiB of address space: raise `ulimit -v`"
             ));
@@ -78,7 +77,7 @@ impl Apps {
         for route in routes {
             if !loaded.contains_key(route.guest()) {
                 let component = options.component.as_deref().unwrap_or(Path::new(route.guest()));
-                let new = Loaded::load(settings, component, runtime, options, &limits).await?;
+                let new = Loaded::load(settings, component, runtime, options, config).await?;
                 loaded.insert(route.guest().to_owned(), new);
             }
             let Some(Loaded { guest, .. }) = loaded.get(route.guest()) else { continue };
@@ -118,21 +117,23 @@ impl Loaded {
         component: &Path,
         runtime: &Runtime,
         options: &Options,
-        limits: &HttpLimits,
+        config: &HttpConfig,
     ) -> Result<Self, Failure> {
         let configured = settings.guest(component)?;
         let file = configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned();
         run::check_file(&file)?;
         let version = version(&file);
-        let wasm = read(&file, configured.as_ref())?;
-        let (guest, mark) = match &configured {
-            Some(guest) => (guest.tenant(runtime)?.load_http(wasm).await?, format!("[{}] ", guest.name())),
-            None => (run::load_without_tenant(runtime, wasm, Runtime::load_http).await?, String::new()),
-        };
-        let policy = guest.policy().clone().reuse(options.reuse.unwrap_or(guest.policy().reuse));
+        let wasm = run::read(&file, configured.as_ref())?;
+        let tenant = settings.tenant(runtime, &file, configured.as_ref(), |policy| {
+            let (limits, reuse) =
+                (with_http_limits(policy.get_call_limits(), config, options), options.reuse.unwrap_or(policy.reuse));
+            options.rights.extend(policy).call_limits(limits).reuse(reuse)
+        })?;
+        let guest = tenant.load_http(wasm).await?;
+        let mark = configured.as_ref().map(|guest| format!("[{}] ", guest.name())).unwrap_or_default();
         let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         let output = GuestRun { env: options.rights.env()?, ..GuestRun::default() }.stdout(stderr()).stderr(stderr());
-        let guest = guest.with_policy(options.rights.extend(policy))?.with_limits(limits.clone()).with_settings(output).inline();
+        let guest = guest.with_settings(output).inline();
         Ok(Self { guest, file, configured, read: version })
     }
 
@@ -151,7 +152,7 @@ impl Loaded {
                 continue;
             }
             seen = now;
-            let replaced = match read(file, self.configured.as_ref()) {
+            let replaced = match run::read(file, self.configured.as_ref()) {
                 Ok(wasm) => self.guest.replace_async(wasm).await,
                 Err(why) => Err(why),
             };
@@ -163,13 +164,9 @@ impl Loaded {
     }
 }
 
-fn read(file: &Path, configured: Option<&ConfiguredGuest>) -> Result<Wasm, bellwether::Error> {
-    configured.map_or_else(|| Ok(file.into()), ConfiguredGuest::read)
-}
-
 /// How many requests all guests together can handle at once.
 pub(super) fn instances(config: &HttpConfig, options: &Options) -> u32 {
-    u32::try_from(limits(config, options).concurrency.saturating_mul(guests(config, options))).unwrap_or(u32::MAX)
+    u32::try_from(fitting_concurrency(config, options).saturating_mul(guests(config, options))).unwrap_or(u32::MAX)
 }
 
 fn guests(config: &HttpConfig, options: &Options) -> usize {
@@ -177,20 +174,24 @@ fn guests(config: &HttpConfig, options: &Options) -> usize {
     if options.component.is_some() { 1 } else { guests.len().max(1) }
 }
 
-/// The limits of the command line, then those of the configuration, then the defaults.
-fn limits(config: &HttpConfig, options: &Options) -> HttpLimits {
-    let default = HttpLimits::default();
+/// The limits of HTTP are those of the command line, or else those of the configuration.
+fn with_http_limits(limits: CallLimits, config: &HttpConfig, options: &Options) -> CallLimits {
+    limits
+        .http_response(options.timeout.or(config.timeout).unwrap_or(limits.http_response))
+        .http_body(options.max_body.or(config.max_body).unwrap_or(limits.http_body))
+        .http_concurrency(fitting_concurrency(config, options))
+}
+
+/// How many requests a guest can handle at once in the address space of this process.
+fn fitting_concurrency(config: &HttpConfig, options: &Options) -> usize {
     let fitting = capacity::instances().map_or(usize::MAX, |instances| (instances / guests(config, options)).max(1));
-    HttpLimits::default()
-        .response(options.timeout.or(config.timeout).unwrap_or(default.response))
-        .request_body(options.max_body.or(config.max_body).unwrap_or(default.request_body))
-        .concurrency(concurrency(config, options).min(fitting))
+    concurrency(config, options).min(fitting)
 }
 
 /// How many requests a guest is to handle at once.
 fn concurrency(config: &HttpConfig, options: &Options) -> usize {
     let given = options.concurrency.map(|requests| usize::try_from(requests).unwrap_or(usize::MAX));
-    given.or(config.concurrency).unwrap_or(HttpLimits::default().concurrency)
+    given.or(config.concurrency).unwrap_or(CallLimits::default().http_concurrency)
 }
 
 fn version(file: &Path) -> Version {

@@ -100,7 +100,7 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
     let bar = progress("trying stages", candidates.len());
     let mut trials = Vec::new();
     for candidate in candidates {
-        trials.push(Trial::run(candidate, &registry, runtime.caches().policy().limits, &sample).await);
+        trials.push(Trial::run(candidate, &registry, cache.limits(), &sample).await);
         bar.inc(1);
     }
     drop(bar);

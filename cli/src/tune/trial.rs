@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bellwether::cache::{Cache, CacheLimits, CachePolicy, Caches};
+use bellwether::cache::{Cache, CacheLimits, CacheSettings, Caches};
 use bellwether::cbor::canonical;
 use bellwether::error::StageKind;
 use bellwether::stage::Stages;
@@ -47,8 +47,11 @@ pub(super) struct Figures {
 impl Trial {
     pub(super) async fn run(candidate: Candidate, stages: &Stages, limits: CacheLimits, sample: &Sample) -> Self {
         let caches = Caches::new(Arc::new(MemoryStore::new())).with_stages(stages.clone());
-        let caches = caches.with_policy(CachePolicy { limits, ..CachePolicy::default() });
-        let cache = caches.cache("trial").serializer(&*candidate.serializer).compressor(&*candidate.compressor);
+        let cache = caches
+            .cache("trial")
+            .settings(CacheSettings::default().limits(limits))
+            .serializer(&*candidate.serializer)
+            .compressor(&*candidate.compressor);
         let figures = async { measure(&cache.open()?, sample).await }.await.map_err(|why| why.to_string());
         Self { candidate, figures }
     }

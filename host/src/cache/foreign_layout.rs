@@ -1,7 +1,5 @@
 //! Caches whose entries another program names and stores in its own way.
 
-use std::sync::Arc;
-
 use super::Caches;
 use super::pipeline::Pipeline;
 use crate::error::{Error, Invalid};
@@ -9,12 +7,14 @@ use crate::names::KeyPrefixes;
 
 /// How another program stores the entries that a cache shares with it. The cache needs [`EnvelopeChoice::None`](super::EnvelopeChoice::None).
 ///
+/// Keep locks apart from its keys with [`Locks::apart_from`](crate::lock::Locks::apart_from). Settings that do not fit the layout are
+/// reported when the cache is opened.
+///
 /// ```
-/// # use bellwether::cache::{Caches, EnvelopeChoice, ForeignLayout};
-/// # use bellwether::names::KeyPrefixes;
+/// # use bellwether::cache::{CacheSettings, Caches, EnvelopeChoice, ForeignLayout, KeyPrefixes};
 /// # async fn example(caches: Caches) -> Result<(), bellwether::Error> {
 /// let layout = ForeignLayout::default().key_prefixes(KeyPrefixes::new(["user:"])?).optional_compression(true);
-/// let caches = caches.with_layout_of("users", layout)?;
+/// let caches = caches.with_settings("users", CacheSettings::default().layout(layout))?;
 /// let users = caches.cache("users").identity("none").serializer("json").envelope(EnvelopeChoice::None).open()?;
 /// assert_eq!(users.entry_key("user:7").await?, "user:7");
 /// # Ok(())
@@ -44,28 +44,26 @@ impl ForeignLayout {
 }
 
 impl Caches {
-    /// The same caches, of which the one with this name has another program's layout, wherever it is opened. Keep locks apart from its keys
-    /// with [`Locks::apart_from`](crate::lock::Locks::apart_from). Options that do not fit the layout are reported when the cache is opened.
-    ///
-    /// # Errors
-    /// [`Invalid::Config`] if it can have a key of another cache.
-    pub fn with_layout_of(&self, name: &str, layout: ForeignLayout) -> Result<Self, Error> {
-        for (other, its) in self.layouts.iter().filter(|(other, _)| *other != name) {
+    /// Refuses a layout with which a cache can have a key of another one.
+    pub(super) fn check_apart(&self, name: &str, layout: &ForeignLayout) -> Result<(), Error> {
+        for (other, its) in self.layouts().filter(|(other, _)| *other != name) {
             if let Some(prefix) = layout.key_prefixes.shared_with(&its.key_prefixes) {
                 let why =
                     format!("keys that begin with {prefix:?} also belong to the cache {other:?}: give them to one of the two");
                 return Err(unusable(name, why));
             }
         }
-        let mut caches = self.clone();
-        Arc::make_mut(&mut caches.layouts).insert(name.to_owned(), layout);
-        Ok(caches)
+        Ok(())
+    }
+
+    fn layouts(&self) -> impl Iterator<Item = (&String, &ForeignLayout)> {
+        self.settings.iter().filter_map(|(name, settings)| Some((name, settings.layout.as_ref()?)))
     }
 
     /// The key prefixes of all caches.
     #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
     pub(crate) fn foreign_keys(&self) -> KeyPrefixes {
-        self.layouts.values().fold(KeyPrefixes::default(), |all, layout| all.and(&layout.key_prefixes))
+        self.layouts().fold(KeyPrefixes::default(), |all, (_, layout)| all.and(&layout.key_prefixes))
     }
 }
 

@@ -18,7 +18,7 @@ use crate::error::{Corrupt, Error};
 const VERSION_MARK: &str = "\u{1f}version=";
 
 impl Caches {
-    /// [`Caches::open`] for a name that a version can follow. `check` can refuse the name itself.
+    /// Opens a cache by a name that a version can follow. `check` can refuse the name itself.
     #[doc(hidden)]
     pub fn open_for_guest(
         &self,
@@ -27,8 +27,10 @@ impl Caches {
         check: impl FnOnce(&str) -> Result<(), Error>,
     ) -> Result<Cache, Error> {
         match name.split_once(VERSION_MARK) {
-            Some((name, version)) => check(name).and_then(|()| self.with_version_of(name, version).open(name, options)),
-            None => check(name).and_then(|()| self.open(name, options)),
+            Some((name, version)) => {
+                check(name).and_then(|()| self.open_with(name, options, &super::CacheSettings::default().version(version)))
+            }
+            None => check(name).and_then(|()| self.open_with_options(name, options)),
         }
     }
 }

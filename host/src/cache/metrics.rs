@@ -14,7 +14,7 @@
 //! | `bellwether_cache_errors_total` | counter | `stage` | calls that failed |
 //! | `bellwether_cache_operation_seconds` | histogram | `operation` | duration of calls, including failed ones |
 //!
-//! - `cache`: the name if it is in [`super::CachePolicy::in_metrics`], else `other`. Programs can create any number of names, and
+//! - `cache`: the name if it is in [`super::Caches::with_names_in_metrics`], else `other`. Programs can create any number of names, and
 //!   recorders keep every combination of labels for ever.
 //! - `outcome` of a read:
 //!   - `hit`: a value. One from a copy in this process adds no bytes.

@@ -28,17 +28,17 @@
 //! | compute many missing values in one batch | [`Cache::get_or_try_insert_many_with`], [`Cache::lookup_many`] |
 //! | give each value an expiry of its own | [`Cache::get_or_try_insert_with_expiry`], [`Cache::set`] |
 //! | serve a stale value during a refresh | [`CacheBuilder::herd`], [`Cache::get_or_refresh_with`] |
-//! | cache failures, refresh early, spread expiries | [`Tuning`] |
+//! | cache failures, refresh early, spread expiries | [`CacheSettings::cache_failures`], [`CacheSettings::refresh_ahead`], [`CacheSettings::expiry_jitter`] |
 //! | delete related entries together | [`Cache::with_tags`], [`Cache::invalidate_tag`] |
 //! | tell values apart that one key has for different inputs | [`Key::with_content`] |
 //! | keep the entries of two releases apart | [`CacheBuilder::version`] |
 //! | share entries with another program | [`EnvelopeChoice::None`], [`ForeignLayout`] |
-//! | decide what happens while the store is away | [`Resilience`] |
+//! | decide what happens while the store is unavailable | [`CacheSettings::compute_without_store`], [`CacheSettings::stale_copies`] |
+//! | decide for all callers and guests | [`Caches::with_defaults`], [`Caches::with_settings`] |
 //!
 //! A value passes through three stages: the identity names the entry, the serializer turns the value into bytes, and the
-//! compressor makes them smaller. The result is stored in an [`envelope`](crate::envelope).
+//! compressor makes them smaller. The result is stored in an envelope, which names these stages.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -59,14 +59,11 @@ use self::fallbacks::Warnings;
 use self::key::KeyParts;
 use self::metrics::{Metrics, Operation};
 use self::near::{LazyNearCache, NearCaches};
-use self::options::{Expiry, OwnPolicy};
+use self::options::Expiry;
 use self::pipeline::named_keys::NamedKeys;
 use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate};
 use self::read::miss_streak::MissStreak;
-use self::version::Versions;
 use crate::account::Account;
-#[cfg(any(test, feature = "component"))]
-use crate::error::Invalid;
 use crate::error::{Error, Limit, StageKind, limited};
 use crate::names::{Prefix, entry_prefix};
 use crate::stage::Stages;
@@ -93,6 +90,7 @@ mod ordered_futures;
 mod outage;
 mod pipeline;
 mod read;
+mod settings;
 mod tags;
 #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
 mod tenant;
@@ -116,9 +114,12 @@ pub(crate) use read::UndeliveredRead;
 #[cfg(feature = "component")]
 pub(crate) use read::burst::BURST_GETS;
 pub use read::lookup::Found;
+pub use settings::{CacheSettings, Pinned};
 
 #[doc(hidden)]
-pub use crate::compat::names::cache::*;
+pub use crate::compat::renamed::cache::*;
+#[doc(inline)]
+pub use crate::names::KeyPrefixes;
 pub use crate::stage::StageChoice;
 pub use crate::store::Ttl;
 
@@ -136,18 +137,17 @@ pub struct Caches {
     /// For the reads of all guests of the tenant together.
     tenant_memory: Option<Arc<ReadMemory>>,
     named_keys: NamedKeys,
-    policy: Arc<CachePolicy>,
+    /// This, `resilience` and `version` are what the settings of all caches result in.
+    pub(crate) policy: Arc<CachePolicy>,
+    pub(crate) resilience: Resilience,
+    pub(crate) version: Arc<str>,
     /// By the names of caches.
-    own_policies: Arc<BTreeMap<String, OwnPolicy>>,
+    settings: Arc<BTreeMap<String, CacheSettings>>,
     metrics: metrics::ByName,
     flights: Flights,
     near: NearCaches,
-    resilience: Resilience,
     in_process: InProcess,
     warnings: Arc<Warnings>,
-    versions: Arc<Versions>,
-    /// By the names of caches.
-    layouts: Arc<BTreeMap<String, ForeignLayout>>,
     read_memory: Option<Arc<ReadMemory>>,
     write_quota: Option<Arc<WriteQuota>>,
 }
@@ -190,7 +190,7 @@ const CHUNK_ENTRIES: usize = 384;
 const CHUNK_CLAIMS: usize = 128;
 
 impl Caches {
-    /// Caches in this store, without a prefix, with the built-in stages and the default policy.
+    /// Caches in this store, without a prefix, with the built-in stages and the default settings.
     #[must_use]
     pub fn new(store: Arc<dyn Store>) -> Self {
         metrics::describe();
@@ -198,7 +198,6 @@ impl Caches {
         let (flights, near) = (Flights::default(), NearCaches::new(NearLimits::default()));
         let (prefix, stages, tenant, policy) = (Prefix::default(), Stages::builtin(), None, Arc::default());
         let (resilience, in_process) = (Resilience::default(), InProcess::default());
-        let (named_keys, own_policies) = (NamedKeys::default(), Arc::default());
         Self {
             store: MeteredStore::new(store, None),
             prefix,
@@ -207,24 +206,23 @@ impl Caches {
             account: None,
             stage_set: 0,
             tenant_memory: None,
-            named_keys,
+            named_keys: NamedKeys::default(),
             policy,
-            own_policies,
+            settings: Arc::default(),
             metrics,
             flights,
             near,
             resilience,
             in_process,
             warnings: Arc::default(),
-            versions: Arc::default(),
-            layouts: Arc::default(),
+            version: Arc::default(),
             read_memory: None,
             write_quota: None,
         }
     }
 
     /// Caches in the same store with another prefix. Caches with different prefixes never share entries, unless one prefix is the
-    /// start of the other: see [`crate::names`].
+    /// start of the other: see [`Prefix`].
     #[must_use]
     pub fn with_prefix(&self, prefix: Prefix) -> Self {
         Self { prefix, ..self.clone() }
@@ -252,48 +250,12 @@ impl Caches {
         Self { stages: self.stages.clone().for_tenant(tenant), tenant: Some(tenant.into()), ..self.clone() }
     }
 
-    /// The same caches under this policy.
-    #[must_use]
-    pub fn with_policy(&self, policy: CachePolicy) -> Self {
-        let metrics = metrics::ByName::new(&policy.in_metrics);
-        Self { metrics, near: NearCaches::new(policy.near), policy: Arc::new(policy), ..self.clone() }
-    }
-
-    /// The same caches, of which the one with this name has options and pins of its own, in place of
-    /// [`CachePolicy::defaults`] and [`CachePolicy::pins`]. They hold wherever a cache is opened by this name, also by guests.
-    ///
-    /// What they leave to the platform, such as [`StageChoice::Default`], is as in the policy. Invalid options are reported when
-    /// the cache is opened.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # use bellwether::cache::{CacheOptions, Caches, Pins};
-    /// # fn example(caches: Caches) -> Result<(), bellwether::Error> {
-    /// let half_an_hour = CacheOptions::default().expire(Duration::from_secs(1800));
-    /// let caches = caches.with_policy_of("sessions", half_an_hour, Pins { expire: true, ..Pins::default() });
-    /// assert_eq!(caches.open("sessions", None)?.expire(), Some(Duration::from_secs(1800)));
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn with_policy_of(&self, name: &str, defaults: CacheOptions, pins: Pins) -> Self {
-        let mut own_policies = self.own_policies.clone();
-        Arc::make_mut(&mut own_policies).insert(name.to_owned(), OwnPolicy { defaults, pins });
-        Self { own_policies, ..self.clone() }
-    }
-
-    /// The same caches with another behaviour while the store is away, and for slow refreshes. It also applies to guests that get
-    /// these caches. Copies in this process are kept.
-    #[must_use]
-    pub fn with_resilience(&self, resilience: Resilience) -> Self {
-        Self { resilience, ..self.clone() }
-    }
-
     /// The same caches for one guest, whose reads use at most this much memory of the host at once: for entries on their way from
     /// the store, for values that are being unpacked, and for results that the guest has not taken yet. Further reads wait. One
     /// that needs more than that by itself runs alone. Callers in Rust have no limit.
     ///
-    /// `Runtime` does this for every run of a guest. Use it for a `BellwetherCtx` of your own.
+    /// `BellwetherCtx::with_limits` does this.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_guest_memory(&self, bytes: u64) -> Self {
         let memory = self.tenant_memory.as_ref().map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));
@@ -306,28 +268,25 @@ impl Caches {
         &self.stages
     }
 
-    /// The policy that options are checked against, except for caches [with their own](Caches::with_policy_of).
-    #[must_use]
-    pub fn policy(&self) -> &CachePolicy {
-        &self.policy
+    /// Whether metrics name this cache.
+    #[cfg(feature = "http-cache")]
+    pub(crate) fn is_in_metrics(&self, name: &str) -> bool {
+        self.policy.in_metrics.iter().any(|listed| listed == name)
     }
 
-    /// Opens a cache with options that are a value, for example from a configuration; `None`: the platform's. In code,
-    /// [`Caches::cache`] is shorter. Does not access the store.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] for an invalid name or option, [`Error::Limit`] for a name that is too long, and [`Error::Denied`] for
-    /// an option that the policy pins to another value.
-    pub fn open(&self, name: &str, options: Option<CacheOptions>) -> Result<Cache, Error> {
-        self.open_tuned(name, options, |_| {})
+    /// Opens a cache with a value for each option. `None`: with those of the platform.
+    pub(crate) fn open_with_options(&self, name: &str, options: Option<CacheOptions>) -> Result<Cache, Error> {
+        self.open_with(name, options, &CacheSettings::default())
     }
 
-    /// [`Caches::open`], where `adjust` changes the tuning that the options and the policy result in.
-    fn open_tuned(&self, name: &str, options: Option<CacheOptions>, adjust: impl FnOnce(&mut Tuning)) -> Result<Cache, Error> {
+    /// `own` are the settings of the caller, which override `options`.
+    fn open_with(&self, name: &str, options: Option<CacheOptions>, own: &CacheSettings) -> Result<Cache, Error> {
+        let (named, policy) = (self.settings.get(name), self.policy_of(name));
         let own_prefix = entry_prefix(&self.prefix, name)?;
-        let layout = self.layouts.get(name).cloned().unwrap_or_default();
+        let layout = named.and_then(|named| named.layout.clone()).unwrap_or_default();
         let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
-        let options = self.policy_of(name).resolve(options, adjust)?;
+        let options = policy.resolve(own.request(options, &policy.defaults), |tuning| own.tuning_over(tuning))?;
+        let version = own.version.as_deref().or_else(|| named?.version.as_deref()).unwrap_or(&self.version);
         let pipeline = Pipeline {
             cache: name.to_owned(),
             identity: self.stages.identity(&options.identity)?,
@@ -337,9 +296,9 @@ impl Caches {
             stages: self.stages.clone(),
             stage_set: self.stage_set,
             named_keys: self.named_keys.of_stage_set(self.stage_set),
-            limits: self.policy.limits,
+            limits: own.limits.unwrap_or(policy.limits),
             key_prefix,
-            key_suffix: self.versions.key_suffix(name)?,
+            key_suffix: version::key_suffix(version)?,
             layout,
         };
         pipeline.check_layout(options.near)?;
@@ -353,38 +312,13 @@ impl Caches {
             miss_streak: MissStreak::default(),
             flights: self.flights.clone(),
             near: LazyNearCache::new(self.near.clone(), options.near, self.account.clone()),
-            resilience: self.resilience,
+            resilience: own.resilience_over(named.map_or(self.resilience, |named| named.resilience_over(self.resilience))),
             in_process: self.in_process.clone(),
             warnings: self.warnings.clone(),
             read_memory: self.read_memory.clone(),
             write_quota: self.write_quota.clone(),
         };
         Ok(Cache { inner: Arc::new(inner), tags: Arc::default() })
-    }
-
-    fn policy_of(&self, name: &str) -> Cow<'_, CachePolicy> {
-        match self.own_policies.get(name) {
-            Some(own) => Cow::Owned(own.over(&self.policy)),
-            None => Cow::Borrowed(&self.policy),
-        }
-    }
-
-    /// Finds caches whose own options cannot be used. What is wrong with the options of all caches is not reported here.
-    #[cfg(any(test, feature = "component"))]
-    pub(crate) fn check_own_policies(&self) -> Result<(), Error> {
-        let others = Self { own_policies: Arc::default(), versions: Arc::default(), layouts: Arc::default(), ..self.clone() };
-        for name in self.own_policies.keys().chain(self.layouts.keys()) {
-            if let Err(why) = self.open(name, None)
-                && others.open(name, None).err().as_ref() != Some(&why)
-            {
-                return Err(match why {
-                    Error::Invalid(why @ Invalid::Config { .. }) => why.into(),
-                    Error::Invalid(why) => Invalid::CacheSettings { cache: name.clone(), why: Box::new(why) }.into(),
-                    why => why,
-                });
-            }
-        }
-        Ok(())
     }
 
     /// Waits until the store knows about all vacancies that were dropped so far, and about all lookups that were given up.
@@ -406,7 +340,7 @@ impl Cache {
         self.inner.pipeline.stage(kind)
     }
 
-    /// The names of the further stages of a kind whose entries it reads: see [`CacheOptions::reads_serializers`].
+    /// The names of the further stages of a kind whose entries it reads: see [`CacheSettings::reads_serializers`].
     #[must_use]
     pub fn read_stages(&self, kind: StageKind) -> Vec<&str> {
         let Pipeline { formats, stages, .. } = &self.inner.pipeline;
@@ -417,6 +351,12 @@ impl Cache {
     #[must_use]
     pub fn expire(&self) -> Option<Duration> {
         self.inner.expiry.default()
+    }
+
+    /// The largest sizes of its keys, values and calls.
+    #[must_use]
+    pub fn limits(&self) -> CacheLimits {
+        self.inner.pipeline.limits
     }
 
     /// Whether entries are stored with an envelope around the payload: see [`EnvelopeChoice`].

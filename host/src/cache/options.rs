@@ -1,4 +1,4 @@
-//! How a cache behaves, and which parts of that the platform decides.
+//! What the settings of a cache result in, and how a request is checked against the platform's.
 
 use std::time::Duration;
 
@@ -10,15 +10,8 @@ use crate::clock::Millis;
 use crate::error::{Denied, Error, Invalid, StageKind};
 use crate::stage::StageChoice;
 
-/// How a cache behaves. The default: entries that live until they are deleted, and the platform's stages.
-///
-/// The setters are for options that are values, for example from a configuration. In code,
-/// [`Caches::cache`](super::Caches::cache) is shorter.
-///
-/// ```
-/// # use {bellwether::cache::CacheOptions, std::time::Duration};
-/// let options = CacheOptions::default().expire(Duration::from_secs(600)).serializer("json").compressor("none");
-/// ```
+/// The options with which a cache is opened, each with a value. [`CacheSettings`](super::CacheSettings) describe them.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[must_use = "options do nothing until a cache is opened with them"]
 pub struct CacheOptions {
@@ -58,33 +51,21 @@ pub struct Herd {
 }
 
 /// Protection of the code that computes values, beyond [`Herd`] protection. The default: none.
-///
-/// A failed computation is reported by [`Cache::get_or_try_insert_with`], by its counterpart in the SDK for guests, and by
-/// [`Vacancy::computation_failed`], which both of them call.
-///
-/// [`Cache::get_or_try_insert_with`]: super::Cache::get_or_try_insert_with
-/// [`Vacancy::computation_failed`]: super::Vacancy::computation_failed
+#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Tuning {
-    /// The most by which an entry expires early, in percent of its time to live: 0 to 99. The actual part is random, so that
-    /// entries which were set together do not expire together.
+    /// See [`CacheSettings::expiry_jitter`](super::CacheSettings::expiry_jitter).
     pub jitter: u8,
-    /// How eagerly readers compute a fresh value before the expiry, in percent; 0: not at all. The probability rises as the
-    /// expiry approaches, and with the time that the value takes to compute, so a value that is read often hardly ever expires.
-    /// 100 is the β = 1 of A. Vattani, F. Chierichetti, K. Lowenstein: Optimal Probabilistic Cache Stampede Prevention, PVLDB 8
-    /// (8), 2015. Needs herd protection, with which the other readers get the present value meanwhile.
+    /// See [`CacheSettings::refresh_ahead`](super::CacheSettings::refresh_ahead).
     pub refresh_ahead: u16,
-    /// How long after its expiry a stale value can still be returned in place of a computation's error; the next attempt is made
-    /// after [`Herd::extend_timeout`]. Stale values are kept at least that long, and served while a fresh one is computed. From 1
-    /// ms; needs herd protection.
+    /// See [`CacheSettings::stale_if_error`](super::CacheSettings::stale_if_error).
     pub stale_if_error: Option<Duration>,
-    /// How long a failed computation is not repeated, from 1 ms. Meanwhile, other callers get the error's text, or the stale
-    /// value if there is one; if the stale value ends first, the next caller tries then. `None`: the next caller tries at once,
-    /// and callers that wait get the text after two failures in a row.
+    /// See [`CacheSettings::cache_failures`](super::CacheSettings::cache_failures).
     pub failures: Option<Duration>,
 }
 
 /// What a platform decides about caches.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CachePolicy {
     /// The options of a cache that is opened without any, and the meaning of `default` for its stages.
@@ -100,6 +81,7 @@ pub struct CachePolicy {
 }
 
 /// Which parts of [`CachePolicy::defaults`] cannot be changed: a different request is denied.
+#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "each part is pinned or not, whatever the others are")]
 pub struct Pins {
@@ -139,78 +121,9 @@ pub struct CacheLimits {
     pub batch_bytes: usize,
 }
 
-/// The options of one cache, in place of those of the [`CachePolicy`].
-#[derive(Debug, Clone)]
-pub(super) struct OwnPolicy {
-    pub(super) defaults: CacheOptions,
-    pub(super) pins: Pins,
-}
-
 impl Default for CacheLimits {
     fn default() -> Self {
         Self { key_bytes: 16 << 10, content_bytes: 1 << 20, value_bytes: 16 << 20, batch_entries: 10_000, batch_bytes: 64 << 20 }
-    }
-}
-
-impl CacheOptions {
-    /// Sets [`CacheOptions::herd`].
-    pub fn herd(mut self, herd: impl Into<Option<Herd>>) -> Self {
-        self.herd = herd.into();
-        self
-    }
-
-    /// Sets [`CacheOptions::expire`].
-    pub fn expire(mut self, expire: impl Into<Option<Duration>>) -> Self {
-        self.expire = expire.into();
-        self
-    }
-
-    /// Sets [`CacheOptions::near`].
-    pub fn near(mut self, near: bool) -> Self {
-        self.near = Some(near);
-        self
-    }
-
-    /// Sets [`CacheOptions::identity`].
-    pub fn identity(mut self, stage: impl Into<StageChoice>) -> Self {
-        self.identity = stage.into();
-        self
-    }
-
-    /// Sets [`CacheOptions::serializer`].
-    pub fn serializer(mut self, stage: impl Into<StageChoice>) -> Self {
-        self.serializer = stage.into();
-        self
-    }
-
-    /// Sets [`CacheOptions::compressor`].
-    pub fn compressor(mut self, stage: impl Into<StageChoice>) -> Self {
-        self.compressor = stage.into();
-        self
-    }
-
-    /// Sets [`CacheOptions::reads_serializers`].
-    pub fn reads_serializers<S: Into<StageChoice>>(mut self, stages: impl IntoIterator<Item = S>) -> Self {
-        self.reads_serializers = Some(stages.into_iter().map(Into::into).collect());
-        self
-    }
-
-    /// Sets [`CacheOptions::reads_compressors`].
-    pub fn reads_compressors<S: Into<StageChoice>>(mut self, stages: impl IntoIterator<Item = S>) -> Self {
-        self.reads_compressors = Some(stages.into_iter().map(Into::into).collect());
-        self
-    }
-
-    /// Sets [`CacheOptions::envelope`].
-    pub fn envelope(mut self, envelope: EnvelopeChoice) -> Self {
-        self.envelope = envelope;
-        self
-    }
-
-    /// Sets [`CacheOptions::tuning`].
-    pub fn tuning(mut self, tuning: Tuning) -> Self {
-        self.tuning = Some(tuning);
-        self
     }
 }
 
@@ -233,42 +146,12 @@ pub(super) struct Expiry {
     pub(super) rules: FreshnessRules,
 }
 
-impl OwnPolicy {
-    /// The policy for this cache. What its options leave to the platform comes from the `platform`'s.
-    pub(super) fn over(&self, platform: &CachePolicy) -> CachePolicy {
-        let CacheOptions {
-            near, identity, serializer, compressor, reads_serializers, reads_compressors, envelope, tuning, ..
-        } = &platform.defaults;
-        let stage = |own: &StageChoice, platform: &StageChoice| if *own == StageChoice::Default { platform } else { own }.clone();
-        let own = &self.defaults;
-        // Settings that need an envelope are left out if this cache has none of its own accord.
-        let bare = own.envelope == EnvelopeChoice::None;
-        let reads = |own: &Option<Vec<StageChoice>>, platform: &Option<Vec<StageChoice>>| {
-            own.clone().or_else(|| platform.clone().filter(|_| !bare))
-        };
-        let jitter = |tuning: Tuning| if bare { Tuning { jitter: tuning.jitter, ..Tuning::default() } } else { tuning };
-        let defaults = CacheOptions {
-            herd: own.herd,
-            expire: own.expire,
-            near: own.near.or(*near),
-            identity: stage(&own.identity, identity),
-            serializer: stage(&own.serializer, serializer),
-            compressor: stage(&own.compressor, compressor),
-            reads_serializers: reads(&own.reads_serializers, reads_serializers),
-            reads_compressors: reads(&own.reads_compressors, reads_compressors),
-            envelope: if own.envelope == EnvelopeChoice::Default { *envelope } else { own.envelope },
-            tuning: own.tuning.or_else(|| tuning.map(jitter)),
-        };
-        CachePolicy { defaults, pins: self.pins, limits: platform.limits, near: platform.near, in_metrics: Vec::new() }
-    }
-}
-
 impl CachePolicy {
     /// Checks options, and completes them by the defaults. `adjust` changes the tuning that follows from both.
     pub(super) fn resolve(
         &self,
         options: Option<CacheOptions>,
-        adjust: impl FnOnce(&mut Tuning),
+        adjust: impl FnOnce(Tuning) -> Tuning,
     ) -> Result<ValidatedOptions, Error> {
         let CachePolicy { defaults, pins, .. } = self;
         let tuning = options.as_ref().map(|options| options.tuning);
@@ -287,9 +170,7 @@ impl CachePolicy {
         // Without options, tuning that needs an envelope is an error where the platform has none: it contradicts itself.
         let tuning = tuning.unwrap_or_else(|| defaults.tuning.filter(|_| formats.bare));
         let resolve = |tuning| FreshnessRules::resolve(tuning, defaults.tuning, request.herd.is_some(), formats.bare);
-        let mut tuning = resolve(tuning)?;
-        adjust(&mut tuning);
-        let tuning = resolve(Some(tuning))?;
+        let tuning = resolve(Some(adjust(resolve(tuning)?)))?;
         let rules = FreshnessRules::new(request.herd, tuning)?;
         let default = to_millis(request.expire)?;
         rules.lifetime(default, 0)?;

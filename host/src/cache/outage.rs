@@ -14,24 +14,16 @@ use crate::error::{Error, Invalid, Limit, StageFault};
 use crate::fallback::Fallback;
 use crate::long_wait::watch;
 
-/// What caches do while their store is away or an entry cannot be read, and how long readers wait for a refresh. See
-/// [`Caches::with_resilience`](super::Caches::with_resilience).
-///
-/// ```
-/// # use std::{sync::Arc, time::Duration};
-/// # use bellwether::cache::{Caches, Resilience};
-/// # fn example(store: Arc<dyn bellwether::store::Store>) {
-/// // While the store is away, copies in this process are served until they are five minutes old.
-/// let caches = Caches::new(store).with_resilience(Resilience::default().stale_copies(Duration::from_mins(5)));
-/// # }
-/// ```
+/// What a cache does while its store is unavailable or an entry cannot be read, and how long readers wait for a refresh.
+/// [`CacheSettings`](super::CacheSettings) describe the parts.
+#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Resilience {
-    computes: bool,
-    replaces_unreadable: bool,
-    stale_copies: Duration,
-    soft_timeout: Duration,
-    refresh_timeout: Duration,
+    pub(crate) computes: bool,
+    pub(crate) replaces_unreadable: bool,
+    pub(crate) stale_copies: Duration,
+    pub(crate) soft_timeout: Duration,
+    pub(crate) refresh_timeout: Duration,
 }
 
 impl Default for Resilience {
@@ -47,50 +39,6 @@ impl Default for Resilience {
 }
 
 impl Resilience {
-    /// Whether values are computed while the store does not answer. Each process then computes a value once at a time, and does
-    /// not store it. If not, the caller gets the store's error at once. Default: true.
-    ///
-    /// This applies to callers that wait for a value without a deadline: [`Cache::get_or_try_insert_with`], its counterpart in
-    /// the SDK for guests, and a [`Cache::lookup`] without a deadline.
-    #[must_use]
-    pub fn compute_without_store(mut self, computes: bool) -> Self {
-        self.computes = computes;
-        self
-    }
-
-    /// Whether an entry that cannot be read is a miss for [`Cache::lookup`] and for callers with a computation, of which one
-    /// replaces it. If not, they get the error, as [`Cache::get`] always does. Default: true.
-    #[must_use]
-    pub fn replace_unreadable(mut self, replaces: bool) -> Self {
-        self.replaces_unreadable = replaces;
-        self
-    }
-
-    /// How old a copy in this process can be that is served while the store is away, counted from when its value was read. Only
-    /// caches with [`CacheOptions::near`](super::CacheOptions::near) have copies. Default: zero, so that no copy is served beyond
-    /// its normal age.
-    #[must_use]
-    pub fn stale_copies(mut self, age: Duration) -> Self {
-        self.stale_copies = age;
-        self
-    }
-
-    /// How long a caller of [`Cache::get_or_refresh_with`] waits for a fresh value before it gets the stale one. Default: zero,
-    /// so that it gets the stale one at once.
-    #[must_use]
-    pub fn soft_timeout(mut self, wait: Duration) -> Self {
-        self.soft_timeout = wait;
-        self
-    }
-
-    /// How long a computation of [`Cache::get_or_refresh_with`] can take. After that it is dropped, and another caller can
-    /// compute the value. Default: 5 minutes.
-    #[must_use]
-    pub fn refresh_timeout(mut self, most: Duration) -> Self {
-        self.refresh_timeout = most;
-        self
-    }
-
     /// How old a copy can be that is served in place of the store; `None` if none is.
     pub(super) fn max_copy_age(self) -> Option<Duration> {
         Some(self.stale_copies).filter(|age| !age.is_zero())

@@ -32,25 +32,22 @@ impl Caches {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let mut caches = Self { stages, stage_set: NEXT.fetch_add(1, Relaxed), ..self.clone() };
         // A tenant's stage can have the name of a built-in one, but must not take its place where that is pinned.
-        let policy = Arc::make_mut(&mut caches.policy);
-        let own = Arc::make_mut(&mut caches.own_policies).values_mut().map(|own| (&mut own.defaults, own.pins));
-        for (defaults, pins) in own.chain([(&mut policy.defaults, policy.pins)]) {
-            let reads = defaults.reads_compressors.iter_mut().flatten().filter(|_| pins.reads_compressors);
-            for choice in reads.chain(pins.compressor.then_some(&mut defaults.compressor)) {
+        let (policy, named) = (Arc::make_mut(&mut caches.policy), Arc::make_mut(&mut caches.settings));
+        let own =
+            named.values_mut().map(|own| (own.compressor.as_mut(), &mut own.reads_compressors, own.pins.unwrap_or(policy.pins)));
+        let all = (Some(&mut policy.defaults.compressor), &mut policy.defaults.reads_compressors, policy.pins);
+        for (compressor, reads, pins) in own.chain([all]) {
+            let reads = reads.iter_mut().flatten().filter(|_| pins.reads_compressors);
+            for choice in reads.chain(compressor.filter(|_| pins.compressor)) {
                 self.stages.keep_compressor(choice, &caches.stages);
             }
         }
-        for (kind, name) in defaults {
-            let policy = Arc::make_mut(&mut caches.policy);
-            let (default, is_pinned) = policy.defaults.stage_mut(*kind, policy.pins);
-            if is_pinned {
-                continue;
-            }
-            let former = std::mem::replace(default, StageChoice::Named(name.clone())).named(*kind);
+        for (kind, name) in defaults.iter().filter(|(kind, _)| !self.policy.pins.has_stage(*kind)) {
+            let former = std::mem::replace(policy.defaults.stage_mut(*kind), StageChoice::Named(name.clone())).named(*kind);
             // A cache that is pinned to the platform's default keeps it.
-            for own in Arc::make_mut(&mut caches.own_policies).values_mut() {
-                if let (choice @ StageChoice::Default, true) = own.defaults.stage_mut(*kind, own.pins) {
-                    choice.clone_from(&former);
+            for own in named.values_mut().filter(|own| own.pins.is_some_and(|pins| pins.has_stage(*kind))) {
+                if let choice @ (None | Some(StageChoice::Default)) = own.stage_mut(*kind) {
+                    *choice = Some(former.clone());
                 }
             }
         }
@@ -81,12 +78,21 @@ impl Caches {
 }
 
 impl super::CacheOptions {
-    /// The choice of a stage, and whether it is pinned.
-    fn stage_mut(&mut self, kind: StageKind, pins: super::Pins) -> (&mut StageChoice, bool) {
+    fn stage_mut(&mut self, kind: StageKind) -> &mut StageChoice {
         match kind {
-            StageKind::Identity => (&mut self.identity, pins.identity),
-            StageKind::Serializer => (&mut self.serializer, pins.serializer),
-            StageKind::Compressor => (&mut self.compressor, pins.compressor),
+            StageKind::Identity => &mut self.identity,
+            StageKind::Serializer => &mut self.serializer,
+            StageKind::Compressor => &mut self.compressor,
+        }
+    }
+}
+
+impl super::Pins {
+    fn has_stage(self, kind: StageKind) -> bool {
+        match kind {
+            StageKind::Identity => self.identity,
+            StageKind::Serializer => self.serializer,
+            StageKind::Compressor => self.compressor,
         }
     }
 }

@@ -31,6 +31,7 @@ mod outage;
 mod policy;
 mod recursion;
 mod refresh;
+mod settings;
 mod tags;
 mod tenants;
 mod tuning;

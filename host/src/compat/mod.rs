@@ -4,5 +4,17 @@
 #![allow(deprecated, reason = "the former ways use each other's types")]
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "the present way is documented")]
 
+mod caches;
+#[cfg(feature = "http")]
+mod http;
+#[cfg(feature = "component")]
+pub(crate) mod limits;
+#[cfg(feature = "component")]
+mod loads;
 mod locks;
-pub(crate) mod names;
+pub(crate) mod renamed;
+#[cfg(feature = "component")]
+pub(crate) mod rights;
+#[cfg(feature = "component")]
+mod stages;
+mod store;

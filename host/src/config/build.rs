@@ -5,22 +5,21 @@ use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 
 use super::Config;
-use super::caches::{layout, own_policy, policy};
+use super::caches::{near_limits, settings_of_all, settings_of_one};
 use super::explain::most_similar;
 use super::file;
 use super::guests::{ConfiguredGuest, Digest, mark_shared_prefixes};
 use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::secret::{Secret, Secrets};
 use super::units::{Size, Time};
-use crate::cache::Resilience;
 use crate::error::{Error, Invalid};
-use crate::guest::{Directory, Grant, Names, Quotas};
+use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
 use crate::names::{Holder, Prefix};
 use crate::runtime::{
-    CodeCache, CompileLimits, GuestLimits, GuestPolicy, Runtime, StageLimits, StageOptions, StageSettings, TenantQuotas,
+    CallLimits, CodeCache, CompileLimits, GuestPolicy, Runtime, StageLimits, StageOptions, StageSettings, TenantQuotas,
 };
-use crate::store::StoreOptions;
+use crate::store::{StoreBuilder, StoreOptions};
 
 /// Why a well-formed configuration cannot be used.
 #[derive(Debug)]
@@ -49,27 +48,22 @@ impl From<Error> for Refused {
 pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
     let file::File { _version, store, lock, cache, caches, stages, guest, guests, http, code, metrics } = file;
     let mut runtime = Runtime::builder()
-        .store_options(store_options(&store))
-        .lazy_store(store.lazy)
         .quorum(quorum(&lock))
-        .cache_policy(policy(&cache)?)
-        .cache_version(cache.version.clone().unwrap_or_default())
-        .cache_resilience(resilience(&cache))
-        .guest_policy(default_policy(&guest, resolve)?)
+        .near_limits(near_limits(&cache))
+        .caches_in_metrics(&cache.in_metrics)
         .tenants_in_metrics(metrics.tenants)
         .compile_limits(compile_limits(&code)?)
         .trap_unknown_imports(code.trap_unknown_imports)
         .code_cache(code_cache(code, resolve)?);
+    runtime.configured_caches = settings_of_all(&cache)?;
+    let guest_policy = default_policy(&guest, resolve)?;
+    let store_builder =
+        StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(&store)).lazy(store.lazy);
     let names_store = store.url.is_some() || store.url_env.is_some();
     let secrets = secrets(&store, names_store, resolve)?;
-    let store_env = match (store.url, store.url_env) {
-        (Some(_), Some(_)) => return Err(Refused::Field("store.url_env", "excludes `store.url`: keep one of them")),
-        (Some(url), None) => {
-            runtime = runtime.store(url);
-            None
-        }
-        (None, variable) => variable,
-    };
+    if store.url.is_some() && store.url_env.is_some() {
+        return Err(Refused::Field("store.url_env", "excludes `store.url`: keep one of them"));
+    }
     if let Some(prefix) = store.prefix {
         Prefix::new(&prefix)?;
         runtime = runtime.prefix(prefix);
@@ -78,15 +72,8 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         runtime = runtime.holder(Holder::new(&holder)?);
     }
     for (name, own) in &caches {
-        let within = |why: Refused| why.within(format!("caches.{name}"));
-        let (defaults, pins) = own_policy(own, &cache).map_err(within)?;
-        runtime = runtime.cache_policy_of(name, defaults, pins);
-        if let Some(layout) = layout(own).map_err(within)? {
-            runtime = runtime.cache_layout_of(name, layout);
-        }
-        if let Some(version) = &own.version {
-            runtime = runtime.cache_version_of(name, version);
-        }
+        let settings = settings_of_one(own, &cache).map_err(|why| why.within(format!("caches.{name}")))?;
+        runtime = runtime.cache_settings(name, settings);
     }
     for stage in stages {
         let options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared);
@@ -103,7 +90,7 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     mark_shared_prefixes(guests.values_mut());
     let http = http_config(http, &guests)?;
-    Ok(Config { runtime, store_env, secrets, guests, http })
+    Ok(Config { runtime, store: store_builder, store_env: store.url_env, secrets, guest_policy, guests, http })
 }
 
 fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> Result<HttpConfig, Refused> {
@@ -199,26 +186,6 @@ fn quorum(lock: &file::Lock) -> Quorum {
     }
 }
 
-fn resilience(cache: &file::Cache) -> Resilience {
-    let mut resilience = Resilience::default();
-    if let Some(computes) = cache.compute_without_store {
-        resilience = resilience.compute_without_store(computes);
-    }
-    if let Some(replaces) = cache.replace_unreadable {
-        resilience = resilience.replace_unreadable(replaces);
-    }
-    if let Some(Time(age)) = cache.stale_copies {
-        resilience = resilience.stale_copies(age);
-    }
-    if let Some(Time(wait)) = cache.soft_timeout {
-        resilience = resilience.soft_timeout(wait);
-    }
-    if let Some(Time(most)) = cache.refresh_timeout {
-        resilience = resilience.refresh_timeout(most);
-    }
-    resilience
-}
-
 fn stage_limits(stage: &file::Stage) -> Result<StageLimits, Refused> {
     let mut limits = StageLimits::default();
     set_time(&mut limits.deadline, stage.deadline);
@@ -276,7 +243,7 @@ fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<
     }
     let prefix = guest.prefix.clone().unwrap_or_default();
     Prefix::new(&prefix)?;
-    let mut policy = GuestPolicy::default().grant(grant(guest, resolve)?).limits(limits(guest)).prefix(prefix);
+    let mut policy = GuestPolicy::default().grant(grant(guest, resolve)?).call_limits(call_limits(guest)).prefix(prefix);
     for host in &guest.allow {
         policy = policy.allow(host.parse()?);
     }
@@ -286,12 +253,7 @@ fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<
     for (name, value) in &guest.config {
         policy = policy.config(name, value);
     }
-    set_size(&mut policy.output, guest.output);
-    policy.write_bytes = guest.write_bytes.map(|size| size.0);
-    policy.lock_names = guest.lock_names.unwrap_or(policy.lock_names);
     policy.reuse = guest.reuse.unwrap_or(policy.reuse);
-    set_time(&mut policy.max_lease, guest.max_lease);
-    set_time(&mut policy.min_retry, guest.min_retry);
     Ok(policy.tenant_quotas(tenant_quotas(&guest.quotas)?))
 }
 
@@ -327,18 +289,19 @@ fn grant(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Gran
     })
 }
 
-fn limits(guest: &file::Guest) -> GuestLimits {
-    let mut limits = GuestLimits { deadline: guest.deadline.map(|time| time.0), ..GuestLimits::default() };
+fn call_limits(guest: &file::Guest) -> CallLimits {
+    let mut limits = CallLimits::default().deadline(guest.deadline.map(|time| time.0));
     set_size(&mut limits.memory, guest.memory);
-    limits.table = guest.table.unwrap_or(limits.table);
     set_size(&mut limits.call_bytes, guest.call_bytes);
-    let quotas = limits.quotas;
-    limits.quotas = Quotas {
-        resources: guest.resources.unwrap_or(quotas.resources),
-        calls: guest.calls.unwrap_or(quotas.calls),
-        bytes: guest.bytes.map_or(quotas.bytes, |size| size.0),
-    };
-    limits
+    set_size(&mut limits.bytes, guest.bytes);
+    set_size(&mut limits.output, guest.output);
+    set_time(&mut limits.max_lease, guest.max_lease);
+    set_time(&mut limits.min_retry, guest.min_retry);
+    limits.table = guest.table.unwrap_or(limits.table);
+    limits.resources = guest.resources.unwrap_or(limits.resources);
+    limits.calls = guest.calls.unwrap_or(limits.calls);
+    limits.lock_names = guest.lock_names.unwrap_or(limits.lock_names);
+    limits.write_bytes(guest.write_bytes.map(|size| size.0))
 }
 
 fn compile_limits(code: &file::Code) -> Result<CompileLimits, Refused> {

@@ -1,17 +1,14 @@
-//! Turns `[cache]` and the tables of `[caches]` into policies.
-
-use std::time::Duration;
+//! Turns `[cache]` and the tables of `[caches]` into settings.
 
 use super::build::{Refused, set_size, set_time, set_usize};
 use super::file::{self, Envelope, OwnCache, Part};
 use super::units::{OrNone, Time};
 use crate::cache::{
-    CacheLimits, CacheOptions, CachePolicy, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Pins, StageChoice, Tuning,
+    CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, StageChoice,
 };
-use crate::names::KeyPrefixes;
 
-/// The policy of all caches.
-pub(super) fn policy(cache: &file::Cache) -> Result<CachePolicy, Refused> {
+/// The settings of all caches.
+pub(super) fn settings_of_all(cache: &file::Cache) -> Result<CacheSettings, Refused> {
     let settings = settings(cache);
     if let Some(field) = first_that_needs_the_envelope(&settings).filter(|_| settings.is_bare()) {
         let why = "needs the envelope around entries, and `cache.envelope` is \"none\": leave one of the two out";
@@ -23,15 +20,25 @@ pub(super) fn policy(cache: &file::Cache) -> Result<CachePolicy, Refused> {
     set_usize(&mut limits.value_bytes, cache.max_value, "cache.max_value")?;
     set_usize(&mut limits.batch_bytes, cache.max_batch_bytes, "cache.max_batch_bytes")?;
     limits.batch_entries = cache.max_batch.unwrap_or(limits.batch_entries);
+    Ok(CacheSettings {
+        compute_without_store: cache.compute_without_store,
+        replace_unreadable: cache.replace_unreadable,
+        stale_copies: cache.stale_copies.map(|time| time.0),
+        soft_timeout: cache.soft_timeout.map(|time| time.0),
+        refresh_timeout: cache.refresh_timeout.map(|time| time.0),
+        ..convert(&settings).limits(limits)
+    })
+}
+
+pub(super) fn near_limits(cache: &file::Cache) -> NearLimits {
     let mut near = NearLimits::default();
     set_size(&mut near.bytes, cache.near_size);
     set_time(&mut near.age, cache.near_age);
-    Ok(CachePolicy { defaults: options(&settings), pins: pins(&cache.pin), limits, near, in_metrics: cache.in_metrics.clone() })
+    near
 }
 
-/// The options and pins of one cache. What it leaves out comes from `[cache]`. Stages are left to the platform, because they can be set
-/// elsewhere too, for example by the command line.
-pub(super) fn own_policy(own: &OwnCache, cache: &file::Cache) -> Result<(CacheOptions, Pins), Refused> {
+/// The settings of one cache.
+pub(super) fn settings_of_one(own: &OwnCache, cache: &file::Cache) -> Result<CacheSettings, Refused> {
     let all = settings(cache);
     if let Some(field) = first_that_needs_the_envelope(own) {
         if own.is_bare() {
@@ -47,26 +54,9 @@ pub(super) fn own_policy(own: &OwnCache, cache: &file::Cache) -> Result<(CacheOp
             ));
         }
     }
-    // A cache that gives up the envelope also gives up what needs it.
-    let enveloped = if own.is_bare() { OwnCache::default() } else { all.clone() };
-    let own = OwnCache {
-        herd: own.herd.or(enveloped.herd),
-        expire: own.expire.or(all.expire),
-        jitter: own.jitter.or(all.jitter),
-        refresh_ahead: own.refresh_ahead.or(enveloped.refresh_ahead),
-        stale_if_error: own.stale_if_error.or(enveloped.stale_if_error),
-        failures: own.failures.or(enveloped.failures),
-        ..own.clone()
-    };
-    let pins = pins(own.pin.as_ref().unwrap_or(&cache.pin));
-    // Complete, so that nothing that was turned off comes back from `[cache]`.
-    Ok((CacheOptions { tuning: Some(tuning(&own)), ..options(&own) }, pins))
-}
-
-/// The layout of one cache, if it is another program's.
-pub(super) fn layout(own: &OwnCache) -> Result<Option<ForeignLayout>, Refused> {
     let layout = ForeignLayout::default().key_prefixes(KeyPrefixes::new(&own.key_prefixes)?);
-    Ok(Some(layout.optional_compression(own.optional_compression)).filter(|layout| *layout != ForeignLayout::default()))
+    let layout = Some(layout.optional_compression(own.optional_compression)).filter(|layout| *layout != ForeignLayout::default());
+    Ok(CacheSettings { layout, ..convert(own) })
 }
 
 /// Those settings of `[cache]` that each cache can have for itself.
@@ -107,54 +97,47 @@ fn first_that_needs_the_envelope(settings: &OwnCache) -> Option<&'static str> {
     needing.into_iter().find(|(_, given)| *given).map(|(field, _)| field)
 }
 
-fn options(settings: &OwnCache) -> CacheOptions {
-    let stage = |name: &Option<String>| name.as_deref().map_or(StageChoice::Default, StageChoice::from);
-    let reads = |names: &Option<Vec<String>>| {
-        names.as_ref().map(|names| names.iter().map(|name| StageChoice::from(name.as_str())).collect())
-    };
+fn convert(given: &OwnCache) -> CacheSettings {
+    let stage = |name: &Option<String>| name.as_deref().map(StageChoice::from);
+    let reads = |names: &Option<Vec<String>>| Some(names.as_ref()?.iter().map(|name| StageChoice::from(name.as_str())).collect());
+    let time = |time: Option<OrNone<Time>>| Some(time?.0.map(|time| time.0));
     let herd = |herd: file::Herd| Herd { herd_timeout: herd.timeout.0, extend_timeout: herd.extend_timeout.0 };
-    CacheOptions {
-        herd: settings.herd.and_then(|herd| herd.0).map(herd),
-        tuning: Some(tuning(settings)).filter(|tuning| *tuning != Tuning::default()),
-        expire: time(settings.expire),
-        near: settings.near,
-        identity: stage(&settings.identity),
-        serializer: stage(&settings.serializer),
-        compressor: stage(&settings.compressor),
-        reads_serializers: reads(&settings.reads_serializers),
-        reads_compressors: reads(&settings.reads_compressors),
-        envelope: match settings.envelope {
-            None => EnvelopeChoice::Default,
-            Some(Envelope::Standard) => EnvelopeChoice::Standard,
-            Some(Envelope::None) => EnvelopeChoice::None,
-        },
+    let settings = CacheSettings {
+        expire: time(given.expire),
+        herd: given.herd.map(|given| given.0.map(herd)),
+        near: given.near,
+        identity: stage(&given.identity),
+        serializer: stage(&given.serializer),
+        compressor: stage(&given.compressor),
+        reads_serializers: reads(&given.reads_serializers),
+        reads_compressors: reads(&given.reads_compressors),
+        envelope: given.envelope.map(|envelope| match envelope {
+            Envelope::Standard => EnvelopeChoice::Standard,
+            Envelope::None => EnvelopeChoice::None,
+        }),
+        jitter: given.jitter,
+        refresh_ahead: given.refresh_ahead,
+        stale_if_error: time(given.stale_if_error),
+        failures: time(given.failures),
+        version: given.version.clone(),
+        ..CacheSettings::default()
+    };
+    match &given.pin {
+        Some(parts) => settings.pin(parts.iter().copied().map(pinned)),
+        None => settings,
     }
 }
 
-fn tuning(settings: &OwnCache) -> Tuning {
-    Tuning {
-        jitter: settings.jitter.unwrap_or(0),
-        refresh_ahead: settings.refresh_ahead.unwrap_or(0),
-        stale_if_error: time(settings.stale_if_error),
-        failures: time(settings.failures),
-    }
-}
-
-fn time(setting: Option<OrNone<Time>>) -> Option<Duration> {
-    setting?.0.map(|time| time.0)
-}
-
-fn pins(parts: &[Part]) -> Pins {
-    let pinned = |part| parts.contains(&part);
-    Pins {
-        herd: pinned(Part::Herd),
-        expire: pinned(Part::Expire),
-        near: pinned(Part::Near),
-        identity: pinned(Part::Identity),
-        serializer: pinned(Part::Serializer),
-        compressor: pinned(Part::Compressor),
-        reads_serializers: pinned(Part::ReadsSerializers),
-        reads_compressors: pinned(Part::ReadsCompressors),
-        envelope: pinned(Part::Envelope),
+fn pinned(part: Part) -> Pinned {
+    match part {
+        Part::Herd => Pinned::Herd,
+        Part::Expire => Pinned::Expire,
+        Part::Near => Pinned::Near,
+        Part::Identity => Pinned::Identity,
+        Part::Serializer => Pinned::Serializer,
+        Part::Compressor => Pinned::Compressor,
+        Part::ReadsSerializers => Pinned::ReadsSerializers,
+        Part::ReadsCompressors => Pinned::ReadsCompressors,
+        Part::Envelope => Pinned::Envelope,
     }
 }

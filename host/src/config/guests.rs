@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::error::{Error, Invalid};
 use crate::names::CACHES;
-use crate::runtime::{Guest, GuestPolicy, Runtime, Tenant, Wasm};
+use crate::runtime::{GuestPolicy, Runtime, Tenant, Wasm};
 
 /// A guest with a table `[guests.NAME]` in the configuration.
 #[derive(Debug, Clone)]
@@ -67,15 +67,6 @@ impl ConfiguredGuest {
     /// As [`Runtime::tenant`], which refuses a second call: [`Runtime::find_tenant`] returns the tenant again.
     pub fn tenant(&self, runtime: &Runtime) -> Result<Tenant, Error> {
         runtime.tenant(&self.name, self.policy.clone())
-    }
-
-    /// Reads and checks the component, compiles it, and gives it its policy. Takes long, as [`Runtime::load`].
-    /// It adds no tenant to the runtime, and each load has the quotas for itself.
-    ///
-    /// # Errors
-    /// As of [`ConfiguredGuest::read`] and [`Runtime::load`].
-    pub fn load(&self, runtime: &Runtime) -> Result<Guest, Error> {
-        runtime.load(self.read()?)?.with_own_tenant(&self.name, self.policy.clone())
     }
 }
 

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Invalid};
-use crate::runtime::RuntimeBuilder;
+use crate::runtime::{GuestPolicy, RuntimeBuilder};
+use crate::store::StoreBuilder;
 use crate::text::decode;
 
 mod build;
@@ -30,9 +31,11 @@ pub const VERSION: u32 = 1;
 #[derive(Debug)]
 pub struct Config {
     runtime: RuntimeBuilder,
+    store: StoreBuilder,
     /// The environment variable with the store's address, if the address is to come from there.
     store_env: Option<String>,
     secrets: secret::Secrets,
+    guest_policy: GuestPolicy,
     guests: BTreeMap<String, ConfiguredGuest>,
     http: HttpConfig,
 }
@@ -71,6 +74,12 @@ impl Config {
         format!("{:#}", schema::schema())
     }
 
+    /// The policy of the table `[guest]`, for guests that have no table of their own. Give it to their tenants: no tenant has it by
+    /// itself.
+    pub fn guest_policy(&self) -> &GuestPolicy {
+        &self.guest_policy
+    }
+
     /// The guests that have a table `[guests.NAME]`, by name.
     pub fn guests(&self) -> impl Iterator<Item = &ConfiguredGuest> {
         self.guests.values()
@@ -97,7 +106,7 @@ impl Config {
     /// The address of the store; `None` if it comes from the environment.
     #[must_use]
     pub fn store_url(&self) -> Option<&str> {
-        self.store_env.is_none().then(|| self.runtime.store_url())
+        self.store_env.is_none().then(|| self.store.url())
     }
 
     /// Uses another store, and does not read its address from the environment. If the configuration has an address, its user and password
@@ -105,18 +114,29 @@ impl Config {
     #[must_use]
     pub fn with_store(self, address: impl Into<String>) -> Self {
         let secrets = if self.secrets.of_named_store { secret::Secrets::default() } else { self.secrets };
-        Self { runtime: self.runtime.store(address), store_env: None, secrets, ..self }
+        Self { store: self.store.at(address), store_env: None, secrets, ..self }
     }
 
-    /// A runtime with these settings, to change further or to build. Reads the address and the password of the store from the environment,
-    /// if the configuration says so.
+    /// A runtime with these settings and with [`Config::store`], to change further or to build.
+    ///
+    /// # Errors
+    /// As [`Config::store`].
+    pub fn into_builder(self) -> Result<RuntimeBuilder, Error> {
+        let store = self.store()?;
+        let mut runtime = self.runtime.store(store);
+        runtime.former_rights.set_policy(self.guest_policy);
+        Ok(runtime)
+    }
+
+    /// The store with these settings, to change further or to open. Reads its address and its password from the environment, if the
+    /// configuration says so.
     ///
     /// # Errors
     /// [`Invalid::Config`] if such an environment variable is missing.
-    pub fn into_builder(self) -> Result<RuntimeBuilder, Error> {
-        let Self { mut runtime, store_env, secrets, .. } = self;
-        if let Some(variable) = store_env {
-            let address = std::env::var(&variable).map_err(|why| {
+    pub fn store(&self) -> Result<StoreBuilder, Error> {
+        let mut store = self.store.clone();
+        if let Some(variable) = &self.store_env {
+            let address = std::env::var(variable).map_err(|why| {
                 let why = match why {
                     std::env::VarError::NotPresent => why.to_string(),
                     // Its text would contain the address, including the password.
@@ -125,9 +145,9 @@ impl Config {
                 let why = format!("{why}: set it to the store's address, or give `url` instead of `url_env`");
                 Error::from(Invalid::Config { what: format!("the environment variable {variable}"), why })
             })?;
-            runtime = runtime.store(address);
+            store = store.at(address);
         }
-        secrets.apply(runtime)
+        self.secrets.apply(store)
     }
 }
 

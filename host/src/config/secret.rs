@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::error::{Error, Invalid};
-use crate::runtime::RuntimeBuilder;
+use crate::store::StoreBuilder;
 use crate::store::address::{Credentials, CredentialsProvider, password_of};
 
 /// Where to find a password.
@@ -26,42 +26,38 @@ pub(super) struct Secrets {
 }
 
 impl Secret {
-    fn provider(self) -> Result<CredentialsProvider, Error> {
+    fn provider(&self) -> Result<CredentialsProvider, Error> {
         Ok(match self {
             Self::Variable(name) => {
                 let refuse = |why: String| Error::from(Invalid::Config { what: format!("the environment variable {name}"), why });
-                let value = std::env::var(&name).map_err(|why| match why {
+                let value = std::env::var(name).map_err(|why| match why {
                     std::env::VarError::NotPresent => refuse("is not set: set it to the store's password".into()),
                     // Its text would contain the password.
                     std::env::VarError::NotUnicode(_) => refuse("is not UTF-8".into()),
                 })?;
                 Credentials::new(password_of(&value)).into()
             }
-            Self::File(path) => CredentialsProvider::password_file(path),
-            Self::Command(words) => CredentialsProvider::password_command(words),
+            Self::File(path) => CredentialsProvider::password_file(path.clone()),
+            Self::Command(words) => CredentialsProvider::password_command(words.clone()),
         })
     }
 }
 
 impl Secrets {
-    /// Sets the credentials of a runtime's store.
-    pub(super) fn apply(self, runtime: RuntimeBuilder) -> Result<RuntimeBuilder, Error> {
-        let password = self.password.map(Secret::provider).transpose()?;
-        let sentinel_password = self.sentinel_password.map(Secret::provider).transpose()?;
-        Ok(runtime.open_store_by(|mut store| {
-            if let Some(user) = self.user {
-                store = store.user(user);
-            }
-            if let Some(password) = password {
-                store = store.credentials(password);
-            }
-            if let Some(user) = self.sentinel_user {
-                store = store.sentinel_user(user);
-            }
-            if let Some(password) = sentinel_password {
-                store = store.sentinel_credentials(password);
-            }
-            store
-        }))
+    /// Sets the credentials of a store.
+    pub(super) fn apply(&self, mut store: StoreBuilder) -> Result<StoreBuilder, Error> {
+        if let Some(user) = &self.user {
+            store = store.user(user);
+        }
+        if let Some(password) = &self.password {
+            store = store.credentials(password.provider()?);
+        }
+        if let Some(user) = &self.sentinel_user {
+            store = store.sentinel_user(user);
+        }
+        if let Some(password) = &self.sentinel_password {
+            store = store.sentinel_credentials(password.provider()?);
+        }
+        Ok(store)
     }
 }

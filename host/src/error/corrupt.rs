@@ -101,7 +101,7 @@ pub enum Corrupt {
         kind: StageKind,
         /// Its name.
         name: String,
-        /// The digest of the format, as [`Digest::of_format`](crate::envelope::Digest::of_format) reads it.
+        /// The digest of the format, as the envelope records it.
         format: String,
     },
     /// A guest has reported that it cannot decode the value.

@@ -81,7 +81,7 @@ pub enum Invalid {
         /// Which time: `lease`, `retry`, `expire` …
         what: &'static str,
     },
-    /// A time that is longer than [`crate::clock::MAX_TIME`].
+    /// A time that is longer than 100 years.
     #[error("the {what} of {given:?} is over 100 years: choose a shorter one, or leave it out")]
     TooLong {
         /// Which time.
@@ -387,7 +387,7 @@ pub enum CborFault {
         /// Where the string begins.
         at: usize,
     },
-    /// Items nested deeper than [`crate::cbor::MAX_DEPTH`].
+    /// Items nested deeper than 128 levels.
     #[error("items are nested over {max} deep", max = crate::cbor::MAX_DEPTH)]
     TooDeep,
     /// A map with the same key twice. This is checked only where a canonical form is needed.

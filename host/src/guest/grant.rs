@@ -51,7 +51,7 @@ impl Grant {
 /// A set of names of locks, lock classes or caches, as the guest gives them: without the platform's prefix.
 ///
 /// If a guest's prefix is empty, or is the start of another tenant's prefix, [`Names::All`] locks include that tenant's locks and the keys
-/// of its entries, because those are names under the shorter prefix too. See [`crate::names`].
+/// of its entries, because those are names under the shorter prefix too. See [`Prefix`](crate::Prefix).
 #[derive(Debug, Clone, Default)]
 pub enum Names {
     /// No name.

@@ -43,6 +43,7 @@ mod grant;
 mod interface;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod keyvalue;
+mod limits;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod lock;
 mod quota;
@@ -50,8 +51,10 @@ mod reuse;
 mod v0;
 mod view;
 
+#[doc(hidden)]
+pub use crate::compat::renamed::guest::*;
 pub use grant::{Directory, Grant, Names};
 pub(crate) use interface::Calls;
-pub use quota::Quotas;
+pub use limits::CallLimits;
 pub use view::{BellwetherCtx, BellwetherCtxView, BellwetherView, HasBellwether, add_to_linker};
 pub(crate) use view::{PACKAGES, Package};

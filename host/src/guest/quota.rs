@@ -8,35 +8,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::view::BellwetherCtx;
+use super::limits::CallLimits;
 use crate::account::{Account, MemoryShare};
 use crate::clock::{MAX_TIME, Millis};
 use crate::error::{Denied, Error, Limit, limited};
 use crate::lock::contract::AnyGuard;
 use crate::lock::{Kind, LockOptions};
 use crate::units::show_time;
-
-/// How much of the host one guest may use at once. Calls that exceed it fail with `error.limit`.
-///
-/// Results are not counted here. What a guest reads from caches uses at most the memory set by
-/// [`Caches::with_guest_memory`](crate::cache::Caches::with_guest_memory), in a run
-/// [`GuestLimits::memory`](crate::runtime::GuestLimits::memory). Further reads wait.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Quotas {
-    /// Open locks of all types, guards, caches and vacancies together. A multi-lock and its guard each count once per name. 10,000 by
-    /// default.
-    pub resources: u64,
-    /// Calls in flight. 10,000 by default.
-    pub calls: u64,
-    /// The arguments of the calls in flight, in bytes. 256 MiB by default.
-    pub bytes: u64,
-}
-
-impl Default for Quotas {
-    fn default() -> Self {
-        Self { resources: 10_000, calls: 10_000, bytes: 256 << 20 }
-    }
-}
 
 /// Arguments up to this size are not charged to the tenant, so that one without memory can still use locks and keys.
 const SMALL_ARGUMENTS: usize = 1_024;
@@ -52,11 +30,11 @@ pub(super) struct Quota {
 }
 
 impl Quota {
-    pub(super) fn new(quotas: Quotas) -> Self {
+    pub(super) fn new(limits: &CallLimits) -> Self {
         Self {
-            resources: Pool::new(limited::RESOURCES, quotas.resources),
-            calls: Pool::new(limited::CALLS, quotas.calls),
-            bytes: Pool::new(limited::ARGUMENT_BYTES, quotas.bytes),
+            resources: Pool::new(limited::RESOURCES, limits.resources),
+            calls: Pool::new(limited::CALLS, limits.calls),
+            bytes: Pool::new(limited::ARGUMENT_BYTES, limits.bytes),
             account: None,
         }
     }
@@ -130,32 +108,22 @@ impl Pool {
     }
 }
 
-impl BellwetherCtx {
-    /// Sets how many bytes the guest may write to caches within a day: keys, and values as they are stored. By default there is no limit.
-    #[must_use]
-    pub fn write_bytes(self, bytes: impl Into<Option<u64>>) -> Self {
-        Self { caches: self.caches.with_write_quota(bytes.into()), ..self }
-    }
-}
-
 /// How a guest may use locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct LockRules {
+pub(crate) struct LockRules {
     /// How many different names it may use within a day.
-    pub(super) names: u64,
+    pub(crate) names: u64,
     /// The longest lease.
-    pub(super) max_lease: Duration,
+    pub(crate) max_lease: Duration,
     /// The shortest pause between two attempts while waiting.
-    pub(super) min_retry: Duration,
-}
-
-impl Default for LockRules {
-    fn default() -> Self {
-        Self { names: BellwetherCtx::LOCK_NAMES, max_lease: BellwetherCtx::MAX_LEASE, min_retry: BellwetherCtx::MIN_RETRY }
-    }
+    pub(crate) min_retry: Duration,
 }
 
 impl LockRules {
+    pub(super) fn of(limits: &CallLimits) -> Self {
+        Self { names: limits.lock_names, max_lease: limits.max_lease, min_retry: limits.min_retry }
+    }
+
     /// The options with which a guest's lock is opened. `Locks` refuses invalid ones, with better reasons.
     pub(super) fn apply(&self, mut options: LockOptions) -> Result<LockOptions, Denied> {
         match options.lease {
@@ -288,7 +256,7 @@ mod tests {
 
     #[test]
     fn quota_shares_can_be_reused_after_they_are_dropped() {
-        let quota = Quota::new(Quotas { resources: 1, calls: 2, bytes: 10 });
+        let quota = Quota::new(&CallLimits::default().resources(1).calls(2).bytes(10));
         let resource = quota.resources(1).unwrap();
         assert!(matches!(quota.resources(1), Err(Limit::Count { max: 1, .. })));
         drop(resource);
@@ -306,7 +274,7 @@ mod tests {
     #[test]
     fn quota_charges_large_arguments_to_the_tenant() {
         let account = Account::new("a", crate::account::TenantQuotas::default().memory(5_000), true, None);
-        let quota = Quota { account: Some(account), ..Quota::new(Quotas::default()) };
+        let quota = Quota { account: Some(account), ..Quota::new(&CallLimits::default()) };
         let call = quota.call(5_000).unwrap();
         assert!(matches!(quota.call(2_000), Err(Limit::Quota(_))));
         quota.call(100).unwrap();
@@ -332,7 +300,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn lock_names_are_forgotten_after_a_day_or_two() {
-        let used = LockUse::new(LockRules { names: 2, ..LockRules::default() });
+        let used = LockUse::new(LockRules::of(&CallLimits::default().lock_names(2)));
         used.add("a", false).unwrap();
         used.add("b", true).unwrap();
         used.add("a", false).unwrap();

@@ -1,14 +1,14 @@
 //! How the bindings reach the guest's context in a wasmtime store, and how they are added to a linker.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use wasmtime::component::{HasData, Linker, ResourceTable};
 
 use super::call::CallExecutor;
 use super::grant::Grant;
 use super::interface::{Calls, Interface};
-use super::quota::{LockRules, LockUse, Quota, Quotas};
+use super::limits::CallLimits;
+use super::quota::{LockRules, LockUse, Quota};
 use super::{cache, keyvalue, lock, v0};
 use crate::account::Account;
 use crate::cache::Caches;
@@ -114,38 +114,23 @@ pub struct BellwetherCtx {
 }
 
 impl BellwetherCtx {
-    /// The default of [`BellwetherCtx::lock_names`].
-    pub(crate) const LOCK_NAMES: u64 = 100_000;
-
-    /// The default of [`BellwetherCtx::max_lease`].
-    pub(crate) const MAX_LEASE: Duration = Duration::from_hours(30 * 24);
-
-    /// The default of [`BellwetherCtx::min_retry`].
-    pub(crate) const MIN_RETRY: Duration = Duration::from_millis(10);
-
     /// Creates the context of one guest. The prefixes of `locks` and `caches` separate its names from those of other tenants.
+    ///
+    /// It applies the limits that concern locks and caches. [`GuestLimiter`](crate::runtime::GuestLimiter) applies those of the
+    /// instance. The limits of output and of HTTP need a [`Runtime`](crate::Runtime).
     #[must_use]
-    pub fn new(locks: Locks, caches: Caches, grant: Grant, quotas: Quotas) -> Self {
-        let (quota, lock_use) = (Quota::new(quotas), LockUse::new(LockRules::default()));
+    pub fn with_limits(locks: Locks, caches: &Caches, grant: Grant, limits: &CallLimits) -> Self {
+        Self::with_own_caches(locks, caches.with_guest_memory(limits.memory), grant, limits).limit_writes(limits.write_bytes)
+    }
+
+    /// The same for caches that have their limits already.
+    pub(crate) fn with_own_caches(locks: Locks, caches: Caches, grant: Grant, limits: &CallLimits) -> Self {
+        let (quota, lock_use) = (Quota::new(limits), LockUse::new(LockRules::of(limits)));
         Self { locks, caches, grant, quota, lock_use, executor: CallExecutor::here(), last_error: None }
     }
 
-    /// Sets how many different lock names the guest may use within a day. The store keeps something of each for five minutes. 100,000 by default.
-    #[must_use]
-    pub fn lock_names(self, names: u64) -> Self {
-        self.with_rules(|rules| rules.names = names)
-    }
-
-    /// Sets the longest lease of the guest's locks. 30 days by default. A lock without a lease gets this one, and the host renews it.
-    #[must_use]
-    pub fn max_lease(self, lease: Duration) -> Self {
-        self.with_rules(|rules| rules.max_lease = lease)
-    }
-
-    /// Sets the shortest pause between two attempts while the guest waits for a lock. A shorter one counts as this. 10 ms by default.
-    #[must_use]
-    pub fn min_retry(self, retry: Duration) -> Self {
-        self.with_rules(|rules| rules.min_retry = retry)
+    pub(crate) fn limit_writes(self, bytes: Option<u64>) -> Self {
+        Self { caches: self.caches.with_write_quota(bytes), ..self }
     }
 
     /// Charges the work and the arguments of the guest's calls to a tenant.
@@ -160,7 +145,7 @@ impl BellwetherCtx {
         self.last_error.as_ref()
     }
 
-    fn with_rules(mut self, change: impl FnOnce(&mut LockRules)) -> Self {
+    pub(crate) fn with_rules(mut self, change: impl FnOnce(&mut LockRules)) -> Self {
         let mut rules = *self.lock_use.rules();
         change(&mut rules);
         self.lock_use = LockUse::new(rules);

@@ -90,15 +90,14 @@ impl HttpCacheLayer {
     /// Give each service a name of its own: an entry is found by scheme, host, path and query.
     ///
     /// # Errors
-    /// Those of [`Caches::open`]. The cache has neither a compressor nor herd protection, and stores CBOR in an envelope; a policy must not
+    /// Those of [`CacheBuilder::open`](crate::cache::CacheBuilder::open). The cache has neither a compressor nor herd protection, and stores CBOR in an envelope; a policy must not
     /// pin these to something else.
     pub fn open(caches: &Caches, name: &str, options: HttpCacheOptions) -> Result<Self, Error> {
         // Responses know for how long they can be served when they are stale. Most are compressed already, or small.
         // Without a version, an invalidation reaches the responses of all releases.
         let cache = caches.cache(name).version("").herd(None).serializer("cbor").compressor("none").near(options.near).open()?;
-        let max_body = options.largest_body(caches.policy().limits);
-        let metrics =
-            Arc::new(Metrics::new(if caches.policy().in_metrics.iter().any(|listed| listed == name) { name } else { "other" }));
+        let max_body = options.largest_body(cache.limits());
+        let metrics = Arc::new(Metrics::new(if caches.is_in_metrics(name) { name } else { "other" }));
         let (reads, ignored) = (SharedReads::default(), IgnoredParameters::default());
         Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body, reads, ignored, metrics }) })
     }

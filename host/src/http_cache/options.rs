@@ -42,7 +42,7 @@ impl HttpCacheOptions {
         self
     }
 
-    /// Whether this process keeps copies of the responses that it serves: see [`CacheOptions::near`](crate::cache::CacheOptions::near).
+    /// Whether this process keeps copies of the responses that it serves: see [`CacheSettings::near`](crate::cache::CacheSettings::near).
     /// Default: false.
     pub fn near(mut self, near: bool) -> Self {
         self.near = near;

@@ -54,7 +54,9 @@ use crate::long_wait::{MentionedNames, watch};
 use crate::names::{KeyPrefixes, LockKeys, LockMode, Prefix};
 use crate::store::{Store, Token};
 
+#[doc(inline)]
 pub use crate::clock::Wait;
+#[doc(inline)]
 pub use crate::names::{Holder, LockType};
 pub use crate::store::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo};
 
@@ -79,7 +81,7 @@ mod wait_queue;
 mod wait_reason;
 
 #[doc(hidden)]
-pub use crate::compat::names::lock::*;
+pub use crate::compat::renamed::lock::*;
 pub use class::{BoxFuture, Hold, LockClass, MAX_NOTE, Request};
 pub use guard::Guard;
 pub use handle::LockHandle;

@@ -6,43 +6,42 @@ use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
 use super::code::{Code, Wasm};
-use super::limits::GuestLimits;
-use super::policy::DefaultPolicy;
 use super::stages::{LoadedStages, Stage, StageOptions};
 use super::unknown_imports::UnknownImports;
-use super::{CodeCache, CompileLimits, GuestPolicy, Inner, Runtime, StageLimits};
-use crate::cache::{CacheOptions, CachePolicy, Caches, EnvelopeChoice, ForeignLayout, Pins, Resilience, StageChoice};
-use crate::error::{Error, StageKind};
-use crate::guest::Grant;
+use super::{CodeCache, CompileLimits, Inner, Runtime, StageLimits};
+use crate::cache::{CacheSettings, Caches, NearLimits, StageChoice};
+use crate::compat::rights::FormerRights;
+use crate::error::Error;
 use crate::lock::{LockClass, Locks, Quorum};
 use crate::names::{Holder, Prefix};
 use crate::stage::Stages;
-use crate::store::{Store, StoreBuilder, StoreOptions};
+use crate::store::{Store, StoreBuilder};
 
 /// The settings of a [`Runtime`]. [`RuntimeBuilder::build`] checks all of them.
 ///
-/// The setters can be called in any order: none of them undoes another. One that is called again replaces what it set before.
+/// The setters can be called in any order: none of them undoes another. A value that is given twice replaces the first.
+///
+/// It has no rights or limits for guests: each tenant gets those with its [`GuestPolicy`](super::GuestPolicy).
 #[derive(Debug)]
 #[must_use = "a builder does nothing until it is built"]
 pub struct RuntimeBuilder {
-    store: StoreBuilder,
+    pub(crate) store: StoreBuilder,
     /// Used in place of `store` if present.
-    opened_store: Option<Arc<dyn Store>>,
+    pub(crate) opened_store: Option<Arc<dyn Store>>,
     prefix: String,
     holder: Holder,
     native_stages: Stages,
-    stages: Vec<Stage>,
+    pub(crate) stages: Vec<Stage>,
     quorum: Quorum,
     lock_classes: Vec<(String, Arc<dyn LockClass>)>,
-    policy: CachePolicy,
-    /// Apart from the policy, so that `cache_policy` does not undo them.
-    cache_defaults: CacheDefaults,
-    own_cache_policies: Vec<(String, CacheOptions, Pins)>,
-    cache_version: String,
-    own_cache_versions: Vec<(String, String)>,
-    cache_layouts: BTreeMap<String, ForeignLayout>,
-    resilience: Resilience,
-    defaults: DefaultPolicy,
+    /// The settings of all caches that a configuration gives. Stages that are used by default take precedence over these.
+    pub(crate) configured_caches: CacheSettings,
+    /// Those that take precedence over both.
+    cache_defaults: CacheSettings,
+    cache_settings: BTreeMap<String, CacheSettings>,
+    near_limits: NearLimits,
+    caches_in_metrics: Vec<String>,
+    pub(crate) former_rights: FormerRights,
     code_cache: CodeCache,
     compile_limits: CompileLimits,
     reserved_instances: u32,
@@ -52,39 +51,27 @@ pub struct RuntimeBuilder {
     tenants_in_metrics: usize,
 }
 
-/// Parts of the policy's defaults that were set one by one.
-#[derive(Debug, Default)]
-struct CacheDefaults {
-    identity: Option<StageChoice>,
-    serializer: Option<StageChoice>,
-    compressor: Option<StageChoice>,
-    envelope: Option<EnvelopeChoice>,
+/// What [`RuntimeBuilder::store`] takes. Texts and a [`StoreBuilder`] convert into it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum StoreChoice {
+    /// An address. The other settings of an earlier builder stay.
+    Address(String),
+    /// An address with all settings.
+    Builder(Box<StoreBuilder>),
+    /// A store that is open already, such as one of your own.
+    Opened(Arc<dyn Store>),
 }
 
-impl CacheDefaults {
-    fn stage(&mut self, kind: StageKind) -> &mut Option<StageChoice> {
-        match kind {
-            StageKind::Identity => &mut self.identity,
-            StageKind::Serializer => &mut self.serializer,
-            StageKind::Compressor => &mut self.compressor,
-        }
+impl<T: Into<String>> From<T> for StoreChoice {
+    fn from(address: T) -> Self {
+        Self::Address(address.into())
     }
+}
 
-    /// The policy with these parts in place of its own.
-    fn apply(self, mut policy: CachePolicy) -> CachePolicy {
-        let defaults = &mut policy.defaults;
-        defaults.envelope = self.envelope.unwrap_or(defaults.envelope);
-        let stages = [
-            (&mut defaults.identity, self.identity),
-            (&mut defaults.serializer, self.serializer),
-            (&mut defaults.compressor, self.compressor),
-        ];
-        for (default, set) in stages {
-            if let Some(set) = set {
-                *default = set;
-            }
-        }
-        policy
+impl From<StoreBuilder> for StoreChoice {
+    fn from(store: StoreBuilder) -> Self {
+        Self::Builder(Box::new(store))
     }
 }
 
@@ -99,14 +86,12 @@ impl Default for RuntimeBuilder {
             stages: Vec::new(),
             quorum: Quorum::default(),
             lock_classes: Vec::new(),
-            policy: CachePolicy::default(),
-            cache_defaults: CacheDefaults::default(),
-            own_cache_policies: Vec::new(),
-            cache_version: String::new(),
-            own_cache_versions: Vec::new(),
-            cache_layouts: BTreeMap::new(),
-            resilience: Resilience::default(),
-            defaults: DefaultPolicy::default(),
+            configured_caches: CacheSettings::default(),
+            cache_defaults: CacheSettings::default(),
+            cache_settings: BTreeMap::new(),
+            near_limits: NearLimits::default(),
+            caches_in_metrics: Vec::new(),
+            former_rights: FormerRights::default(),
             code_cache: CodeCache::default(),
             compile_limits: CompileLimits::default(),
             reserved_instances: 0,
@@ -119,57 +104,26 @@ impl Default for RuntimeBuilder {
 }
 
 impl RuntimeBuilder {
-    /// Sets the address of the store, in the form that [`store::open`](crate::store::open) accepts. `memory:` by default. It takes
-    /// the place of [`RuntimeBuilder::opened_store`]: of the two, the last call counts.
-    pub fn store(mut self, address: impl Into<String>) -> Self {
-        self.store = self.store.at(address);
-        self.opened_store = None;
-        self
-    }
-
-    /// The address of the store as set so far, including any password.
-    #[must_use]
-    pub fn store_url(&self) -> &str {
-        match &self.opened_store {
-            None => self.store.url(),
-            Some(store) => store.address(),
-        }
-    }
-
-    /// Uses a store that is already open, in place of an address.
-    pub fn opened_store(mut self, store: Arc<dyn Store>) -> Self {
-        self.opened_store = Some(store);
-        self
-    }
-
-    /// Sets the timeouts of the store that is opened by its address.
-    pub fn store_options(mut self, options: StoreOptions) -> Self {
-        self.store = self.store.options(options);
-        self
-    }
-
-    /// Sets whether the runtime is built even if its store cannot be reached yet: see [`StoreBuilder::lazy`].
-    pub fn lazy_store(mut self, lazy: bool) -> Self {
-        self.store = self.store.lazy(lazy);
-        self
-    }
-
-    /// Changes how the store is opened, with any setter of [`StoreBuilder`].
+    /// Sets the store: an [address](crate::store::address), or a [`StoreBuilder`] for time-outs, credentials and a lazy start.
+    /// `memory:` by default.
     ///
     /// ```
     /// use bellwether::Runtime;
-    /// use bellwether::store::address::CredentialsProvider;
+    /// use bellwether::store::StoreBuilder;
     ///
-    /// let password = CredentialsProvider::password_file("/run/secrets/redis");
-    /// let runtime = Runtime::builder().store("rediss://cache").open_store_by(|store| store.credentials(password));
+    /// let plain = Runtime::builder().store("redis://localhost");
+    /// let lazy = Runtime::builder().store(StoreBuilder::new("redis://localhost").lazy(true));
     /// ```
-    pub fn open_store_by(mut self, change: impl FnOnce(StoreBuilder) -> StoreBuilder) -> Self {
-        self.store = change(self.store);
-        self
+    pub fn store(self, store: impl Into<StoreChoice>) -> Self {
+        match store.into() {
+            StoreChoice::Address(address) => Self { store: self.store.at(address), opened_store: None, ..self },
+            StoreChoice::Builder(store) => Self { store: *store, opened_store: None, ..self },
+            StoreChoice::Opened(store) => Self { opened_store: Some(store), ..self },
+        }
     }
 
-    /// Sets the prefix of all lock and cache names in the store. Empty by default. Where tenants share a store, no tenant's prefix may
-    /// be the start of another's: see [`crate::names`].
+    /// Sets the prefix of all lock and cache names in the store. Empty by default. Where runtimes share a store, the
+    /// [`Prefix`] of one must not be the start of another's.
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
         self.prefix = prefix.into();
         self
@@ -181,38 +135,10 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Registers a component under this name for each type of stage that it exports. `wasm` is a path or bytes.
-    pub fn stage(self, name: impl Into<String>, wasm: impl Into<Wasm>) -> Self {
-        self.stage_with(name, wasm, StageOptions::default())
-    }
-
-    /// Registers a component as [`RuntimeBuilder::stage`] does, with options. [`RuntimeBuilder::default_stage`] takes precedence
-    /// over [`StageOptions::by_default`], whichever is called first.
+    /// Registers a component for all tenants, under this name for each kind of stage that it exports. `wasm` is a path or bytes.
+    /// [`Tenant::add_stage`](super::Tenant::add_stage) registers one for a single tenant.
     pub fn stage_with(mut self, name: impl Into<String>, wasm: impl Into<Wasm>, options: StageOptions) -> Self {
         self.stages.push(Stage { name: name.into(), wasm: wasm.into(), options });
-        self
-    }
-
-    /// Registers a component as [`RuntimeBuilder::stage`] does, with its own limits.
-    pub fn stage_with_limits(self, name: impl Into<String>, wasm: impl Into<Wasm>, limits: StageLimits) -> Self {
-        self.stage_with(name, wasm, StageOptions::default().limits(limits))
-    }
-
-    /// Sets whether all guests use the same instances of the stage that was registered last: see
-    /// [`StageComponent::shared`](crate::stage::component::StageComponent::shared).
-    pub fn shared_stage(mut self, shared: bool) -> Self {
-        if let Some(stage) = self.stages.last_mut() {
-            stage.options.shared = shared;
-        }
-        self
-    }
-
-    /// Names the format of the stage that was registered last: see
-    /// [`StageComponent::format`](crate::stage::component::StageComponent::format).
-    pub fn stage_format(mut self, name: impl Into<String>) -> Self {
-        if let Some(stage) = self.stages.last_mut() {
-            stage.options.format = Some(name.into());
-        }
         self
     }
 
@@ -234,71 +160,33 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Sets the default options of caches, and which of them guests cannot change. [`RuntimeBuilder::default_stage`] and
-    /// [`RuntimeBuilder::default_envelope`] take precedence over the defaults in it, whichever is called first.
-    pub fn cache_policy(mut self, policy: CachePolicy) -> Self {
-        self.policy = policy;
+    /// Gives settings to all caches, including those of tenants and guests: see [`Caches::with_defaults`]. A stage that is chosen here
+    /// takes precedence over [`StageOptions::by_default`].
+    pub fn cache_defaults(self, settings: CacheSettings) -> Self {
+        Self { cache_defaults: settings.or(self.cache_defaults), ..self }
+    }
+
+    /// Gives settings to the cache with this name, for all tenants: see [`Caches::with_settings`]. Locks are kept apart from the keys
+    /// of its [layout](CacheSettings::layout).
+    pub fn cache_settings(self, name: impl Into<String>, settings: CacheSettings) -> Self {
+        self.change_cache_settings(name.into(), |earlier| settings.or(earlier))
+    }
+
+    pub(crate) fn change_cache_settings(mut self, name: String, change: impl FnOnce(CacheSettings) -> CacheSettings) -> Self {
+        let settings = self.cache_settings.entry(name).or_default();
+        *settings = change(std::mem::take(settings));
         self
     }
 
-    /// Gives the cache with this name options and pins of its own: see [`Caches::with_policy_of`].
-    pub fn cache_policy_of(mut self, name: impl Into<String>, defaults: CacheOptions, pins: Pins) -> Self {
-        self.own_cache_policies.push((name.into(), defaults, pins));
+    /// Sets how much of all [near caches](CacheSettings::near) is copied into this process, and for how long.
+    pub fn near_limits(mut self, limits: NearLimits) -> Self {
+        self.near_limits = limits;
         self
     }
 
-    /// Sets the version of caches that have none of their own: see [`Caches::with_version`].
-    pub fn cache_version(mut self, version: impl Into<String>) -> Self {
-        self.cache_version = version.into();
-        self
-    }
-
-    /// Sets the version of the cache with this name: see [`Caches::with_version_of`].
-    pub fn cache_version_of(mut self, name: impl Into<String>, version: impl Into<String>) -> Self {
-        self.own_cache_versions.push((name.into(), version.into()));
-        self
-    }
-
-    /// Gives the cache with this name another program's layout, and keeps locks apart from its keys: see [`Caches::with_layout_of`].
-    pub fn cache_layout_of(mut self, name: impl Into<String>, layout: ForeignLayout) -> Self {
-        self.cache_layouts.insert(name.into(), layout);
-        self
-    }
-
-    /// Sets what caches do while the store cannot be reached. It applies to the caches of guests too.
-    pub fn cache_resilience(mut self, resilience: Resilience) -> Self {
-        self.resilience = resilience;
-        self
-    }
-
-    /// Sets the stage of one type for caches that do not choose one by name.
-    pub fn default_stage(mut self, kind: StageKind, stage: StageChoice) -> Self {
-        *self.cache_defaults.stage(kind) = Some(stage);
-        self
-    }
-
-    /// Sets the envelope around the entries of caches that do not choose one.
-    pub fn default_envelope(mut self, envelope: EnvelopeChoice) -> Self {
-        self.cache_defaults.envelope = Some(envelope);
-        self
-    }
-
-    /// Sets the policy of guests that have none of their own. [`RuntimeBuilder::grant`] and [`RuntimeBuilder::guest_limits`] take precedence
-    /// over those in it, whichever is called first.
-    pub fn guest_policy(mut self, policy: GuestPolicy) -> Self {
-        self.defaults.policy = policy;
-        self
-    }
-
-    /// Sets what guests may do, unless a run has its own grant. Nothing by default.
-    pub fn grant(mut self, grant: Grant) -> Self {
-        self.defaults.grant = Some(grant);
-        self
-    }
-
-    /// Sets how much guests may use, unless a run has its own limits.
-    pub fn guest_limits(mut self, limits: GuestLimits) -> Self {
-        self.defaults.limits = Some(limits);
+    /// Sets the caches that [metrics](crate::cache::metrics) name. All others are `other` there.
+    pub fn caches_in_metrics(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.caches_in_metrics = names.into_iter().map(Into::into).collect();
         self
     }
 
@@ -359,13 +247,13 @@ impl RuntimeBuilder {
     /// # Errors
     /// [`crate::error::Unavailable`] when the store cannot be reached; [`crate::error::Invalid`] for an address, a prefix, a stage, a
     /// lock class or a setting that cannot be used.
-    pub async fn build(mut self) -> Result<Runtime, Error> {
+    pub async fn build(self) -> Result<Runtime, Error> {
         let prefix = Prefix::new(&self.prefix)?;
         let loaded_stages = LoadedStages::new(self.code_cache.clone(), self.compile_limits.clone());
         let (stages, defaults) = loaded_stages.load(self.native_stages, self.stages).await?;
-        for (kind, name) in defaults {
-            self.cache_defaults.stage(kind).get_or_insert(StageChoice::Named(name));
-        }
+        let with_stages = defaults
+            .into_iter()
+            .fold(self.configured_caches, |settings, (kind, name)| settings.stage(kind, StageChoice::Named(name)));
         let code = Code::new(&self.code_cache, self.compile_limits, self.reserved_instances, self.unknown_imports)?;
         let store = match self.opened_store {
             None => self.store.open().await?,
@@ -379,17 +267,11 @@ impl RuntimeBuilder {
         let mut caches = Caches::new(Arc::clone(&store))
             .with_prefix(prefix.clone())
             .with_stages(stages)
-            .with_policy(self.cache_defaults.apply(self.policy))
-            .with_version(&self.cache_version)
-            .with_resilience(self.resilience);
-        for (name, version) in self.own_cache_versions {
-            caches = caches.with_version_of(&name, &version);
-        }
-        for (name, defaults, pins) in self.own_cache_policies {
-            caches = caches.with_policy_of(&name, defaults, pins);
-        }
-        for (name, layout) in self.cache_layouts {
-            caches = caches.with_layout_of(&name, layout)?;
+            .with_near_limits(self.near_limits)
+            .with_names_in_metrics(self.caches_in_metrics)
+            .with_defaults(self.cache_defaults.or(with_stages))?;
+        for (name, settings) in self.cache_settings {
+            caches = caches.with_settings(&name, settings)?;
         }
         caches.check_own_policies()?;
         let foreign_keys = caches.foreign_keys();
@@ -407,7 +289,7 @@ impl RuntimeBuilder {
                 code,
                 #[cfg(feature = "http")]
                 http: Arc::new(super::http::HttpClient::new(self.uses_proxies)),
-                defaults: self.defaults.build(),
+                former_rights: self.former_rights,
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,
             }),
@@ -424,28 +306,5 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T,
             // The tokio runtime is shutting down, and this future ends with it.
             Err(_) => std::future::pending().await,
         },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cache_defaults_do_not_depend_on_the_order_of_calls() {
-        let policy = || CachePolicy {
-            defaults: CacheOptions { serializer: "json".into(), compressor: "zlib".into(), ..CacheOptions::default() },
-            ..CachePolicy::default()
-        };
-        let parts = |builder: RuntimeBuilder| {
-            builder.default_stage(StageKind::Compressor, StageChoice::None).default_envelope(EnvelopeChoice::None)
-        };
-        let before = parts(Runtime::builder()).cache_policy(policy());
-        let after = parts(Runtime::builder().cache_policy(policy()));
-        for builder in [before, after] {
-            let defaults = builder.cache_defaults.apply(builder.policy).defaults;
-            assert_eq!((defaults.serializer, defaults.compressor), ("json".into(), StageChoice::None));
-            assert_eq!(defaults.envelope, EnvelopeChoice::None);
-        }
     }
 }

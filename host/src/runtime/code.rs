@@ -41,7 +41,7 @@ impl Wasm {
         Self::Bytes { name: name.into(), bytes: bytes.into() }
     }
 
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         match self {
             Self::File(path) => path.display().to_string(),
             Self::Bytes { name, .. } => name.clone(),
@@ -282,7 +282,7 @@ fn slots(instances: u32) -> PoolingAllocationConfig {
 /// The tables of a slot, and its stacks.
 const PER_SLOT: u32 = 4;
 
-/// The most elements in a table of a guest with a reserved slot: the default of [`super::GuestLimits::table`].
+/// The most elements in a table of a guest with a reserved slot: the default of the limit `table`.
 const TABLE: usize = 1_000_000;
 
 /// How much memory a free slot keeps, in bytes.

@@ -23,11 +23,14 @@ pub struct Guest {
 }
 
 impl Tenant {
-    /// [`Runtime::load`](super::Runtime::load) for this tenant, without blocking the thread. Equal components share their compiled code,
-    /// and each load can be replaced by itself.
+    /// Loads a program, and checks that it can run here. `wasm` is a path or bytes.
+    ///
+    /// It is compiled on another thread, unless the code cache has it. Equal components share their compiled code, and each load can be
+    /// replaced by itself.
     ///
     /// # Errors
-    /// As that function, and [`Error::Denied`] if the tenant was removed.
+    /// [`Invalid::Component`](crate::error::Invalid::Component) if the bytes are not a component, or it cannot be run, or it imports what
+    /// the host does not provide. The text names the problem and the remedy. [`Error::Denied`] if the tenant was removed.
     pub async fn load(&self, wasm: impl Into<Wasm>) -> Result<Guest, Error> {
         let (tenant, wasm) = (self.clone(), wasm.into());
         self.loading(move || Guest::load(tenant, &wasm)).await
@@ -35,41 +38,32 @@ impl Tenant {
 }
 
 impl Guest {
-    pub(super) fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
+    pub(crate) fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
         let loaded = Loaded::new(tenant, "program", &wasm.name());
         Ok(Self { build: Held::new(loaded.account(), loaded.code().command(wasm)?), loaded })
     }
 
-    /// [`Guest::with_policy`] for a guest without a tenant, with the id that errors and logs show for its own one.
-    pub(crate) fn with_own_tenant(&self, id: &str, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self { loaded: self.loaded.with_own_tenant(id, policy)?, build: Arc::clone(&self.build) })
-    }
-
-    /// Puts another build in the place of this guest, for all its clones. Runs that have begun end with the old one. The name and the policy
-    /// stay.
+    /// Puts another build in the place of this guest, for all its clones. Runs that have begun end with the old one. The name and the
+    /// policy stay. If the future is dropped, the former build stays.
     ///
     /// # Errors
-    /// As [`Runtime::load`](super::Runtime::load). The guest is then unchanged.
-    pub fn replace(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        Ok(self.build.put(self.loaded.code().command(&wasm.into())?)?)
-    }
-
-    /// [`Guest::replace`] without blocking the thread. If the future is dropped, the former build stays.
-    ///
-    /// # Errors
-    /// As [`Guest::replace`].
+    /// As [`Tenant::load`]. The guest is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
         Ok(self.build.put(self.loaded.tenant.loading(move || this.loaded.code().command(&wasm)).await?)?)
     }
 
-    /// The same guest with a policy of its own, in place of the runtime's. Both share the code, also after `replace`.
-    /// One that a [`Tenant`] has loaded keeps that tenant's prefix and quotas.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] or [`Error::Limit`] for a prefix that cannot be used.
-    pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self { loaded: self.loaded.with_policy(policy)?, build: Arc::clone(&self.build) })
+    pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
+        Ok(self.build.put(self.loaded.code().command(wasm)?)?)
+    }
+
+    pub(crate) fn tenant(&self) -> &Tenant {
+        &self.loaded.tenant
+    }
+
+    /// Both share the code, also after a replacement.
+    pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
+        Self { loaded: self.loaded.in_tenant(tenant), build: Arc::clone(&self.build) }
     }
 
     /// The guest's policy.

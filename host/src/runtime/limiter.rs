@@ -14,7 +14,7 @@ use super::metrics;
 use crate::error::{Error, Invalid};
 use crate::stage::component::EpochTicker;
 
-/// Runs guest code with the [limits](super::GuestLimits) that a [`Runtime`](super::Runtime) applies to its guests, and keeps code that computes
+/// Runs guest code with the [limits](super::CallLimits) that a [`Runtime`](super::Runtime) applies to its guests, and keeps code that computes
 /// away from the threads that serve everybody. For platforms that have a linker and store data of their own, which contain a [`GuestMeter`].
 ///
 /// The engine needs `Config::epoch_interruption`: without it, a loop cannot be stopped.
@@ -22,7 +22,7 @@ use crate::stage::component::EpochTicker;
 /// ```
 /// use std::time::Duration;
 ///
-/// use bellwether::runtime::{GuestLimiter, GuestLimits, GuestMeter};
+/// use bellwether::runtime::{CallLimits, GuestLimiter, GuestMeter};
 /// use bellwether::wasmtime::{Config, Engine, Instance, Module, Store};
 ///
 /// struct State {
@@ -36,8 +36,8 @@ use crate::stage::component::EpochTicker;
 /// # let wasm = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x07\x08\x01\x04loop\0\0\x0a\x09\x01\x07\0\x03\x40\x0c\0\x0b\x0b";
 /// let module = Module::new(&engine, wasm)?;
 ///
-/// let limits = GuestLimits { deadline: Some(Duration::from_millis(50)), ..GuestLimits::default() };
-/// let store = Store::new(&engine, State { meter: GuestMeter::new(limits) });
+/// let limits = CallLimits::default().deadline(Duration::from_millis(50));
+/// let store = Store::new(&engine, State { meter: GuestMeter::with_limits(&limits) });
 /// let end = limiter.run("loop.wasm", store, |state| &mut state.meter, |store| {
 ///     Box::pin(async move {
 ///         let instance = Instance::new_async(&mut *store, &module, &[]).await?;
@@ -90,7 +90,7 @@ impl GuestLimiter {
         GuestMeter::attach(&mut store, meter);
         let (ticker, guest) = (Arc::clone(&self.ticker), name.to_owned());
         meter(store.data_mut()).begin_call();
-        let deadline = meter(store.data_mut()).limits().deadline;
+        let deadline = meter(store.data_mut()).limits.deadline;
         let work = async move {
             let _ticking = ticker.keep_ticking();
             match call(&mut store).await {

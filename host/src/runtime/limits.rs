@@ -2,7 +2,6 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 
 use wasmtime::component::ResourceTableError;
 use wasmtime::{ResourceLimiter, Store};
@@ -11,7 +10,8 @@ use super::error::MemoryRefusal;
 use super::footprint::Footprint;
 use super::reuse::Room;
 use crate::account::{Account, MemoryShare};
-use crate::guest::Quotas;
+use crate::compat::limits::GuestLimits;
+use crate::guest::CallLimits;
 
 /// The most memories of a guest. Each takes 4 GiB of address space, however small it is.
 const MEMORIES: u32 = 64;
@@ -37,33 +37,7 @@ const COMPONENTS: u64 = 16;
 /// The least that the host may keep for a guest, in bytes.
 const HOST_MEMORY: u64 = 8 << 20;
 
-/// The limits of one run of a guest.
-///
-/// By default a guest has no deadline: if it loops or waits for ever, it runs until its future is dropped. Other tasks can run meanwhile, but
-/// a loop keeps a processor busy, and the guest keeps its locks. Set [`GuestLimits::deadline`] for every untrusted guest.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GuestLimits {
-    /// The size of all its memories together, in bytes. What it reads from caches can take as much of the host's memory again. So can its
-    /// WASI resources, such as HTTP fields, open files and sockets, and so can its outgoing HTTP requests. 256 MiB by default.
-    pub memory: u64,
-    /// The elements of all of its tables together. 1,000,000 by default.
-    pub table: u64,
-    /// How long it may run, including the time it waits; `None`, the default, for no limit. A guest that computes is stopped as promptly as
-    /// one that waits.
-    pub deadline: Option<Duration>,
-    /// The most bytes that one call can pass to the host. A call with more traps. 128 MiB by default.
-    pub call_bytes: u64,
-    /// How many locks, caches and calls it may have at once.
-    pub quotas: Quotas,
-}
-
-impl Default for GuestLimits {
-    fn default() -> Self {
-        Self { memory: 256 << 20, table: 1_000_000, deadline: None, call_bytes: 128 << 20, quotas: Quotas::default() }
-    }
-}
-
-impl GuestLimits {
+impl CallLimits {
     /// The bytes that the host keeps for WASI resources, and again for outgoing requests. Even a tiny guest may have a few.
     pub(super) fn host_memory(&self) -> u64 {
         self.memory.max(HOST_MEMORY)
@@ -74,7 +48,8 @@ impl GuestLimits {
 /// data, for [`GuestLimiter`](super::GuestLimiter).
 #[derive(Debug)]
 pub struct GuestMeter {
-    limits: GuestLimits,
+    pub(super) limits: CallLimits,
+    pub(crate) former_limits: GuestLimits,
     /// The bytes for wasmtime's tasks, and again for its handles. They cannot be measured, so their number is limited.
     unmeasured: u64,
     /// The memory of its tenant.
@@ -94,8 +69,10 @@ pub struct GuestMeter {
 impl GuestMeter {
     /// The meter of a new instance.
     #[must_use]
-    pub fn new(limits: GuestLimits) -> Self {
+    pub fn with_limits(limits: &CallLimits) -> Self {
         Self {
+            limits: *limits,
+            former_limits: GuestLimits::of(limits),
             unmeasured: limits.host_memory(),
             tenant_memory: u64::MAX,
             memory_left: limits.memory,
@@ -105,29 +82,22 @@ impl GuestMeter {
             share: AssertUnwindSafe(None),
             refusal: None,
             resource_refusal: None,
-            limits,
         }
     }
 
     /// The meter of a new instance that also counts against the memory of its tenant.
-    pub(super) fn of_tenant(limits: GuestLimits, account: &Arc<Account>) -> Self {
+    pub(super) fn of_tenant(limits: &CallLimits, account: &Arc<Account>) -> Self {
         let tenant_memory = account.quotas().memory.unwrap_or(u64::MAX);
         let unmeasured = limits.memory.min(tenant_memory).max(HOST_MEMORY);
         let share = AssertUnwindSafe(account.is_metered().then(|| account.memory_share()));
-        Self { unmeasured, tenant_memory, share, ..Self::new(limits) }
-    }
-
-    /// The limits.
-    #[must_use]
-    pub fn limits(&self) -> &GuestLimits {
-        &self.limits
+        Self { unmeasured, tenant_memory, share, ..Self::with_limits(limits) }
     }
 
     /// Applies the limits to the store that has this meter, except for the deadline.
     pub(super) fn attach<T: 'static>(store: &mut Store<T>, meter: fn(&mut T) -> &mut Self) {
         let Self { limits, unmeasured, .. } = &*meter(store.data_mut());
         // A task, a stream, a future or a waitable set takes less than a KiB.
-        let tasks = (*unmeasured >> 10).saturating_add(limits.quotas.calls.saturating_mul(2));
+        let tasks = (*unmeasured >> 10).saturating_add(limits.calls.saturating_mul(2));
         let call_bytes = limits.call_bytes;
         if let Some(table) = store.concurrent_resource_table() {
             table.set_max_capacity(usize::try_from(tasks).unwrap_or(usize::MAX));
@@ -152,7 +122,7 @@ impl GuestMeter {
         let places = footprint.extra_places.saturating_mul(PLACE);
         meter.charge(footprint.bytes.saturating_sub(FREE_FOOTPRINT).saturating_add(places))?;
         // Wasmtime limits the live handles, but each table keeps the places of all that it ever had at once.
-        let promised = meter.limits.quotas.resources.saturating_add(meter.limits.quotas.calls);
+        let promised = meter.limits.resources.saturating_add(meter.limits.calls);
         let handles = (meter.unmeasured / HANDLE).max(promised.saturating_mul(COMPONENTS)) / footprint.handle_tables.max(1);
         let handles = handles.min(promised.max(store.max_component_handles() as u64));
         store.set_max_component_handles(usize::try_from(handles).unwrap_or(usize::MAX));
@@ -268,7 +238,7 @@ mod tests {
 
     #[test]
     fn guest_memories_share_one_limit() {
-        let mut meter = GuestMeter::new(GuestLimits { memory: 100, ..GuestLimits::default() });
+        let mut meter = GuestMeter::with_limits(&CallLimits::default().memory(100));
         assert!(meter.memory_growing(0, 60, None).unwrap());
         assert!(!meter.memory_growing(60, 80, Some(70)).unwrap() && meter.refusal().is_none());
         assert!(meter.memory_growing(0, 40, Some(40)).unwrap());
@@ -279,7 +249,7 @@ mod tests {
     #[test]
     fn guest_meter_charges_its_tenant_until_it_is_dropped() {
         let account = Account::new("a", TenantQuotas::default().memory(2 * PAGE), true, None);
-        let mut meter = GuestMeter::of_tenant(GuestLimits::default(), &account);
+        let mut meter = GuestMeter::of_tenant(&CallLimits::default(), &account);
         assert!(meter.memory_growing(0, 0, None).unwrap() && meter.table_growing(0, 10, None).unwrap());
         assert!(meter.allow_resources(500) && meter.allow_resources(100));
         assert_eq!(account.usage().memory, PAGE + 80 + 100);

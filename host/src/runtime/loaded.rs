@@ -8,7 +8,7 @@ use tracing::{Instrument as _, Span};
 use wasmtime::Store;
 use wasmtime_wasi::I32Exit;
 
-use super::code::{Code, Wasm};
+use super::code::Code;
 use super::compute_threads::{RecentMoves, Run};
 use super::error::GuestError;
 use super::footprint::Footprint;
@@ -20,19 +20,17 @@ use super::slots::Slot;
 use super::state::{GuestState, Host, Outputs};
 use super::std_stream::StdStream;
 use super::tenant::calls::{Charged, Turn};
-use super::tenant::invalid_prefix;
-use super::{Inner, Tenant, TenantQuotas, metrics};
+use super::{Tenant, metrics};
 use crate::account::{Account, MemoryShare};
-use crate::error::{Error, Invalid, TenantClosed};
+use crate::error::TenantClosed;
 
-/// The name, the tenant and the policy of a compiled component. Clones share them.
+/// The name and the tenant of a compiled component. Clones share them.
 #[derive(Clone)]
 pub(super) struct Loaded {
     pub(super) tenant: Tenant,
     pub(super) name: Arc<str>,
     /// `program`, `plugin` or `http`, for spans.
     kind: &'static str,
-    policy: Arc<GuestPolicy>,
     moves: Arc<RecentMoves>,
 }
 
@@ -75,38 +73,17 @@ impl Prepared {
 
 impl Loaded {
     pub(super) fn new(tenant: Tenant, kind: &'static str, name: &str) -> Self {
-        Self { name: name.into(), kind, policy: Arc::clone(&tenant.state.policy), moves: Arc::default(), tenant }
+        Self { name: name.into(), kind, moves: Arc::default(), tenant }
     }
 
-    /// The tenant of a component that the runtime loads. Guests do not trust each other, so each gets its own.
-    pub(super) fn own_tenant(runtime: &Arc<Inner>, wasm: &Wasm) -> Result<Tenant, Error> {
-        Tenant::of_one_guest(runtime, &wasm.name(), &wasm.name(), runtime.defaults.clone())
-    }
-
-    /// The same component in a new tenant that has no other guests.
-    pub(super) fn with_own_tenant(&self, id: &str, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self::new(Tenant::of_one_guest(&self.tenant.runtime, id, &self.name, policy)?, self.kind, &self.name))
-    }
-
-    /// The guest of a listed tenant never leaves it.
-    pub(super) fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        let id = self.tenant.id();
-        if !self.tenant.state.is_listed {
-            return self.with_own_tenant(id, policy);
-        }
-        let GuestPolicy { prefix, tenant_quotas, shared_prefix, .. } = self.tenant.policy().clone();
-        let why = "is the same for all its guests: leave it out of the guest's policy, or add another tenant".to_owned();
-        if !policy.prefix.is_empty() && policy.prefix != prefix {
-            return Err(invalid_prefix(id, why));
-        }
-        if policy.tenant_quotas != TenantQuotas::default() && policy.tenant_quotas != tenant_quotas {
-            return Err(Invalid::TenantSetting { tenant: id.to_owned(), setting: "tenant_quotas", why }.into());
-        }
-        Ok(Self { policy: Arc::new(GuestPolicy { prefix, tenant_quotas, shared_prefix, ..policy }), ..self.clone() })
+    /// The same component in another tenant, or under another policy of the same one.
+    pub(super) fn in_tenant(&self, tenant: Tenant) -> Self {
+        let moves = if Arc::ptr_eq(&tenant.state, &self.tenant.state) { Arc::clone(&self.moves) } else { Arc::default() };
+        Self { moves, ..Self::new(tenant, self.kind, &self.name) }
     }
 
     pub(super) fn policy(&self) -> &GuestPolicy {
-        &self.policy
+        self.tenant.policy()
     }
 
     pub(super) fn account(&self) -> &Arc<Account> {
@@ -118,7 +95,7 @@ impl Loaded {
     }
 
     pub(super) fn deadline(&self, run: &GuestRun) -> Option<Duration> {
-        run.limits.as_ref().unwrap_or(&self.policy.limits).deadline
+        run.former_deadline_or(self.policy().get_call_limits().deadline)
     }
 
     /// Waits until a call may begin.
@@ -138,7 +115,7 @@ impl Loaded {
     }
 
     pub(super) fn prepare_in(&self, slot: Slot, mut run: GuestRun, footprint: Footprint) -> Result<Prepared, GuestError> {
-        let policy = self.policy.of_run(&mut run);
+        let policy = self.policy().of_run(&mut run);
         let (tenant, guest) = (self.account().id(), &self.name);
         let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
         let wear = Wear::new(self.tenant.state.stages.changes());

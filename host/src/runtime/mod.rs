@@ -3,16 +3,11 @@
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use bellwether::guest::Grant;
-//! use bellwether::runtime::{Capture, GuestRun, Output, Runtime};
+//! use bellwether::runtime::{Capture, GuestPolicy, GuestRun, Output, Runtime};
 //!
-//! let runtime = Runtime::builder()
-//!     .store("redis://localhost:6379")
-//!     .prefix("tenant-a:")
-//!     .stage("msgpack", "stages/msgpack.wasm")
-//!     .grant(Grant::all())
-//!     .build()
-//!     .await?;
-//! let guest = runtime.load("guest.wasm")?;
+//! let runtime = Runtime::builder().store("redis://localhost:6379").build().await?;
+//! let tenant = runtime.tenant("shop", GuestPolicy::default().grant(Grant::all()))?;
+//! let guest = tenant.load("guest.wasm").await?;
 //! let stdout = Capture::default();
 //! let status = guest.run(GuestRun::default().args(["--verbose"]).stdout(Output::Capture(stdout.clone()))).await?;
 //! println!("{} ended with {status}: {}", guest.name(), stdout.text());
@@ -26,8 +21,7 @@ use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
 use crate::cache::Caches;
-use crate::error::Error;
-use crate::guest::Grant;
+use crate::compat::rights::FormerRights;
 use crate::lock::Locks;
 use crate::names::Prefix;
 use crate::store::Store;
@@ -65,17 +59,20 @@ mod wasi_config;
 mod wasi_logging;
 
 pub use crate::account::{Budget, TenantQuotas, Usage};
+#[doc(hidden)]
+pub use crate::compat::renamed::runtime::*;
 pub use crate::component_info::{ComponentInfo, ComponentKind, Language, Need};
+pub use crate::guest::CallLimits;
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
-pub use builder::RuntimeBuilder;
+pub use builder::{RuntimeBuilder, StoreChoice};
 pub use code::{Wasm, compiler_process};
 pub use compile::{Compiled, Compiler};
 pub use error::GuestError;
 pub use guest::Guest;
 #[cfg(feature = "http")]
-pub use http::{HttpGuest, HttpLimits, ResponseBody};
+pub use http::{HttpGuest, ResponseBody};
 pub use limiter::GuestLimiter;
-pub use limits::{GuestLimits, GuestMeter};
+pub use limits::GuestMeter;
 pub use network::AllowedHost;
 pub use output::{Capture, Output, OutputLine};
 pub use plugin::{Plugin, PluginInstance, PluginWorld, Plugins};
@@ -88,7 +85,7 @@ pub use tenant::{Shutdown, Tenant};
 /// A store, the locks and caches on it, and an engine for guests. Clones share all of it.
 #[derive(Clone)]
 pub struct Runtime {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
 }
 
 pub(crate) struct Inner {
@@ -100,28 +97,16 @@ pub(crate) struct Inner {
     code: code::Code,
     #[cfg(feature = "http")]
     http: Arc<http::HttpClient>,
-    defaults: GuestPolicy,
+    pub(crate) former_rights: FormerRights,
     tenants: tenant::Registry,
     /// Guests whose run was dropped while they were computing.
     ending_guests: TaskTracker,
 }
 
 impl Runtime {
-    /// A runtime to be. As it is, it has the memory store, no prefix, the built-in stages, and guests that may do nothing.
+    /// The settings of a new runtime. By default it has the memory store, no prefix and the built-in stages.
     pub fn builder() -> RuntimeBuilder {
         RuntimeBuilder::default()
-    }
-
-    /// Compiles a guest, or takes its code from the code cache, and checks that it can run here. `wasm` is a path or bytes.
-    ///
-    /// Compiling a large component blocks this thread for seconds. [`Tenant::load`] does not.
-    ///
-    /// # Errors
-    /// [`crate::error::Invalid::Component`] if the bytes are not a component, or it cannot be run, or it imports what the host does not
-    /// provide. The text names the problem and the remedy.
-    pub fn load(&self, wasm: impl Into<Wasm>) -> Result<Guest, Error> {
-        let wasm = wasm.into();
-        Guest::load(loaded::Loaded::own_tenant(&self.inner, &wasm)?, &wasm)
     }
 
     /// The locks under the runtime's prefix, for use without a guest.
@@ -130,27 +115,10 @@ impl Runtime {
         self.inner.locks.clone()
     }
 
-    /// The caches under the runtime's prefix, with its stages and its policy, for use without a guest.
+    /// The caches under the runtime's prefix, with its stages and its settings, for use without a guest.
     #[must_use]
     pub fn caches(&self) -> Caches {
         self.inner.caches.clone()
-    }
-
-    /// The policy of guests that have none of their own.
-    pub fn guest_policy(&self) -> &GuestPolicy {
-        &self.inner.defaults
-    }
-
-    /// What guests may do, unless a run or the guest's policy has its own grant.
-    #[must_use]
-    pub fn grant(&self) -> &Grant {
-        &self.inner.defaults.grant
-    }
-
-    /// How much guests may use, unless a run or the guest's policy has its own limits.
-    #[must_use]
-    pub fn guest_limits(&self) -> &GuestLimits {
-        &self.inner.defaults.limits
     }
 
     /// The store.

@@ -4,8 +4,7 @@
 //! connects these with a runtime, which provides everything else: imports, grants, limits, deadlines, metrics.
 //!
 //! ```
-//! use bellwether::runtime::Runtime;
-//! use bellwether::wasmtime;
+//! use bellwether::{Tenant, wasmtime};
 //!
 //! mod greeter {
 //!     wasmtime::component::bindgen!({
@@ -15,14 +14,14 @@
 //! }
 //! bellwether::plugin_world!(greeter::Greeter, greeter::GreeterPre);
 //!
-//! async fn greet(runtime: &Runtime) -> Result<String, Box<dyn std::error::Error>> {
-//!     let plugin = runtime.load_plugin::<greeter::Greeter>("greeter.wasm")?;
+//! async fn greet(tenant: &Tenant) -> Result<String, Box<dyn std::error::Error>> {
+//!     let plugin = tenant.load_plugin::<greeter::Greeter>("greeter.wasm").await?;
 //!     Ok(plugin.call(|greeter, store| Box::pin(greeter.call_greet(store, "Ann"))).await?)
 //! }
 //! ```
 //!
 //! Each [`Plugin::call`] has an instance of its own, so that no call can leave anything behind for the next. [`Plugin::start`] starts an instance
-//! for several calls, and [`GuestPolicy::reuse`] lets the runtime use instances again.
+//! for several calls, and [`GuestPolicy::reuse`](super::GuestPolicy::reuse) lets the runtime use instances again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +33,6 @@ use wasmtime::component::{Accessor, InstancePre, Linker};
 use super::code::{Build, Wasm};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
-use super::policy::GuestPolicy;
 use super::reuse::{Reuse, Ticket};
 use super::run::GuestRun;
 use super::state::{GuestState, Host};
@@ -59,7 +57,7 @@ pub trait PluginWorld: Sized + Send + Sync + 'static {
     fn start<'a>(component: &'a Self::Pre, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<Self>>;
 }
 
-/// Makes a world that `bindgen!` has generated loadable by [`Runtime::load_plugin`]. Give its type and its `…Pre` type.
+/// Makes a world that `bindgen!` has generated loadable by [`Tenant::load_plugin`]. Give its type and its `…Pre` type.
 ///
 /// Generate the world with `exports: { default: async }`, which is what functions that may wait need.
 #[macro_export]
@@ -86,39 +84,20 @@ macro_rules! plugin_world {
     };
 }
 
-/// Loads plugins that can import functions of the platform: see [`Runtime::plugins`]. Clones share the linker.
+/// The functions of the platform that plugins can import: see [`Runtime::plugins`]. Clones share the linker.
 #[derive(Clone)]
 pub struct Plugins {
-    runtime: Arc<Inner>,
+    pub(crate) runtime: Arc<Inner>,
     linker: Arc<Linker<Host>>,
 }
 
 impl Runtime {
-    /// Loads a component as a plugin with the exports of the world `W`.
-    ///
-    /// ```no_run
-    /// # mod greeter { bellwether::wasmtime::component::bindgen!({
-    /// #     inline: "package example:greeter; world greeter { export greet: func(name: string) -> string; }",
-    /// #     exports: { default: async }, }); }
-    /// # bellwether::plugin_world!(greeter::Greeter, greeter::GreeterPre);
-    /// # async fn example(runtime: bellwether::Runtime) -> Result<(), Box<dyn std::error::Error>> {
-    /// let plugin = runtime.load_plugin::<greeter::Greeter>("greeter.wasm")?;
-    /// let text: String = plugin.call(|greeter, store| Box::pin(greeter.call_greet(store, "Ann"))).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// As [`Runtime::load`], and if an export of the world is missing or has another type.
-    pub fn load_plugin<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
-        Plugins::without_imports(&self.inner).load(wasm)
-    }
-
     /// Prepares to load plugins that can import functions of the platform. `imports` adds them to the linker, with the `add_to_linker` that
     /// `bindgen!` has generated. Each instance has a value of your own type for them, which
     /// [`Host::own`] returns.
     ///
     /// ```
-    /// use bellwether::runtime::{Host, Runtime};
+    /// use bellwether::runtime::{GuestPolicy, Host, Runtime};
     /// use bellwether::wasmtime::component::HasSelf;
     ///
     /// mod rules {
@@ -142,10 +121,11 @@ impl Runtime {
     /// # tokio::runtime::Runtime::new()?.block_on(async {
     /// let runtime = Runtime::builder().build().await?;
     /// let rules = runtime.plugins(|linker| rules::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own))?;
-    /// # let load = || {
-    /// let rule = rules.load::<rules::Rule>("rule.wasm")?;
+    /// let tenant = runtime.tenant("shop", GuestPolicy::default())?;
+    /// # let load = async {
+    /// let rule = tenant.load_plugin_with::<rules::Rule>(&rules, "rule.wasm").await?;
     /// # Ok::<_, bellwether::Error>(rule) };
-    /// # assert!(load().is_err());
+    /// # assert!(load.await.is_err());
     /// # Ok(()) }) }
     /// ```
     ///
@@ -162,20 +142,29 @@ impl Runtime {
 }
 
 impl Tenant {
-    /// [`Runtime::load_plugin`] for this tenant, without blocking the thread. Equal components share their compiled code,
-    /// and each load can be replaced by itself.
+    /// Loads a component as a plugin with the exports of the world `W`, as [`Tenant::load`] loads a program.
+    ///
+    /// ```no_run
+    /// # mod greeter { bellwether::wasmtime::component::bindgen!({
+    /// #     inline: "package example:greeter; world greeter { export greet: func(name: string) -> string; }",
+    /// #     exports: { default: async }, }); }
+    /// # bellwether::plugin_world!(greeter::Greeter, greeter::GreeterPre);
+    /// # async fn example(tenant: bellwether::Tenant) -> Result<(), Box<dyn std::error::Error>> {
+    /// let plugin = tenant.load_plugin::<greeter::Greeter>("greeter.wasm").await?;
+    /// let text: String = plugin.call(|greeter, store| Box::pin(greeter.call_greet(store, "Ann"))).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
-    /// As that function, and [`Error::Denied`] if the tenant was removed.
+    /// As [`Tenant::load`], and if an export of the world is missing or has another type.
     pub async fn load_plugin<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
         self.load_plugin_with(&Plugins::without_imports(&self.runtime), wasm).await
     }
 
-    /// [`Plugins::load`] for this tenant, without blocking the thread. Equal components share their compiled code,
-    /// and each load can be replaced by itself.
+    /// [`Tenant::load_plugin`] for a plugin that can import the functions of [`Runtime::plugins`].
     ///
     /// # Errors
-    /// As that function, and [`Error::Denied`] if the tenant was removed.
+    /// As [`Tenant::load_plugin`].
     pub async fn load_plugin_with<W: PluginWorld>(&self, plugins: &Plugins, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
         if !Arc::ptr_eq(&plugins.runtime, &self.runtime) {
             let why = "belong to another runtime: call `plugins` on the runtime of this tenant".to_owned();
@@ -187,20 +176,11 @@ impl Tenant {
 }
 
 impl Plugins {
-    /// Loads a component with the exports of the world `W`.
-    ///
-    /// # Errors
-    /// As [`Runtime::load_plugin`].
-    pub fn load<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
-        let wasm = wasm.into();
-        self.load_for(Loaded::own_tenant(&self.runtime, &wasm)?, &wasm)
-    }
-
-    fn without_imports(runtime: &Arc<Inner>) -> Self {
+    pub(crate) fn without_imports(runtime: &Arc<Inner>) -> Self {
         Self { runtime: Arc::clone(runtime), linker: Arc::clone(runtime.code.linker()) }
     }
 
-    fn load_for<W: PluginWorld>(&self, tenant: Tenant, wasm: &Wasm) -> Result<Plugin<W>, Error> {
+    pub(crate) fn load_for<W: PluginWorld>(&self, tenant: Tenant, wasm: &Wasm) -> Result<Plugin<W>, Error> {
         let loaded = Loaded::new(tenant, "plugin", &wasm.name());
         let build = Held::new(loaded.account(), self.compile::<W>(wasm)?);
         Ok(Plugin { plugins: self.clone(), reuse: Reuse::new(&loaded), loaded, build, settings: GuestRun::default(), warm: None })
@@ -226,17 +206,17 @@ pub struct Plugin<W: PluginWorld> {
 }
 
 impl<W: PluginWorld> Plugin<W> {
-    /// The same plugin with a policy of its own, in place of the runtime's. Both share the code, also after `replace`.
-    /// One that a [`Tenant`] has loaded keeps that tenant's prefix and quotas.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] or [`Error::Limit`] for a prefix that cannot be used.
-    pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(Self { loaded: self.loaded.with_policy(policy)?, ..self.clone() }.with_new_instances())
+    pub(crate) fn tenant(&self) -> &Tenant {
+        &self.loaded.tenant
+    }
+
+    /// Both share the code, also after a replacement.
+    pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
+        Self { loaded: self.loaded.in_tenant(tenant), ..self.clone() }.with_new_instances()
     }
 
     /// The same plugin, of which this many instances are started in advance, so that a call does not wait for that. An instance still serves one
-    /// call, unless the policy has [reuse](GuestPolicy::reuse). Worth it for plugins in languages that start slowly, such as Python.
+    /// call, unless the policy has [reuse](super::GuestPolicy::reuse). Worth it for plugins in languages that start slowly, such as Python.
     /// Outside of a tokio runtime, the first call starts them.
     ///
     /// They give way when a call needs their [reserved place](super::RuntimeBuilder::reserve_instances), or their tenant its memory.
@@ -279,21 +259,17 @@ impl<W: PluginWorld> Plugin<W> {
     }
 
     /// Puts another build in the place of this plugin, for all its clones. Calls that have begun end with the old one, and so do instances
-    /// that [`Plugin::start`] has started.
+    /// that [`Plugin::start`] has started. If the future is dropped, the former build stays.
     ///
     /// # Errors
-    /// As [`Runtime::load_plugin`]. The plugin is then unchanged.
-    pub fn replace(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        self.put_build(self.plugins.compile::<W>(&wasm.into())?)
-    }
-
-    /// [`Plugin::replace`] without blocking the thread. If the future is dropped, the former build stays.
-    ///
-    /// # Errors
-    /// As [`Plugin::replace`].
+    /// As [`Tenant::load_plugin`]. The plugin is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
         self.put_build(self.loaded.tenant.loading(move || this.plugins.compile::<W>(&wasm)).await?)
+    }
+
+    pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
+        self.put_build(self.plugins.compile::<W>(wasm)?)
     }
 
     fn put_build(&self, build: Arc<Build<W::Pre>>) -> Result<(), Error> {
@@ -302,7 +278,7 @@ impl<W: PluginWorld> Plugin<W> {
         Ok(())
     }
 
-    /// Calls a function of a new instance, or with [reuse](GuestPolicy::reuse) of one that has served earlier calls. `call` gets the
+    /// Calls a function of a new instance, or with [reuse](super::GuestPolicy::reuse) of one that has served earlier calls. `call` gets the
     /// instance and its store, whose data is a [`Host`].
     ///
     /// The locks that the instance still holds afterwards are released. Dropping the future ends the call, and releases them too. The

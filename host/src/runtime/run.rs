@@ -4,8 +4,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::limits::GuestLimits;
 use super::output::{Capture, Output, OutputLine};
+use crate::compat::limits::GuestLimits;
 use crate::guest::Grant;
 
 /// The settings of one run of a guest. By default it has no arguments, no environment and an empty standard input, and its output is
@@ -23,9 +23,11 @@ pub struct GuestRun {
     pub stdout: Output,
     /// Where its standard error goes.
     pub stderr: Output,
-    /// What the guest may do; `None` for the grant of its [policy](super::GuestPolicy), or of the runtime.
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.0", note = "give the grant to the tenant's policy, or use `Tenant::with_policy`")]
     pub grant: Option<Grant>,
-    /// How much the guest may use; `None` for the limits of its policy, or of the runtime.
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.0", note = "give `CallLimits` to the tenant's policy, or use `Tenant::with_policy`")]
     pub limits: Option<GuestLimits>,
 }
 
@@ -78,18 +80,6 @@ impl GuestRun {
     /// Uses the standard input, output and error of this process.
     pub fn inherit_stdio(self) -> Self {
         self.stdin(Input::Inherit).stdout(Output::Inherit).stderr(Output::Inherit)
-    }
-
-    /// Sets what the guest may do, in place of the grant of its policy or of the runtime.
-    pub fn grant(mut self, grant: Grant) -> Self {
-        self.grant = Some(grant);
-        self
-    }
-
-    /// Sets how much the guest may use, in place of the limits of its policy or of the runtime.
-    pub fn limits(mut self, limits: GuestLimits) -> Self {
-        self.limits = Some(limits);
-        self
     }
 }
 

@@ -17,10 +17,10 @@ pub(super) use tenant::TenantStages;
 
 /// A component that is registered as a stage.
 #[derive(Debug)]
-pub(super) struct Stage {
-    pub(super) name: String,
-    pub(super) wasm: Wasm,
-    pub(super) options: StageOptions,
+pub(crate) struct Stage {
+    pub(crate) name: String,
+    pub(crate) wasm: Wasm,
+    pub(crate) options: StageOptions,
 }
 
 /// The platform's components, and the engine that they share with those of tenants. Cheap to clone.
@@ -144,7 +144,7 @@ impl Runtime {
     /// or lacks a stage that the old one has.
     ///
     /// Each operation of a cache uses one build: those that have begun the old one, and later ones the new one. The old build is dropped with the
-    /// last operation that uses it. The stage keeps its limits, its settings and [the name of its format](super::RuntimeBuilder::stage_format), by which the new build
+    /// last operation that uses it. The stage keeps its limits, its settings and [the name of its format](StageOptions::format), by which the new build
     /// reads the entries of the old one. Without such a name, it reports them as `corrupt`.
     ///
     /// ```no_run

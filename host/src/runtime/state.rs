@@ -47,28 +47,24 @@ impl GuestState {
         outputs: &Outputs,
         policy: GuestPolicy,
     ) -> Result<Store<Host>, GuestError> {
-        let (locks, caches) = (tenant.locks(), tenant.caches().with_guest_memory(policy.limits.memory));
-        let printed = OutputQuota::new(policy.output);
+        let limits = policy.get_call_limits();
+        let printed = OutputQuota::new(limits.output);
         let (wasi, network) = wasi(name, run, outputs, &printed, &policy)?;
         #[cfg(feature = "http")]
         let outgoing = super::http::Outgoing::new(Arc::clone(&tenant.runtime.http), name, &policy, &tenant.state.account);
         let has_descriptors = policy.grant.network || !policy.hosts.is_empty() || !policy.grant.directories.is_empty();
-        let GuestPolicy { grant, limits, write_bytes, lock_names, max_lease, min_retry, config, .. } = policy;
+        let GuestPolicy { grant, config, .. } = policy;
         let mut table = ResourceTable::new();
         // A quota already limits locks and caches. This limits the resources that WASI adds.
-        let max = limits.quotas.resources.saturating_add(WASI_RESOURCES);
+        let max = limits.resources.saturating_add(WASI_RESOURCES);
         table.set_max_capacity(usize::try_from(max).unwrap_or(usize::MAX));
-        let bellwether = BellwetherCtx::new(locks, caches, grant, limits.quotas)
-            .account(&tenant.state.account)
-            .write_bytes(write_bytes)
-            .lock_names(lock_names)
-            .max_lease(max_lease)
-            .min_retry(min_retry);
+        let bellwether =
+            BellwetherCtx::with_limits(tenant.locks(), &tenant.caches(), grant, &limits).account(&tenant.state.account);
         let state = Self {
             network,
             bellwether,
             printed,
-            meter: GuestMeter::of_tenant(limits, &tenant.state.account),
+            meter: GuestMeter::of_tenant(&limits, &tenant.state.account),
             #[cfg(feature = "http")]
             outgoing,
             #[cfg(feature = "http")]
@@ -186,7 +182,7 @@ fn wasi(
 ) -> Result<(WasiCtx, NetworkAccess), GuestError> {
     let mut wasi = WasiCtx::builder();
     wasi.arg(name).args(&run.args).envs(&policy.env);
-    wasi.max_random_size(policy.limits.memory.min(wasmtime_wasi::random::DEFAULT_MAX_SIZE));
+    wasi.max_random_size(policy.get_call_limits().memory.min(wasmtime_wasi::random::DEFAULT_MAX_SIZE));
     match run.stdin {
         Input::Empty => {}
         Input::Inherit => {

@@ -25,7 +25,7 @@ mod native_only;
 mod registry;
 
 #[doc(hidden)]
-pub use crate::compat::names::stage::*;
+pub use crate::compat::renamed::stage::*;
 #[cfg(feature = "component")]
 pub(crate) use component::{in_operation, one_build, use_present_builds};
 #[cfg(not(feature = "component"))]

@@ -36,7 +36,7 @@ mod token;
 pub mod unreliable;
 
 #[doc(hidden)]
-pub use crate::compat::names::store::*;
+pub use crate::compat::renamed::store::*;
 pub use entries::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION, StaleValue,
     TagRequest, TagVersion, Ttl, WriteCondition,
@@ -49,7 +49,7 @@ pub use locks::{
 };
 pub(crate) use notifications::WatchEvent;
 pub use notifications::{InvalidationListener, Notification, Tracking, Watch};
-pub use open::{StoreBuilder, StoreOptions, open};
+pub use open::{StoreBuilder, StoreOptions};
 pub use replicas::{ReplicaAcks, ReplicaPoll, Replicas, Route};
 pub use token::Token;
 

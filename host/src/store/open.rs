@@ -26,16 +26,6 @@ impl Default for StoreOptions {
     }
 }
 
-/// Opens the store at an address; [`super::address`] describes them. The store is connected on return, and reconnects by itself when the
-/// connection is lost.
-///
-/// # Errors
-/// [`crate::error::Invalid`] for a malformed address or time-out; [`Error::Unavailable`] for a store that cannot be reached in time or
-/// refuses the credentials.
-pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Store>, Error> {
-    StoreBuilder::new(url).options(options.clone()).open().await
-}
-
 /// Opens a store.
 ///
 /// ```
@@ -79,8 +69,8 @@ impl StoreBuilder {
     }
 
     /// The address, including its password.
-    #[cfg(feature = "component")]
-    pub(crate) fn url(&self) -> &str {
+    #[must_use]
+    pub fn url(&self) -> &str {
         &self.url
     }
 
@@ -149,10 +139,11 @@ impl StoreBuilder {
         self
     }
 
-    /// Opens the store.
+    /// Opens the store. It is connected on return, and reconnects by itself when the connection is lost.
     ///
     /// # Errors
-    /// As [`open`], and [`Invalid::Config`](crate::error::Invalid::Config) for a password file that cannot be read.
+    /// [`Error::Invalid`] for a malformed address or time-out, or a password file that cannot be read; [`Error::Unavailable`] for a
+    /// store that cannot be reached in time or refuses the credentials.
     #[cfg_attr(not(feature = "redis"), allow(unused_mut, reason = "a store in memory needs no more"))]
     pub async fn open(mut self) -> Result<Arc<dyn Store>, Error> {
         let (address, security) = Address::parse_whole(&self.url, self.user.as_deref(), self.credentials.is_some())?;

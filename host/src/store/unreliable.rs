@@ -78,14 +78,15 @@ pub enum Fate {
 /// ```
 /// use std::sync::Arc;
 ///
+/// use bellwether::runtime::StoreChoice;
 /// use bellwether::store::unreliable::{Fate, Request, UnreliableStore};
 /// use bellwether::{Error, Runtime};
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Error> {
 /// let store = UnreliableStore::new(|_number, request| if request == Request::Write { Fate::Away } else { Fate::Done });
-/// let runtime = Runtime::builder().opened_store(Arc::new(store)).build().await?;
-/// let pages = runtime.caches().open("pages", None)?;
+/// let runtime = Runtime::builder().store(StoreChoice::Opened(Arc::new(store))).build().await?;
+/// let pages = runtime.caches().cache("pages").open()?;
 /// assert_eq!(pages.get::<u32>("home").await?, None);
 /// assert!(matches!(pages.set("home", &1, None).await, Err(Error::Unavailable(_))));
 /// # Ok(()) }

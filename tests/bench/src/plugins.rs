@@ -38,7 +38,8 @@ pub(crate) async fn run(rounds: usize, report: &mut Report) -> anyhow::Result<()
     let plain = |why: bellwether::wasmtime::Error| anyhow!("{why:#}");
     let wasm = wat::parse_str(EMPTY)?;
     let runtime = Runtime::builder().build().await?;
-    let mut plugin = runtime.load_plugin::<wit::Plugin>(wasm.clone())?.start().await?;
+    let tenant = runtime.unlisted_tenant("bench", bellwether::GuestPolicy::default())?;
+    let mut plugin = tenant.load_plugin::<wit::Plugin>(wasm.clone()).await?.start().await?;
 
     let engine = Engine::new(Config::new().wasm_component_model_async(true).epoch_interruption(true)).map_err(plain)?;
     let mut store = Store::new(&engine, ());

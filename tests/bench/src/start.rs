@@ -17,14 +17,19 @@ use crate::report::Report;
 /// The number of starts in a round.
 const STARTS: usize = 200;
 
+/// Loads a guest that may use all locks and caches of the runtime, without the quotas of a listed tenant.
+pub(crate) async fn load(runtime: &Runtime, component: &Path) -> Result<bellwether::Guest, bellwether::Error> {
+    runtime.unlisted_tenant("bench", bellwether::GuestPolicy::default().grant(Grant::all()))?.load(component).await
+}
+
 /// Measures the start of the guest `test-hostile`, compared with its instantiation by wasmtime.
 pub(crate) async fn run(component: &Path, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
     const CASE: &str = "guest-start";
     if !report.wants(CASE) {
         return Ok(());
     }
-    let runtime = Runtime::builder().grant(Grant::all()).build().await?;
-    let guest = runtime.load(component)?;
+    let runtime = Runtime::builder().build().await?;
+    let guest = load(&runtime, component).await?;
 
     let (engine, command) = prepare(component).map_err(plain)?;
 

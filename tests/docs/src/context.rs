@@ -9,7 +9,9 @@ pub(crate) use axum::Router;
 pub(crate) use axum::routing::get;
 pub(crate) use bellwether::cache::Herd;
 pub(crate) use bellwether::guest::Grant;
-pub(crate) use bellwether::{Caches, Locks, Runtime};
+pub(crate) use bellwether::{Caches, GuestPolicy, Locks, Runtime};
+
+pub(crate) use crate::blocks::readme_service::Shop;
 
 pub(crate) type Price = u32;
 pub(crate) type CloudError = io::Error;

@@ -6,8 +6,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context as _, Result, bail, ensure};
 use bellwether::cache::StageChoice;
 use bellwether::guest::Grant;
-use bellwether::runtime::{Capture, Output};
-use bellwether::{Cache, Guest, GuestRun, Runtime};
+use bellwether::runtime::{Capture, Output, StageOptions};
+use bellwether::{Cache, Guest, GuestPolicy, GuestRun, Runtime};
 use futures_util::future::try_join_all;
 
 const GUESTS: usize = 32;
@@ -18,9 +18,11 @@ async fn main() -> Result<()> {
     let [store, guest, compressor] = &arguments[..] else { bail!("usage: example-demo STORE GUEST.wasm COMPRESSOR.wasm") };
     // On a shared server, the demo must not touch what others have stored.
     let prefix = format!("demo-{}:", UNIX_EPOCH.elapsed()?.as_nanos());
-    let builder = Runtime::builder().store(store).prefix(prefix).stage("lz4", compressor.as_str());
-    let runtime = builder.grant(Grant::all()).build().await?;
-    let guest = runtime.load(guest.as_str())?;
+    let builder = Runtime::builder().store(store).prefix(prefix);
+    let runtime = builder.stage_with("lz4", compressor.as_str(), StageOptions::default()).build().await?;
+    // The guests share their caches with this program.
+    let tenant = runtime.tenant("demo", GuestPolicy::default().grant(Grant::all()).shared_prefix(true))?;
+    let guest = tenant.load(guest.as_str()).await?;
     let cache = runtime.caches().cache("shop").open()?;
 
     stampede(&guest, &cache).await?;

@@ -16,9 +16,9 @@
 
 use anyhow::Context;
 use bellwether::Caches;
+use bellwether::Prefix;
 use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
-use bellwether::names::Prefix;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use tokio::net::TcpListener;
 
 mod books;
@@ -30,7 +30,7 @@ async fn main() -> anyhow::Result<()> {
     let address = setting("BELLWETHER_STORE", "memory:");
     let listen = setting("LISTEN", "127.0.0.1:8080");
 
-    let store = store::open(&address, &StoreOptions::default()).await?;
+    let store = StoreBuilder::new(&address).open().await?;
     let caches = Caches::new(store).with_prefix(Prefix::new("example-http-cache:")?);
     let cache = HttpCacheLayer::open(&caches, "pages", HttpCacheOptions::default())?;
     let service = books::router(&cache);

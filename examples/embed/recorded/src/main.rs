@@ -22,10 +22,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use bellwether::guest::{Grant, Names};
-use bellwether::names::Prefix;
-use bellwether::runtime::ExitStatus;
-use bellwether::store::{self, Store, StoreOptions};
-use bellwether::{Caches, GuestRun, Runtime};
+use bellwether::runtime::{ExitStatus, StoreChoice};
+use bellwether::store::{Store, StoreBuilder};
+use bellwether::{Caches, GuestPolicy, GuestRun, Prefix, Runtime, Tenant};
 use recorded::{Holder, Record, Recorded};
 
 /// The prefix of all names of this example in the store.
@@ -34,7 +33,7 @@ const PREFIX: &str = "example-recorded:";
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let address = std::env::var("BELLWETHER_STORE").unwrap_or_else(|_| "memory:".to_owned());
-    let store = store::open(&address, &StoreOptions::default()).await?;
+    let store = StoreBuilder::new(&address).open().await?;
     let args: Vec<String> = std::env::args().skip(1).collect();
     match args.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         ["run", guest, args @ ..] => run(store, guest, args).await,
@@ -46,7 +45,7 @@ async fn main() -> anyhow::Result<()> {
 /// Runs a guest whose locks can be recorded.
 async fn run(store: Arc<dyn Store>, guest: &str, args: &[&str]) -> anyhow::Result<()> {
     let runtime = runtime(store, &format!("process {}", std::process::id())).await?;
-    let guest = runtime.load(guest)?;
+    let guest = tenant(&runtime)?.load(guest).await?;
     let run = GuestRun::default().args(args.iter().copied()).inherit_stdio();
     let end = tokio::select! {
         end = guest.run(run) => end.map(ExitStatus::code),
@@ -66,17 +65,22 @@ async fn who(store: Arc<dyn Store>, lock: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates a runtime with the class, which records `holder` as the holder of its locks.
-async fn runtime(store: Arc<dyn Store>, holder: &str) -> anyhow::Result<Runtime> {
-    let recorded = Recorded::new(record(Arc::clone(&store))?, holder);
-    // Guests can use no other class, and can read the records.
+/// Adds the tenant of the guests. They can use no other class, and can read the records.
+fn tenant(runtime: &Runtime) -> anyhow::Result<Tenant> {
     let grant = Grant {
         locks: Names::All,
         lock_classes: Names::matching(["recorded"])?,
         caches: Names::matching([recorded::CACHE])?,
         ..Grant::none()
     };
-    let builder = Runtime::builder().opened_store(store).prefix(PREFIX).grant(grant);
+    // The guests share the locks and the records with this program, so they have no prefix of their own.
+    Ok(runtime.tenant("guests", GuestPolicy::default().grant(grant).shared_prefix(true))?)
+}
+
+/// Creates a runtime with the class, which records `holder` as the holder of its locks.
+async fn runtime(store: Arc<dyn Store>, holder: &str) -> anyhow::Result<Runtime> {
+    let recorded = Recorded::new(record(Arc::clone(&store))?, holder);
+    let builder = Runtime::builder().store(StoreChoice::Opened(store)).prefix(PREFIX);
     Ok(builder.lock_class("recorded", Arc::new(recorded)).build().await?)
 }
 

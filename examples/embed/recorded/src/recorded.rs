@@ -33,7 +33,7 @@ impl Record {
     /// # Errors
     /// If the platform does not allow the cache.
     pub(crate) fn open(caches: &Caches) -> Result<Self, Error> {
-        Ok(Self(caches.open(CACHE, None)?))
+        Ok(Self(caches.cache(CACHE).open()?))
     }
 
     /// The holder of a lock; `None` if nobody holds it, or its holder is not recorded.

@@ -28,7 +28,7 @@ async fn recorded_lock_shows_its_holder_and_purpose() {
     assert_eq!((holder.who.as_str(), holder.why.as_str()), ("the operator", "a drill"));
 
     // The guest finds the current holder, and is itself recorded when it has the lock.
-    let guest = there.load(bellwether_tests::component("example-backup").unwrap()).unwrap();
+    let guest = super::tenant(&there).unwrap().load(bellwether_tests::component("example-backup").unwrap()).await.unwrap();
     let stdout = Capture::default();
     let run = GuestRun::default().args(["photos"]).stdout(Output::Capture(stdout.clone()));
     let (end, ()) = tokio::join!(guest.run(run), async {

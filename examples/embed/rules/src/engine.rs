@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bellwether::guest::Grant;
-use bellwether::runtime::{GuestLimits, GuestPolicy, Host, Plugin, Plugins, StageOptions, TenantQuotas, Usage};
+use bellwether::runtime::{CallLimits, GuestPolicy, Host, Plugin, Plugins, StageOptions, TenantQuotas, Usage};
 use bellwether::wasmtime::component::HasSelf;
 use bellwether::{Error, Runtime};
 use futures_util::future::join_all;
@@ -36,10 +36,10 @@ impl world::RuleImports for Shop {
 
 /// What an author may use. Limits are for each call, and quotas for all calls together.
 pub(crate) fn policy() -> GuestPolicy {
-    let limits = GuestLimits { memory: 16 << 20, deadline: Some(Duration::from_secs(1)), ..GuestLimits::default() };
+    let limits = CallLimits::default().memory(16 << 20).deadline(Duration::from_secs(1));
     let quotas = TenantQuotas::default().cores(0.5).memory(64 << 20).calls(8).write_bytes(1 << 20, Duration::from_hours(24));
     // All locks and caches, but only under the tenant's own prefix.
-    GuestPolicy::default().grant(Grant::all()).limits(limits).tenant_quotas(quotas)
+    GuestPolicy::default().grant(Grant::all()).call_limits(limits).tenant_quotas(quotas)
 }
 
 /// The rules of all authors. Each author is a tenant.

@@ -36,8 +36,7 @@ async fn start() -> (Runtime, Engine) {
 
 /// Adds an author without a deadline, which a busy machine could miss.
 async fn add(engine: &Engine, author: &str, rule: &Path) -> Result<(), Error> {
-    let mut policy = policy();
-    policy.limits.deadline = None;
+    let policy = policy().call_limits(policy().get_call_limits().deadline(None));
     engine.add(author, policy, rule, &component("example-msgpack").unwrap()).await
 }
 

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use bellwether::guest::Grant;
 use bellwether::runtime::{Capture, Input, Output};
-use bellwether::{GuestError, GuestRun};
+use bellwether::{GuestError, GuestPolicy, GuestRun, Runtime, Tenant};
 use serde::{Deserialize, Serialize};
 
 use crate::answers::Failure;
@@ -28,6 +28,11 @@ pub(crate) struct Answer {
     stderr: String,
 }
 
+/// Adds the tenant of the guest. It shares all locks and caches with this service, but has no files and no network.
+pub(crate) fn tenant(runtime: &Runtime) -> Result<Tenant, bellwether::Error> {
+    runtime.tenant("guest", GuestPolicy::default().grant(Grant::all()).shared_prefix(true))
+}
+
 /// Runs the guest. Requests run at the same time, each in its own instance. If a client disconnects, its guest ends and the guest's locks
 /// are released.
 pub(crate) async fn run(State(service): State<Service>, Json(request): Json<Request>) -> Result<Json<Answer>, Failure> {
@@ -39,9 +44,7 @@ pub(crate) async fn run(State(service): State<Service>, Json(request): Json<Requ
         .args(request.args)
         .stdin(Input::Bytes(request.stdin.into()))
         .stdout(Output::Capture(stdout.clone()))
-        .stderr(Output::Capture(stderr.clone()))
-        // All locks and caches under this service's prefix, but no files and no network.
-        .grant(Grant::all());
+        .stderr(Output::Capture(stderr.clone()));
     let status = guest.run(run).await?.code();
     Ok(Json(Answer { status, stdout: stdout.text(), stderr: stderr.text() }))
 }

@@ -39,7 +39,7 @@ async fn main() -> anyhow::Result<()> {
         std::env::var("OTEL_EXPORTER_OTLP_ENDPOINT").ok().map(|collector| Telemetry::start(&collector)).transpose()?;
     let runtime = Runtime::builder().store(&store).prefix("example-service:").build().await?;
     let guest = match std::env::var_os("GUEST") {
-        Some(file) => Some(runtime.load(std::path::Path::new(&file))?),
+        Some(file) => Some(guest::tenant(&runtime)?.load(std::path::Path::new(&file)).await?),
         None => None,
     };
     let service = service::router(&runtime, guest)?;

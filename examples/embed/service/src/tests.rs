@@ -95,7 +95,7 @@ async fn failed_requests_have_their_status_codes() {
 #[tokio::test]
 async fn guest_runs_for_a_request() {
     let runtime = Runtime::builder().build().await.unwrap();
-    let guest = runtime.load(wat::parse_str(FAILING).unwrap()).unwrap();
+    let guest = crate::guest::tenant(&runtime).unwrap().load(wat::parse_str(FAILING).unwrap()).await.unwrap();
     let service = router(&runtime, Some(guest)).unwrap();
     let Answer(status, _, body) = post(&service, "/run", &json!({ "args": ["a"], "stdin": "b" })).await;
     assert_eq!(status, StatusCode::OK, "{body}");

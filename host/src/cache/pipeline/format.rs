@@ -14,7 +14,7 @@ pub enum EnvelopeChoice {
     /// As the platform decides, by default [`EnvelopeChoice::Standard`].
     #[default]
     Default,
-    /// The [`crate::envelope`].
+    /// The envelope of this library, which records an entry's stages, times and checksum.
     Standard,
     /// None: an entry is the bare payload, which other programs can read and write.
     ///

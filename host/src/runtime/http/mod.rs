@@ -4,11 +4,11 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use bellwether::Runtime;
 //! use bellwether::guest::Grant;
+//! use bellwether::{GuestPolicy, Runtime};
 //!
-//! let runtime = Runtime::builder().store("redis://localhost").grant(Grant::all()).build().await?;
-//! let shop = runtime.load_http("shop.wasm")?;
+//! let runtime = Runtime::builder().store("redis://localhost").build().await?;
+//! let shop = runtime.tenant("shop", GuestPolicy::default().grant(Grant::all()))?.load_http("shop.wasm").await?;
 //! let response = shop.handle(http::Request::get("http://example.com/").body(String::new())?).await;
 //! # Ok(()) }
 //! ```
@@ -48,7 +48,7 @@ use super::reuse::Reuse;
 use super::run::GuestRun;
 use super::state::Host;
 use super::tenant::held::Held;
-use super::{Runtime, Tenant, accepted, check};
+use super::{CallLimits, Tenant, accepted, check};
 use crate::clock::after;
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
@@ -68,66 +68,6 @@ pub(super) use outgoing::{HttpClient, Outgoing};
 /// How long a handler that responded with an error gets to end.
 const ENDING: Duration = Duration::from_secs(2);
 
-/// The limits of an [`HttpGuest`], in addition to those of its policy.
-///
-/// ```
-/// use std::time::Duration;
-///
-/// use bellwether::runtime::HttpLimits;
-///
-/// let limits = HttpLimits::default().response(Duration::from_secs(5)).concurrency(100);
-/// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct HttpLimits {
-    /// How long a handler can take until its response begins, and how long it can go on after the end of the response. 30 s by default. It
-    /// counts from the last part of the request that the handler has read, so an upload that makes progress is not cut off. The response itself can take as long as the client reads it, unless the policy has a deadline.
-    pub response: Duration,
-    /// The largest body of a request, in bytes. 16 MiB by default.
-    pub request_body: u64,
-    /// How many requests are handled at once. 1,000 by default.
-    pub concurrency: usize,
-    /// How long a request waits for its turn. 1 s by default. Then the answer is 503.
-    pub wait: Duration,
-}
-
-impl Default for HttpLimits {
-    fn default() -> Self {
-        let (response, wait) = (Duration::from_secs(30), Duration::from_secs(1));
-        Self { response, request_body: 16 << 20, concurrency: 1_000, wait }
-    }
-}
-
-impl HttpLimits {
-    /// Sets how long a handler can take until its response begins.
-    #[must_use]
-    pub fn response(mut self, time: Duration) -> Self {
-        self.response = time;
-        self
-    }
-
-    /// Sets the largest body of a request, in bytes.
-    #[must_use]
-    pub fn request_body(mut self, bytes: u64) -> Self {
-        self.request_body = bytes;
-        self
-    }
-
-    /// Sets how many requests are handled at once.
-    #[must_use]
-    pub fn concurrency(mut self, requests: usize) -> Self {
-        self.concurrency = requests;
-        self
-    }
-
-    /// Sets how long a request waits for its turn.
-    #[must_use]
-    pub fn wait(mut self, time: Duration) -> Self {
-        self.wait = time;
-        self
-    }
-}
-
 /// A component that handles HTTP requests. Clones share the code and the limits.
 #[derive(Clone)]
 pub struct HttpGuest(Arc<Shared>);
@@ -138,29 +78,17 @@ struct Shared {
     loaded: Loaded,
     build: Arc<Held<Arc<Build<ProxyPre<Host>>>>>,
     settings: GuestRun,
-    limits: HttpLimits,
+    limits: CallLimits,
     turns: Arc<Semaphore>,
     reuse: Reuse<Box<Instance>>,
     is_inline: bool,
 }
 
-impl Runtime {
-    /// Loads a component that handles HTTP requests.
-    ///
-    /// # Errors
-    /// As [`Runtime::load`], and if the component exports no handler.
-    pub fn load_http(&self, wasm: impl Into<Wasm>) -> Result<HttpGuest, Error> {
-        let wasm = wasm.into();
-        HttpGuest::load(Loaded::own_tenant(&self.inner, &wasm)?, &wasm)
-    }
-}
-
 impl Tenant {
-    /// [`Runtime::load_http`] for this tenant, without blocking the thread. Equal components share their compiled code,
-    /// and each load can be replaced by itself.
+    /// Loads a component that handles HTTP requests, as [`Tenant::load`] loads a program.
     ///
     /// # Errors
-    /// As that function, and [`Error::Denied`] if the tenant was removed.
+    /// As [`Tenant::load`], and if the component exports no handler.
     pub async fn load_http(&self, wasm: impl Into<Wasm>) -> Result<HttpGuest, Error> {
         let (tenant, wasm) = (self.clone(), wasm.into());
         self.loading(move || HttpGuest::load(tenant, &wasm)).await
@@ -168,29 +96,27 @@ impl Tenant {
 }
 
 impl HttpGuest {
-    fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
+    pub(crate) fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
         let loaded = Loaded::new(tenant, "http", &wasm.name());
         let build = Held::new(loaded.account(), compile(loaded.code(), wasm)?);
-        let (settings, limits) = (GuestRun::default(), HttpLimits::default());
-        let turns = Arc::new(Semaphore::new(limits.concurrency));
-        Ok(Self(Arc::new(Shared { reuse: Reuse::new(&loaded), loaded, build, settings, limits, turns, is_inline: false })))
+        let (settings, limits) = (GuestRun::default(), loaded.policy().get_call_limits());
+        let (reuse, turns) = (Reuse::new(&loaded), turns(&limits));
+        Ok(Self(Arc::new(Shared { loaded, build, settings, limits, turns, reuse, is_inline: false })))
     }
 
-    /// The same handler with a policy of its own, in place of the runtime's. Both share the code, also after `replace`.
-    /// One that a [`Tenant`] has loaded keeps that tenant's prefix and quotas.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] or [`Error::Limit`] for a prefix that cannot be used.
-    pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        let loaded = self.0.loaded.with_policy(policy)?;
-        Ok(Self(Arc::new(Shared { reuse: self.0.reuse.renewed(&loaded), loaded, ..Shared::clone(&self.0) })))
+    pub(crate) fn tenant(&self) -> &Tenant {
+        &self.0.loaded.tenant
     }
 
-    /// The same handler with limits of its own.
-    #[must_use]
-    pub fn with_limits(&self, limits: HttpLimits) -> Self {
-        let turns = Arc::new(Semaphore::new(limits.concurrency.min(Semaphore::MAX_PERMITS)));
-        Self(Arc::new(Shared { limits, turns, ..Shared::clone(&self.0) }))
+    /// Both share the code, also after a replacement, and the turns of their requests.
+    pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
+        let loaded = self.0.loaded.in_tenant(tenant);
+        Self(Arc::new(Shared { reuse: self.0.reuse.renewed(&loaded), loaded, ..Shared::clone(&self.0) }))
+    }
+
+    /// The same handler with the `http_…` parts of these limits, and with turns of its own.
+    pub(crate) fn with_http_limits(&self, limits: &CallLimits) -> Self {
+        Self(Arc::new(Shared { limits: *limits, turns: turns(limits), ..Shared::clone(&self.0) }))
     }
 
     /// The same handler with these arguments, this environment and this output. By default it has none of them.
@@ -221,20 +147,17 @@ impl HttpGuest {
     }
 
     /// Puts another build in the place of this handler, for all its clones. Requests that have begun end with the old one.
+    /// If the future is dropped, the former build stays.
     ///
     /// # Errors
-    /// As [`Runtime::load_http`]. The handler is then unchanged.
-    pub fn replace(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        self.put_build(compile(self.0.loaded.code(), &wasm.into())?)
-    }
-
-    /// [`HttpGuest::replace`] without blocking the thread. If the future is dropped, the former build stays.
-    ///
-    /// # Errors
-    /// As [`HttpGuest::replace`].
+    /// As [`Tenant::load_http`]. The handler is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
         self.put_build(self.0.loaded.tenant.loading(move || compile(this.0.loaded.code(), &wasm)).await?)
+    }
+
+    pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
+        self.put_build(compile(self.0.loaded.code(), wasm)?)
     }
 
     fn put_build(&self, build: Arc<Build<ProxyPre<Host>>>) -> Result<(), Error> {
@@ -271,7 +194,7 @@ impl HttpGuest {
 
     /// Waits until no request is handled any more.
     pub async fn wait_idle(&self) {
-        let all = u32::try_from(self.0.limits.concurrency).unwrap_or(u32::MAX);
+        let all = u32::try_from(self.0.limits.http_concurrency).unwrap_or(u32::MAX);
         // The semaphore is never closed.
         let _ = self.0.turns.acquire_many(all).await;
     }
@@ -281,7 +204,7 @@ impl HttpGuest {
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
         let request = with_host(request)?;
-        let max = self.0.limits.request_body;
+        let max = self.0.limits.http_body;
         if request.body().size_hint().lower() > max {
             return Err(too_large(max));
         }
@@ -291,7 +214,7 @@ impl HttpGuest {
         let (head, response) = oneshot::channel();
         let exchange = Exchange { request, head, progress: Arc::clone(&progress) };
         let mut handler = self.start(exchange, turn).await.map_err(|why| failed(&why))?;
-        let response = match in_time(self.0.limits.response, &progress, handler.head(response)).await {
+        let response = match in_time(self.0.limits.http_response, &progress, handler.head(response)).await {
             // Whatever the handler made of a part of the body.
             Ok(_) if progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
             Ok(Ok(Ok(response))) => response,
@@ -308,11 +231,11 @@ impl HttpGuest {
                 });
             }
             Err(_) if progress.waits_for_client.load(Relaxed) => {
-                let why = format!("the client sent no part of its request for {:?}", self.0.limits.response);
+                let why = format!("the client sent no part of its request for {:?}", self.0.limits.http_response);
                 return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, why));
             }
             Err(_) => {
-                let why = format!("the handler did not respond within {:?}", self.0.limits.response);
+                let why = format!("the handler did not respond within {:?}", self.0.limits.http_response);
                 return Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, why));
             }
         };
@@ -328,9 +251,9 @@ impl HttpGuest {
             return Ok(turn);
         }
         // Boxed, so that requests that need not wait stay small.
-        let turn = Box::pin(timeout(limits.wait, Arc::clone(turns).acquire_owned())).await;
+        let turn = Box::pin(timeout(limits.http_wait, Arc::clone(turns).acquire_owned())).await;
         turn.ok().and_then(Result::ok).ok_or_else(|| {
-            let why = format!("{} requests are being handled, which is the limit", limits.concurrency);
+            let why = format!("{} requests are being handled, which is the limit", limits.http_concurrency);
             Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)
         })
     }
@@ -349,7 +272,7 @@ impl HttpGuest {
             let _turn = turn;
             shared.loaded.run(tenant_turn, deadline, serving).await
         };
-        let mut handler = Handler::inline(work, limits.response);
+        let mut handler = Handler::inline(work, limits.http_response);
         if !is_inline {
             handler.detach();
         }
@@ -361,6 +284,10 @@ impl HttpGuest {
         let build = build.get().map_err(|why| loaded.closed(why))?;
         Ok(Instance::new(loaded.prepare(settings.clone(), build.footprint()).await?, build))
     }
+}
+
+fn turns(limits: &CallLimits) -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(limits.http_concurrency.min(Semaphore::MAX_PERMITS)))
 }
 
 /// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for this time.

@@ -48,19 +48,21 @@ const RELEASES: Duration = Duration::from_secs(10);
 /// ```
 #[derive(Clone)]
 pub struct Tenant {
-    pub(super) runtime: Arc<Inner>,
+    pub(crate) runtime: Arc<Inner>,
     pub(super) state: Arc<TenantState>,
+    /// That of the guests which this handle loads.
+    policy: Arc<GuestPolicy>,
 }
 
 /// The runtime lists this part, so it must not keep the runtime alive.
 pub(super) struct TenantState {
     pub(super) account: Arc<Account>,
-    pub(super) policy: Arc<GuestPolicy>,
+    policy: Arc<GuestPolicy>,
     pub(super) locks: Locks,
     pub(super) stages: TenantStages,
     pub(super) calls: Calls,
-    /// Whether [`Runtime::tenant`] made it. Otherwise it has one guest, and lives as long as that.
-    pub(super) is_listed: bool,
+    /// Whether [`Runtime::tenant`] made it. Otherwise it lives as long as its handles and guests.
+    is_listed: bool,
     prefix: Prefix,
     loading: Arc<tokio::sync::Mutex<()>>,
 }
@@ -101,18 +103,29 @@ impl Runtime {
         Ok(tenant)
     }
 
+    /// A tenant for guests that belong to the program itself, such as the one that a command runs. `name` appears in errors.
+    ///
+    /// The runtime does not list it, so it ends with its last handle and guest. It has the prefix of its policy as it is, which can
+    /// be empty and can overlap any other. Unless the policy has quotas, its usage is not counted and logs do not name it.
+    ///
+    /// # Errors
+    /// [`Invalid::TenantSetting`] for a quota that cannot work; [`Error::Invalid`] or [`Error::Limit`] for a malformed prefix.
+    pub fn unlisted_tenant(&self, name: &str, policy: GuestPolicy) -> Result<Tenant, Error> {
+        Tenant::unlisted(&self.inner, name, name, policy)
+    }
+
     /// The tenant with this id.
     ///
     /// # Errors
     /// [`Invalid::UnknownTenant`].
     pub fn find_tenant(&self, id: &str) -> Result<Tenant, Error> {
-        Ok(Tenant { runtime: Arc::clone(&self.inner), state: self.inner.tenants.find(id)? })
+        Ok(Tenant::of(&self.inner, self.inner.tenants.find(id)?))
     }
 
     /// All tenants, in the order of their ids.
     #[must_use]
     pub fn tenants(&self) -> Vec<Tenant> {
-        self.inner.tenants.listed().into_iter().map(|state| Tenant { runtime: Arc::clone(&self.inner), state }).collect()
+        self.inner.tenants.listed().into_iter().map(|state| Tenant::of(&self.inner, state)).collect()
     }
 
     /// Refuses new calls of all guests, lets running ones finish for at most `grace`, and then ends them and all started instances.
@@ -138,12 +151,12 @@ impl Runtime {
 }
 
 impl Tenant {
-    /// The tenant of a guest that is loaded without one. Its prefix can overlap any other.
-    pub(super) fn of_one_guest(runtime: &Arc<Inner>, id: &str, guest: &str, policy: GuestPolicy) -> Result<Self, Error> {
+    /// [`Runtime::unlisted_tenant`]. `name` is what the `for_tenant` of stages gets.
+    pub(crate) fn unlisted(runtime: &Arc<Inner>, id: &str, name: &str, policy: GuestPolicy) -> Result<Self, Error> {
         let quotas = policy.tenant_quotas.clone();
         quotas.check(id)?;
         let (is_metered, prefix) = (quotas != TenantQuotas::default(), whole_prefix(runtime, &policy)?);
-        Ok(Self::new(runtime, Account::new(id, quotas, is_metered, None), guest, policy, prefix, false))
+        Ok(Self::new(runtime, Account::new(id, quotas, is_metered, None), name, policy, prefix, false))
     }
 
     /// `name` is what the `for_tenant` of stages gets.
@@ -166,7 +179,33 @@ impl Tenant {
             account,
         });
         runtime.tenants.include(&state);
-        Self { runtime: Arc::clone(runtime), state }
+        Self::of(runtime, state)
+    }
+
+    fn of(runtime: &Arc<Inner>, state: Arc<TenantState>) -> Self {
+        Self { runtime: Arc::clone(runtime), policy: Arc::clone(&state.policy), state }
+    }
+
+    pub(crate) fn is_listed(&self) -> bool {
+        self.state.is_listed
+    }
+
+    /// The same tenant, for guests that need other rights or limits than its other ones. The guests that the result loads have this
+    /// policy, and still share the tenant's prefix, quotas and stages.
+    ///
+    /// # Errors
+    /// [`Invalid::TenantSetting`] if the policy has another prefix or other quotas than the tenant.
+    pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
+        let GuestPolicy { prefix, tenant_quotas, shared_prefix, .. } = &*self.state.policy;
+        let why = || "is the same for all its guests: leave it out of the guest's policy, or add another tenant".to_owned();
+        if !policy.prefix.is_empty() && policy.prefix != *prefix {
+            return Err(invalid_prefix(self.id(), why()));
+        }
+        if policy.tenant_quotas != TenantQuotas::default() && policy.tenant_quotas != *tenant_quotas {
+            return Err(Invalid::TenantSetting { tenant: self.id().to_owned(), setting: "tenant_quotas", why: why() }.into());
+        }
+        let policy = policy.prefix(prefix).tenant_quotas(tenant_quotas.clone()).shared_prefix(*shared_prefix);
+        Ok(Self { policy: Arc::new(policy), ..self.clone() })
     }
 
     /// Its id.
@@ -175,9 +214,9 @@ impl Tenant {
         self.state.account.id()
     }
 
-    /// Its policy.
+    /// The policy of the guests that this handle loads.
     pub fn policy(&self) -> &GuestPolicy {
-        &self.state.policy
+        &self.policy
     }
 
     /// The start of its keys in the store, including the runtime's prefix.
@@ -211,7 +250,7 @@ impl Tenant {
     /// that code may still be working. The id and the prefix are free once this returns. If the store is away, it returns after
     /// 10 s, and the releases go on in the background.
     pub async fn remove(&self) -> Usage {
-        let Self { runtime, state } = self.clone();
+        let Self { runtime, state, .. } = self.clone();
         // On a task, so that a caller that goes away leaves no half-removed tenant.
         let removal = tokio::spawn(async move {
             let tenant = &**state.account.id();
@@ -237,10 +276,11 @@ impl Tenant {
     /// Locks are not broken. Their keys expire five minutes after their release.
     ///
     /// # Errors
-    /// [`Invalid::TenantSetting`] if its prefix is shared, or belongs to another tenant by now. [`Error::Unavailable`], after which
+    /// [`Invalid::TenantSetting`] if it is unlisted, or its prefix is shared or belongs to another tenant by now.
+    /// [`Error::Unavailable`], after which
     /// the call can be repeated.
     pub async fn delete_data(&self) -> Result<u64, Error> {
-        if self.policy().shared_prefix {
+        if self.policy().shared_prefix || !self.is_listed() {
             let why = "is shared, so the data may belong to others too: clear its caches one by one";
             return Err(invalid_prefix(self.id(), why.to_owned()));
         }
@@ -278,7 +318,7 @@ fn whole_prefix(runtime: &Inner, policy: &GuestPolicy) -> Result<Prefix, Error> 
     Prefix::new(&format!("{}{}", runtime.prefix.as_str(), policy.prefix))
 }
 
-pub(super) fn invalid_prefix(tenant: &str, why: String) -> Error {
+fn invalid_prefix(tenant: &str, why: String) -> Error {
     Invalid::TenantSetting { tenant: tenant.to_owned(), setting: "prefix", why }.into()
 }
 

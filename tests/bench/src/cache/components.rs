@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use bellwether::cache::{Caches, StageChoice};
-use bellwether::guest::Grant;
 use bellwether::runtime::{Capture, Guest, GuestRun, Output, Runtime};
 use bellwether::stage::Stages;
 use bellwether::stage::component::{StageEngine, StageEngineOptions, StageLimits};
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 
 use super::{KEY, document_value, get, near, prepare, throughput};
 use crate::measure::{Figure, median, micros};
 use crate::report::Report;
+use crate::start::load;
 
 /// The number of concurrent gets of one entry in a guest.
 const GETS: u32 = 1_000;
@@ -27,7 +27,7 @@ pub(crate) async fn stage(url: &str, component: &Path, rounds: usize, report: &m
     let wasm = std::fs::read(component).with_context(|| format!("cannot read {}", component.display()))?;
     let stage = StageEngine::new(&StageEngineOptions::default())?.load("bench", &wasm, StageLimits::default())?;
     let stages = Stages::builtin().with_compressor("bench", stage.compressor().context("the component has no compressor")?)?;
-    let caches = Caches::new(store::open(url, &StoreOptions::default()).await?).with_stages(stages);
+    let caches = Caches::new(StoreBuilder::new(url).open().await?).with_stages(stages);
     let value = document_value();
     let native = prepare(&caches, "bench-zlib", StageChoice::Default, &value).await?;
     let wasm = prepare(&caches, "bench-wasm", StageChoice::Named("bench".into()), &value).await?;
@@ -48,10 +48,10 @@ async fn thousand_gets(url: &str, component: &Path, rounds: usize, report: &mut 
     if !report.wants(CASE) {
         return Ok(());
     }
-    let caches = Caches::new(store::open(url, &StoreOptions::default()).await?);
+    let caches = Caches::new(StoreBuilder::new(url).open().await?);
     let cache = prepare(&caches, "bench-bare", StageChoice::None, &document_value()).await?;
-    let runtime = Runtime::builder().store(url).grant(Grant::all()).build().await?;
-    let guest = runtime.load(component)?;
+    let runtime = Runtime::builder().store(url).build().await?;
+    let guest = load(&runtime, component).await?;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         ours.extend(run(&guest, cache.name()).await?);
@@ -77,9 +77,10 @@ async fn blocking_gets(url: &str, component: &Path, rounds: usize, report: &mut 
     if !report.wants(CASE) {
         return Ok(());
     }
-    let runtime = Runtime::builder().store(url).grant(Grant::all()).build().await?;
+    let runtime = Runtime::builder().store(url).build().await?;
     let cache = prepare(&runtime.caches(), "bench-bare", StageChoice::None, &document_value()).await?;
-    let (concurrent, blocking) = (runtime.load(component)?, runtime.load(component.with_file_name("bench_blocking.wasm"))?);
+    let (concurrent, blocking) =
+        (load(&runtime, component).await?, load(&runtime, &component.with_file_name("bench_blocking.wasm")).await?);
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..rounds * 3 {
         for (guest, times) in [(&blocking, &mut ours), (&concurrent, &mut theirs)] {
@@ -104,10 +105,10 @@ async fn near_hit(url: &str, component: &Path, rounds: usize, report: &mut Repor
     let native = near::open(url, true).await?;
     native.set_cbor(KEY, document_value(), None, None).await?;
     near::copied(&native).await?;
-    let runtime = Runtime::builder().store(url).grant(Grant::all()).cache_policy(near::policy(true)).build().await?;
+    let runtime = Runtime::builder().store(url).near_limits(near::limits()).cache_defaults(near::settings(true)).build().await?;
     // All guests of a round use the copy that the first one makes.
-    near::copied(&runtime.caches().open(near::CACHE, Some(near::options(true)))?).await?;
-    let guest = runtime.load(component)?;
+    near::copied(&runtime.caches().cache(near::CACHE).open()?).await?;
+    let guest = load(&runtime, component).await?;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         ours.extend(run(&guest, near::CACHE).await?);

@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use bellwether::cache::{Cache, Caches, StageChoice};
 use bellwether::stage::Compressor as _;
 use bellwether::stage::builtin::ZlibStage;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use bytes::Bytes;
 use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
@@ -90,7 +90,7 @@ pub(super) async fn stored_bytes(raw: &mut MultiplexedConnection, key: &str, tex
 
 async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure> {
     let compressor = case.compressor.map_or(StageChoice::Default, StageChoice::from);
-    let caches = Caches::new(store::open(url, &StoreOptions::default()).await?);
+    let caches = Caches::new(StoreBuilder::new(url).open().await?);
     let cache = caches.cache(case.name).compressor(compressor).open()?;
     let mut raw = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
     let text = text()?;
@@ -140,7 +140,7 @@ impl Sides {
             Call::Hit => self.cache.get_or_insert_with("hit", compute).await?,
             Call::Miss => self.cache.get_or_insert_with(self.new_number().to_string(), compute).await?,
             Call::FirstMiss => {
-                self.caches.open(self.cache.name(), None)?.get_or_insert_with(self.new_number().to_string(), compute).await?
+                self.caches.cache(self.cache.name()).open()?.get_or_insert_with(self.new_number().to_string(), compute).await?
             }
             Call::MissFloor { .. } => return self.raw_miss(self.call).await,
         };

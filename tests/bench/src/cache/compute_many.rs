@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::ensure;
 use bellwether::cache::{Caches, StageChoice};
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use bellwether_tests::Cluster;
 
 use super::compute::{stored_bytes, text};
@@ -39,7 +39,7 @@ async fn measure(
 ) -> anyhow::Result<[Figure; 3]> {
     const CALLS: usize = 20;
     const RAW: &str = "raw pipelines of 1,000 GETs and 1,000 SETs, p50";
-    let caches = Caches::new(store::open(url, &StoreOptions::default()).await?);
+    let caches = Caches::new(StoreBuilder::new(url).open().await?);
     let open = || caches.cache("bench-compute-many").compressor(StageChoice::None).open();
     let cache = open()?;
     let (text, keys) = (text()?, (0..KEYS).map(|number| format!("key-{number}")).collect::<Vec<_>>());

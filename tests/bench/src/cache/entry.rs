@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use bellwether::cache::{Cache, CacheOptions, Caches, Herd, StageChoice};
+use bellwether::cache::{Cache, CacheSettings, Caches, Herd, StageChoice};
 use bellwether::clock::Millis;
 use bellwether::envelope::Claim;
-use bellwether::store::{self, ClaimOutcome, ClaimRequest, StoreOptions};
+use bellwether::store::{ClaimOutcome, ClaimRequest, StoreBuilder};
 use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 use tokio::time::sleep;
@@ -98,7 +98,7 @@ pub(super) async fn claims(url: &str, rounds: usize, report: &mut Report) -> any
     if !report.wants(CASE) {
         return Ok(());
     }
-    let store = store::open(url, &StoreOptions::default()).await?;
+    let store = StoreBuilder::new(url).open().await?;
     let mut raw = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
     let (cache, value) = (open(url).await?, document_value());
     // The cheapest script that examines an entry before a claim. A claim of an entry that its caller has not read sends no bytes.
@@ -132,13 +132,9 @@ pub(super) async fn claims(url: &str, rounds: usize, report: &mut Report) -> any
 
 /// Opens a cache with herd protection, which stores values unchanged.
 async fn open(url: &str) -> anyhow::Result<Cache> {
-    let options = CacheOptions {
-        herd: Some(Herd { herd_timeout: KEPT, extend_timeout: Duration::from_mins(1) }),
-        serializer: StageChoice::Named("cbor".into()),
-        compressor: StageChoice::None,
-        ..CacheOptions::default()
-    };
-    Ok(Caches::new(store::open(url, &StoreOptions::default()).await?).open("bench-herd", Some(options))?)
+    let herd = Herd { herd_timeout: KEPT, extend_timeout: Duration::from_mins(1) };
+    let settings = CacheSettings::default().herd(herd).serializer("cbor").compressor(StageChoice::None);
+    Ok(Caches::new(StoreBuilder::new(url).open().await?).cache("bench-herd").settings(settings).open()?)
 }
 
 /// Returns a CBOR byte string with a total length of `size` bytes.

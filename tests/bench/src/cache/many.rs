@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
-use bellwether::cache::{Cache, CacheOptions, Caches, StageChoice};
-use bellwether::store::{self, StoreOptions};
+use bellwether::cache::{Cache, Caches, StageChoice};
+use bellwether::store::StoreBuilder;
 use bellwether_tests::Cluster;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -39,9 +39,8 @@ async fn measure(
     if !report.wants(get) && !report.wants(set) {
         return Ok(());
     }
-    let options =
-        CacheOptions { serializer: StageChoice::Named("cbor".into()), compressor: StageChoice::None, ..CacheOptions::default() };
-    let cache = Caches::new(store::open(url, &StoreOptions::default()).await?).open("bench-many", Some(options))?;
+    let caches = Caches::new(StoreBuilder::new(url).open().await?);
+    let cache = caches.cache("bench-many").serializer("cbor").compressor(StageChoice::None).open()?;
     let value = document_value();
     let entries: Vec<_> = (0..KEYS).map(|number| (format!("key-{number}"), value.clone())).collect();
     let keys: Vec<_> = entries.iter().map(|(key, _)| key.clone()).collect();

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use bellwether::cache::{Cache, CacheOptions, Caches, StageChoice};
-use bellwether::store::{self, StoreOptions};
+use bellwether::cache::{Cache, Caches, StageChoice};
+use bellwether::store::StoreBuilder;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -58,7 +58,7 @@ async fn hits(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<(
     const RAW: &str = "raw GET of the same bytes, p50";
     const RAW_TASKS: &str = "raw GET of the same bytes, 64 tasks";
 
-    let caches = Caches::new(store::open(url, &StoreOptions::default()).await?);
+    let caches = Caches::new(StoreBuilder::new(url).open().await?);
     let value = document_value();
     let zlib = prepare(&caches, "bench-zlib", StageChoice::Default, &value).await?;
     let bare = prepare(&caches, "bench-bare", StageChoice::None, &value).await?;
@@ -114,8 +114,7 @@ async fn hits(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<(
 
 /// Opens a cache with this compressor, and stores the document in it.
 async fn prepare(caches: &Caches, name: &str, compressor: StageChoice, value: &Bytes) -> anyhow::Result<Cache> {
-    let options = CacheOptions { serializer: StageChoice::Named("cbor".into()), compressor, ..CacheOptions::default() };
-    let cache = caches.open(name, Some(options))?;
+    let cache = caches.cache(name).serializer("cbor").compressor(compressor).open()?;
     cache.set_cbor(KEY, value.clone(), None, None).await?;
     Ok(cache)
 }

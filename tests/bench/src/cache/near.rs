@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use bellwether::cache::{Cache, CacheOptions, CachePolicy, Caches, StageChoice};
-use bellwether::store::{self, StoreOptions};
+use bellwether::cache::{Cache, CacheSettings, Caches, NearLimits, StageChoice};
+use bellwether::store::StoreBuilder;
 use redis::aio::MultiplexedConnection;
 
 use super::{KEY, document_text, document_value, raw_get};
@@ -111,21 +111,18 @@ async fn cut(connection: &mut MultiplexedConnection) -> anyhow::Result<()> {
 
 /// Opens the cache with its own connection.
 pub(super) async fn open(url: &str, near: bool) -> anyhow::Result<Cache> {
-    let caches = Caches::new(store::open(url, &StoreOptions::default()).await?).with_policy(policy(near));
-    Ok(caches.open(CACHE, Some(options(near)))?)
+    let caches = Caches::new(StoreBuilder::new(url).open().await?).with_near_limits(limits());
+    Ok(caches.with_defaults(settings(near))?.cache(CACHE).open()?)
 }
 
-/// Returns a policy under which copies do not become too old during the test.
-pub(super) fn policy(near: bool) -> CachePolicy {
-    let mut policy = CachePolicy { defaults: options(near), ..CachePolicy::default() };
-    policy.near.age = Duration::from_hours(1);
-    policy
+/// Returns limits under which copies do not become too old during the test.
+pub(super) fn limits() -> NearLimits {
+    NearLimits { age: Duration::from_hours(1), ..NearLimits::default() }
 }
 
-/// Returns the options with which the guest opens the cache too.
-pub(super) fn options(near: bool) -> CacheOptions {
-    let serializer = StageChoice::Named("cbor".into());
-    CacheOptions { near: Some(near), serializer, compressor: StageChoice::None, ..CacheOptions::default() }
+/// Returns the settings with which the guest opens the cache too.
+pub(super) fn settings(near: bool) -> CacheSettings {
+    CacheSettings::default().near(near).serializer("cbor").compressor(StageChoice::None)
 }
 
 /// Returns the mean time of a hit.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use bellwether::cache::{Cache, Caches, ComputeError};
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::{StoreBuilder, StoreOptions};
 use bellwether_tests::Server;
 use redis::AsyncCommands as _;
 use tokio::task::block_in_place;
@@ -89,7 +89,7 @@ impl Times {
     async fn measure(&mut self, outage: Outage) -> anyhow::Result<()> {
         let mut server = block_in_place(Server::start)?;
         let url = server.url();
-        let cache = Caches::new(store::open(&url, &StoreOptions::default()).await?).open("bench-outage", None)?;
+        let cache = Caches::new(StoreBuilder::new(&url).open().await?).cache("bench-outage").open()?;
         call(&cache).await?;
         ensure!(!call(&cache).await?, "the value is not stored");
         match outage {

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use bellwether::cache::{Cache, CacheOptions, Caches, ComputeError, Herd};
-use bellwether::store::{self, StoreOptions};
+use bellwether::cache::{Cache, Caches, ComputeError, Herd};
+use bellwether::store::StoreBuilder;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -33,8 +33,8 @@ pub(super) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow
     if !report.wants(CASE) {
         return Ok(());
     }
-    let caches = Caches::new(store::open(url, &StoreOptions::default()).await?);
-    let open = |name: &str, expire| caches.open(name, Some(CacheOptions { herd: Some(HERD), expire, ..CacheOptions::default() }));
+    let caches = Caches::new(StoreBuilder::new(url).open().await?);
+    let open = |name: &str, expire: Option<Duration>| caches.cache(name).herd(HERD).expire(expire).open();
     let (due, fresh) = (open("bench-soft", Some(EXPIRES))?, open("bench-fresh", None)?);
     for cache in [&due, &fresh] {
         cache.set("entry", &value(), None).await?;

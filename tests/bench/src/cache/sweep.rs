@@ -6,8 +6,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
-use bellwether::cache::{CacheOptions, Caches, StageChoice};
-use bellwether::store::{self, StoreOptions};
+use bellwether::cache::{Caches, StageChoice};
+use bellwether::store::StoreBuilder;
 use redis::Commands as _;
 
 use crate::measure::{Figure, median, micros, percentile};
@@ -28,8 +28,7 @@ pub(super) async fn run(url: &str, report: &mut Report) -> anyhow::Result<()> {
     if !report.wants(CASE) {
         return Ok(());
     }
-    let options = CacheOptions { compressor: StageChoice::None, ..CacheOptions::default() };
-    let cache = Caches::new(store::open(url, &StoreOptions::default()).await?).open("bench-sweep", Some(options))?;
+    let cache = Caches::new(StoreBuilder::new(url).open().await?).cache("bench-sweep").compressor(StageChoice::None).open()?;
     for batch in 0..ENTRIES / BATCH {
         cache.set_many((0..BATCH).map(|n| (format!("{batch}/{n}"), "x".repeat(100))), None).await?;
     }

@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheOptions, Caches, ComputeError, Herd};
-use bellwether::store::{self, StoreOptions};
+use bellwether::cache::{Cache, Caches, ComputeError, Herd};
+use bellwether::store::StoreBuilder;
 use clap::ValueEnum;
 use rustix::time::ClockId;
 use tokio::time::sleep;
@@ -56,8 +56,8 @@ impl CacheClient {
     pub(super) async fn open(contender: Contender, url: &str) -> anyhow::Result<Self> {
         let name = format!("bench-herd-{}", contender.name());
         let open = async |herd| {
-            let options = CacheOptions { herd, expire: Some(EXPIRES), ..CacheOptions::default() };
-            anyhow::Ok(Caches::new(store::open(url, &StoreOptions::default()).await?).open(&name, Some(options))?)
+            let caches = Caches::new(StoreBuilder::new(url).open().await?);
+            anyhow::Ok(caches.cache(&name).herd(herd).expire(EXPIRES).open()?)
         };
         Ok(match contender {
             Contender::Hot => {

@@ -57,7 +57,7 @@ thread_local! {
 
 /// Serves until the process is killed.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
-    let cache = Runtime::builder().store(&*options.store).build().await?.caches().open(CACHE, None)?;
+    let cache = Runtime::builder().store(&*options.store).build().await?.caches().cache(CACHE).open()?;
     let host = Arc::new(BareHost::new(&options, cache).map_err(|why| anyhow!("{why:#}"))?);
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     eprintln!("listening on http://{}", listener.local_addr()?);

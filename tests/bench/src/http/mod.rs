@@ -65,7 +65,7 @@ pub(crate) async fn run(url: &str, hello: &Path, parts: &Parts, rounds: usize, r
     let hello_0_3 = hello.with_file_name("bench_http_0_3.wasm");
     bench.hello(&cases, &hello_0_3, wasmtime).await?;
     let runtime = Runtime::builder().store(url).build().await?;
-    runtime.caches().open(CACHE, None)?.set(KEY, TEXT, None).await?;
+    runtime.caches().cache(CACHE).open()?.set(KEY, TEXT, None).await?;
     let handler = hello.with_file_name("test_http.wasm");
     bench.cached(&handler, &hello_0_3).await?;
     bench.cache_hit(&handler).await?;

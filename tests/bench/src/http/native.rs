@@ -21,7 +21,7 @@ pub(crate) struct Options {
 /// Serves until the process is killed.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let runtime = Runtime::builder().store(options.store).build().await?;
-    let router = axum::Router::new().route("/read/home", get(read)).with_state(runtime.caches().open(CACHE, None)?);
+    let router = axum::Router::new().route("/read/home", get(read)).with_state(runtime.caches().cache(CACHE).open()?);
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     eprintln!("listening on http://{}", listener.local_addr()?);
     axum::serve(listener, router).await.context("the reference has ended")

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bellwether::lock::{LockHandle, LockOptions, Locks};
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use bellwether_tests::Server;
 
 use crate::report::Report;
@@ -69,7 +69,7 @@ pub(crate) async fn run_part(part: Part) -> anyhow::Result<()> {
 
 /// Opens locks with their own connections.
 async fn locks(url: &str) -> anyhow::Result<Locks> {
-    Ok(Locks::new(store::open(url, &StoreOptions::default()).await?))
+    Ok(Locks::new(StoreBuilder::new(url).open().await?))
 }
 
 /// The options of measured locks, which are the defaults.

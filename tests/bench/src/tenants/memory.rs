@@ -59,7 +59,7 @@ pub(crate) fn run_part(options: &Options) -> Result<()> {
 async fn measure(case: Case, components: &Components) -> Result<Figure> {
     let server = Server::start()?;
     // With a code cache, the first run would differ from later ones.
-    let runtime = Runtime::builder().store(server.url()).guest_policy(policy()).code_cache(CodeCache::Off).build().await?;
+    let runtime = Runtime::builder().store(server.url()).code_cache(CodeCache::Off).build().await?;
     let name = case.to_possible_value().context("a case has no name")?;
     let bench = Bench { case: name.get_name(), runtime, server, components };
     match case {
@@ -130,7 +130,7 @@ impl Bench<'_> {
 
     /// Guests that have read an entry and wait.
     async fn resident(&self) -> Result<Figure> {
-        let (guest, mut running) = (self.runtime.load(&self.components.hostile)?, JoinSet::new());
+        let (guest, mut running) = (crate::start::load(&self.runtime, &self.components.hostile).await?, JoinSet::new());
         let start = async |_: u32| {
             let (guest, stdout) = (guest.clone(), Capture::default());
             let run = GuestRun::default().args(["hit", "1", "3600000"]).stdout(Output::Capture(stdout.clone()));

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use bellwether::runtime::StageOptions;
 use bellwether::{Cache, Runtime};
 
 use super::{policy, used_cache};
@@ -19,7 +20,7 @@ pub(super) async fn run(serializer: &Path, rounds: usize, report: &mut Report) -
     if !report.wants(CASE) {
         return Ok(());
     }
-    let runtime = Runtime::builder().store("memory:").stage("msgpack", serializer).build().await?;
+    let runtime = Runtime::builder().store("memory:").stage_with("msgpack", serializer, StageOptions::default()).build().await?;
     let mut caches = Vec::new();
     for number in 0..TENANTS {
         caches.push(used_cache(&runtime.tenant(format!("{number:03}"), policy())?, "msgpack").await?);

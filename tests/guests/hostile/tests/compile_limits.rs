@@ -5,6 +5,7 @@
 //! harness.
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "a test fails by panicking")]
+#![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

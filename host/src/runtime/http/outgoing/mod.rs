@@ -62,7 +62,7 @@ impl Outgoing {
             hosts: (!policy.grant.network).then(|| policy.hosts.clone()),
             account: account.is_metered().then(|| Arc::clone(account)),
             open: None,
-            max_open: policy.limits.host_memory() / u64::from(REQUEST_BYTES),
+            max_open: policy.get_call_limits().host_memory() / u64::from(REQUEST_BYTES),
             was_denied: false,
         }
     }

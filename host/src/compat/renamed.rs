@@ -1,6 +1,6 @@
-//! Former names of public items.
+//! Former names and paths of public items.
 //!
-//! Each module with renamed items re-exports its part of this file. Required trait methods keep their names, because implementations of the
+//! Each module with such items re-exports its part of this file. Required trait methods keep their names, because implementations of the
 //! trait could not use an alias.
 
 use crate::cache::Caches;
@@ -141,6 +141,7 @@ pub(crate) mod stage {
 }
 
 pub(crate) mod store {
+    pub use crate::compat::store::open;
     pub use crate::store::{InvalidationListener as Mirror, ReplicaPoll as Survey};
 
     #[deprecated(since = "0.1.0", note = "renamed to `MAX_HOLDERS`")]
@@ -194,4 +195,25 @@ pub(crate) mod store_browse {
     pub type Seen = crate::store::browse::ScannedEntry;
     #[deprecated(since = "0.1.0", note = "renamed to `ScanCallback`")]
     pub type Told<'a> = crate::store::browse::ScanCallback<'a>;
+}
+
+#[cfg(feature = "component")]
+pub(crate) mod guest {
+    pub use crate::compat::limits::Quotas;
+}
+
+#[cfg(feature = "component")]
+pub(crate) mod runtime {
+    #[cfg(feature = "http")]
+    pub use crate::compat::http::HttpLimits;
+
+    #[deprecated(since = "0.1.0", note = "use `CallLimits`")]
+    pub type GuestLimits = crate::compat::limits::GuestLimits;
+}
+
+/// What the root of the crate had besides.
+pub(crate) mod root {
+    #[cfg(feature = "component")]
+    pub use super::runtime::GuestLimits;
+    pub use crate::lock::Lock;
 }

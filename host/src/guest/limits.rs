@@ -1,0 +1,165 @@
+//! The limits of one call of a guest.
+
+use std::time::Duration;
+
+/// What one call of a guest may use: a run of a program, a call of a plugin, or an HTTP request.
+/// [`TenantQuotas`](crate::runtime::TenantQuotas) limit all calls of a tenant together.
+///
+/// By default a call has no deadline: if it loops or waits for ever, it runs until its future is dropped. Other tasks can run
+/// meanwhile, but a loop keeps a processor busy, and the guest keeps its locks. Set a deadline for every untrusted guest.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use bellwether::runtime::{CallLimits, GuestPolicy};
+///
+/// let limits = CallLimits::default().deadline(Duration::from_secs(5)).memory(64 << 20);
+/// let policy = GuestPolicy::default().call_limits(limits);
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use = "limits do nothing until a policy has them"]
+#[non_exhaustive]
+pub struct CallLimits {
+    /// The size of all its memories together, in bytes. What it reads from caches can take as much of the host's memory again. So can
+    /// its WASI resources, such as HTTP fields, open files and sockets, and so can its outgoing HTTP requests. 256 MiB by default.
+    pub memory: u64,
+    /// The elements of all its tables together. 1,000,000 by default.
+    pub table: u64,
+    /// How long it may run, including the time it waits. A guest that computes is stopped as promptly as one that waits. By default
+    /// there is no limit.
+    pub deadline: Option<Duration>,
+    /// The most bytes that it can pass to one function of the host. With more it traps. 128 MiB by default.
+    pub call_bytes: u64,
+    /// Its open locks, guards, caches and vacancies together. A multi-lock and its guard each count once per name. 10,000 by default.
+    pub resources: u64,
+    /// Its own calls of locks and caches that are in flight. 10,000 by default.
+    pub calls: u64,
+    /// The arguments of those calls together, in bytes. 256 MiB by default.
+    pub bytes: u64,
+    /// The bytes that it may print within a day, on its standard output and standard error together. 16 GiB by default.
+    pub output: u64,
+    /// The bytes that it may write to caches within a day: keys, and values as they are stored. By default there is no limit.
+    pub write_bytes: Option<u64>,
+    /// How many different lock names it may use within a day. The store keeps something of each for five minutes. 100,000 by default.
+    pub lock_names: u64,
+    /// The longest lease of its locks. 30 days by default. A lock without a lease gets this one, and the host renews it. So the guest
+    /// has the lock until it releases it, and the lock becomes free some day if the host dies.
+    pub max_lease: Duration,
+    /// The shortest pause between two attempts while it waits for a lock. A shorter one counts as this. 10 ms by default.
+    pub min_retry: Duration,
+    /// How long an HTTP handler can take until its response begins, and how long it can go on after the response has ended. 30 s by
+    /// default. It counts from the last part of the request that the handler has read, so an upload that makes progress is not cut
+    /// off. Only the `deadline` limits the response itself.
+    pub http_response: Duration,
+    /// The largest body of an HTTP request, in bytes. 16 MiB by default.
+    pub http_body: u64,
+    /// How many HTTP requests one handler has at once. 1,000 by default.
+    pub http_concurrency: usize,
+    /// How long a further request waits for its turn. 1 s by default. Then the answer is 503.
+    pub http_wait: Duration,
+}
+
+impl Default for CallLimits {
+    fn default() -> Self {
+        Self {
+            memory: 256 << 20,
+            table: 1_000_000,
+            deadline: None,
+            call_bytes: 128 << 20,
+            resources: 10_000,
+            calls: 10_000,
+            bytes: 256 << 20,
+            output: 16 << 30,
+            write_bytes: None,
+            lock_names: 100_000,
+            max_lease: Duration::from_hours(30 * 24),
+            min_retry: Duration::from_millis(10),
+            http_response: Duration::from_secs(30),
+            http_body: 16 << 20,
+            http_concurrency: 1_000,
+            http_wait: Duration::from_secs(1),
+        }
+    }
+}
+
+impl CallLimits {
+    /// Sets [`memory`](field@Self::memory).
+    pub fn memory(self, memory: u64) -> Self {
+        Self { memory, ..self }
+    }
+
+    /// Sets [`table`](field@Self::table).
+    pub fn table(self, table: u64) -> Self {
+        Self { table, ..self }
+    }
+
+    /// Sets [`deadline`](field@Self::deadline).
+    pub fn deadline(self, deadline: impl Into<Option<Duration>>) -> Self {
+        Self { deadline: deadline.into(), ..self }
+    }
+
+    /// Sets [`call_bytes`](field@Self::call_bytes).
+    pub fn call_bytes(self, call_bytes: u64) -> Self {
+        Self { call_bytes, ..self }
+    }
+
+    /// Sets [`resources`](field@Self::resources).
+    pub fn resources(self, resources: u64) -> Self {
+        Self { resources, ..self }
+    }
+
+    /// Sets [`calls`](field@Self::calls).
+    pub fn calls(self, calls: u64) -> Self {
+        Self { calls, ..self }
+    }
+
+    /// Sets [`bytes`](field@Self::bytes).
+    pub fn bytes(self, bytes: u64) -> Self {
+        Self { bytes, ..self }
+    }
+
+    /// Sets [`output`](field@Self::output).
+    pub fn output(self, output: u64) -> Self {
+        Self { output, ..self }
+    }
+
+    /// Sets [`write_bytes`](field@Self::write_bytes).
+    pub fn write_bytes(self, write_bytes: impl Into<Option<u64>>) -> Self {
+        Self { write_bytes: write_bytes.into(), ..self }
+    }
+
+    /// Sets [`lock_names`](field@Self::lock_names).
+    pub fn lock_names(self, lock_names: u64) -> Self {
+        Self { lock_names, ..self }
+    }
+
+    /// Sets [`max_lease`](field@Self::max_lease).
+    pub fn max_lease(self, max_lease: Duration) -> Self {
+        Self { max_lease, ..self }
+    }
+
+    /// Sets [`min_retry`](field@Self::min_retry).
+    pub fn min_retry(self, min_retry: Duration) -> Self {
+        Self { min_retry, ..self }
+    }
+
+    /// Sets [`http_response`](field@Self::http_response).
+    pub fn http_response(self, http_response: Duration) -> Self {
+        Self { http_response, ..self }
+    }
+
+    /// Sets [`http_body`](field@Self::http_body).
+    pub fn http_body(self, http_body: u64) -> Self {
+        Self { http_body, ..self }
+    }
+
+    /// Sets [`http_concurrency`](field@Self::http_concurrency).
+    pub fn http_concurrency(self, http_concurrency: usize) -> Self {
+        Self { http_concurrency, ..self }
+    }
+
+    /// Sets [`http_wait`](field@Self::http_wait).
+    pub fn http_wait(self, http_wait: Duration) -> Self {
+        Self { http_wait, ..self }
+    }
+}
