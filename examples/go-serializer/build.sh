@@ -17,6 +17,8 @@ fi
 # jco embed ignores --world-name, so `wit` is a package with one world.
 bellwether wit --force build/wit
 mkdir -p wit/deps/bellwether-core
+# Files of an earlier version of bellwether must not stay.
+rm -f wit/deps/bellwether-core/*.wit
 cp build/wit/*.wit wit/deps/bellwether-core
 cp build/wit/deps/*.wit wit/deps
 # The generator also writes a go.mod, which must not replace ours. A serializer needs only the file with the exports.
