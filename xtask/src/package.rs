@@ -12,7 +12,7 @@ use crate::steps::Steps;
 use crate::toolchain::{self, WASM};
 
 /// The packages that are published, with their directories in the workspace.
-const PUBLISHED: [(&str, &str); 5] = [
+pub(crate) const PUBLISHED: [(&str, &str); 5] = [
     ("bellwether", "host"),
     ("bellwether-cbor", "host/cbor"),
     ("bellwether-wasi", "host/wasi"),

@@ -5,6 +5,7 @@ use clap::Args;
 use xshell::cmd;
 
 use crate::steps::Steps;
+use crate::toolchain::WASM;
 use crate::{
     background, chaos, compatibility, dependencies, package, servers, soak, stages, system_packages, systems, templates,
     toolchain,
@@ -12,7 +13,7 @@ use crate::{
 
 /// Runs the checks that `test` leaves out.
 ///
-/// They cover dependencies, templates, packages, compatibility with releases, other features and systems, rustdoc, other versions of the
+/// They cover dependencies, templates, packages (also each alone), compatibility with releases, other features and systems, rustdoc, other versions of the
 /// server, and short runs of chaos and soak. A step whose tools are missing is skipped, and the table at the end names it.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -40,12 +41,7 @@ fn run_all(steps: &Steps) -> Result<()> {
         dependencies::check(steps)?;
         let rustdoc = cmd!(shell, "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", "--deny warnings");
         steps.step("rustdoc", || Ok(rustdoc.run()?))?;
-        steps.step("the library with fewer features", || {
-            for features in ["redis,http-cache", "redis", ""] {
-                cmd!(shell, "cargo check --package bellwether --no-default-features --features {features}").run()?;
-            }
-            Ok(())
-        })?;
+        steps.step("each published package alone", || check_alone(steps))?;
         steps.step("the bench with its peers", || {
             let clippy =
                 cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
@@ -57,4 +53,17 @@ fn run_all(steps: &Steps) -> Result<()> {
         steps.step("the stage in Python", || stages::check_python(steps))?;
         package::run(steps)
     })
+}
+
+/// In a workspace, one package turns on features of a dependency that another has forgotten to ask for. Users do not have that help.
+fn check_alone(steps: &Steps) -> Result<()> {
+    let shell = steps.shell();
+    for (package, _) in package::PUBLISHED {
+        cmd!(shell, "cargo check --package {package}").run()?;
+    }
+    for features in ["redis,http-cache", "redis", ""] {
+        cmd!(shell, "cargo check --package bellwether --no-default-features --features {features}").run()?;
+    }
+    // The SDK has other dependencies in a guest.
+    Ok(cmd!(shell, "cargo check --package bellwether-guest --target {WASM}").run()?)
 }
