@@ -3,7 +3,7 @@
 //! [`Cache`](crate::Cache) does this by itself. A [`Serializer`](crate::Serializer) works on CBOR, and `get_cbor` and `set_cbor` of a cache
 //! pass it through unchanged.
 
-use bellwether_cbor::{self as codec, Form};
+use bellwether_cbor::{self as codec, Format};
 use serde::Serialize;
 use serde::de::{self, DeserializeOwned};
 
@@ -31,7 +31,7 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
 /// [`Error::Decode`] if the bytes are not CBOR, are more than one item, or do not fit the type.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     let fault = |why| Error::Decode { type_name: std::any::type_name::<T>(), why };
-    let (value, rest) = codec::decode(bytes, Form::Compact).map_err(|why| fault(why.to_string()))?;
+    let (value, rest) = codec::decode(bytes, Format::Cbor).map_err(|why| fault(why.to_string()))?;
     if rest.is_empty() { Ok(value) } else { Err(fault(format!("{} more bytes follow the item", rest.len()))) }
 }
 

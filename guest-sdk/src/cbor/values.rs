@@ -2,7 +2,7 @@
 
 use std::any::type_name;
 
-use bellwether_cbor::{self as codec, Form};
+use bellwether_cbor::{self as codec, Format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -16,20 +16,20 @@ pub(crate) struct ValueFormat {
 }
 
 impl ValueFormat {
-    /// Converts a value to CBOR for the serializer. Other releases read it, so it keeps its compact form if the serializer can hold that.
+    /// Converts a value to CBOR for the serializer.
     pub(crate) fn encode<T: Serialize + ?Sized>(self, value: &T) -> Result<Vec<u8>> {
-        let compact = codec::encode(value, Form::Compact).map_err(encode_error::<T>)?;
-        // A `Value` would not be read back as the same items.
-        if !self.is_json || !compact.beyond_json || type_name::<T>().trim_start_matches('&') == type_name::<Value>() {
-            return Ok(compact.bytes);
-        }
-        Ok(codec::encode(value, Form::Json).map_err(encode_error::<T>)?.bytes)
+        Ok(codec::encode(value, self.of::<T>()).map_err(encode_error::<T>)?.bytes)
     }
 
     /// The same, and fails if the result cannot be read back.
     pub(crate) fn encode_readable<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>> {
-        let text = if self.is_json { Form::Json } else { Form::Text };
-        let read = |bytes: &[u8]| codec::decode(bytes, Form::Compact).map(|(value, _)| value);
-        codec::readable(value, self.encode(value)?, text, read).map_err(encode_error::<T>)
+        let read = |bytes: &[u8]| codec::decode(bytes, Format::Cbor).map(|(value, _)| value);
+        Ok(codec::encode_readable(value, self.of::<T>(), read).map_err(encode_error::<T>)?.bytes)
+    }
+
+    fn of<T: ?Sized>(self) -> Format {
+        // A `Value` would not be read back as the same items, so `json` has to see and refuse it.
+        let is_value = type_name::<T>().trim_start_matches('&') == type_name::<Value>();
+        if self.is_json && !is_value { Format::Json } else { Format::Cbor }
     }
 }

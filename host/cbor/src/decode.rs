@@ -1,4 +1,4 @@
-//! Reads a serde type from CBOR in any [`Form`].
+//! Reads a serde type from CBOR in any form.
 
 use std::borrow::Cow;
 use std::str::FromStr;
@@ -7,15 +7,15 @@ use ciborium_ll::{Decoder, Header, simple, tag};
 use serde::de::value::{SeqDeserializer, StrDeserializer, U64Deserializer};
 use serde::de::{self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Error as _, Unexpected, Visitor};
 
-use super::{Fault, Form, MAX_NESTING, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED, address, buffered};
+use super::{Fault, Format, MAX_NESTING, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED, address};
 
 /// Reads the first data item, and returns the bytes after it too. Nothing records the form of a value, so the others are tried if it does not
-/// have the `likely` one.
+/// have the usual one of its format.
 ///
 /// # Errors
 /// If the bytes do not begin with a value of this type.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8], likely: Form) -> Result<(T, &[u8]), Fault> {
-    let [first, second] = if likely == Form::Compact { [Expect::Compact, Expect::Text] } else { [Expect::Text, Expect::Compact] };
+pub fn decode<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<(T, &[u8]), Fault> {
+    let [first, second] = Expect::unmixed(format);
     let (mut result, mut rest) = attempt(bytes, first);
     for expect in [second, Expect::Either] {
         if result.is_ok() {
@@ -28,6 +28,11 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], likely: Form) -> Result<(T, &[u
         }
     }
     Ok((result?, rest))
+}
+
+/// The same for a value that has one form throughout.
+pub(super) fn decode_unmixed<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Option<T> {
+    Expect::unmixed(format).into_iter().find_map(|expect| attempt(bytes, expect).0.ok())
 }
 
 /// The same for the compact form alone.
@@ -46,17 +51,26 @@ fn attempt<'de, T: Deserialize<'de>>(bytes: &'de [u8], expect: Expect) -> (Resul
 enum Expect {
     Compact,
     Text,
-    /// The text form where the item is text. The buffer gets addresses as text.
+    /// The text form where the item is text. serde's buffer gets addresses as text.
     Either,
 }
 
+impl Expect {
+    /// The usual one comes first.
+    fn unmixed(format: Format) -> [Self; 2] {
+        if format == Format::BareJson { [Self::Text, Self::Compact] } else { [Self::Compact, Self::Text] }
+    }
+}
+
 /// The major types of RFC 8949 that decide how an item is read.
-const UNSIGNED: u8 = 0;
+pub(super) const UNSIGNED: u8 = 0;
+pub(super) const NEGATIVE: u8 = 1;
 const BYTES: u8 = 2;
 pub(super) const TEXT: u8 = 3;
 const ARRAY: u8 = 4;
 const MAP: u8 = 5;
 const TAG: u8 = 6;
+pub(super) const SIMPLE: u8 = 7;
 
 /// Whole items of one byte.
 const NULL: u8 = 0xf6;
@@ -281,7 +295,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         if self.expect == Expect::Either
             && let Some((text, rest)) = address::as_text(self.rest)
-            && buffered::is_buffer::<V::Value>()
+            && address::is_buffer(&visitor)
         {
             self.rest = rest;
             return visitor.visit_string(text);
@@ -315,8 +329,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     #[inline]
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         self.skip_tags()?;
-        // A flattened map can have any keys. A plain struct would take a number for the position of a field.
-        if self.next_is(TEXT) || !self.next_is(BYTES) && !buffered::keeps_key::<V::Value>() {
+        // A flattened map can have any keys, and its identifiers own them. A plain struct would take a number for the position of a field.
+        if self.next_is(TEXT) || !self.next_is(BYTES) && !std::mem::needs_drop::<V::Value>() {
             return self.deserialize_str(visitor);
         }
         if self.next_is(BYTES) { self.deserialize_bytes(visitor) } else { self.scalar(visitor) }

@@ -1,33 +1,51 @@
 //! Writes a serde type as CBOR.
 
-use std::panic::Location;
+use std::cell::Cell;
 
 use ciborium_ll::{Decoder, Encoder, Header, simple, tag};
 use serde::ser::{self, Serialize, Serializer};
 
-use super::buffered::{self, Caller};
 use super::decode::{TEXT, decode_compact};
-use super::{Fault, Form, MAX_NESTING, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED};
+use super::{Fault, MAX_NESTING, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED};
+
+/// How types represent themselves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    /// As with ciborium.
+    Compact,
+    /// All types have their text form.
+    Text,
+    /// As with `serde_json`: the text form, with map keys as text and bytes as arrays.
+    Json,
+}
+
+/// Which places of a value are written for serde's buffer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Buffers {
+    Ignored,
+    /// All of a map of unknown length, as which serde writes a struct with flattened fields. Also the rest of a struct or map that begins
+    /// with a bare `str`, as which serde writes the tag of an enum. An untagged enum has no sign: it is written exactly as its content is.
+    Guessed,
+}
 
 /// Writes a value as one data item.
-///
-/// # Errors
-/// If the value's `Serialize` fails, or the form cannot represent it.
-pub fn encode<T: Serialize + ?Sized>(value: &T, form: Form) -> Result<Encoded, Fault> {
-    let out = Encoded { bytes: Vec::with_capacity(128), beyond_json: false, has_raw_json: false };
-    let mut writer = Writer { out, form, buffered: false, depth: 0 };
+pub(super) fn write<T: Serialize + ?Sized>(value: &T, form: Form, buffers: Buffers) -> Result<Encoded, Fault> {
+    let out = Encoded { bytes: Vec::with_capacity(128), has_raw_json: false, beyond_json: false, has_guessed_form: false };
+    let mut writer = Writer { out, form, buffers, buffered: false, has_guessed_form: Cell::new(false), depth: 0 };
     value.serialize(&mut writer)?;
-    Ok(writer.out)
+    Ok(Encoded { has_guessed_form: writer.has_guessed_form.get(), ..writer.out })
 }
 
 /// A value as CBOR.
 pub struct Encoded {
     /// One data item.
     pub bytes: Vec<u8>,
-    /// Whether it has byte strings, or map keys that are not text.
-    pub beyond_json: bool,
     /// Whether it has a `RawValue` of `serde_json`.
     pub has_raw_json: bool,
+    /// Whether it has byte strings, or map keys that are not text.
+    pub(super) beyond_json: bool,
+    /// Whether a type has its text form only because of [`Buffers::Guessed`].
+    pub(super) has_guessed_form: bool,
 }
 
 type Written = Result<(), Fault>;
@@ -35,8 +53,10 @@ type Written = Result<(), Fault>;
 struct Writer {
     out: Encoded,
     form: Form,
-    /// Whether the present item is in a [`buffered`] place.
+    buffers: Buffers,
+    /// Whether the present item is written for serde's buffer.
     buffered: bool,
+    has_guessed_form: Cell<bool>,
     depth: usize,
 }
 
@@ -59,7 +79,7 @@ impl Writer {
             return self.head(if negative { Header::Negative(n) } else { Header::Positive(n) });
         }
         if self.buffered {
-            return Err(Fault::new("serde cannot read an integer of over 64 bits under `flatten` or `tag`: store it as text"));
+            return Err(Fault::new("a type with `flatten` or `tag` cannot have an integer of over 64 bits: store it as text"));
         }
         let digits: Vec<u8> = n.to_be_bytes().into_iter().skip_while(|&digit| digit == 0).collect();
         self.head(Header::Tag(if negative { tag::BIGNEG } else { tag::BIGPOS }))?;
@@ -87,10 +107,14 @@ impl Writer {
         written
     }
 
+    fn is_text_at(&self, start: usize) -> bool {
+        self.out.bytes.get(start).is_some_and(|first| first >> 5 == TEXT)
+    }
+
     fn key<T: Serialize + ?Sized>(&mut self, key: &T, buffered: bool) -> Written {
         let start = self.out.bytes.len();
         self.inner(key, buffered)?;
-        if self.out.bytes.get(start).is_some_and(|first| first >> 5 == TEXT) {
+        if self.is_text_at(start) {
             return Ok(());
         }
         self.out.beyond_json = true;
@@ -114,11 +138,11 @@ impl Writer {
     }
 
     #[inline]
-    #[track_caller]
-    fn open(&mut self, head: Header, name: &'static str) -> Result<Container<'_>, Fault> {
+    fn open(&mut self, head: Header) -> Result<Container<'_>, Fault> {
         self.head(head)?;
+        let guesses = self.buffers == Buffers::Guessed;
         let indefinite = matches!(head, Header::Array(None) | Header::Map(None));
-        Ok(Container { writer: self, opener: Location::caller(), name, indefinite, buffered: false })
+        Ok(Container { writer: self, indefinite, tag_may_follow: guesses, buffered: guesses && indefinite })
     }
 }
 
@@ -146,6 +170,9 @@ impl<'a> Serializer for &'a mut Writer {
     widen!(serialize_u64: serialize_u8 u8, serialize_u16 u16, serialize_u32 u32);
 
     fn is_human_readable(&self) -> bool {
+        if self.buffered && self.form == Form::Compact {
+            self.has_guessed_form.set(true);
+        }
         self.buffered || self.form != Form::Compact
     }
 
@@ -244,7 +271,7 @@ impl<'a> Serializer for &'a mut Writer {
 
     #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Container<'a>, Fault> {
-        self.open(Header::Array(length), "")
+        self.open(Header::Array(length))
     }
 
     fn serialize_tuple(self, length: usize) -> Result<Container<'a>, Fault> {
@@ -271,16 +298,14 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     #[inline]
-    #[track_caller]
     fn serialize_map(self, length: Option<usize>) -> Result<Container<'a>, Fault> {
-        self.open(Header::Map(length), "")
+        self.open(Header::Map(length))
     }
 
     #[inline]
-    #[track_caller]
     fn serialize_struct(self, name: &'static str, length: usize) -> Result<Container<'a>, Fault> {
         self.out.has_raw_json |= name == RAW_JSON;
-        self.open(Header::Map(Some(length)), name)
+        self.open(Header::Map(Some(length)))
     }
 
     fn serialize_struct_variant(
@@ -291,37 +316,27 @@ impl<'a> Serializer for &'a mut Writer {
         length: usize,
     ) -> Result<Container<'a>, Fault> {
         self.variant(variant)?;
-        self.open(Header::Map(Some(length)), "")
+        self.open(Header::Map(Some(length)))
     }
 }
 
 /// An array or a map that is being written.
 struct Container<'a> {
     writer: &'a mut Writer,
-    opener: Caller,
-    /// The name of the type, if serde gives it.
-    name: &'static str,
     indefinite: bool,
-    /// Whether it is an internally tagged enum, all of whose fields are buffered.
+    tag_may_follow: bool,
+    /// Whether the next keys and values are written for serde's buffer.
     buffered: bool,
 }
 
 impl Container<'_> {
-    /// Whether the entry that this caller writes is buffered. A struct with flattened fields does not know its length.
     #[inline]
-    fn buffers(&self, caller: Caller) -> bool {
-        self.buffered || self.indefinite && buffered::is_adapter(caller)
-    }
-
-    #[inline]
-    fn value<T: Serialize + ?Sized>(&mut self, value: &T, caller: Caller) -> Written {
+    fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
         let start = self.writer.out.bytes.len();
-        self.writer.inner(value, self.buffers(caller))?;
-        if buffered::is_tag::<T>(self.opener, caller) {
-            // A struct can have its own name as a tag, and is read without the buffer.
-            let tag = self.writer.out.bytes.get(start..).and_then(decode_compact::<&str>);
-            self.buffered |= buffered::is_adapter(self.opener) || tag.is_some_and(|(tag, _)| tag != self.name);
-        }
+        self.writer.inner(value, self.buffered)?;
+        // The fields of a derived type have a size, so only the reference to a tag also holds a length.
+        let is_bare = size_of::<&T>() > size_of::<&()>();
+        self.buffered |= std::mem::take(&mut self.tag_may_follow) && is_bare && self.writer.is_text_at(start);
         Ok(())
     }
 
@@ -358,10 +373,9 @@ macro_rules! structs {
             type Error = Fault;
 
             #[inline]
-            #[track_caller]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
                 self.writer.serialize_str(name)?;
-                self.value(value, Location::caller())
+                self.value(value)
             }
 
             #[inline]
@@ -378,21 +392,12 @@ impl ser::SerializeMap for Container<'_> {
     type Ok = ();
     type Error = Fault;
 
-    #[track_caller]
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Written {
-        self.writer.key(key, self.buffers(Location::caller()))
+        self.writer.key(key, self.buffered)
     }
 
-    #[track_caller]
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
-        self.value(value, Location::caller())
-    }
-
-    // The provided method would hide the caller.
-    #[track_caller]
-    fn serialize_entry<K: Serialize + ?Sized, V: Serialize + ?Sized>(&mut self, key: &K, value: &V) -> Written {
-        self.serialize_key(key)?;
-        self.serialize_value(value)
+        self.value(value)
     }
 
     fn end(self) -> Written {
@@ -414,7 +419,7 @@ impl ser::SerializeTupleVariant for TupleVariant<'_> {
         if !std::mem::take(&mut self.tag_follows) {
             return self.writer.inner(value, false);
         }
-        let number = encode(value, Form::Compact)?;
+        let number = write(value, Form::Compact, Buffers::Ignored)?;
         let (number, _) = decode_compact(&number.bytes).ok_or_else(|| Fault::new("a CBOR tag has to be an unsigned integer"))?;
         self.writer.head(Header::Tag(number))
     }

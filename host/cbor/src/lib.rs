@@ -5,62 +5,34 @@
 //!
 //! Types such as `IpAddr` and `Uuid` have a compact form and a text form, and ask the format which one it wants (`is_human_readable`). CBOR
 //! libraries give one answer for a whole value, and no single answer is right: stored entries have the compact form, while JSON and
-//! buffered places need text. So this crate connects serde to ciborium's items itself.
+//! serde's own buffer need text. So this crate connects serde to ciborium's items itself.
 
 use std::fmt::Display;
 
-use serde::Serialize;
-
 mod address;
-mod buffered;
 mod decode;
 mod encode;
+mod forms;
 
 pub use decode::decode;
-pub use encode::{Encoded, encode};
+pub use encode::Encoded;
+pub use forms::{encode, encode_readable};
 
-/// How a value is represented.
+/// What a cache stores its values as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
-    /// As by ciborium, except that types have their text form in buffered places.
-    Compact,
-    /// All types have their text form.
-    Text,
-    /// As by `serde_json`: the text form, with map keys as text and bytes as arrays.
+pub enum Format {
+    /// Anything but JSON.
+    Cbor,
+    /// JSON in an envelope. Other releases read it, so a value keeps its compact form if JSON can hold that.
     Json,
+    /// JSON that other programs read and write: that of `serde_json`.
+    BareJson,
 }
 
 /// Why a value cannot be written or read.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Fault(Box<str>);
-
-/// Returns `written`, the CBOR of `value`, if `read` accepts it, or else the value in the form `text` if `read` accepts that.
-///
-/// # Errors
-/// If it accepts neither.
-pub fn readable<T: Serialize>(
-    value: &T,
-    written: Vec<u8>,
-    text: Form,
-    read: impl Fn(&[u8]) -> Result<T, Fault>,
-) -> Result<Vec<u8>, Fault> {
-    let size = |value: &T, form| encode(value, form).ok().map(|encoded| encoded.bytes.len());
-    let first = read(&written);
-    if first.as_ref().is_ok_and(|first| size(first, Form::Compact) == Some(written.len())) {
-        return Ok(written);
-    }
-    let as_text = encode(value, text).ok().and_then(|encoded| Some((read(&encoded.bytes).ok()?, encoded.bytes)));
-    match (first, as_text) {
-        // An untagged enum that cannot read a field falls back to a variant without it.
-        (Ok(first), Some((second, bytes))) if size(&second, text) > size(&first, text) => Ok(bytes),
-        (Ok(_), _) => Ok(written),
-        (Err(_), Some((_, bytes))) => Ok(bytes),
-        (Err(why), None) => {
-            Err(Fault::new(format_args!("it cannot be read back ({why}): make its `Serialize` and `Deserialize` agree")))
-        }
-    }
-}
 
 /// Protects the stack. Caches have a lower limit, with an error of its own.
 const MAX_NESTING: usize = 256;

@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use serde::de::{self, DeserializeOwned};
+use serde::ser::{SerializeMap as _, SerializeStruct as _};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -16,6 +17,8 @@ use super::{hex, item};
 use crate::cbor::{ValueFormat, check, from_json, from_slice, to_json, to_vec};
 use crate::stage::Serializer;
 use crate::stage::builtin::{CborStage, JsonStage, PostcardStage};
+
+mod golden;
 
 const SERIALIZERS: [(ValueFormat, &dyn Serializer); 4] = [
     (ValueFormat::Cbor, &CborStage),
@@ -96,6 +99,8 @@ data! {
         FlatStruct(Flat<Inner, Plain<Inner>>),
         FlatMap(Flat<IpAddr, BTreeMap<String, Inner>>),
         FlatExternal(Flat<IpAddr, External<Inner>>),
+        FlatOptional(Flat<u8, Option<Plain<Inner>>>),
+        BesideFlat(Flat<Inner, Plain<u8>>),
         FlatInternal(Flat<IpAddr, Internal<Inner>>),
     }
 }
@@ -111,6 +116,11 @@ fn text() -> impl Strategy<Value = String> {
 }
 
 fn shape() -> impl Strategy<Value = Shape> {
+    shape_of(0..25)
+}
+
+/// A shape whose layers are of these kinds of [`wrap`].
+fn shape_of(kinds: impl Strategy<Value = i32>) -> impl Strategy<Value = Shape> {
     let leaf = prop_oneof![
         any::<(bool, i64, u64, i16, f64, char)>().prop_map(|all| Shape::Scalars(
             all.0,
@@ -126,7 +136,7 @@ fn shape() -> impl Strategy<Value = Shape> {
         text().prop_map(|text| Shape::Id(Id(text))),
         any::<(IpAddr, Ipv4Addr, u16)>().prop_map(|(ip, v4, port)| Shape::Addresses(ip, v4, (ip, port).into())),
     ];
-    (leaf, vec((0..23, text()), 0..5)).prop_map(|(leaf, layers)| layers.into_iter().fold(leaf, wrap))
+    (leaf, vec((kinds, text()), 0..5)).prop_map(|(leaf, layers)| layers.into_iter().fold(leaf, wrap))
 }
 
 fn wrap(shape: Shape, (kind, key): (i32, String)) -> Shape {
@@ -154,7 +164,9 @@ fn wrap(shape: Shape, (kind, key): (i32, String)) -> Shape {
         19 => Shape::FlatExternal(flat(IP, External::Newtype(field))),
         20 => Shape::FlatExternal(flat(IP, External::Tuple(field, 1))),
         21 => Shape::FlatExternal(flat(IP, External::Struct { field })),
-        _ => Shape::FlatInternal(flat(IP, Internal::Struct { field })),
+        22 => Shape::FlatInternal(flat(IP, Internal::Struct { field })),
+        23 => Shape::BesideFlat(flat(field, Plain { field: 1 })),
+        _ => Shape::FlatOptional(flat(1, Some(Plain { field }))),
     }
 }
 
@@ -198,16 +210,33 @@ proptest! {
         assert_like_serde_json(&value);
     }
 
+    /// Without a flattened `Option`, which ciborium reads as `None` if it has a type with two forms.
     #[test]
-    fn shapes_are_shared_with_releases_that_use_ciborium(value in shape()) {
+    fn shapes_are_shared_with_releases_that_use_ciborium(value in shape_of(0..24)) {
         let old = to_vec(&value).unwrap();
         if by_ciborium::<Shape>(&old).is_some() {
             prop_assert_eq!(&from_slice::<Shape>(&old).unwrap(), &value);
             prop_assert_eq!(&ValueFormat::BareJson.read::<Shape>(&old).unwrap(), &value);
-            prop_assert_eq!(&ValueFormat::Cbor.write(&value).unwrap(), &old);
+            prop_assert_eq!(&ValueFormat::Cbor.write_readable(&value).unwrap(), &old);
             if to_json(&old).is_ok() {
-                prop_assert_eq!(ValueFormat::Json.write(&value).unwrap(), old);
+                prop_assert_eq!(ValueFormat::Json.write_readable(&value).unwrap(), old);
             }
+        }
+    }
+
+    #[test]
+    fn shapes_without_flatten_or_an_inner_tag_are_written_as_by_ciborium(value in shape_of(prop_oneof![0..3, 4..12])) {
+        let old = to_vec(&value).unwrap();
+        prop_assert_eq!(&ValueFormat::Cbor.write(&value).unwrap(), &old);
+        if to_json(&old).is_ok() {
+            prop_assert_eq!(ValueFormat::Json.write(&value).unwrap(), old);
+        }
+    }
+
+    #[test]
+    fn computed_shapes_are_read_back(value in shape()) {
+        for serializer in SERIALIZERS {
+            prop_assert_eq!(stored(serializer, serializer.0.write_readable(&value).unwrap()), Some(value.clone()));
         }
     }
 
@@ -274,18 +303,90 @@ fn golden_bytes_of_content_and_old_entries_stay_valid() {
 }
 
 #[test]
-fn hand_written_struct_is_not_taken_for_a_tagged_enum() {
-    struct Login;
-    impl Serialize for Login {
+fn bytes_do_not_depend_on_the_code_that_calls_the_serializer() {
+    struct Tagged;
+    impl Serialize for Tagged {
         fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-            use serde::ser::SerializeStruct as _;
-            let mut fields = to.serialize_struct("Login", 2)?;
-            fields.serialize_field("user", "ada")?;
-            fields.serialize_field("from", &IP)?;
+            let mut fields = to.serialize_struct("Internal", 2)?;
+            fields.serialize_field("type", "Struct")?;
+            fields.serialize_field("field", &IP)?;
             fields.end()
         }
     }
-    assert_eq!(ValueFormat::Cbor.write(&Login), to_vec(&Login));
+    struct Flattened;
+    impl Serialize for Flattened {
+        fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            let mut entries = to.serialize_map(None)?;
+            ["own", "field", "last"].into_iter().try_for_each(|key| entries.serialize_entry(key, &IP))?;
+            entries.end()
+        }
+    }
+    assert_eq!(ValueFormat::Cbor.write(&Tagged), ValueFormat::Cbor.write(&Internal::Struct { field: IP }));
+    assert_eq!(ValueFormat::Cbor.write(&Flattened), ValueFormat::Cbor.write(&flat(IP, Plain { field: IP })));
+}
+
+/// A time that is stored as milliseconds, and shown as seconds: as a number, or else in an array.
+#[derive(Debug, Clone, PartialEq)]
+struct Seconds<const IN_ARRAY: bool>(u32);
+
+impl<const IN_ARRAY: bool> Serialize for Seconds<IN_ARRAY> {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match (to.is_human_readable(), IN_ARRAY) {
+            (false, _) => (self.0 * 1000).serialize(to),
+            (true, false) => self.0.serialize(to),
+            (true, true) => [self.0].serialize(to),
+        }
+    }
+}
+
+impl<'de, const IN_ARRAY: bool> Deserialize<'de> for Seconds<IN_ARRAY> {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Ok(Self(match (from.is_human_readable(), IN_ARRAY) {
+            (false, _) => u32::deserialize(from)? / 1000,
+            (true, false) => u32::deserialize(from)?,
+            (true, true) => <[u32; 1]>::deserialize(from)?[0],
+        }))
+    }
+}
+
+fn assert_computed<T: Data>(serializer: (ValueFormat, &dyn Serializer), value: &T) {
+    assert_eq!(stored::<T>(serializer, serializer.0.write_readable(value).unwrap()).as_ref(), Some(value));
+}
+
+#[test]
+fn readable_form_that_is_no_text_is_read_back_beside_a_flattened_field() {
+    assert_eq!(accepted(&(IP, flat(Seconds::<true>(7), Plain { field: Seconds::<true>(8) }))), ALL);
+}
+
+#[test]
+fn forms_that_look_alike_are_refused_unless_the_value_is_computed() {
+    fn assert_only_computed<T: Data>(value: &T) {
+        assert_eq!(accepted(value), [false, false, false, true]);
+        let error = ValueFormat::Cbor.write(value).unwrap_err();
+        assert!(error.to_string().contains("cannot be told apart"), "{error}");
+        SERIALIZERS.into_iter().for_each(|serializer| assert_computed(serializer, value));
+    }
+    let time = || Seconds::<false>(7);
+    assert_eq!(accepted(&(time(), flat(1, Plain { field: 1 }))), ALL);
+    assert_only_computed(&flat(time(), Plain { field: 1 }));
+    assert_only_computed(&flat(1, Plain { field: time() }));
+    assert_only_computed(&(time(), Internal::Struct { field: IP }));
+}
+
+#[test]
+fn wide_integers_and_number_keys_beside_a_flattened_field_are_refused_unless_the_value_is_computed() {
+    let wide = flat(u128::MAX, Plain { field: 1 });
+    assert_eq!(accepted(&wide), [false; 4]);
+    assert_computed(SERIALIZERS[0], &wide);
+    let numbered = flat(BTreeMap::from([(1, 2)]), Plain { field: 1 });
+    assert_eq!(accepted(&numbered), NOT_JSON);
+    SERIALIZERS.into_iter().for_each(|serializer| assert_computed(serializer, &numbered));
+}
+
+#[test]
+fn address_in_an_untagged_enum_leaves_other_items_as_they_are() {
+    let value = (serde_json::json!({ "V4": [192, 0, 2, 1] }), Untagged::Newtype(IP));
+    assert_eq!(accepted(&value), ALL);
 }
 
 #[test]
