@@ -12,7 +12,7 @@ use super::decode::{NEGATIVE, SIMPLE, TEXT, UNSIGNED, decode_compact, decode_unm
 use super::encode::{Buffers, Encoded, Form, write};
 use super::{Fault, Format};
 
-/// Writes a value as one data item. Types have their text form where serde [may buffer](Buffers::Guessed) them.
+/// Writes a value as one data item. Types have their text form where serde may buffer them.
 ///
 /// # Errors
 /// If the value's `Serialize` fails, or a reader could not read the value as it is.

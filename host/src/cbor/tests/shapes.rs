@@ -349,8 +349,10 @@ impl<'de, const IN_ARRAY: bool> Deserialize<'de> for Seconds<IN_ARRAY> {
     }
 }
 
-fn assert_computed<T: Data>(serializer: (ValueFormat, &dyn Serializer), value: &T) {
-    assert_eq!(stored::<T>(serializer, serializer.0.write_readable(value).unwrap()).as_ref(), Some(value));
+fn assert_computed<T: Data>(serializers: &[(ValueFormat, &dyn Serializer)], value: &T) {
+    for &serializer in serializers {
+        assert_eq!(stored::<T>(serializer, serializer.0.write_readable(value).unwrap()).as_ref(), Some(value));
+    }
 }
 
 #[test]
@@ -364,7 +366,7 @@ fn forms_that_look_alike_are_refused_unless_the_value_is_computed() {
         assert_eq!(accepted(value), [false, false, false, true]);
         let error = ValueFormat::Cbor.write(value).unwrap_err();
         assert!(error.to_string().contains("cannot be told apart"), "{error}");
-        SERIALIZERS.into_iter().for_each(|serializer| assert_computed(serializer, value));
+        assert_computed(&SERIALIZERS, value);
     }
     let time = || Seconds::<false>(7);
     assert_eq!(accepted(&(time(), flat(1, Plain { field: 1 }))), ALL);
@@ -377,10 +379,10 @@ fn forms_that_look_alike_are_refused_unless_the_value_is_computed() {
 fn wide_integers_and_number_keys_beside_a_flattened_field_are_refused_unless_the_value_is_computed() {
     let wide = flat(u128::MAX, Plain { field: 1 });
     assert_eq!(accepted(&wide), [false; 4]);
-    assert_computed(SERIALIZERS[0], &wide);
+    assert_computed(&SERIALIZERS[..2], &wide);
     let numbered = flat(BTreeMap::from([(1, 2)]), Plain { field: 1 });
     assert_eq!(accepted(&numbered), NOT_JSON);
-    SERIALIZERS.into_iter().for_each(|serializer| assert_computed(serializer, &numbered));
+    assert_computed(&SERIALIZERS, &numbered);
 }
 
 #[test]
