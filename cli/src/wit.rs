@@ -1,6 +1,7 @@
 //! `bellwether wit`: the contract between hosts, guests and stages, as files.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use bellwether::own_files::{self, FileError, Replace};
 use clap::{Args, ValueEnum};
@@ -27,9 +28,9 @@ pub(crate) struct Options {
     #[arg(short, long)]
     force: bool,
 
-    /// The version of the packages.
-    #[arg(long, value_name = "VERSION", default_value = "1.0.0")]
-    contract: Contract,
+    /// The version of the packages. By default 0.2.1 if DIR has an earlier version than 1.0.0, and otherwise 1.0.0.
+    #[arg(long, value_name = "VERSION")]
+    contract: Option<Contract>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -58,7 +59,7 @@ const PREVIOUS_FILES: &[(&str, &str)] = contents!["previous/0.2.1/":
 
 /// Performs [`Options`].
 pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
-    let contract = match options.contract {
+    let contract = match options.contract.unwrap_or_else(|| contract_of(&options.directory)) {
         Contract::Present => FILES,
         Contract::Previous => PREVIOUS_FILES,
     };
@@ -87,6 +88,16 @@ pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
     Ok(0)
 }
 
+/// Code that was written for 0.x does not compile with 1.0, so a directory keeps its major version.
+fn contract_of(directory: &Path) -> Contract {
+    let file = directory.join("types.wit");
+    if file.is_file() && fs::read_to_string(file).is_ok_and(|text| text.contains("package bellwether:core@0.")) {
+        output::note(&format!("{} stays at version 0.2.1: give --contract 1.0.0 --force to change that", directory.display()));
+        return Contract::Previous;
+    }
+    Contract::Present
+}
+
 fn failure(error: &FileError) -> Failure {
     Failure::of_file(error, "give --force to replace it")
 }
@@ -94,9 +105,6 @@ fn failure(error: &FileError) -> Failure {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use std::fs;
-    use std::path::Path;
 
     use super::*;
 

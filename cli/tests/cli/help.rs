@@ -91,10 +91,15 @@ fn wit_files_of_the_previous_version_are_written_and_upgraded() {
     let first_line = |name| std::fs::read_to_string(wit.join(name)).unwrap().lines().next().unwrap().to_owned();
     run(&[&arguments[..], &["--contract", "0.2.1"]].concat()).ok();
     assert_eq!(first_line("sync/semaphore.wit"), "package bellwether:sync@0.2.1;");
+    let kept = run(&[&arguments[..], &["--force"]].concat());
+    assert!(kept.status == 0 && kept.stderr.contains("stays at version 0.2.1"), "{kept:?}");
+    assert_eq!(first_line("lock.wit"), "package bellwether:core@0.2.1;");
+    let arguments = [&arguments[..], &["--contract", "1.0.0"]].concat();
     assert!(run(&arguments).failed(2).contains("give --force") && wit.join("semaphore.wit").exists());
 
     std::fs::write(wit.join("multi-lock.wit"), "mine").unwrap();
-    run(&[&arguments[..], &["--force"]].concat()).ok();
+    let upgraded = run(&[&arguments[..], &["--force"]].concat());
+    assert!(upgraded.status == 0 && upgraded.stderr.contains("multi-lock.wit is no part of this version"), "{upgraded:?}");
     assert_eq!(first_line("lock.wit"), "package bellwether:core@1.0.0;");
     assert!(!wit.join("semaphore.wit").exists() && !wit.join("sync/multi-lock.wit").exists());
     assert_eq!(first_line("multi-lock.wit"), "mine");
