@@ -200,7 +200,8 @@ pub(super) async fn ttl(
     keys: Vec<String>,
     EntryOptions { content, .. }: EntryOptions,
 ) -> Result<Vec<TimeToLive>, Failure> {
-    let call = begin(&mut guest, &this, &keys, content.as_ref())?;
+    let requests = (REQUEST_BYTES + size(content.as_ref())).saturating_mul(keys.len().saturating_sub(1));
+    let call = Call::begin(&mut guest, &this, requests.saturating_add(text_sizes(&keys) + size(content.as_ref())))?;
     let times = call.perform(|cache| async move { contract::ttl(&cache, &keys, content.as_deref()).await }).await?;
     Ok(times.into_iter().map(Into::into).collect())
 }
@@ -293,6 +294,9 @@ pub(super) fn begin(
 
 /// What each further item of a list counts for in addition to its bytes.
 const ITEM_OVERHEAD: usize = 48;
+
+/// What each further key of `ttl` counts for besides that. It is a request of its own, and has a copy of the content.
+const REQUEST_BYTES: usize = 2_048;
 
 fn size(content: Option<&Cbor>) -> usize {
     content.map_or(0, Vec::len)

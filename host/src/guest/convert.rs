@@ -75,9 +75,12 @@ impl From<lock::Target> for Target {
     }
 }
 
-impl From<&lock::Options> for LockOptions {
-    fn from(&lock::Options { lease, renew, fair, quorum, retry, .. }: &lock::Options) -> Self {
-        lock_contract::Options { lease: expiry(lease), renew, fair, quorum, retry: time(retry) }.into()
+impl lock::Options {
+    /// Fills in what the guest leaves to the platform.
+    pub(super) fn complete(&self, default_lease: Option<Duration>) -> LockOptions {
+        let Self { lease, renew, fair, quorum, retry, .. } = *self;
+        let lease = Some(expiry(lease).unwrap_or(default_lease));
+        lock_contract::Options { lease, renew, fair, quorum, retry: time(retry) }.into()
     }
 }
 

@@ -12,7 +12,6 @@ use super::interface::{Caller, Interface, call};
 use super::quota::LockUse;
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
 use crate::clock::millis;
-use crate::lock::LockOptions;
 use crate::lock::contract::{self, AnyGuard, AnyLock, Class};
 
 /// A lock in the guest's table.
@@ -60,7 +59,7 @@ pub(super) fn open_target(
     let class = options.lock_class.as_ref().map(|class| Class { name: &class.name, note: class.note.as_deref() });
     class.map_or(Ok(()), |class| grant.lock_class(class.name))?;
     target.names().iter().try_for_each(|name| grant.lock(name))?;
-    let options = LockOptions::from(options);
+    let options = options.complete(lock_use.rules().default_lease());
     let lock = AnyLock::open(locks, &target, class, lock_use.rules().apply(options)?)?;
     let reserved = guest.reserve(lock.name_count())?;
     target.names().iter().try_for_each(|name| lock_use.add(name, options.lease.is_none()))?;

@@ -124,6 +124,11 @@ impl LockRules {
         Self { names: limits.lock_names, max_lease: limits.max_lease, min_retry: limits.min_retry }
     }
 
+    /// The lease of a guest that chooses none.
+    pub(super) fn default_lease(&self) -> Option<Duration> {
+        LockOptions::default().lease.map(|lease| lease.min(self.max_lease))
+    }
+
     /// The options with which a guest's lock is opened. `Locks` refuses invalid ones, with better reasons.
     pub(super) fn apply(&self, mut options: LockOptions) -> Result<LockOptions, Denied> {
         match options.lease {

@@ -38,7 +38,7 @@ pub struct Options {
 }
 
 impl From<Options> for LockOptions {
-    /// The defaults give way to what was chosen, so that one option alone never contradicts them.
+    /// The defaults of `renew` and `retry` follow the lease, so that any lease works without them.
     fn from(Options { lease, renew, fair, quorum, retry }: Options) -> Self {
         let default = Self::default();
         let default = match lease {

@@ -96,6 +96,13 @@ pub(crate) fn results() {
     assert_eq!(cache.delete(&texts(&["none", "good"]), &ENTRY).unwrap(), 1);
 }
 
+/// The platform allows 64 KiB of arguments.
+pub(crate) fn many_ttls() {
+    let cache = Cache::open("times", &defaults()).unwrap();
+    assert_eq!(cache.ttl(&texts(&["key"; 10]), &ENTRY).unwrap().len(), 10);
+    assert_eq!(kind(cache.ttl(&texts(&["key"; 100]), &ENTRY)), Some(ErrorKind::Limit));
+}
+
 /// The first get of a stale entry finds nothing, and its set completes the refresh.
 pub(crate) fn herd() {
     let (cache, other) = (with_stale(&["key", "deleted"]), with_stale(&[]));

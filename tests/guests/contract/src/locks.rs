@@ -28,6 +28,11 @@ pub(crate) fn options() {
     assert_eq!(kind(Lock::open(&Target::One("endless".into()), &contradiction)), Some(ErrorKind::Invalid));
 }
 
+/// The platform allows leases of up to 20 s.
+pub(crate) fn default_lease() {
+    assert!(take(&open(&Target::One("a".into()))).remaining().unwrap().is_some_and(|left| left <= 20_000));
+}
+
 pub(crate) fn targets() {
     let (one, all) = (Target::One("a".into()), Target::All(vec!["b".into(), "a".into(), "b".into()]));
     let (read, write) = (Target::Read("a".into()), Target::Write("a".into()));

@@ -14,11 +14,13 @@ use bindings::bellwether::sync::types::{Error, ErrorKind};
 fn main() {
     match std::env::args().nth(1).unwrap().as_str() {
         "lock-options" => locks::options(),
+        "default-lease" => locks::default_lease(),
         "targets" => locks::targets(),
         "outage" => locks::outage(),
         "cache-options" => caches::options(),
         "hidden-meanings" => caches::hidden_meanings(),
         "results" => caches::results(),
+        "many-ttls" => caches::many_ttls(),
         "herd" => caches::herd(),
         "joined" => caches::joined(),
         "lookups" => caches::lookups(),

@@ -39,6 +39,16 @@ async fn contract_lock_option_works_without_the_others() {
 }
 
 #[tokio::test]
+async fn contract_default_lease_is_one_that_the_guest_may_have() {
+    assert_works("default-lease", "[guest]\nmax_lease = '20s'").await;
+}
+
+#[tokio::test]
+async fn contract_ttl_counts_a_request_for_each_key() {
+    assert_works("many-ttls", "[guest]\nbytes = '64KiB'").await;
+}
+
+#[tokio::test]
 async fn contract_lock_serves_all_targets() {
     assert_works("targets", "").await;
 }
