@@ -7,6 +7,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use super::budget::metered_store::NUMBER;
+use super::budget::read_memory::Reservation;
 use super::metrics::Operation;
 use super::pipeline::check_size;
 use super::version::split_version;
@@ -95,8 +96,8 @@ impl Cache {
     pub(crate) async fn stored_bytes(&self, key: &str) -> Result<Option<Bytes>, Error> {
         let read = async {
             let key = self.stored_key((key, None)).await?;
-            let mut reserved = self.reservation();
-            let stored = self.fetch(&key, &mut reserved).await?;
+            let mut reserved = Reservation::of(self.inner.read_memory.as_ref());
+            let stored = self.fetch_reserved(&key, &mut reserved).await?;
             Ok(stored.map(|stored| reserved.keep_stale(stored)).transpose()?)
         };
         self.timed(Operation::Get, read).await

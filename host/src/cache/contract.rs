@@ -10,14 +10,19 @@ use bytes::Bytes;
 use foldhash::HashSet;
 use futures_util::future::try_join_all;
 
+use super::budget::read_memory::Reservation;
 use super::claim::pending::ClaimGuard;
 use super::pipeline::stage_id;
+use super::read::driver::{Outcome, Request};
+use super::read::rules::Purpose;
 use super::{CHUNK_CLAIMS, Cache, Found, Key, Ttl, Vacancy};
-use crate::clock::{MAX_TIME, Wait};
+use crate::clock::Wait;
 use crate::envelope::StageId;
 use crate::error::{Corrupt, Error};
 
-/// The most gets that can be joined. Their entries have at most 1 MiB together.
+pub use super::read::lookup::wait_of;
+
+/// The most gets that can be joined. Their values have at most 1 MiB together.
 pub const JOINED_GETS: usize = 64;
 
 /// How entries are read.
@@ -100,36 +105,26 @@ pub struct Failure {
     pub value: Option<Bytes>,
 }
 
-/// Reads entries. Each key has the result that [`Cache::get`] would have for it.
-///
-/// Once the values have reached [`CacheLimits::batch_bytes`](super::CacheLimits::batch_bytes), further ones fail with
-/// [`Error::Limit`], and can be asked for again.
+/// Reads entries, as [`Cache::get_many`] does. For one key, that is what [`Cache::get`] does. Only joined keys have errors of their own.
 ///
 /// # Errors
-/// For too many keys, and for invalid content.
+/// As [`Cache::get_many`]. For joined keys, only for invalid content.
 pub async fn get(cache: &Cache, keys: &[String], options: GetOptions<'_>) -> Result<Vec<Result<Answer, Error>>, Error> {
-    if options.joined {
-        let joined: Vec<_> = keys.iter().map(|key| (key.as_str(), options.content)).collect();
-        let deferred = || Ok(Answer { reading: Reading::Deferred, claim: None });
-        let read = Box::pin(cache.get_burst_undelivered(&joined)).await.into_iter().map(|read| {
-            read.map_or_else(deferred, |read| {
-                let (value, mut reserved) = read?.take_reserved();
-                Ok(Answer { reading: value.map_or(Reading::Miss, |value| Reading::Hit(reserved.attach(value))), claim: None })
-            })
-        });
-        return Ok(read.collect());
+    if !options.joined {
+        cache.check_count(keys.len())?;
     }
-    cache.check_count(keys.len())?;
-    let (content, mut answers) = (cache.parse_content(options.content)?, Vec::with_capacity(keys.len()));
-    for key in keys {
-        let mut reserved = if keys.len() == 1 { cache.reservation() } else { Default::default() };
-        let read = cache.read_or_claim(&Key::new(key, content.clone()), &mut reserved).await;
-        answers.push(read.map(|(value, claim)| Answer {
-            reading: value.map_or(Reading::Miss, |value| Reading::Hit(reserved.attach(value))),
-            claim: claim.map(|claim| (cache.clone(), claim)),
-        }));
+    let content = cache.parse_content(options.content)?;
+    let answer = |outcome| Answer::new(cache, outcome);
+    if let ([key], false) = (keys, options.joined) {
+        return Ok(vec![Ok(answer(cache.get_one((key, content.as_ref()), true).await?))]);
     }
-    Ok(answers)
+    let keys: Vec<_> = keys.iter().map(|key| (key.as_str(), content.as_ref())).collect();
+    // Boxed here and below, so that a call for one entry does not reserve room for these futures.
+    Ok(if options.joined {
+        Box::pin(cache.get_joined(&keys)).await?.into_iter().map(|outcome| outcome.map(answer)).collect()
+    } else {
+        Box::pin(cache.get_list(&keys, true)).await?.into_iter().map(answer).map(Ok).collect()
+    })
 }
 
 /// Looks entries up, as [`Cache::lookup_many`] does. For one key, that is what [`Cache::lookup`] does.
@@ -138,18 +133,9 @@ pub async fn get(cache: &Cache, keys: &[String], options: GetOptions<'_>) -> Res
 /// As [`Cache::lookup_many`] and [`Cache::with_tags`].
 pub async fn lookup(cache: &Cache, keys: &[String], options: LookupOptions<'_>) -> Result<Vec<Found<Bytes>>, Error> {
     let LookupOptions { content, wait, tags, unreadable } = options;
-    let wait = match wait {
-        Wait::None => Duration::ZERO,
-        Wait::UpTo(time) => time.min(MAX_TIME),
-        Wait::Forever => Duration::MAX,
-    };
-    let (cache, mut reserved, read) = (tagged(cache, tags)?, cache.reservation(), rejecting(unreadable));
-    let found = match keys {
-        [key] => vec![cache.lookup_content(key, content, wait, &mut reserved, |value| read(key, value)).await?],
-        keys => Box::pin(cache.lookup_many_content(keys, content, wait, &mut reserved, read)).await?,
-    };
-    let attach = |found| if let Found::Hit(value) = found { Found::Hit(reserved.attach(value)) } else { found };
-    Ok(found.into_iter().map(attach).collect())
+    let wait = if wait == Wait::UpTo(Duration::ZERO) { Wait::None } else { wait };
+    let request = Request { is_guest: true, ..cache.request(Purpose::Lookup(wait), rejecting(unreadable)) };
+    tagged(cache, tags)?.lookup_cbor_list(keys, content, &request).await
 }
 
 /// Stores values, as [`Cache::set_many`] does. Returns false for each that completed a refresh and was discarded.
@@ -169,7 +155,6 @@ pub async fn set(
         Ok([(key, value)]) => Ok(vec![cache.write(&Key::new(key, content), value, options.expire).await?]),
         Err(entries) => {
             let values = entries.iter().map(|(key, value)| ((key.as_str(), content.as_ref()), value.clone()));
-            // Boxed here and below, so that a call for one entry does not reserve room for this future.
             Box::pin(cache.write_many(values, options.expire)).await
         }
     }
@@ -201,14 +186,13 @@ pub async fn fail(vacancy: &Vacancy, why: &str, pause: Option<Duration>) -> Resu
         return Ok(Failure { recorded: vacancy.fail(why, pause).await?, value: None });
     }
     let cache = &vacancy.cache;
-    let mut reserved = cache.reservation();
+    let mut reserved = Reservation::of(cache.inner.read_memory.as_ref());
     if cache.inner.expiry.rules.serves_stale_on_error() {
-        reserved.reserve(cache.largest_entry().saturating_add(cache.inner.pipeline.limits.value_bytes)).await;
+        reserved.reserve(cache.largest_read()).await;
     }
     let reported = vacancy.report_failure(why).await;
     vacancy.hand_on();
     let (recorded, value) = reported?;
-    reserved.shrink(value.as_ref().map_or(0, Bytes::len));
     Ok(Failure { recorded, value: value.map(|value| reserved.attach(value)) })
 }
 
@@ -247,17 +231,16 @@ pub fn value_form(cache: &Cache) -> ValueForm {
     }
 }
 
-/// The wait for a caller that gives a time: over 100 years means for ever.
-#[must_use]
-pub fn wait_of(time: Duration) -> Wait {
-    match time {
-        Duration::ZERO => Wait::None,
-        time if time > MAX_TIME => Wait::Forever,
-        time => Wait::UpTo(time),
-    }
-}
-
 impl Answer {
+    fn new(cache: &Cache, outcome: Outcome<Bytes>) -> Self {
+        let (reading, claim) = match outcome {
+            Outcome::Hit(value) => (Reading::Hit(value), None),
+            Outcome::Miss(claim) => (Reading::Miss, claim.map(|claim| (cache.clone(), claim))),
+            Outcome::Busy | Outcome::Vacant(_) | Outcome::Failed(_) => (Reading::Deferred, None),
+        };
+        Self { reading, claim }
+    }
+
     /// Whether the caller has to ask for this key alone.
     #[must_use]
     pub fn is_deferred(&self) -> bool {
@@ -293,7 +276,7 @@ fn tagged<'a>(cache: &'a Cache, tags: &[String]) -> Result<Cow<'a, Cache>, Error
 }
 
 /// Reads the value of a key as it is, unless it has one of these checksums.
-pub(super) fn rejecting(checksums: &[u32]) -> impl Fn(&str, Bytes) -> Result<Bytes, Error> + use<> {
+fn rejecting(checksums: &[u32]) -> impl Fn(&str, Bytes) -> Result<Bytes, Error> + use<> {
     let checksums: HashSet<u32> = checksums.iter().copied().collect();
     move |key, value| {
         let is_rejected = !checksums.is_empty() && checksums.contains(&crc32fast::hash(&value));

@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::Cache;
-use super::outage::{is_outage, is_refusal};
+use super::faults::{is_outage, is_refusal};
 use crate::envelope::EntryHeader;
 use crate::error::Error;
 use crate::fallback::Fallback;
@@ -24,7 +24,7 @@ const NOTIFICATION_DELAY: Duration = Duration::from_secs(2);
 /// Limits the warnings of all caches of a store, or of one tenant, so that its faults do not hide those of others.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
-    without_store: RateLimit,
+    pub(super) without_store: RateLimit,
     unreadable: RateLimit,
     not_stored: RateLimit,
     pub(super) long_waits: MentionedNames,
@@ -60,13 +60,6 @@ impl RateLimit {
 }
 
 impl Cache {
-    /// Whether to log an error. A tenant with a spent quota would otherwise log one for each request.
-    #[cfg(feature = "http-cache")]
-    pub(crate) fn is_warning_due(&self, error: &Error) -> bool {
-        let repeats = matches!(error, Error::Denied(_) | Error::Limit(crate::error::Limit::Quota(_)));
-        !repeats || self.inner.warnings.without_store.record().is_some()
-    }
-
     pub(super) fn warn_without_store(&self, error: &Error) {
         if let Some(reads) = self.inner.warnings.about(error).without_store.record() {
             let (tenant, cache) = (self.tenant(), self.name());

@@ -169,7 +169,11 @@ impl Cache {
             Some(stored) if self.is_invalidated(&stored).await? => None,
             stored => stored,
         };
-        let Some(stored) = self.count_read(valid) else { return Ok(None) };
+        let Some(stored) = valid else {
+            self.inner.metrics.miss();
+            return Ok(None);
+        };
+        self.inner.metrics.served(&stored);
         let due = self.is_due(&stored);
         Ok(Some(Peeked { value: self.inner.pipeline.decode(key, stored).await?, due }))
     }

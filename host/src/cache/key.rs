@@ -1,8 +1,10 @@
 //! Keys of entries.
 
 use std::borrow::Cow;
+use std::hash::Hash;
 
 use bytes::Bytes;
+use foldhash::{HashMap, HashMapExt as _};
 use serde::Serialize;
 
 use crate::cbor;
@@ -111,4 +113,10 @@ impl<'a> From<&'a Key<'_>> for Key<'a> {
     fn from(key: &'a Key<'_>) -> Self {
         Self::new(key.name(), key.content.clone())
     }
+}
+
+/// For each key, the position at which it occurs first.
+pub(super) fn first_positions<K: Hash + Eq>(keys: &[K]) -> Vec<usize> {
+    let mut firsts = HashMap::with_capacity(keys.len());
+    keys.iter().enumerate().map(|(position, key)| *firsts.entry(key).or_insert(position)).collect()
 }

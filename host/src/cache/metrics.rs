@@ -42,6 +42,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use tokio::time::Instant;
 
+use crate::envelope::EntryHeader;
 use crate::error::{Error, Limit, StageKind};
 use crate::recorders::{Metric, RaisedGauge, to_recorders};
 use crate::stage::one_build;
@@ -221,6 +222,12 @@ impl Metrics {
     pub(super) fn hit(&self, bytes: usize) {
         self.hits.count(1);
         self.read_bytes.count(bytes as u64);
+    }
+
+    /// Counts a read that was served this entry. It is stale if another caller has its claim.
+    pub(super) fn served(&self, stored: &[u8]) {
+        let is_stale = EntryHeader::read(stored).is_some_and(|header| header.claim.is_some());
+        if is_stale { self.stale(stored.len()) } else { self.hit(stored.len()) }
     }
 
     /// Counts a read that found no entry.

@@ -62,7 +62,7 @@ use self::near::{LazyNearCache, NearCaches};
 use self::options::Expiry;
 use self::pipeline::named_keys::NamedKeys;
 use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate};
-use self::read::miss_streak::MissStreak;
+use self::read::history::{MissStreak, ReadWindow};
 use crate::account::Account;
 use crate::error::{Error, Limit, StageKind, limited};
 use crate::names::{Prefix, entry_prefix};
@@ -71,6 +71,7 @@ use crate::store::Store;
 
 #[cfg(any(test, feature = "component"))]
 mod bucket;
+#[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime sets the quotas of guests"))]
 mod budget;
 mod builder;
 mod claim;
@@ -78,9 +79,11 @@ mod compute;
 #[doc(hidden)]
 pub mod contract;
 mod fallbacks;
+mod faults;
 mod foreign_layout;
 mod freshness;
-mod guest_arguments;
+#[cfg(feature = "http-cache")]
+mod http_hooks;
 mod inspect;
 mod key;
 pub mod metrics;
@@ -109,10 +112,6 @@ pub use near::NearLimits;
 pub use options::{CacheLimits, CacheOptions, CachePolicy, Herd, Pins, Tuning};
 pub use outage::Resilience;
 pub use pipeline::format::EnvelopeChoice;
-#[cfg(feature = "component")]
-pub(crate) use read::UndeliveredRead;
-#[cfg(feature = "component")]
-pub(crate) use read::burst::BURST_GETS;
 pub use read::lookup::Found;
 pub use settings::{CacheSettings, Pinned};
 
@@ -170,6 +169,7 @@ struct Inner {
     expiry: Expiry,
     pending_claims: PendingClaims,
     miss_streak: MissStreak,
+    read_window: ReadWindow,
     flights: Flights,
     near: LazyNearCache,
     resilience: Resilience,
@@ -310,6 +310,7 @@ impl Caches {
             expiry: options.expiry,
             pending_claims,
             miss_streak: MissStreak::default(),
+            read_window: ReadWindow::default(),
             flights: self.flights.clone(),
             near: LazyNearCache::new(self.near.clone(), options.near, self.account.clone()),
             resilience: own.resilience_over(named.map_or(self.resilience, |named| named.resilience_over(self.resilience))),

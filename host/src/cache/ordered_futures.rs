@@ -36,17 +36,6 @@ impl<F: Future> OrderedFutures<F> {
     }
 }
 
-impl<T, E, F: Future<Output = Result<T, E>>> OrderedFutures<F> {
-    /// All results, or the first error.
-    pub(super) async fn try_collect(mut self) -> Result<Vec<T>, E> {
-        let mut results = Vec::new();
-        while let Some(result) = self.next().await {
-            results.push(result?);
-        }
-        Ok(results)
-    }
-}
-
 impl<F: Future> Default for OrderedFutures<F> {
     fn default() -> Self {
         Self { running: FuturesOrdered::new(), done: VecDeque::new() }

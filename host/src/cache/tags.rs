@@ -80,7 +80,7 @@ impl Cache {
     pub fn with_tags<T: AsRef<str>>(&self, tags: impl IntoIterator<Item = T>) -> Result<Self, Error> {
         let tags = check_tags(tags)?;
         if !tags.is_empty() {
-            self.require_envelope()?;
+            self.require_envelope("tags")?;
         }
         Ok(Self { inner: self.inner.clone(), tags: tags.into() })
     }
@@ -102,7 +102,7 @@ impl Cache {
         let key_prefix = &self.inner.pipeline.key_prefix;
         let invalidate = async {
             check_tag(tag)?;
-            self.require_envelope()?;
+            self.require_envelope("tags")?;
             // Near caches have no entries with tags. Any value that is being computed may get the tag.
             let _invalidation = self.inner.in_process.invalidate_all(key_prefix);
             let key = tag_key(key_prefix, tag);
@@ -114,8 +114,8 @@ impl Cache {
         Ok(invalidated)
     }
 
-    fn require_envelope(&self) -> Result<(), Invalid> {
-        if self.has_envelope() { Ok(()) } else { Err(Invalid::NeedsEnvelope { what: "tags" }) }
+    pub(super) fn require_envelope(&self, what: &'static str) -> Result<(), Invalid> {
+        if self.has_envelope() { Ok(()) } else { Err(Invalid::NeedsEnvelope { what }) }
     }
 
     /// Returns an entry unless it was invalidated by a tag, in which case it is deleted.

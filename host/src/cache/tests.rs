@@ -22,6 +22,7 @@ mod failing_source;
 mod fallbacks;
 mod foreign_layout;
 mod formats;
+mod guest_calls;
 mod herd;
 mod inspect;
 mod long_waits;
@@ -39,6 +40,31 @@ mod version;
 
 fn caches() -> Caches {
     Caches::new(Arc::new(MemoryStore::new()))
+}
+
+/// The calls of a guest.
+impl Cache {
+    pub(super) async fn guest_get(&self, key: &str) -> contract::Answer {
+        self.guest_get_many(&[key.to_owned()]).await.remove(0)
+    }
+
+    pub(super) async fn guest_get_many(&self, keys: &[String]) -> Vec<contract::Answer> {
+        contract::get(self, keys, contract::GetOptions::default()).await.unwrap().into_iter().map(Result::unwrap).collect()
+    }
+
+    pub(super) async fn guest_lookup(&self, key: &str, wait: Duration) -> Result<Found<Bytes>, Error> {
+        Ok(self.guest_lookup_many(&[key.to_owned()], wait, &[]).await?.remove(0))
+    }
+
+    async fn guest_lookup_many(&self, keys: &[String], wait: Duration, unreadable: &[u32]) -> Result<Vec<Found<Bytes>>, Error> {
+        let options = contract::LookupOptions { wait: contract::wait_of(wait), unreadable, ..Default::default() };
+        contract::lookup(self, keys, options).await
+    }
+}
+
+/// The values that a guest gets of its answers.
+pub(super) fn delivered(answers: Vec<contract::Answer>) -> Vec<Option<Bytes>> {
+    answers.into_iter().map(|answer| answer.deliver().into_value()).collect()
 }
 
 fn cache() -> Cache {

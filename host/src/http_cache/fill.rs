@@ -192,7 +192,7 @@ impl ResponseStore {
         if self.cache.get_cbor(&place.key, content.as_deref()).await?.as_ref() != Some(&value) {
             return Ok(());
         }
-        let Some(vacancy) = self.cache.claim_anew(&place.key, content.as_deref(), Instant::now()).await? else { return Ok(()) };
+        let Some(vacancy) = self.cache.claim_early(&place.key, content.as_deref(), Instant::now()).await? else { return Ok(()) };
         if vacancy.stale_cbor().await?.as_ref() == Some(&value) {
             // The surplus spares the next variants this work.
             let kept = kept + kept / 8;

@@ -183,6 +183,6 @@ impl ResponseStore {
 
     /// Claims an entry, whatever it has, for a response that was requested at `began`. `None` if another request has the claim.
     pub(super) async fn claim(&self, place: &Place, began: Instant) -> Result<Option<Vacancy>, Error> {
-        self.cache.claim_anew(&place.key, place.content.as_deref(), began).await
+        self.cache.claim_early(&place.key, place.content.as_deref(), began).await
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
-use bellwether::cache::{Found, Herd, Ttl, Vacancy};
+use bellwether::cache::{CachePolicy, Found, Herd, Ttl, Vacancy};
 use bellwether::names::Prefix;
 use bellwether::store::{self, StoreOptions};
 use bellwether::{Cache, Caches};
@@ -123,6 +123,37 @@ async fn missing_entry_costs_one_script_alone_and_shares_one_in_a_batch() -> Res
     cache.get_or_insert_many_with((0..640).map(|n| n.to_string()), |missing| async move { vec![1; missing.len()] }).await?;
     let commands = counting.so_far()?;
     assert_eq!((commands.of("get"), commands.of("evalsha")), (1 + 640, 1 + 640 / 32), "{commands}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_beyond_the_size_of_a_call_does_not_read_all_its_entries_in_each_round() -> Result<()> {
+    let (server, mut policy) = (spawn_blocking(Server::start).await??, CachePolicy::default());
+    policy.limits.batch_bytes = 10_000;
+    let cache = process(&server.url()).await?.with_policy(policy).cache("pages").open()?;
+    let mut keys: Vec<_> = (0..200).map(|n| n.to_string()).collect();
+    for key in &keys {
+        cache.set(key, &"x".repeat(1000), None).await?;
+    }
+    let mut counting = Counting::on(&server)?;
+    assert_eq!(cache.get_or_insert_many_with(&keys, |_| async { Vec::<String>::new() }).await?.len(), 200);
+    assert_eq!(counting.so_far()?.of("get"), 200);
+
+    // The SDKs of guests ask again for the entries that were busy.
+    let mut counting = Counting::on(&server)?;
+    while !keys.is_empty() {
+        let found = cache.lookup_many::<String, _>(&keys, Duration::ZERO).await?;
+        let hits = found.iter().take_while(|found| matches!(found, Found::Hit(_))).count();
+        assert_eq!(hits, 10);
+        keys.drain(..hits);
+    }
+    let reads = counting.so_far()?.of("get");
+    assert!(reads < 500, "{reads} reads");
+
+    // Smaller values after that are still read in one call.
+    let small: Vec<_> = (0..200).map(|n| format!("small-{n}")).collect();
+    cache.set_many(small.iter().map(|key| (key, 1)), None).await?;
+    assert!(cache.lookup_many::<u8, _>(&small, Duration::ZERO).await?.iter().all(|found| matches!(found, Found::Hit(1))));
     Ok(())
 }
 

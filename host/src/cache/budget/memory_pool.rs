@@ -59,9 +59,14 @@ impl Permit {
         }
     }
 
+    /// Moves up to this many units to a permit of their own; `None` if that would have none.
+    pub(in crate::cache) fn split(&mut self, units: usize) -> Option<Self> {
+        let units = Some(units.min(self.units())).filter(|units| *units > 0)?;
+        Some(Self { own: self.own.split(units)?, outer: self.outer.as_mut().and_then(|outer| outer.split(units)) })
+    }
+
     /// Keeps at most this many units.
     pub(in crate::cache) fn shrink(&mut self, units: usize) {
-        let spare = self.units().saturating_sub(units);
-        drop((self.own.split(spare), self.outer.as_mut().map(|outer| outer.split(spare))));
+        drop(self.split(self.units().saturating_sub(units)));
     }
 }

@@ -19,7 +19,6 @@ use crate::store::browse::{Browse, ScanCallback};
 use crate::store::{ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store, TagRequest, TagVersion, Ttl};
 
 /// The longest text of a number.
-#[cfg(any(test, feature = "component"))]
 pub(in crate::cache) const NUMBER: usize = 20;
 
 /// A store, and who pays for its use. Cheap to clone.
@@ -110,10 +109,6 @@ impl MeteredStore {
         fn delete(keys: &'a [String]) -> u64, 0, nothing;
         fn delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64, 0, nothing;
         fn browse(which: Browse<'a>, report: ScanCallback<'a>) -> (), 0, nothing;
-    }
-
-    #[cfg(any(test, feature = "component"))]
-    metered! {
         fn increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64, key.len() + NUMBER, nothing;
     }
 

@@ -11,19 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 
 use super::memory_pool::{Permit, Pool};
-#[cfg(feature = "component")]
-use crate::cache::Vacancy;
+use crate::cache::Cache;
 use crate::cache::pipeline::stage_id;
-#[cfg(feature = "component")]
-use crate::cache::read::UndeliveredRead;
-use crate::cache::{CHUNK_ENTRIES, Cache};
 use crate::envelope::{EntryOrigin, StageId};
 use crate::error::{Error, Limit};
 use crate::stage::builtin::Lz4Stage;
-use crate::store::{ClaimOutcome, ClaimRequest, Reply, StaleValue};
+use crate::store::{ClaimOutcome, ClaimRequest, StaleValue};
 
 /// The memory that all reads of one guest, or of one tenant, can use together.
 #[derive(Debug)]
@@ -38,10 +33,12 @@ pub(in crate::cache) struct ReadMemory {
 
 /// The memory that one read has reserved, until this is dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Reservation {
+pub(in crate::cache) struct Reservation {
     /// `None` for callers without a limit, which reserve nothing.
     memory: Option<Arc<ReadMemory>>,
     permit: Option<Permit>,
+    /// The bytes of values so far that have not filled a unit. They count with the next value.
+    unattached: usize,
 }
 
 /// A value, and the memory that is reserved for it.
@@ -56,8 +53,8 @@ const UNIT: usize = 1024;
 /// The most that a semaphore can have on every machine: 512 GiB.
 const MAX_UNITS: u32 = u32::MAX >> 3;
 
-/// How much of an entry is read without knowing its size, if there is no memory for the largest one.
-const SHORT: usize = 16 * 1024;
+/// How much of an entry is read without knowing its size, if there is no memory for the largest one. Joined gets read no more.
+pub(in crate::cache) const SHORT: usize = 16 * 1024;
 
 /// How much larger than its value an entry can be: the header, the tags, and compressed bytes that became larger.
 const ENTRY_OVERHEAD: usize = 64 * 1024;
@@ -112,7 +109,7 @@ impl ReadMemory {
 impl Reservation {
     /// For a read that uses this memory. Nothing is reserved yet.
     pub(in crate::cache) fn of(memory: Option<&Arc<ReadMemory>>) -> Self {
-        Self { memory: memory.cloned(), permit: None }
+        Self { memory: memory.cloned(), permit: None, unattached: 0 }
     }
 
     pub(in crate::cache) fn is_limited(&self) -> bool {
@@ -120,7 +117,7 @@ impl Reservation {
     }
 
     /// All memory, whether free or not.
-    fn limit(&self) -> usize {
+    pub(in crate::cache) fn limit(&self) -> usize {
         self.memory.as_ref().map_or(usize::MAX, |memory| memory.bytes())
     }
 
@@ -143,10 +140,12 @@ impl Reservation {
         true
     }
 
-    /// Reserves memory for the beginnings of this many entries, unless it is not free now. Returns the size of each.
-    pub(in crate::cache) fn try_reserve_short(&mut self, entries: usize) -> Option<usize> {
-        let size = SHORT.min(self.limit() / entries.max(1));
-        self.try_reserve(size.saturating_mul(entries)).then_some(size)
+    /// Performs a read of this many bytes. A large one that is cancelled keeps its memory for a while.
+    pub(in crate::cache) async fn while_reading<T>(&mut self, bytes: usize, read: impl Future<Output = T>) -> T {
+        let mut unanswered = Unanswered((bytes > LARGE_READ).then_some(self));
+        let found = read.await;
+        unanswered.0 = None;
+        found
     }
 
     /// Waits until this many bytes are reserved. The caller must have dropped what it has read.
@@ -165,10 +164,13 @@ impl Reservation {
         }
     }
 
-    /// Moves all that is reserved to a value, until that is dropped. Wasmtime queues the results of concurrent calls before it
-    /// copies them to the guest, and they have to count meanwhile. The first value of a result keeps the memory for all of them.
-    pub(crate) fn attach(&mut self, bytes: Bytes) -> Bytes {
-        match self.permit.take() {
+    /// Moves the memory for a value to it, until it is dropped. Wasmtime queues the results of concurrent calls before it copies them to
+    /// the guest, and they have to count meanwhile.
+    pub(in crate::cache) fn attach(&mut self, bytes: Bytes) -> Bytes {
+        let Some(permit) = &mut self.permit else { return bytes };
+        let size = self.unattached.saturating_add(bytes.len());
+        self.unattached = size % UNIT;
+        match permit.split(size / UNIT) {
             Some(permit) => Bytes::from_owner(Kept { bytes, _permit: permit }),
             None => bytes,
         }
@@ -210,91 +212,9 @@ impl AsRef<[u8]> for Kept {
 }
 
 impl Cache {
-    /// A reservation for the read of a guest.
-    pub(in crate::cache) fn reservation(&self) -> Reservation {
-        Reservation::of(self.inner.read_memory.as_ref())
-    }
-
-    /// Reads an entry from the store. Memory is reserved for it and for its value.
-    pub(in crate::cache) fn fetch<'a>(&'a self, key: &'a str, reserved: &'a mut Reservation) -> Reply<'a, Option<Bytes>> {
-        if reserved.is_limited() { Box::pin(self.fetch_reserved(key, reserved)) } else { self.inner.store.get(key) }
-    }
-
-    async fn fetch_reserved(&self, key: &str, reserved: &mut Reservation) -> Result<Option<Bytes>, Error> {
-        // The usual case: there is memory for any entry, so nothing has to be found out before.
-        if reserved.try_reserve(self.largest_entry().saturating_add(self.inner.pipeline.limits.value_bytes)) {
-            let stored = self.inner.store.get(key).await?;
-            reserved.shrink(stored.as_deref().map_or(0, |stored| self.needed(stored)));
-            return Ok(stored);
-        }
-        Ok(self.fetch_many_reserved(&[key.to_owned()], reserved).await?.pop().flatten())
-    }
-
-    /// [`Cache::fetch`] for many entries and a limited reservation, which is one for all of them.
-    pub(in crate::cache) async fn fetch_many_reserved(
-        &self,
-        keys: &[String],
-        reserved: &mut Reservation,
-    ) -> Result<Vec<Option<Bytes>>, Error> {
-        let limits = self.inner.pipeline.limits;
-        // The decoder stops at the first value beyond the limit of a call.
-        let most_values = limits.batch_bytes.saturating_add(limits.value_bytes);
-        let most_values = limits.value_bytes.saturating_mul(keys.len()).min(most_values);
-        let largest = self.largest_entry().saturating_mul(keys.len()).saturating_add(most_values);
-        // Without an envelope an entry can be empty, which a read of limited size cannot tell from a missing one.
-        let whole = reserved.try_reserve(largest) || !self.has_envelope();
-        let first = if whole { self.largest_entry() } else { SHORT.min(reserved.limit() / keys.len().max(1)) };
-        let (mut sizes, mut values) = (vec![first; keys.len()], 0_usize);
-        loop {
-            let needed = sizes.iter().fold(values, |sum, size| sum.saturating_add(*size));
-            if !reserved.try_reserve(needed) {
-                reserved.reserve(needed).await;
-            }
-            let requests = keys.chunks(CHUNK_ENTRIES).zip(sizes.chunks(CHUNK_ENTRIES));
-            let requests = requests.map(|(keys, sizes)| self.fetch_some(keys, (!whole).then_some(sizes)));
-            let mut unanswered = Unanswered((!whole && needed > LARGE_READ).then_some(&mut *reserved));
-            let found = try_join_all(requests).await;
-            unanswered.0 = None;
-            drop(unanswered);
-            let found: Vec<_> = found?.into_iter().flatten().collect();
-            let (mut stored, mut complete) = (0_usize, true);
-            values = 0;
-            for (found, size) in found.iter().zip(&mut sizes) {
-                let (bytes, value) = match found {
-                    Ok(None) => continue,
-                    Ok(Some(bytes)) => (bytes.len(), self.largest_value(bytes)),
-                    Err(actual) => {
-                        complete = false;
-                        *size = *actual;
-                        (*actual, limits.value_bytes)
-                    }
-                };
-                stored = stored.saturating_add(bytes);
-                values = most_values.min(values.saturating_add(value));
-            }
-            let needed = stored.saturating_add(values);
-            if complete && reserved.try_reserve(needed) {
-                reserved.shrink(needed);
-                return Ok(found.into_iter().map(|found| found.ok().flatten()).collect());
-            }
-        }
-    }
-
-    /// Reads some entries, or the sizes of those that are larger than their part of `sizes`.
-    async fn fetch_some(&self, keys: &[String], sizes: Option<&[usize]>) -> Result<Vec<Result<Option<Bytes>, usize>>, Error> {
-        match sizes {
-            Some(sizes) => self.inner.store.get_within(keys, sizes).await,
-            None => Ok(self.inner.store.get_many(keys).await?.into_iter().map(Ok).collect()),
-        }
-    }
-
-    /// How much to reserve for an entry and its value, if that has not been done and cannot be done now.
-    pub(in crate::cache) fn missing_memory(&self, stored: &[u8], reserved: &mut Reservation) -> Option<usize> {
-        if !reserved.is_limited() {
-            return None;
-        }
-        let needed = self.needed(stored);
-        (!reserved.try_reserve(needed)).then_some(needed)
+    /// Reserves memory for an entry and its value, unless it is not free now.
+    pub(in crate::cache) fn try_reserve_for(&self, stored: &[u8], reserved: &mut Reservation) -> bool {
+        !reserved.is_limited() || reserved.try_reserve(self.needed(stored))
     }
 
     /// Asks for the claim of an entry that was read. For a guest, `Err` stands for an entry that has replaced it and is larger: there may be
@@ -312,12 +232,12 @@ impl Cache {
     }
 
     /// The most memory that an entry and its value can need.
-    fn needed(&self, stored: &[u8]) -> usize {
+    pub(in crate::cache) fn needed(&self, stored: &[u8]) -> usize {
         stored.len().saturating_add(self.largest_value(stored))
     }
 
     /// The most bytes that the value of an entry can have, besides those of the entry itself.
-    fn largest_value(&self, stored: &[u8]) -> usize {
+    pub(in crate::cache) fn largest_value(&self, stored: &[u8]) -> usize {
         let (pipeline, max) = (&self.inner.pipeline, self.inner.pipeline.limits.value_bytes);
         let origin = if pipeline.formats.bare { None } else { EntryOrigin::at(stored) };
         let (serializer, compressor) = match origin {
@@ -334,23 +254,14 @@ impl Cache {
         }
     }
 
+    /// The most memory that any entry of this cache and its value can need.
+    pub(in crate::cache) fn largest_read(&self) -> usize {
+        self.largest_entry().saturating_add(self.inner.pipeline.limits.value_bytes)
+    }
+
     /// The most bytes that an entry of this cache can have.
     pub(in crate::cache) fn largest_entry(&self) -> usize {
         self.inner.pipeline.limits.value_bytes.saturating_add(ENTRY_OVERHEAD)
-    }
-}
-
-#[cfg(feature = "component")]
-impl Vacancy {
-    /// [`Vacancy::computation_failed_cbor`] for a guest.
-    pub(crate) async fn computation_failed_undelivered(&self, why: &str) -> Result<UndeliveredRead<Option<Bytes>>, Error> {
-        let mut reserved = self.cache.reservation();
-        if self.cache.inner.expiry.rules.serves_stale_on_error() {
-            reserved.reserve(self.cache.largest_entry().saturating_add(self.cache.inner.pipeline.limits.value_bytes)).await;
-        }
-        let value = self.computation_failed_cbor(why).await?;
-        reserved.shrink(value.as_ref().map_or(0, Bytes::len));
-        Ok(UndeliveredRead::new(value, &self.cache, Vec::new(), reserved))
     }
 }
 
@@ -366,6 +277,7 @@ mod tests {
     use tokio::time::{sleep, timeout};
 
     use super::*;
+    use crate::cache::tests::delivered;
     use crate::cache::{CacheLimits, CacheOptions, CachePolicy, Caches, Found, Herd};
     use crate::cbor;
     use crate::store::memory::MemoryStore;
@@ -445,21 +357,21 @@ mod tests {
         cache.set_bytes("packed", &vec![0; 60 * KIB], None).await.unwrap();
         cache.set_bytes("noise", &noise(60 * KIB), None).await.unwrap();
         for key in ["packed", "noise"] {
-            let values: Vec<_> = join_all((0..4).map(|_| cache.get_undelivered(key, None))).await;
+            let values: Vec<_> = join_all((0..4).map(|_| cache.guest_get(key))).await;
             assert_eq!(free(memory(&cache)), 1024 - 4 * 60, "{key}");
             let keys = [key.to_owned(), "none".to_owned()];
-            let many = cache.get_many_undelivered(&keys, None).await.unwrap();
+            let many = cache.guest_get_many(&keys).await;
             assert_eq!(free(memory(&cache)), 1024 - 5 * 60, "{key}");
-            let found = caches.open("pages", None).unwrap().lookup_undelivered(key, None, Duration::ZERO).await.unwrap();
+            let found = caches.open("pages", None).unwrap().guest_lookup(key, Duration::ZERO).await.unwrap();
             assert_eq!(free(memory(&cache)), 1024 - 6 * 60, "the caches of a guest share its memory");
-            assert!(matches!(found.take(), Found::Hit(value) if value.len() > 60 * KIB));
-            assert_eq!(many.take().iter().flatten().count(), 1);
-            assert!(values.into_iter().all(|value| value.unwrap().take().is_some()));
+            assert!(matches!({ found }, Found::Hit(value) if value.len() > 60 * KIB));
+            assert_eq!(delivered(many).iter().flatten().count(), 1);
+            assert!(values.into_iter().all(|value| value.deliver().into_value().is_some()));
             assert_eq!(free(memory(&cache)), 1024, "{key}");
         }
         let mut full = Reservation::of(Some(memory(&cache)));
         assert!(full.try_reserve(usize::MAX));
-        assert!(cache.get_undelivered("noise", None).now_or_never().is_none());
+        assert!(cache.guest_get("noise").now_or_never().is_none());
         assert!(cache.get_cbor("noise", None).await.unwrap().is_some(), "callers in Rust have no limit");
     }
 
@@ -467,9 +379,7 @@ mod tests {
     async fn queued_value_counts_until_it_is_dropped() {
         let cache = caches(1024 * KIB).open("pages", None).unwrap();
         cache.set_bytes("noise", &noise(60 * KIB), None).await.unwrap();
-        let (value, mut reserved) = cache.get_undelivered("noise", None).await.unwrap().take_reserved();
-        let value = reserved.attach(value.unwrap());
-        drop(reserved);
+        let value = cache.guest_get("noise").await.deliver();
         assert_eq!(free(memory(&cache)), 1024 - 60);
         drop(value);
         assert_eq!(free(memory(&cache)), 1024);
@@ -480,7 +390,7 @@ mod tests {
         let caches = caches(100 * KIB);
         let [reader, writer] = [(); 2].map(|()| caches.open("pages", None).unwrap());
         let Found::Vacant(vacancy) = writer.lookup_cbor("a", None, Duration::ZERO).await.unwrap() else { panic!("a is set") };
-        let waiting = tokio::spawn(async move { reader.lookup_undelivered("a", None, Duration::from_mins(1)).await });
+        let waiting = tokio::spawn(async move { reader.guest_lookup("a", Duration::from_mins(1)).await });
         sleep(Duration::from_millis(100)).await;
         assert_eq!(free(memory(&writer)), 100, "a lookup that waits has no memory");
         let mut full = Reservation::of(Some(memory(&writer)));
@@ -491,7 +401,7 @@ mod tests {
         drop(full);
         let found = waiting.await.unwrap().unwrap();
         assert_eq!(free(memory(&writer)), 100 - 60);
-        assert!(matches!(found.take(), Found::Hit(value) if value.len() > 60 * KIB));
+        assert!(matches!({ found }, Found::Hit(value) if value.len() > 60 * KIB));
         assert_eq!(free(memory(&writer)), 100);
     }
 
@@ -506,13 +416,13 @@ mod tests {
             cache.set_bytes(key, &noise(60 * KIB), None).await.unwrap();
         }
         sleep(2 * second).await;
-        let one = cache.lookup_undelivered("a", None, second).await.unwrap().take();
+        let one = cache.guest_lookup("a", second).await.unwrap();
         assert!(matches!(one, Found::Vacant(_)));
-        let other = cache.lookup_undelivered("b", None, second).await;
+        let other = cache.guest_lookup("b", second).await;
         assert!(matches!(other, Err(Error::Limit(Limit::Count { .. }))));
         assert_eq!(free(memory(&cache)), 100);
         drop(one);
-        assert!(matches!(cache.lookup_undelivered("b", None, second).await.unwrap().take(), Found::Vacant(_)));
+        assert!(matches!(cache.guest_lookup("b", second).await.unwrap(), Found::Vacant(_)));
     }
 
     /// One call of a guest: the keys that it reads, and how long it does not take the result.
@@ -543,13 +453,13 @@ mod tests {
                 }
                 let reads = calls.iter().map(async |(keys, millis)| {
                     let values = if let [key] = keys.as_slice() {
-                        let value = cache.get_undelivered(key, None).await.unwrap();
+                        let value = cache.guest_get(key).await;
                         sleep(Duration::from_millis(*millis)).await;
-                        vec![value.take()]
+                        delivered(vec![value])
                     } else {
-                        let values = cache.get_many_undelivered(keys, None).await.unwrap();
+                        let values = cache.guest_get_many(keys).await;
                         sleep(Duration::from_millis(*millis)).await;
-                        values.take()
+                        delivered(values)
                     };
                     cache.set_bytes("changing", &vec![0; 60 * KIB], None).await.unwrap();
                     for (key, value) in keys.iter().zip(values) {

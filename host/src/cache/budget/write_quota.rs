@@ -1,15 +1,11 @@
 //! How much a guest writes to the store.
 
-#[cfg(any(test, feature = "component"))]
-use std::sync::Arc;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::cache::Cache;
-#[cfg(any(test, feature = "component"))]
-use crate::cache::Caches;
+use crate::cache::{Cache, Caches};
 use crate::error::Limit;
 use crate::store::Entry;
 
@@ -30,7 +26,6 @@ struct Written {
 const DAY: Duration = Duration::from_hours(24);
 
 impl WriteQuota {
-    #[cfg(any(test, feature = "component"))]
     fn new(max: u64) -> Self {
         Self { max, today: Mutex::new(Written { bytes: 0, began: Instant::now() }) }
     }
@@ -51,16 +46,12 @@ impl WriteQuota {
     }
 }
 
-#[cfg(any(test, feature = "component"))]
 impl Caches {
     /// The same caches for one guest, which may write this many bytes to the store within a day. Callers in Rust have no limit.
     pub(crate) fn with_write_quota(&self, bytes: Option<u64>) -> Self {
         Self { write_quota: bytes.map(|max| Arc::new(WriteQuota::new(max))), ..self.clone() }
     }
-}
 
-#[cfg(feature = "component")]
-impl Caches {
     /// Begins to count again, for a new run. This includes the caches that are open.
     pub(crate) fn reset_write_quota(&self) {
         if let Some(quota) = &self.write_quota {

@@ -10,19 +10,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashMap;
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::task::TaskTracker;
 
-use super::delayed_tasks::DelayedTasks;
 use super::in_process::ComputeOutcome;
-use super::vacancy::{ClaimLease, ReleaseOnDrop};
+use super::lease::{Background, ClaimLease, ReleaseOnDrop};
 use crate::backoff::{back_off, jittered, random};
+use crate::cache::Cache;
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::budget::read_memory::{ReadMemory, Reservation};
 use crate::cache::fallbacks::count_poll;
-use crate::cache::outage::is_outage;
+use crate::cache::faults::is_outage;
 use crate::cache::tags::any_invalidated;
 use crate::clock::after;
 use crate::envelope::{Claim, tags};
@@ -38,13 +36,6 @@ pub(in crate::cache) struct Flights {
 
 /// Flights by the store's keys, each with the number of its waiters.
 type OpenFlights = HashMap<String, (Arc<Flight>, usize)>;
-
-/// Tasks that renew and release claims.
-#[derive(Debug, Clone)]
-pub(in crate::cache) struct Background {
-    pub(in crate::cache) renewals: DelayedTasks,
-    releases: TaskTracker,
-}
 
 /// The callers that wait for one entry.
 #[derive(Debug, Default)]
@@ -93,8 +84,6 @@ pub(in crate::cache) enum FlightOutcome {
     Shared(ComputeOutcome),
     /// Another caller is still computing it.
     Busy,
-    /// The store has nothing under the key, and this caller has not claimed it yet.
-    Missing,
     /// The entry has a value for which this caller has no memory now.
     TooLarge,
 }
@@ -303,7 +292,7 @@ impl Flights {
 
     /// Waits until all claims in the background are released.
     pub(in crate::cache) async fn wait_idle(&self) {
-        self.background.releases.wait().await;
+        self.background.wait_idle().await;
     }
 
     pub(in crate::cache) fn background(&self) -> &Background {
@@ -325,6 +314,19 @@ impl Flights {
     #[cfg(test)]
     pub(in crate::cache) fn len(&self) -> usize {
         self.lock().len()
+    }
+}
+
+impl Cache {
+    pub(in crate::cache) fn cache_store<'a>(&'a self, memory: Option<&'a Arc<ReadMemory>>) -> CacheStore<'a> {
+        let (store, key_prefix) = (&self.inner.store, &self.inner.pipeline.key_prefix);
+        CacheStore { store, key_prefix, memory, largest_entry: self.largest_entry() }
+    }
+
+    /// The request for the claim of a lookup. `seen`: the entry as it was read.
+    pub(in crate::cache) fn claim_request(&self, seen: Option<Bytes>) -> Result<ClaimRequest, Error> {
+        let lease = self.inner.expiry.rules.lease();
+        Ok(ClaimRequest { claim: Claim::random()?, lease, cold: true, early: 0, seen })
     }
 }
 
@@ -458,22 +460,6 @@ async fn next_sent<T: Clone>(mut receiver: watch::Receiver<Option<T>>) -> T {
         if let Some(sent) = sent {
             return sent;
         }
-    }
-}
-
-impl Default for Background {
-    fn default() -> Self {
-        let tasks = TaskTracker::new();
-        // A closed tracker accepts new tasks. It only means that `wait` returns when there are none.
-        tasks.close();
-        Self { renewals: DelayedTasks::default(), releases: tasks }
-    }
-}
-
-impl Background {
-    /// Runs a task that outlives its caller.
-    pub(in crate::cache) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
-        self.releases.spawn_on(task, runtime);
     }
 }
 

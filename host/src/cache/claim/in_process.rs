@@ -110,22 +110,6 @@ impl InProcess {
         }
     }
 
-    /// Returns the right to compute an entry, or the result of the caller that has it.
-    pub(in crate::cache) async fn join(&self, key: &str) -> Result<ComputePermit, ComputeOutcome> {
-        let mut is_retry = false;
-        loop {
-            match self.try_join(key, is_retry) {
-                Ok(permit) => return Ok(permit),
-                Err(mut running) => {
-                    if let Some(outcome) = running.outcome().await {
-                        return Err(outcome);
-                    }
-                }
-            }
-            is_retry = true;
-        }
-    }
-
     /// Returns the right to compute an entry, or the computation of the caller that has it. See [`ComputePermit::is_retry`].
     pub(in crate::cache) fn try_join(&self, key: &str, is_retry: bool) -> Result<ComputePermit, RunningComputation> {
         let mut computations = self.lock();
@@ -260,6 +244,24 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
+
+    impl InProcess {
+        /// Returns the right to compute an entry, or the result of the caller that has it.
+        async fn join(&self, key: &str) -> Result<ComputePermit, ComputeOutcome> {
+            let mut is_retry = false;
+            loop {
+                match self.try_join(key, is_retry) {
+                    Ok(permit) => return Ok(permit),
+                    Err(mut running) => {
+                        if let Some(outcome) = running.outcome().await {
+                            return Err(outcome);
+                        }
+                    }
+                }
+                is_retry = true;
+            }
+        }
+    }
 
     fn value(byte: u8) -> ComputeOutcome {
         ComputeOutcome::Value(vec![byte].into())

@@ -4,5 +4,7 @@ pub(super) mod delayed_tasks;
 pub(super) mod failure_notice;
 pub(super) mod flights;
 pub(super) mod in_process;
+pub(super) mod lease;
 pub(super) mod pending;
+pub(super) mod recursion;
 pub(super) mod vacancy;

@@ -7,20 +7,22 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::vacancy::ReleaseOnDrop;
+use super::lease::ReleaseOnDrop;
 use crate::cache::Cache;
 use crate::cache::tags::TagPreconditions;
 use crate::clock::{after, millis};
-use crate::envelope::{Claim, Tag, tags};
-use crate::store::{ClaimRequest, StaleValue, WriteCondition};
+use crate::envelope::{Claim, EntryHeader, Tag, tags};
+use crate::error::Error;
+use crate::store::{ClaimOutcome, ClaimRequest, WriteCondition};
 
 /// A claim that is released if this is dropped: the reader does not know about the claim then, and nobody else would be asked to
 /// compute the value before the claim's lease ends. Without a tokio runtime to release it in, it does end that way.
 pub(in crate::cache) struct ClaimGuard {
     key: String,
-    request: ClaimRequest,
+    claim: Claim,
     requested_at: Instant,
     /// The tags of the stale value.
     tags: Vec<Tag>,
@@ -29,48 +31,70 @@ pub(in crate::cache) struct ClaimGuard {
     release: Option<ReleaseOnDrop>,
 }
 
+/// The answer to the claim of a get.
+pub(in crate::cache) enum Refresh {
+    Claimed(Box<ClaimGuard>),
+    /// The entry is not due, or another caller refreshes it.
+    Served(Bytes),
+    /// The entry has no value any longer.
+    Gone,
+    /// A larger entry has replaced it, for which there may be no memory.
+    TooLarge,
+}
+
 impl Cache {
-    /// The guard of a claim that is about to be requested.
-    pub(in crate::cache) fn claim_guard(&self, key: &str, request: ClaimRequest) -> ClaimGuard {
-        let release = ReleaseOnDrop::new(&self.inner.store, self.inner.flights.background(), key, &request).ok();
-        ClaimGuard { key: key.to_owned(), request, requested_at: Instant::now(), tags: Vec::new(), kept: None, release }
+    /// Claims an entry that is due, `early` milliseconds before its expiry.
+    pub(in crate::cache) async fn claim_refresh(&self, key: &str, stale: Bytes, early: u64) -> Result<Refresh, Error> {
+        let (claim, lease, requested_at) = (Claim::random()?, self.inner.expiry.rules.lease(), Instant::now());
+        let request = ClaimRequest { claim, lease, cold: false, early, seen: Some(stale.clone()) };
+        let mut release = ReleaseOnDrop::new(&self.inner.store, self.inner.flights.background(), key, &request).ok();
+        let unclaimed = match self.claim_read(key, &request).await {
+            Ok(Ok(ClaimOutcome::Yours { stale: claimed })) => {
+                if let (Some(release), Some(claimed)) = (&mut release, &claimed) {
+                    release.set_stale(claimed);
+                }
+                self.inner.metrics.claim();
+                let (tags, kept) = claimed.map_or_else(|| (tags(&stale), None), |claimed| (tags(&claimed.bytes), claimed.kept));
+                return Ok(Refresh::Claimed(Box::new(ClaimGuard {
+                    key: key.to_owned(),
+                    claim,
+                    requested_at,
+                    tags,
+                    kept,
+                    release,
+                })));
+            }
+            // The claim may have been made, and is released by the drop.
+            Err(error) if error.may_have_happened() => return Err(error),
+            unclaimed => unclaimed,
+        };
+        release.into_iter().for_each(ReleaseOnDrop::disarm);
+        Ok(match unclaimed? {
+            Ok(ClaimOutcome::Hit(now)) if EntryHeader::identity(&now) == EntryHeader::identity(&stale) => Refresh::Served(now),
+            // The entry was replaced since it was read, and a tag may have invalidated its successor.
+            Ok(ClaimOutcome::Hit(now)) => self.validate(key, Some(now)).await?.map_or(Refresh::Gone, Refresh::Served),
+            Ok(_) => Refresh::Gone,
+            Err(_) => Refresh::TooLarge,
+        })
     }
 
     /// Records a claim after its reader has got the result: the reader's next set answers it.
     pub(in crate::cache) fn accept_claim(&self, guard: ClaimGuard) {
-        let ClaimGuard { key, request, requested_at, tags, kept, release } = guard;
+        let ClaimGuard { key, claim, requested_at, tags, kept, release } = guard;
         let memory = self.inner.expiry.rules.memory();
         // The store measured `kept` after the request was sent, so the entry does not expire before this.
         let may_expire_at = after(requested_at, kept.map_or(memory, |kept| kept.min(memory)));
-        let claim = PendingClaim { claim: request.claim, claimed_at: requested_at, may_expire_at, tags };
+        let claim = PendingClaim { claim, claimed_at: requested_at, may_expire_at, tags };
         self.inner.pending_claims.insert(&key, claim);
         if let Some(release) = release {
             release.disarm();
         }
     }
-}
 
-impl ClaimGuard {
-    pub(in crate::cache) fn request(&self) -> &ClaimRequest {
-        &self.request
-    }
-
-    /// Drops the guard of a claim that was not made, without a release.
-    pub(in crate::cache) fn disarm(self) {
-        if let Some(release) = self.release {
-            release.disarm();
-        }
-    }
-
-    /// Completes the guard of a claim that was made. `read` is the entry as it was read before, in case the store did not return
-    /// the stale value.
-    pub(in crate::cache) fn claimed(mut self, stale: Option<&StaleValue>, read: &[u8]) -> Self {
-        if let (Some(release), Some(stale)) = (&mut self.release, stale) {
-            release.set_stale(stale);
-        }
-        self.kept = stale.and_then(|stale| stale.kept);
-        self.tags = tags(stale.map_or(read, |stale| &stale.bytes));
-        self
+    /// Forgets the claims of this handle, as its drop would. The set of a later run is no answer to them.
+    #[cfg(feature = "component")]
+    pub(crate) fn forget_claims(&self) {
+        *self.inner.pending_claims.lock() = ClaimsByKey::default();
     }
 }
 
@@ -146,14 +170,6 @@ impl PendingClaims {
 
     fn lock(&self) -> MutexGuard<'_, ClaimsByKey> {
         self.claims.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-#[cfg(feature = "component")]
-impl crate::cache::Cache {
-    /// Forgets the claims of this handle, as its drop would. The set of a later run is no answer to them.
-    pub(crate) fn forget_claims(&self) {
-        *self.inner.pending_claims.lock() = ClaimsByKey::default();
     }
 }
 

@@ -1,36 +1,31 @@
-//! The duty to compute one entry: the claim that the store holds for it, its renewal, and the three ways in which it ends: a
-//! value, a failure, or a release.
+//! The duty to compute one entry, and the three ways in which it ends: a value, a failure, or a release.
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::Instant;
 
 use super::delayed_tasks::DelayedTask;
 use super::failure_notice::{NOTICE_TIME, notice};
-use super::flights::Background;
 use super::in_process::{ComputeOutcome, ComputePermit};
-use crate::account::Account;
-use crate::backoff::{back_off, random};
+use super::lease::ClaimLease;
 use crate::cache::Cache;
-use crate::cache::budget::metered_store::MeteredStore;
+use crate::cache::faults::is_outage;
 use crate::cache::freshness::EntryLifetime;
 use crate::cache::metrics::Operation;
-use crate::cache::outage::is_outage;
 use crate::cache::pipeline::check_cbor;
 use crate::cache::tags::{HeldTags, TAG_LEASE, TagPreconditions};
 use crate::cache::write::WritePlan;
-use crate::clock::{Millis, after, millis};
-use crate::envelope::{Claim, Envelope, PayloadKind, Tag, has_no_value, tags};
+use crate::clock::Millis;
+use crate::envelope::{Envelope, PayloadKind, Tag, has_no_value, tags};
 use crate::error::{Error, Invalid};
 use crate::names::check_tags;
-use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, StaleValue, Store, WriteCondition};
+use crate::store::{ClaimRenewal, Entry, FillRequest, WriteCondition};
 
 mod fill_many;
 
@@ -52,50 +47,12 @@ pub struct Vacancy {
     pub(in crate::cache) permit: ComputePermit,
 }
 
-/// A claim that is renewed until this is dropped, and released then.
-pub(in crate::cache) struct ClaimLease {
-    /// First, so that it ends before the release.
-    renewal: DelayedTask,
-    release: ReleaseOnDrop,
-    stale: Option<StaleValue>,
-    is_prepaid: AtomicBool,
-}
-
-/// Releases a claim when it is dropped, unless the claim was answered.
-pub(in crate::cache) struct ReleaseOnDrop {
-    store: MeteredStore,
-    background: Background,
-    runtime: Handle,
-    key: Arc<str>,
-    claim: Claim,
-    lease: Millis,
-    /// When the claim was requested.
-    requested_at: Instant,
-    /// Until when the stale value can be served; `None`: no end.
-    stale_until: Option<Instant>,
-    answered: AtomicBool,
-    /// Whether the request that makes the claim may still be on its way to the store.
-    in_flight: bool,
-}
-
-/// How long a request that was given up may still be on its way, on another connection than the one that releases its claim.
-const IN_FLIGHT_TIME: Duration = Duration::from_millis(100);
-
 /// How much of an error's text is stored, in bytes.
 const MAX_ERROR_TEXT: usize = 1024;
 
 impl Vacancy {
-    pub(in crate::cache) async fn new(cache: Cache, lease: Box<ClaimLease>) -> Result<Self, Error> {
-        let held = cache.hold_tags().await?;
-        Ok(Self::with_held_tags(cache, lease, held))
-    }
-
     /// A vacancy whose tags were read after the claim was made.
-    pub(in crate::cache) fn with_held_tags(
-        cache: Cache,
-        lease: Box<ClaimLease>,
-        HeldTags { mut known, renewal }: HeldTags,
-    ) -> Self {
+    pub(in crate::cache) fn new(cache: Cache, lease: Box<ClaimLease>, HeldTags { mut known, renewal }: HeldTags) -> Self {
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
         let preconditions = Box::new(TagPreconditions { began: Some(Instant::now()), known });
@@ -130,6 +87,7 @@ impl Vacancy {
     ///
     /// # Errors
     /// As [`Vacancy::fill`].
+    #[doc(hidden)]
     pub async fn fill_cbor(&self, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
         self.fill_with_tags(value, expire, &self.cache.tags).await
     }
@@ -157,6 +115,7 @@ impl Vacancy {
     ///
     /// # Errors
     /// As [`Vacancy::fill_tagged`].
+    #[doc(hidden)]
     pub async fn fill_tagged_cbor<S: AsRef<str>>(
         &self,
         value: Bytes,
@@ -303,7 +262,7 @@ impl Vacancy {
         self.preconditions.tags_except(names)
     }
 
-    /// Reports that the computation failed, and lets [`Tuning`](crate::cache::Tuning) decide what follows, as
+    /// Reports that the computation failed, and lets [`CacheSettings`](crate::cache::CacheSettings) decide what follows, as
     /// [`Cache::get_or_try_insert_with`] does: either nobody tries again for the time that it sets, as after [`Vacancy::fail`],
     /// or the next caller tries at once. If this caller has itself waited for a computation that gave no value, all callers that
     /// still wait get [`Found::Failed`](crate::cache::Found::Failed), so that they do not try one after another.
@@ -324,6 +283,7 @@ impl Vacancy {
     ///
     /// # Errors
     /// As [`Vacancy::computation_failed`].
+    #[doc(hidden)]
     pub async fn computation_failed_cbor(&self, why: &str) -> Result<Option<Bytes>, Error> {
         Ok(self.report_failure(why).await?.1)
     }
@@ -343,8 +303,7 @@ impl Vacancy {
     /// Passes the duty to the next caller, as a drop does.
     pub(in crate::cache) fn hand_on(&self) {
         if let Some(lease) = self.lease.as_deref() {
-            lease.renewal.cancel();
-            lease.release.release();
+            lease.give_up();
         }
         self.permit.give_up();
     }
@@ -479,13 +438,9 @@ impl Vacancy {
 
     /// Has the other callers get the stale value for at most `time` longer. After that, they wait for the new one.
     pub(crate) fn limit_stale(&mut self, time: Duration) {
-        let Some(ClaimLease { release, stale: Some(_), renewal, .. }) = self.lease.as_deref_mut() else { return };
-        let end = after(Instant::now(), time);
-        if release.stale_until.is_some_and(|until| until <= end) {
-            return;
+        if let Some(lease) = &mut self.lease {
+            lease.limit_stale(time);
         }
-        release.stale_until = Some(end);
-        *renewal = release.renewal();
     }
 
     /// [`Vacancy::fill_tagged_cbor`] with a value that is due after one time and kept for another, whatever the cache's options
@@ -493,165 +448,6 @@ impl Vacancy {
     pub(crate) async fn fill_kept(&self, value: Bytes, due: Duration, kept: Duration, tags: &[String]) -> Result<bool, Error> {
         let due = Some(Millis::new("expire", due)?);
         self.fill_for(value, EntryLifetime { due, kept: Some(Millis::new("expire", kept)?) }, tags).await
-    }
-}
-
-impl ClaimLease {
-    pub(in crate::cache) fn has_stale(&self) -> bool {
-        self.stale.is_some()
-    }
-
-    /// Whether the store has got the value or the failure.
-    fn is_answered(&self) -> bool {
-        self.release.answered.load(Ordering::Acquire)
-    }
-
-    fn set_answered(&self) {
-        self.renewal.cancel();
-        self.release.answered.store(true, Ordering::Release);
-    }
-}
-
-impl ReleaseOnDrop {
-    /// For a claim that is about to be requested.
-    pub(in crate::cache) fn new(
-        store: &MeteredStore,
-        background: &Background,
-        key: &str,
-        request: &ClaimRequest,
-    ) -> Result<Self, Error> {
-        let runtime = Handle::try_current().map_err(|_| Invalid::NoRuntime)?;
-        Ok(Self {
-            store: store.clone(),
-            background: background.clone(),
-            runtime,
-            key: key.into(),
-            claim: request.claim,
-            lease: request.lease,
-            requested_at: Instant::now(),
-            stale_until: None,
-            answered: AtomicBool::new(false),
-            in_flight: true,
-        })
-    }
-
-    /// Drops this without a release: the claim was not made, or another guard has taken it over.
-    pub(in crate::cache) fn disarm(self) {
-        self.answered.store(true, Ordering::Release);
-    }
-
-    /// Notes the stale value on which the claim was made.
-    pub(in crate::cache) fn set_stale(&mut self, stale: &StaleValue) {
-        // The store measured `kept` after the request was sent, so this is never too late: the next claimant must not get more
-        // time than there was.
-        self.stale_until = stale.kept.map(|kept| after(self.requested_at, kept));
-    }
-
-    /// Starts to renew the claim, which was made.
-    pub(in crate::cache) fn into_lease(mut self, stale: Option<StaleValue>) -> Box<ClaimLease> {
-        self.in_flight = false;
-        Box::new(ClaimLease { renewal: self.renewal(), release: self, stale, is_prepaid: AtomicBool::new(true) })
-    }
-
-    /// Renews the claim from a third of its lease on, or from the end of the stale value.
-    fn renewal(&self) -> DelayedTask {
-        let delay = time_left(self.stale_until).unwrap_or(Duration::MAX).min(self.lease.duration() / 3);
-        let renewal = renew(Arc::clone(&self.store.free), Arc::clone(&self.key), self.claim, self.lease, self.stale_until);
-        self.background.renewals.spawn(delay, &self.store.free.renewal_runtime(&self.runtime), renewal)
-    }
-
-    /// The request that releases the claim.
-    fn request(&self, retry_after: Option<Millis>) -> ClaimRelease<'_> {
-        ClaimRelease { key: &self.key, claim: self.claim, rest: retry_after, left: time_left(self.stale_until) }
-    }
-
-    /// For how many milliseconds the value has been computed.
-    fn took(&self) -> u32 {
-        u32::try_from(millis(self.requested_at.elapsed())).unwrap_or(u32::MAX)
-    }
-
-    fn serves_stale(&self) -> bool {
-        self.stale_until.is_none_or(|end| end > Instant::now())
-    }
-
-    /// Releases the claim in the background, unless it was answered.
-    fn release(&self) {
-        if self.answered.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        let (store, key, claim) = (Arc::clone(&self.store.free), Arc::clone(&self.key), self.claim);
-        let deadline = after(Instant::now(), self.lease.duration());
-        let (in_flight, stale_until) = (self.in_flight, self.stale_until);
-        let cleanup = self.store.account().map(Account::cleanup_token);
-        let release = async move {
-            let _cleanup = cleanup;
-            let request = || ClaimRelease { left: time_left(stale_until), ..ClaimRelease::of(&key, claim) };
-            let found = release_claim(&*store, request, deadline).await;
-            if in_flight && !found {
-                sleep(IN_FLIGHT_TIME).await;
-                release_claim(&*store, request, deadline).await;
-            }
-        };
-        self.background.spawn(release, &self.runtime);
-    }
-}
-
-impl Drop for ReleaseOnDrop {
-    fn drop(&mut self) {
-        self.release();
-    }
-}
-
-/// Renews a claim now, and for as long as the entry has it. When the stale value ends, a placeholder takes its place.
-async fn renew(store: Arc<dyn Store>, key: Arc<str>, claim: Claim, lease: Millis, stale_until: Option<Instant>) {
-    let (key, mut failures) = (&*key, 0);
-    loop {
-        let serves = stale_until.is_none_or(|end| end > Instant::now());
-        let path = store.renewal_store(key, lease.duration() / 5).await.unwrap_or(&*store);
-        let pause = match path.prolong(ClaimRenewal { key, claim, lease, serves }).await {
-            Ok(true) => {
-                failures = 0;
-                lease.duration() / 3
-            }
-            Ok(false) => {
-                tracing::debug!(key, "the value that is being computed will not be stored: its entry was set or deleted");
-                return;
-            }
-            Err(error) => {
-                tracing::debug!(key, %error, "the claim could not be renewed: trying again");
-                failures += 1;
-                back_off(failures, random()).min(lease.duration() / 3)
-            }
-        };
-        // A stale value that ended during the request is replaced at once.
-        let stale_left = time_left(stale_until).filter(|_| serves);
-        sleep(stale_left.map_or(pause, |left| left.min(pause))).await;
-    }
-}
-
-/// How much longer a stale value can be served.
-fn time_left(stale_until: Option<Instant>) -> Option<Duration> {
-    stale_until.map(|end| end.saturating_duration_since(Instant::now()))
-}
-
-/// Tries to release a claim until the store answers, at most until the claim ends by itself. Returns whether the entry had the
-/// claim.
-async fn release_claim<'a>(store: &dyn Store, request: impl Fn() -> ClaimRelease<'a>, deadline: Instant) -> bool {
-    let mut failures = 0;
-    loop {
-        let request = request();
-        match store.abandon(request).await {
-            Ok(found) => return found,
-            Err(error) => {
-                failures += 1;
-                let next = after(Instant::now(), back_off(failures, random()));
-                if !error.is_transient() || next >= deadline {
-                    tracing::debug!(key = request.key, %error, "the claim is not released: it ends with its lease");
-                    return false;
-                }
-                sleep_until(next).await;
-            }
-        }
     }
 }
 
@@ -663,11 +459,5 @@ fn truncate(why: &str) -> &str {
 impl fmt::Debug for Vacancy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Vacancy").field("lease", &self.lease).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for ClaimLease {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClaimLease").field("key", &self.release.key).field("claim", &self.release.claim).finish_non_exhaustive()
     }
 }

@@ -3,19 +3,21 @@
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::time::Duration;
 
 use bytes::Bytes;
-use foldhash::{HashMap, HashMapExt as _};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Computation, INFALLIBLE_LOOKUPS};
-use crate::cache::budget::read_memory::Reservation;
+use super::INFALLIBLE_LOOKUPS;
+use crate::cache::claim::recursion::Computation;
+use crate::cache::key::first_positions;
 use crate::cache::ordered_futures::OrderedFutures;
+use crate::cache::read::driver::Request;
+use crate::cache::read::rules::Purpose;
 use crate::cache::{CHUNK_CLAIMS, Cache, ComputeError, Found, Key, Vacancy};
+use crate::clock::Wait;
 use crate::error::{Error, Invalid};
 
 impl Cache {
@@ -102,10 +104,12 @@ impl Cache {
                 open.push((given, key, value));
             }
         }
+        let request = self.request(Purpose::Lookup(Wait::Forever), |_, value| self.value_from_cbor(&value));
+        // The caller gets all values at once in any case, so a limit for each round would only have them read again.
+        let request = Request { max_bytes: usize::MAX, ..request };
         while !open.is_empty() {
-            let asked = open.iter().map(|(_, key, _)| key.parts()).collect();
-            let read = |_: &str, value: Bytes| self.value_from_cbor(&value);
-            let found = self.lookup_keys(asked, Duration::MAX, &mut Reservation::default(), read).await?;
+            let asked: Vec<_> = open.iter().map(|(_, key, _)| key.parts()).collect();
+            let found = self.lookup_list(&asked, &request).await?;
             let (mut missing, mut vacancies, mut places, mut failure) = (Vec::new(), Vec::new(), Vec::new(), None);
             for ((given, key, place), found) in std::mem::take(&mut open).into_iter().zip(found) {
                 match found {
@@ -197,10 +201,4 @@ async fn fill(encoded: Vec<(Vacancy, Bytes)>) {
 async fn fail_waiters(vacancies: &[Vacancy], why: &str) {
     let failures: Vec<_> = vacancies.iter().map(|vacancy| vacancy.fail_waiters(why)).collect();
     join_all(failures).await;
-}
-
-/// For each key, the position at which it occurs first.
-fn first_positions(keys: &[Key<'_>]) -> Vec<usize> {
-    let mut firsts = HashMap::with_capacity(keys.len());
-    keys.iter().enumerate().map(|(position, key)| *firsts.entry(key).or_insert(position)).collect()
 }

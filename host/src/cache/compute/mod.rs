@@ -3,10 +3,8 @@
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::Arc;
 use std::time::Duration;
 
-use foldhash::HashSet;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,8 +14,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
-use super::budget::metered_store::MeteredStore;
-use super::outage::is_outage;
+use super::claim::recursion::Computation;
+use super::faults::is_outage;
 use super::{Cache, Found, Key, Vacancy};
 use crate::clock::MAX_TIME;
 use crate::error::{Error, Invalid};
@@ -27,14 +25,14 @@ mod many;
 /// Why there is no value.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
 pub enum ComputeError<E> {
-    /// The call is invalid, or the cache failed and [`Resilience`](super::Resilience) asks for its error.
+    /// The call is invalid, or the cache failed and [`CacheSettings`](super::CacheSettings) ask for its error.
     #[error(transparent)]
     Cache(#[from] Error),
     /// The value could not be computed.
     #[error("the value could not be computed: {0}")]
     Compute(E),
     /// Other callers failed to compute the value while this one waited, or so recently that it is too soon to try again: see
-    /// [`Tuning::failures`](super::Tuning::failures).
+    /// [`CacheSettings::cache_failures`](super::CacheSettings::cache_failures).
     #[error("the value could not be computed recently: {0}")]
     Failed(String),
 }
@@ -47,14 +45,14 @@ impl Cache {
     /// has succeeded, however long that takes. If it fails, or its process dies, the next caller computes the value. With herd
     /// protection, the others get the stale value meanwhile if there is one.
     ///
-    /// [`Tuning`](super::Tuning) decides what follows a failed computation; by default the next caller tries at once. If a caller
-    /// that has waited fails too, all that still wait get [`ComputeError::Failed`].
+    /// [`CacheSettings`](super::CacheSettings) decide what follows a failed computation; by default the next caller tries at
+    /// once. If a caller that has waited fails too, all that still wait get [`ComputeError::Failed`].
     ///
     /// An entry that cannot be read counts as missing: see [`Cache::lookup`]. A value that cannot be stored, for whatever reason,
     /// is returned all the same.
     ///
     /// While the store is away, or too full to record a claim, one caller in each process computes the value, and the others in
-    /// that process wait for it. It is not stored. With [`Resilience`](super::Resilience), the caller can get the error instead,
+    /// that process wait for it. It is not stored. With [`CacheSettings`](super::CacheSettings), the caller can get the error instead,
     /// or an old copy.
     ///
     /// [`Cache::get_or_try_insert_with_expiry`] takes an expiry with the value, [`Cache::get_or_insert_with`] a computation that
@@ -166,13 +164,14 @@ impl Cache {
     }
 
     /// [`Cache::get_or_try_insert_with`] without waiting for a refresh. The caller that refreshes the entry gets the stale value
-    /// too, if there still is one: after [`Resilience::soft_timeout`], which is at once by default. Stale values exist with
+    /// too, if there still is one: after [`CacheSettings::soft_timeout`], which is at once by default. Stale values exist with
     /// [`Herd`](super::Herd) protection.
     ///
     /// The computation is a task of its own on this tokio runtime, so it continues when the caller has its answer or is dropped.
-    /// It can take [`Resilience::refresh_timeout`]. After that, or if it fails or panics, another caller can compute the value.
+    /// It can take [`CacheSettings::refresh_timeout`]. After that, or if it fails or panics, another caller can compute the value.
     /// If it fails, the caller gets the stale value if there is one, and the error is logged.
-    /// [`Tuning::failures`](super::Tuning::failures) decides when the next attempt is made: by default by the next reader.
+    /// [`CacheSettings::cache_failures`](super::CacheSettings::cache_failures) decides when the next attempt is made: by default by
+    /// the next reader.
     ///
     /// ```
     /// # async fn example(pages: bellwether::Cache) -> Result<(), bellwether::cache::ComputeError<std::io::Error>> {
@@ -184,8 +183,8 @@ impl Cache {
     /// # Errors
     /// Those of [`Cache::get_or_try_insert_with`]. A computation that took too long or panicked is [`ComputeError::Failed`].
     ///
-    /// [`Resilience::soft_timeout`]: super::Resilience::soft_timeout
-    /// [`Resilience::refresh_timeout`]: super::Resilience::refresh_timeout
+    /// [`CacheSettings::soft_timeout`]: super::CacheSettings::soft_timeout
+    /// [`CacheSettings::refresh_timeout`]: super::CacheSettings::refresh_timeout
     pub async fn get_or_refresh_with<T, E, F>(
         &self,
         key: impl Into<Key<'_>>,
@@ -256,13 +255,6 @@ impl Cache {
             Found::Busy => Err(ComputeError::Failed("another caller has been computing it for a century".to_owned())),
         }
     }
-
-    /// Refuses to wait for an entry that this task is computing itself. `name` is the caller's key, for the error.
-    pub(super) fn refuse_recursion(&self, key: &str, name: &str) -> Result<(), Invalid> {
-        let recursive =
-            COMPUTATION.try_with(|computation| computation.includes(store_id(&self.inner.store), key)).unwrap_or(false);
-        if recursive { Err(Invalid::Recursive { cache: self.name().to_owned(), key: name.to_owned() }) } else { Ok(()) }
-    }
 }
 
 impl Vacancy {
@@ -311,76 +303,5 @@ impl Vacancy {
         let value = self.cache.value_from_cbor(&value)?;
         self.cache.inner.metrics.stale(bytes);
         Ok(Some(value))
-    }
-
-    /// The computation of this entry by the current task.
-    fn computation(&self) -> Computation {
-        self.computation_within(COMPUTATION.try_with(Clone::clone).ok())
-    }
-
-    /// The computation of this entry by a background task. The current task does not wait for it, so it can wait for the current
-    /// task.
-    fn background_computation(&self) -> Computation {
-        self.computation_within(None)
-    }
-
-    fn computation_within(&self, outer: Option<Computation>) -> Computation {
-        let (store, keys) = (store_id(&self.cache.inner.store), ComputedKeys::One(self.permit.shared_key()));
-        Computation(Arc::new(ComputedEntries { store, keys, outer }))
-    }
-}
-
-tokio::task_local! {
-    /// What this task is computing. A computation that waited for its own value would wait for ever.
-    static COMPUTATION: Computation;
-}
-
-/// The entries that are being computed, and the computations around that.
-#[derive(Debug, Clone)]
-pub(super) struct Computation(Arc<ComputedEntries>);
-
-#[derive(Debug)]
-enum ComputedKeys {
-    One(Arc<str>),
-    Many(HashSet<Arc<str>>),
-}
-
-#[derive(Debug)]
-struct ComputedEntries {
-    /// Entries of two stores can have the same key.
-    store: usize,
-    keys: ComputedKeys,
-    outer: Option<Computation>,
-}
-
-/// Identifies a store by its address, which is never used as a pointer.
-fn store_id(store: &MeteredStore) -> usize {
-    Arc::as_ptr(&store.free).cast::<()>().addr()
-}
-
-impl Computation {
-    /// The computation of these entries of a cache by the current task.
-    pub(super) fn of_all(cache: &Cache, vacancies: &[Vacancy]) -> Self {
-        let keys = ComputedKeys::Many(vacancies.iter().map(|vacancy| vacancy.permit.shared_key()).collect());
-        Self(Arc::new(ComputedEntries {
-            store: store_id(&cache.inner.store),
-            keys,
-            outer: COMPUTATION.try_with(Clone::clone).ok(),
-        }))
-    }
-
-    /// Runs the computation, so that lookups within it can detect recursion.
-    pub(super) async fn scope<F: Future>(self, compute: impl FnOnce() -> F) -> F::Output {
-        // `compute` is called inside the scope, as it can do work before its first await.
-        COMPUTATION.scope(self, async { compute().await }).await
-    }
-
-    fn includes(&self, store: usize, key: &str) -> bool {
-        std::iter::successors(Some(self), |computation| computation.0.outer.as_ref())
-            .filter(|computation| computation.0.store == store)
-            .any(|computation| match &computation.0.keys {
-                ComputedKeys::One(computed) => **computed == *key,
-                ComputedKeys::Many(computed) => computed.contains(key),
-            })
     }
 }

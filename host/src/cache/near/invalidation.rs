@@ -52,7 +52,7 @@ pub(super) struct InvalidationState {
 
 /// The state when a read began.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ReadToken {
+pub(in crate::cache) struct ReadToken {
     /// The near cache that began the read. Another one has other stages, or has missed changes.
     owner: u64,
     epoch: u64,

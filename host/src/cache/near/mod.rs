@@ -10,21 +10,17 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join_all, try_join};
 use tokio::time::Instant;
 
-use super::budget::read_memory::Reservation;
 use super::claim::in_process::{InvalidateComputations, Keyed};
 use super::fallbacks::RateLimit;
 use super::freshness::fresh_for;
 use super::pipeline::format::EntryFormat;
-use super::read::Read;
 use super::{Cache, Inner};
 use crate::account::{Account, Holding};
 use crate::backoff::random;
 use crate::clock::after;
 use crate::envelope::is_tagged;
-use crate::error::Error;
 use crate::store::{InvalidationListener, Store, Tracking, Ttl};
 
 mod invalidation;
@@ -229,54 +225,14 @@ impl Cache {
         }
     }
 
-    /// Reads an entry from the store, and keeps a copy of its value.
-    pub(super) async fn read_and_copy(&self, near: &NearCache, key: &str, reserved: &mut Reservation) -> Result<Read, Error> {
-        let (stored, copy_lifetime) = self.fetch_for_copy(near, key, reserved).await?;
-        let (value, claim) = self.decode_or_claim(key, stored, reserved).await?;
-        near.insert(key, value.as_ref(), copy_lifetime);
-        Ok((value, claim))
+    /// Whether reads can be answered by copies in this process.
+    #[cfg(any(feature = "component", feature = "http-cache"))]
+    pub(crate) fn has_near_cache(&self) -> bool {
+        self.near_cache().is_some()
     }
 
-    /// Reads an entry from the store. Also returns for how long its value can be copied; `None`: not at all.
-    pub(super) async fn fetch_for_copy(
-        &self,
-        near: &NearCache,
-        key: &str,
-        reserved: &mut Reservation,
-    ) -> Result<(Option<Bytes>, Option<CopyLifetime>), Error> {
-        let Some(token) = self.begin_copy(near, key) else { return Ok((self.fetch(key, reserved).await?, None)) };
-        // Both are one round trip.
-        let prepaid = self.inner.store.prepaid();
-        // The value does not depend on its lifetime, which a server that pauses writes does not tell.
-        let (stored, ttl) = try_join(self.fetch(key, reserved), async { Ok(prepaid.ttl(key).await.ok()) }).await?;
-        let lifetime = stored.as_deref().and_then(|stored| self.copyable_for(stored));
-        Ok((stored, lifetime.and_then(|fresh| CopyLifetime::new(token, fresh, ttl?))))
-    }
-
-    /// Notes that these entries are about to be read for copies.
-    pub(super) fn begin_copies(&self, keys: &[String]) -> PendingCopies {
-        PendingCopies(
-            self.near_cache().map(|near| keys.iter().map(|key| self.begin_copy(&near, key)).collect()).unwrap_or_default(),
-        )
-    }
-
-    /// For how long the values that were read can be copied. Empty for a cache without copies.
-    pub(super) async fn copy_lifetimes(
-        &self,
-        keys: &[String],
-        PendingCopies(tokens): PendingCopies,
-        found: &[Result<Option<Bytes>, Error>],
-    ) -> Vec<Option<CopyLifetime>> {
-        let (prepaid, mut lifetimes) = (&self.inner.store.prepaid(), Vec::new());
-        for ((key, token), found) in keys.iter().zip(tokens).zip(found) {
-            let fresh = found.as_ref().ok().and_then(|stored| self.copyable_for(stored.as_deref()?));
-            lifetimes.push(async move { CopyLifetime::new(token?, fresh?, prepaid.ttl(key).await.ok()?) });
-        }
-        join_all(lifetimes).await
-    }
-
-    /// `None` if changes of the entry may be missed.
-    fn begin_copy(&self, near: &NearCache, key: &str) -> Option<ReadToken> {
+    /// Notes that an entry is about to be read for a copy. `None` if changes of the entry may be missed.
+    pub(super) fn begin_copy(&self, near: &NearCache, key: &str) -> Option<ReadToken> {
         let token = near.state.begin_read(key, Instant::now());
         if token.is_none() {
             near.restart_tracking(&self.inner.pipeline.key_prefix, &*self.inner.store.free);
@@ -285,7 +241,7 @@ impl Cache {
     }
 
     /// For how long a copy of this entry would be fresh; `None`: it is not copied.
-    fn copyable_for(&self, stored: &[u8]) -> Option<Duration> {
+    pub(super) fn copyable_for(&self, stored: &[u8]) -> Option<Duration> {
         // Invalidating a tag sends no notification of the entry's key.
         if is_tagged(stored) {
             return None;
@@ -312,7 +268,7 @@ impl Cache {
 
     /// Drops the expired copies of entries that were just read from the store without a comparison, so that no outage brings them
     /// back.
-    pub(super) fn drop_expired_copies<'k>(&self, keys: impl Iterator<Item = &'k String>) {
+    pub(super) fn drop_expired_copies<'k>(&self, keys: impl Iterator<Item = &'k str>) {
         if self.inner.resilience.max_copy_age().is_some()
             && self.inner.near.opened.get().is_some()
             && let Some(near) = self.near_cache()
@@ -330,11 +286,8 @@ pub(super) struct CopyLifetime {
     lasts: Duration,
 }
 
-/// The reads of a batch that have begun, in the order of its keys.
-pub(super) struct PendingCopies(Vec<Option<ReadToken>>);
-
 impl CopyLifetime {
-    fn new(token: ReadToken, fresh: Duration, ttl: Ttl) -> Option<Self> {
+    pub(super) fn new(token: ReadToken, fresh: Duration, ttl: Ttl) -> Option<Self> {
         match ttl {
             Ttl::Absent => None,
             Ttl::Persistent => Some(Self { token, lasts: fresh }),

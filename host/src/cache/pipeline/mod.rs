@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 
 use self::format::{EntryFormat, Formats};
 use self::named_keys::NamedKeys;
-use super::outage::is_refusal;
+use super::faults::is_refusal;
 use super::version::split_version;
 use super::{CacheLimits, ForeignLayout};
 use crate::cbor::{self, ValueFormat};

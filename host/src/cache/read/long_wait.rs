@@ -9,7 +9,7 @@ use crate::long_wait::Waiter;
 use crate::recorders::RaisedGauge;
 
 /// A lookup that may wait for the value of another caller.
-pub(in crate::cache) struct EntryWaiter<'a> {
+pub(super) struct EntryWaiter<'a> {
     cache: &'a Cache,
     /// The caller's key.
     name: &'a str,
@@ -19,12 +19,12 @@ pub(in crate::cache) struct EntryWaiter<'a> {
 
 impl<'a> EntryWaiter<'a> {
     /// A caller that joins a flight, as each miss does. A flight wakes its waiters after some seconds, to check on the one that polls.
-    pub(in crate::cache) fn in_flight(cache: &'a Cache, name: &'a str) -> Self {
+    pub(super) fn in_flight(cache: &'a Cache, name: &'a str) -> Self {
         Self { cache, name, grace: Duration::from_secs(1) }
     }
 
     /// A caller that waits for a computation in this process.
-    pub(in crate::cache) fn in_process(cache: &'a Cache, name: &'a str) -> Self {
+    pub(super) fn in_process(cache: &'a Cache, name: &'a str) -> Self {
         Self { cache, name, grace: Duration::ZERO }
     }
 }

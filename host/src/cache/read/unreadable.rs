@@ -1,16 +1,22 @@
 //! Entries that a lookup cannot read: which of them are replaced, and how one caller among all processes gets to do that.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
-use crate::cache::claim::vacancy::ReleaseOnDrop;
-use crate::cache::{Cache, Vacancy};
+use crate::cache::Cache;
+use crate::cache::claim::lease::{ClaimLease, ReleaseOnDrop};
+use crate::clock::Millis;
 use crate::envelope::{EntryHeader, EntryOrigin, Envelope, StageId};
 use crate::error::{Corrupt, Error, Invalid, StageFault, StageKind};
 use crate::store::Entry;
 
+/// The longest lease of another caller that a placeholder keeps. The header of an entry has no checksum, and can be damaged too.
+const LONGEST_LEASE: Duration = Duration::from_hours(24);
+
 impl Cache {
     /// Whether the entry is at fault for this error. It stays if other readers, or this one a moment later, may read it.
-    pub(in crate::cache) fn is_replaceable(&self, stored: &[u8], error: &Error) -> bool {
+    pub(super) fn is_replaceable(&self, stored: &[u8], error: &Error) -> bool {
         match error {
             // A newer release wrote it, or it is the entry of another key.
             Error::Corrupt(Corrupt::Version { .. } | Corrupt::Flags { .. } | Corrupt::Tags { .. } | Corrupt::OtherKey { .. }) => {
@@ -33,24 +39,22 @@ impl Cache {
 
     /// Puts a placeholder in the place of an entry that is still exactly as it was read. `None` if it has changed, or if another
     /// caller computes its value: the entry is then to be looked up again.
-    pub(in crate::cache) async fn claim_unreadable(&self, key: &str, stored: Bytes) -> Result<Option<Vacancy>, Error> {
+    pub(super) async fn claim_unreadable(&self, key: &str, stored: Bytes) -> Result<Option<Box<ClaimLease>>, Error> {
         let (store, request) = (&self.inner.store, self.claim_request(None)?);
-        let replace = async |claim| {
+        let replace = async |claim, lease| {
             let placeholder = Entry { key: key.to_owned(), bytes: Envelope::vacant(claim).seal(&[])? };
-            store.replace(&placeholder, Some(&stored), Some(request.lease)).await
+            store.replace(&placeholder, Some(&stored), Some(lease)).await
         };
-        // A refresh in progress keeps its claim, so that it stays the only computation.
+        // A refresh in progress keeps its claim and its lease, so that it stays the only computation.
         if let Some(EntryHeader { claim: Some(claim), expires: Some(lease_end), .. }) = EntryHeader::read(&stored)
-            && lease_end > store.now()
+            && let Ok(left) =
+                Millis::new("lease", Duration::from_millis(lease_end.saturating_sub(store.now())).min(LONGEST_LEASE))
         {
-            return replace(claim).await.map(|_| None);
+            return replace(claim, left).await.map(|_| None);
         }
         let release = ReleaseOnDrop::new(store, self.inner.flights.background(), key, &request)?;
-        match replace(request.claim).await {
-            Ok(true) => {
-                self.inner.metrics.claim();
-                Vacancy::new(self.clone(), release.into_lease(None)).await.map(Some)
-            }
+        match replace(request.claim, request.lease).await {
+            Ok(true) => Ok(Some(release.into_lease(None))),
             Err(error) if error.may_have_happened() => Err(error),
             unchanged => {
                 release.disarm();

@@ -248,11 +248,13 @@ async fn batch_of_a_guest_stays_within_its_memory_and_the_size_of_a_call() {
     for key in ["a", "b", "c"] {
         cache.set(key, &key.repeat(3000), None).await.unwrap();
     }
-    let found = cache.lookup_many_undelivered(&keys("abcd"), None, Duration::MAX, &[], &[]).await.unwrap().take();
+    let found = cache.guest_lookup_many(&keys("abcd"), Duration::MAX, &[]).await.unwrap();
     assert_eq!(kinds(&found), "hhbv");
     let Found::Hit(first) = &found[0] else { panic!("a is missing") };
     let unreadable = [crc32fast::hash(first)];
-    let found = cache.lookup_many_undelivered(&keys("ac"), None, Duration::MAX, &[], &unreadable).await.unwrap().take();
+    // The values keep their memory until then.
+    drop(found);
+    let found = cache.guest_lookup_many(&keys("ac"), Duration::MAX, &unreadable).await.unwrap();
     assert_eq!(kinds(&found), "vh");
 }
 
@@ -263,7 +265,7 @@ async fn batch_calls_can_be_spawned() {
         let names = keys("ab");
         let lengths = |missing: Vec<&String>| std::future::ready(missing.iter().map(|key| key.len()).collect());
         assert_eq!(cache.get_or_insert_many_with(&names, lengths).await.unwrap(), [1, 1]);
-        let found = cache.lookup_many_undelivered(&keys("c"), None, SECOND, &[], &[]).await.unwrap().take();
+        let found = cache.guest_lookup_many(&keys("c"), SECOND, &[]).await.unwrap();
         let [Found::Vacant(vacancy)] = &found[..] else { panic!("c is set") };
         assert_eq!(Vacancy::fill_many_cbor(vec![(vacancy, vec![1].into())], None, &keys("t")).await, [Ok(true)]);
         let Some(Found::Vacant(vacancy)) = cache.lookup_many::<u8, _>(["d"], SECOND).await.unwrap().pop() else {

@@ -211,11 +211,31 @@ async fn guest_replaces_only_the_value_that_it_has_rejected() {
     let caches = caches();
     let cache = caches.open("pages", None).unwrap();
     let strict = caches.with_resilience(Resilience::default().replace_unreadable(false)).open("pages", None).unwrap();
-    let rejection = [String::new(), format!("unreadable={}", crc32fast::hash(&[1]))];
-    let lookup = async |cache: &Cache| cache.lookup_for_guest("a", None, SECOND, &rejection).await;
+    let rejection = [crc32fast::hash(&[1])];
+    let lookup =
+        async |cache: &Cache| cache.guest_lookup_many(&["a".into()], SECOND, &rejection).await.map(|mut found| found.remove(0));
     cache.set("a", &2, None).await.unwrap();
     assert!(matches!(lookup(&cache).await, Ok(Found::Hit(_))));
     cache.set("a", &1, None).await.unwrap();
     assert!(matches!(lookup(&strict).await, Err(Error::Corrupt(Corrupt::OtherType { .. }))));
     assert!(matches!(lookup(&cache).await, Ok(Found::Vacant(vacancy)) if vacancy.is_claimed()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_entry_is_replaced_without_changing_the_lease_of_its_refresh() {
+    for (own, others) in [(SECOND, 60 * SECOND), (600 * SECOND, 60 * SECOND)] {
+        let store = store();
+        let open = |extend_timeout| process(&store).herd(Herd { herd_timeout: 600 * SECOND, extend_timeout }).open().unwrap();
+        let (cache, other) = (open(own), open(others));
+        other.set("a", "another type", Some(SECOND)).await.unwrap();
+        sleep(2 * SECOND).await;
+        // The claim of a get is not renewed.
+        assert_eq!(other.get::<String>("a").await, Ok(None));
+        for pause in [Duration::ZERO, 55 * SECOND] {
+            sleep(pause).await;
+            assert!(matches!(cache.lookup::<u8>("a", Duration::ZERO).await, Ok(Found::Busy)), "{own:?} after {pause:?}");
+        }
+        sleep(10 * SECOND).await;
+        assert!(matches!(cache.lookup::<u8>("a", Duration::ZERO).await, Ok(Found::Vacant(_))), "{own:?}");
+    }
 }

@@ -256,7 +256,6 @@ async fn dropped_get_leaves_its_claim_to_the_next_reader() {
     assert_eq!(one.get::<u8>("a").await.unwrap(), Some(2));
 }
 
-#[cfg(feature = "component")]
 #[tokio::test(start_paused = true)]
 async fn undelivered_read_leaves_its_claims_to_the_next_reader() {
     let caches = caches();
@@ -264,12 +263,12 @@ async fn undelivered_read_leaves_its_claims_to_the_next_reader() {
     one.set_many([("a", 1), ("b", 1)], None).await.unwrap();
     pass(10 * SECOND).await;
     let keys = ["a", "b"].map(str::to_owned);
-    let undelivered = (one.get_undelivered("a", None).await.unwrap(), one.get_many_undelivered(&keys[1..], None).await.unwrap());
+    let undelivered = (one.guest_get("a").await, one.guest_get_many(&keys[1..]).await);
     assert_eq!(other.get_many::<u8, _>(&keys).await.unwrap(), [Some(1); 2], "they are claimed");
     drop(undelivered);
     caches.wait_idle().await;
-    assert_eq!(other.get_undelivered("a", None).await.unwrap().take(), None);
-    assert_eq!(other.get_many_undelivered(&keys[1..], None).await.unwrap().take(), [None]);
+    assert_eq!(other.guest_get("a").await.deliver().into_value(), None);
+    assert_eq!(delivered(other.guest_get_many(&keys[1..]).await), [None]);
     one.set_many([("a", 2), ("b", 2)], None).await.unwrap();
     assert_eq!(one.get_many::<u8, _>(&keys).await.unwrap(), [Some(2); 2], "no claim was accepted, so the set is a normal set");
     // The accepted claims are answered too late.

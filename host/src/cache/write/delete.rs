@@ -17,13 +17,7 @@ impl Cache {
         self.delete_in(&self.inner.store, key.into()).await
     }
 
-    /// Deletes an entry even if the tenant's requests are spent, for a caller that could not report the refusal.
-    #[cfg(feature = "http-cache")]
-    pub(crate) async fn delete_without_charge(&self, key: Key<'_>) -> Result<bool, Error> {
-        self.delete_in(&self.inner.store.prepaid(), key).await
-    }
-
-    async fn delete_in(&self, store: &MeteredStore, key: Key<'_>) -> Result<bool, Error> {
+    pub(in crate::cache) async fn delete_in(&self, store: &MeteredStore, key: Key<'_>) -> Result<bool, Error> {
         let delete = async {
             let key = [self.stored_key(key.parts()).await?];
             let _invalidation = self.invalidate_local(&key);

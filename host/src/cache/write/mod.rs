@@ -82,6 +82,7 @@ impl Cache {
     /// [`Error::Invalid`] for an invalid key, content, value or expiry, [`Error::Limit`] for one that is too large,
     /// [`Error::Denied`] for an expiry that is pinned to another value, [`Error::Unavailable`], and [`Error::Stage`] if a stage
     /// fails.
+    #[doc(hidden)]
     pub async fn set_cbor(&self, key: &str, value: Bytes, content: Option<&[u8]>, expire: Option<Duration>) -> Result<(), Error> {
         self.write(&Key::new(key, self.parse_content(content)?), value, expire).await.map(drop)
     }
@@ -92,6 +93,7 @@ impl Cache {
     /// # Errors
     /// [`crate::error::Limit::Count`] for too many entries, [`crate::error::Limit::Size`] for more than
     /// [`super::CacheLimits::batch_bytes`] of values, and those of [`Cache::set_cbor`].
+    #[doc(hidden)]
     pub async fn set_many_cbor(
         &self,
         entries: Vec<(String, Bytes)>,

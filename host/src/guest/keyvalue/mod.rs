@@ -10,6 +10,7 @@ use self::draft2::wasi::keyvalue::atomics::CasError;
 use super::call::{Call, Entry};
 use super::convert::Failure;
 use super::view::{BellwetherCtxView, BellwetherView, HasBellwether};
+use crate::cache::contract::{self, GetOptions};
 use crate::cache::{Cache, KeyPage};
 use crate::cbor;
 use crate::error::{Denied, Error, Invalid};
@@ -85,7 +86,8 @@ impl BellwetherCtxView<'_> {
 
     async fn get_value(&mut self, this: &Resource<BucketEntry>, key: String) -> Result<Option<Vec<u8>>, Failure> {
         let call = Call::begin(&mut self.caller(), this, key.len())?;
-        let value = call.perform(|bucket| async move { bucket.0.get_undelivered(&key, None).await }).await?.take();
+        let answers = call.perform(|bucket| async move { contract::get(&bucket.0, &[key], GetOptions::default()).await }).await?;
+        let value = answers.into_iter().next().transpose()?.and_then(|answer| answer.deliver().into_value());
         Ok(value.as_ref().map(plain).transpose()?)
     }
 
@@ -121,13 +123,13 @@ impl BellwetherCtxView<'_> {
     ) -> Result<Vec<Option<(String, Vec<u8>)>>, Failure> {
         let call = Call::begin(&mut self.caller(), this, sizes(keys.iter().map(String::len)))?;
         let read = call.perform(|bucket| async move {
-            let values = bucket.0.get_many_undelivered(&keys, None).await?;
+            let values = contract::get(&bucket.0, &keys, GetOptions::default()).await?;
             Ok((keys, values))
         });
         let (keys, values) = read.await?;
-        let pairs = keys.into_iter().zip(values.take());
+        let pairs = keys.into_iter().zip(values);
         Ok(pairs
-            .map(|(key, value)| Ok(value.as_ref().map(plain).transpose()?.map(|value| (key, value))))
+            .map(|(key, value)| Ok(value?.deliver().into_value().as_ref().map(plain).transpose()?.map(|value| (key, value))))
             .collect::<Result<_, Error>>()?)
     }
 

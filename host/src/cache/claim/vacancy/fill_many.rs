@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join};
 use serde::Serialize;
 
-use super::{ClaimLease, Vacancy};
+use super::Vacancy;
+use crate::cache::claim::lease::ClaimLease;
 use crate::cache::metrics::Operation;
 use crate::cache::ordered_futures::OrderedFutures;
 use crate::cache::tags::{TagSnapshot, TagStates};
@@ -40,6 +41,7 @@ impl Vacancy {
 
     /// [`Vacancy::fill_many`] with values that are CBOR, and with further tags for all of them as for [`Vacancy::fill_tagged`]. A
     /// fill can be repeated after an error; after an answer it returns false.
+    #[doc(hidden)]
     pub async fn fill_many_cbor(
         fills: Vec<(&Self, Bytes)>,
         expire: Option<Duration>,

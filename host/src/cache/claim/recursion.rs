@@ -1,0 +1,91 @@
+//! Finds a computation that would wait for its own value.
+
+use std::sync::Arc;
+
+use foldhash::HashSet;
+
+use crate::cache::budget::metered_store::MeteredStore;
+use crate::cache::{Cache, Vacancy};
+use crate::error::Invalid;
+
+impl Cache {
+    /// Refuses to wait for an entry that this task is computing itself. `name` is the caller's key, for the error.
+    pub(in crate::cache) fn refuse_recursion(&self, key: &str, name: &str) -> Result<(), Invalid> {
+        let recursive =
+            COMPUTATION.try_with(|computation| computation.includes(store_id(&self.inner.store), key)).unwrap_or(false);
+        if recursive { Err(Invalid::Recursive { cache: self.name().to_owned(), key: name.to_owned() }) } else { Ok(()) }
+    }
+}
+
+impl Vacancy {
+    /// The computation of this entry by the current task.
+    pub(in crate::cache) fn computation(&self) -> Computation {
+        self.computation_within(COMPUTATION.try_with(Clone::clone).ok())
+    }
+
+    /// The computation of this entry by a background task. The current task does not wait for it, so it can wait for the current
+    /// task.
+    pub(in crate::cache) fn background_computation(&self) -> Computation {
+        self.computation_within(None)
+    }
+
+    fn computation_within(&self, outer: Option<Computation>) -> Computation {
+        let (store, keys) = (store_id(&self.cache.inner.store), ComputedKeys::One(self.permit.shared_key()));
+        Computation(Arc::new(ComputedEntries { store, keys, outer }))
+    }
+}
+
+tokio::task_local! {
+    /// What this task is computing. A computation that waited for its own value would wait for ever.
+    static COMPUTATION: Computation;
+}
+
+/// The entries that are being computed, and the computations around that.
+#[derive(Debug, Clone)]
+pub(in crate::cache) struct Computation(Arc<ComputedEntries>);
+
+#[derive(Debug)]
+enum ComputedKeys {
+    One(Arc<str>),
+    Many(HashSet<Arc<str>>),
+}
+
+#[derive(Debug)]
+struct ComputedEntries {
+    /// Entries of two stores can have the same key.
+    store: usize,
+    keys: ComputedKeys,
+    outer: Option<Computation>,
+}
+
+/// Identifies a store by its address, which is never used as a pointer.
+fn store_id(store: &MeteredStore) -> usize {
+    Arc::as_ptr(&store.free).cast::<()>().addr()
+}
+
+impl Computation {
+    /// The computation of these entries of a cache by the current task.
+    pub(in crate::cache) fn of_all(cache: &Cache, vacancies: &[Vacancy]) -> Self {
+        let keys = ComputedKeys::Many(vacancies.iter().map(|vacancy| vacancy.permit.shared_key()).collect());
+        Self(Arc::new(ComputedEntries {
+            store: store_id(&cache.inner.store),
+            keys,
+            outer: COMPUTATION.try_with(Clone::clone).ok(),
+        }))
+    }
+
+    /// Runs the computation, so that lookups within it can detect recursion.
+    pub(in crate::cache) async fn scope<F: Future>(self, compute: impl FnOnce() -> F) -> F::Output {
+        // `compute` is called inside the scope, as it can do work before its first await.
+        COMPUTATION.scope(self, async { compute().await }).await
+    }
+
+    fn includes(&self, store: usize, key: &str) -> bool {
+        std::iter::successors(Some(self), |computation| computation.0.outer.as_ref())
+            .filter(|computation| computation.0.store == store)
+            .any(|computation| match &computation.0.keys {
+                ComputedKeys::One(computed) => **computed == *key,
+                ComputedKeys::Many(computed) => computed.contains(key),
+            })
+    }
+}

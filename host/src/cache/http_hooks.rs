@@ -1,0 +1,49 @@
+//! What only the HTTP cache needs of a cache.
+
+use tokio::time::Instant;
+
+use super::budget::read_memory::Reservation;
+use super::claim::flights::{Expected, FlightOutcome};
+use super::{Cache, Key, Vacancy};
+use crate::error::{Error, Limit};
+use crate::store::ClaimRequest;
+
+impl Cache {
+    /// Claims an entry even if it has a fresh value, for a computation that began at `began`. `None` if another caller is computing
+    /// it.
+    pub(crate) async fn claim_early(&self, key: &str, content: Option<&[u8]>, began: Instant) -> Result<Option<Vacancy>, Error> {
+        let key = self.stored_key((key, self.parse_content(content)?.as_ref())).await?;
+        let request = ClaimRequest { early: u64::MAX, ..self.claim_request(None)? };
+        match self
+            .inner
+            .flights
+            .claim(&self.cache_store(None), &key, &request, Expected::Anything, &mut Reservation::default())
+            .await?
+            .0
+        {
+            FlightOutcome::Claimed(lease) => Ok(Some(Vacancy::new(self.clone(), lease, self.hold_tags().await?).begun_at(began))),
+            _ => Ok(None),
+        }
+    }
+
+    /// Deletes an entry even if the tenant's requests are spent, for a caller that could not report the refusal.
+    pub(crate) async fn delete_without_charge(&self, key: Key<'_>) -> Result<bool, Error> {
+        self.delete_in(&self.inner.store.prepaid(), key).await
+    }
+
+    /// Whether to log an error. A tenant with a spent quota would otherwise log one for each request.
+    pub(crate) fn is_warning_due(&self, error: &Error) -> bool {
+        let repeats = matches!(error, Error::Denied(_) | Error::Limit(Limit::Quota(_)));
+        !repeats || self.inner.warnings.without_store.record().is_some()
+    }
+
+    /// The store's clock, in milliseconds since 1970.
+    pub(crate) fn store_now(&self) -> u64 {
+        self.inner.store.now()
+    }
+
+    /// Counts a hit for a caller that has got the value of another one's lookup.
+    pub(crate) fn count_shared_hit(&self) {
+        self.inner.metrics.hit(0);
+    }
+}

@@ -1,0 +1,764 @@
+//! Performs the [rules](super::rules) for the keys of one call. Entries that need the same action share its request.
+//!
+//! A call waits only while it has nothing to return, and so no vacancy. Calls whose keys overlap therefore never wait for each other
+//! in a circle, in whichever order they name them.
+
+use std::borrow::Cow;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use foldhash::HashSet;
+use futures_util::future::{join, join_all};
+use tokio::time::Instant;
+
+use super::fetch::{Fetch, Fetched};
+use super::long_wait::EntryWaiter;
+use super::rules::{Action, End, Event, Progress, Purpose, Rules};
+use crate::backoff::random;
+use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
+use crate::cache::claim::flights::{Expected, FlightOutcome};
+use crate::cache::claim::in_process::{ComputeOutcome, ComputePermit, RunningComputation};
+use crate::cache::claim::lease::ClaimLease;
+use crate::cache::claim::pending::{ClaimGuard, Refresh};
+use crate::cache::key::KeyParts;
+use crate::cache::metrics::WaitOutcome;
+use crate::cache::near::{CopyLifetime, NearCache};
+use crate::cache::ordered_futures::OrderedFutures;
+use crate::cache::pipeline::check_size;
+use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Resilience, Vacancy};
+use crate::clock::{MAX_TIME, Wait, after};
+use crate::envelope::EntryHeader;
+use crate::error::{Error, limited};
+use crate::fallback::Fallback;
+use crate::long_wait::watch;
+use crate::store::ClaimRequest;
+
+/// How a call reads its entries.
+pub(in crate::cache) struct Request<R> {
+    pub(in crate::cache) purpose: Purpose,
+    /// Turns the value of a caller's key into the caller's type. If it fails, the entry is unreadable.
+    pub(in crate::cache) read: R,
+    /// A guest reads within its memory. Callers in Rust have no limit, even with the caches of a guest.
+    pub(in crate::cache) is_guest: bool,
+    /// Once the values have this many bytes, there is no room for more.
+    pub(in crate::cache) max_bytes: usize,
+}
+
+/// The result for one key.
+pub(in crate::cache) enum Outcome<T> {
+    Hit(T),
+    /// A get has found nothing, or has got the claim to refresh the entry.
+    Miss(Option<Box<ClaimGuard>>),
+    Vacant(Vacancy),
+    /// The caller has to ask again.
+    Busy,
+    Failed(String),
+}
+
+/// One call.
+struct Call<'a, 'n, T, R> {
+    cache: &'a Cache,
+    request: &'a Request<R>,
+    rules: Rules,
+    /// The store's keys, in the order of the entries.
+    keys: &'a [String],
+    entries: &'a mut [Entry<'n, T>],
+    /// `None` if the call neither uses nor makes copies.
+    near: Option<&'a NearCache>,
+    memory: Option<&'a Arc<ReadMemory>>,
+    /// For the entries that were read last. Each value takes its part along.
+    reserved: Reservation,
+    /// Whether it reads with the store's request for many keys.
+    is_list: bool,
+    /// The size of all values so far.
+    bytes: usize,
+    /// Whether values have taken memory along. The call must not wait for more then.
+    keeps_memory: bool,
+    /// How many entries the next request reads at most.
+    window: usize,
+    /// How many entries were missing, and are claimed.
+    misses: usize,
+}
+
+struct Entry<'a, T> {
+    /// The caller's key.
+    name: &'a str,
+    progress: Progress,
+    held: Held<T>,
+}
+
+/// What a call has for an entry, besides the data that the rules see.
+enum Held<T> {
+    Nothing,
+    /// The value that is about to be decoded can be copied for this long.
+    Lifetime(CopyLifetime),
+    Value(T),
+    Guard(Box<ClaimGuard>),
+    Lease(Box<ClaimLease>),
+    Vacancy(Vacancy),
+    Running(RunningComputation),
+}
+
+/// The actions that are performed together. The first step that any entry needs is the next one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Fail,
+    InProcess,
+    Claim,
+    /// This and the claims come before a read, which replaces the memory of their entries.
+    Decode,
+    Read,
+    Begin,
+    Return,
+    Wait,
+}
+
+impl Cache {
+    /// The request of a caller in Rust.
+    pub(in crate::cache) fn request<T, R: Fn(&str, Bytes) -> Result<T, Error>>(&self, purpose: Purpose, read: R) -> Request<R> {
+        Request { purpose, read, is_guest: false, max_bytes: self.inner.pipeline.limits.batch_bytes }
+    }
+
+    /// Reads one entry, as a list of one. A copy in this process is returned at once.
+    pub(super) async fn read_one<T, R>(&self, key: KeyParts<'_>, request: &Request<R>) -> Result<Outcome<T>, Error>
+    where
+        R: Fn(&str, Bytes) -> Result<T, Error>,
+    {
+        let (name, named) = (key.0, self.stored_key(key).await);
+        let near = named.as_ref().ok().and_then(|_| self.near_cache());
+        if let (Ok(key), Some(near)) = (&named, &near)
+            && let Some(value) = near.get(key).and_then(|copy| self.read_copy(name, copy, request))
+        {
+            return Ok(Outcome::Hit(value));
+        }
+        // Boxed, so that the read of a copy does not reserve room for this future.
+        Box::pin(async move {
+            let rules = self.rules(request.purpose, 1);
+            let (key, entry) = self.entry(rules, name, named);
+            let (keys, mut entries) = ([key], [entry]);
+            Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref)).run().await?;
+            let [entry] = entries;
+            self.outcome(rules, entry)
+        })
+        .await
+    }
+
+    /// Reads entries, and returns their results in the order of the keys. The first error fails all, unless the gets are joined.
+    pub(super) async fn read_list<T, R>(
+        &self,
+        given: &[KeyParts<'_>],
+        request: &Request<R>,
+    ) -> Result<Vec<Result<Outcome<T>, Error>>, Error>
+    where
+        R: Fn(&str, Bytes) -> Result<T, Error>,
+    {
+        let rules = self.rules(request.purpose, given.len());
+        // Copies would cost a plain get of many entries a request for the lifetime of each.
+        let near = if request.purpose == Purpose::Get { None } else { self.near_cache() };
+        let (mut keys, mut entries, mut bytes) = (Vec::with_capacity(given.len()), Vec::with_capacity(given.len()), 0);
+        for &(name, content) in given {
+            let (key, mut entry) = self.entry(rules, name, self.stored_key((name, content)).await);
+            if let Some(near) = near.as_ref().filter(|_| bytes <= request.max_bytes && !key.is_empty())
+                && let Some(copy) = near.get(&key)
+            {
+                let size = copy.len();
+                if request.purpose == Purpose::JoinedGet && size > SHORT {
+                    entry.progress = Progress::ended(End::Busy);
+                } else if let Some(value) = self.read_copy(name, copy, request) {
+                    (entry.progress, entry.held) = (Progress::ended(End::Hit), Held::Value(value));
+                    bytes += size;
+                }
+            }
+            keys.push(key);
+            entries.push(entry);
+        }
+        let call = Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
+        Call { is_list: true, bytes, ..call }.run().await?;
+        Ok(entries.into_iter().map(|entry| self.outcome(rules, entry)).collect())
+    }
+
+    /// The result for an entry that has no key in the store, because of `error`.
+    pub(super) fn read_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Outcome<T>, Error> {
+        match self.entry::<T>(self.rules(purpose, 1), "", Err(error)).1.progress.into_action() {
+            Action::End(End::Error(error)) => Err(error),
+            _ => Ok(Outcome::Vacant(self.unclaimed(self.inner.in_process.unshared("")))),
+        }
+    }
+
+    fn rules(&self, purpose: Purpose, keys: usize) -> Rules {
+        let Resilience { computes: computes_without_store, replaces_unreadable, .. } = self.inner.resilience;
+        Rules { purpose, is_alone: keys == 1, is_retry: false, computes_without_store, replaces_unreadable }
+    }
+
+    /// An entry at its beginning, and its key in the store. That is empty if it has none.
+    fn entry<'a, T>(&self, rules: Rules, name: &'a str, key: Result<String, Error>) -> (String, Entry<'a, T>) {
+        let progress = match &key {
+            Ok(key) => Progress::new(rules, self.inner.miss_streak.is_long() && self.refuse_recursion(key, name).is_ok()),
+            Err(error) => Progress::without_key(rules, error.clone()),
+        };
+        if let (Err(error), Action::BeginUnshared) = (&key, progress.action()) {
+            self.warn_without_store(error);
+        }
+        (key.unwrap_or_default(), Entry { name, progress, held: Held::Nothing })
+    }
+
+    /// A copy as the caller's type, unless it has another one.
+    fn read_copy<T, R: Fn(&str, Bytes) -> Result<T, Error>>(&self, name: &str, copy: Bytes, request: &Request<R>) -> Option<T> {
+        (request.read)(name, copy).inspect(|_| self.inner.metrics.hit(0)).ok()
+    }
+
+    /// The result for an entry. It counts the reads that have no value and no claim.
+    fn outcome<T>(&self, rules: Rules, Entry { progress, held, .. }: Entry<'_, T>) -> Result<Outcome<T>, Error> {
+        let outcome = match (progress.into_action(), held) {
+            (Action::End(End::Error(error)), _) => return Err(error),
+            (Action::End(End::Hit), Held::Value(value)) => return Ok(Outcome::Hit(value)),
+            (Action::End(End::Compute), Held::Vacancy(vacancy)) => return Ok(Outcome::Vacant(vacancy)),
+            (Action::End(End::Compute), Held::Guard(guard)) => return Ok(Outcome::Miss(Some(guard))),
+            (Action::End(End::Miss), _) => Outcome::Miss(None),
+            (Action::End(End::Failed(why)), _) => Outcome::Failed(why),
+            // Such a caller asks again, and that read counts.
+            _ if matches!(rules.purpose, Purpose::JoinedGet | Purpose::Lookup(Wait::Forever)) => return Ok(Outcome::Busy),
+            _ => Outcome::Busy,
+        };
+        self.inner.metrics.miss();
+        Ok(outcome)
+    }
+
+    /// A vacancy that the store does not know about.
+    fn unclaimed(&self, permit: ComputePermit) -> Vacancy {
+        Fallback::ComputeWithoutStore.count();
+        self.inner.metrics.computed_without_store();
+        Vacancy::without_claim(self.clone(), permit)
+    }
+}
+
+impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
+    fn new(
+        cache: &'a Cache,
+        request: &'a Request<R>,
+        rules: Rules,
+        keys: &'a [String],
+        entries: &'a mut [Entry<'n, T>],
+        near: Option<&'a NearCache>,
+    ) -> Self {
+        let memory = cache.inner.read_memory.as_ref().filter(|_| request.is_guest);
+        let has_window = rules.wait().is_some() && request.max_bytes < usize::MAX;
+        let window = if has_window { cache.inner.read_window.get() } else { usize::MAX };
+        let reserved = Reservation::default();
+        Self {
+            cache,
+            request,
+            rules,
+            keys,
+            entries,
+            near,
+            memory,
+            reserved,
+            is_list: false,
+            bytes: 0,
+            keeps_memory: false,
+            window,
+            misses: 0,
+        }
+    }
+
+    /// Performs actions until the call has something to return.
+    async fn run(mut self) -> Result<(), Error> {
+        let deadline = match self.rules.wait() {
+            Some(Wait::UpTo(time)) => Some(after(Instant::now(), time)),
+            _ => None,
+        };
+        let (window, mut has_waited) = (self.window, false);
+        let ended = loop {
+            // Boxed, so that hits do not reserve room for the other futures.
+            match self.next_step() {
+                Step::Fail => break self.first_error(),
+                Step::InProcess => self.stay_in_process(),
+                Step::Decode => _ = self.decode_all(0..self.entries.len()).await,
+                Step::Claim => Box::pin(self.claim()).await,
+                Step::Read if !self.is_list => self.read_alone().await,
+                Step::Read => Box::pin(self.read()).await,
+                Step::Begin => self.begin().await,
+                Step::Return if std::mem::take(&mut has_waited) => self.read_others_again(),
+                Step::Return => break Ok(()),
+                Step::Wait => match Box::pin(self.wait(deadline)).await {
+                    Ok(()) => has_waited = true,
+                    Err(error) => break Err(error),
+                },
+            }
+        };
+        if self.rules.wait().is_some() {
+            self.record_history(window);
+        }
+        ended
+    }
+
+    fn next_step(&self) -> Step {
+        let step = |entry: &Entry<'_, T>| match entry.progress.action() {
+            Action::End(End::Error(_)) if self.rules.purpose != Purpose::JoinedGet => Step::Fail,
+            Action::UseOldCopy { .. } | Action::UseShared(_) | Action::BeginHere { .. } | Action::BeginUnshared => {
+                Step::InProcess
+            }
+            Action::Decode(_) => Step::Decode,
+            Action::ClaimUnread | Action::ClaimMissing | Action::Claim { .. } | Action::Replace(_) | Action::RemoveNotice(_) => {
+                Step::Claim
+            }
+            Action::Read | Action::ReadFromFull(_) => Step::Read,
+            Action::Begin => Step::Begin,
+            Action::End(_) => Step::Return,
+            Action::Wait(_) | Action::WaitHere => Step::Wait,
+        };
+        self.entries.iter().map(step).min().unwrap_or(Step::Return)
+    }
+
+    fn first_error(&self) -> Result<(), Error> {
+        self.entries.iter().try_for_each(|entry| match entry.progress.action() {
+            Action::End(End::Error(error)) => Err(error.clone()),
+            _ => Ok(()),
+        })
+    }
+
+    /// Tells the next lookups what this one has found. It began with this `window`.
+    fn record_history(&self, window: usize) {
+        let inner = &self.cache.inner;
+        inner.miss_streak.record(self.misses > 0 && self.misses == self.entries.len());
+        if self.bytes > self.request.max_bytes && !self.rules.is_alone {
+            let last_hit = self.entries.iter().rposition(|entry| matches!(entry.held, Held::Value(_)));
+            inner.read_window.narrow(last_hit.map_or(0, |position| position + 1));
+        } else if window < self.entries.len() {
+            inner.read_window.open();
+        }
+    }
+
+    /// Reports an event of the entry at this position.
+    fn report(&mut self, position: usize, event: Event, held: Held<T>) {
+        let (Some(entry), Some(key)) = (self.entries.get_mut(position), self.keys.get(position)) else { return };
+        if matches!(&held, Held::Lease(lease) if !lease.has_stale()) && !entry.progress.was_unreadable() {
+            self.misses += 1;
+        }
+        entry.held = held;
+        entry.progress.step(self.rules, key, event);
+    }
+
+    /// The caller's key, the store's key and the action of the entry at this position.
+    fn at(&self, position: usize) -> Option<(&'n str, &'a str, &Action)> {
+        let entry = self.entries.get(position)?;
+        Some((entry.name, self.keys.get(position)?, entry.progress.action()))
+    }
+
+    fn take_held(&mut self, position: usize) -> Held<T> {
+        self.entries.get_mut(position).map_or(Held::Nothing, |entry| std::mem::replace(&mut entry.held, Held::Nothing))
+    }
+
+    /// The positions of the entries with such an action.
+    fn positions(&self, is_wanted: impl Fn(&Action) -> bool) -> Vec<usize> {
+        (0..self.entries.len()).filter(|position| self.at(*position).is_some_and(|(.., action)| is_wanted(action))).collect()
+    }
+
+    /// Reads the only entry of a call, with the store's cheaper request for one key.
+    async fn read_alone(&mut self) {
+        let Some(key) = self.keys.first() else { return };
+        self.reserved = Reservation::of(self.memory);
+        let fetched = self.cache.fetch_one(key, self.near, &mut self.reserved).await;
+        self.report_read(0, fetched);
+    }
+
+    /// Reads entries. Their values are decoded while further replies arrive.
+    async fn read(&mut self) {
+        let mut positions = self.positions(|action| matches!(action, Action::Read | Action::ReadFromFull(_)));
+        if self.bytes > self.request.max_bytes {
+            return positions.into_iter().for_each(|position| self.report(position, Event::NoRoom, Held::Nothing));
+        }
+        positions.truncate(self.window);
+        self.window = self.window.saturating_mul(2);
+        let keys: Cow<'_, [String]> = if positions.len() == self.keys.len() {
+            self.keys.into()
+        } else {
+            positions.iter().filter_map(|position| self.keys.get(*position).cloned()).collect()
+        };
+        self.reserved = Reservation::default();
+        let fetch =
+            Fetch { purpose: self.rules.purpose, near: self.near, memory: self.memory, waits_for_memory: !self.keeps_memory };
+        // A guest has one reservation for all entries, because two of one call could wait for each other.
+        let size = if self.memory.is_some() { keys.len().max(1) } else { CHUNK_ENTRIES };
+        let (mut replies, mut claims) = (OrderedFutures::default(), false);
+        for keys in keys.chunks(size) {
+            replies.push(self.cache.fetch_list(keys, fetch));
+        }
+        for positions in positions.chunks(size) {
+            let Some((fetched, reserved)) = replies.next().await else { return };
+            self.reserved = reserved;
+            for (&position, fetched) in positions.iter().zip(fetched) {
+                self.report_read(position, fetched);
+            }
+            // Claims come first, because other callers may be about to compute the same values.
+            let needs_claim =
+                |position: &usize| matches!(self.at(*position), Some((.., Action::ClaimMissing | Action::Claim { .. })));
+            claims |= positions.iter().any(needs_claim);
+            if !claims && !self.decode_all(positions.iter().copied()).await {
+                return;
+            }
+        }
+    }
+
+    fn report_read(&mut self, position: usize, fetched: Fetched) {
+        let (event, lifetime) = match fetched {
+            Fetched::Entry(stored, lifetime) => {
+                let freshness = self.cache.freshness(&stored, self.rules.purpose);
+                (Event::Read(stored, freshness), lifetime)
+            }
+            Fetched::Missing => (Event::Missing, None),
+            Fetched::NoRoom => return self.report(position, Event::NoRoom, Held::Nothing),
+            Fetched::Failed(error) => return self.report(position, Event::Failed(error), Held::Nothing),
+        };
+        self.report(position, event, lifetime.map_or(Held::Nothing, Held::Lifetime));
+        // The store has another value by now, or none. Decoding replaces the copy.
+        if let (Some(near), Some((_, key, action))) = (self.near, self.at(position))
+            && !matches!(action, Action::Decode(_))
+        {
+            near.insert(key, None, None);
+        }
+    }
+
+    /// [`Call::decode`] for these positions.
+    async fn decode_all(&mut self, positions: impl Iterator<Item = usize>) -> bool {
+        for position in positions {
+            if !self.decode(position).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Decodes the entry at this position if it needs that. Returns false if that has failed the call.
+    async fn decode(&mut self, position: usize) -> bool {
+        let Some((name, key, Action::Decode(stored))) = self.at(position) else { return true };
+        let (cache, stored) = (self.cache, stored.clone());
+        let lifetime = if let Held::Lifetime(lifetime) = self.take_held(position) { Some(lifetime) } else { None };
+        // The read of joined gets has reserved nothing for their values.
+        let mut own_memory = Reservation::of(self.memory.filter(|_| self.rules.purpose == Purpose::JoinedGet));
+        let (event, held) = if let Some(refusal) = self.refuse_value(0) {
+            (refusal, Held::Nothing)
+        } else if !cache.try_reserve_for(&stored, &mut own_memory) {
+            (Event::NoRoom, Held::Nothing)
+        } else {
+            if !self.rules.is_alone {
+                tokio::task::consume_budget().await;
+            }
+            let value = cache.inner.pipeline.decode(key, stored.clone()).await;
+            if let Some(near) = self.near {
+                near.insert(key, value.as_ref().ok(), lifetime);
+            }
+            match value.and_then(|value| self.take_value(name, own_memory.attach(value))) {
+                Ok(taken) => taken,
+                Err(error) => (Event::Unreadable { is_replaceable: cache.is_replaceable(&stored, &error), error }, Held::Nothing),
+            }
+        };
+        let is_first = self.entries.get(position).is_some_and(|entry| !entry.progress.was_unreadable());
+        let unreadable = if let Event::Unreadable { error, .. } = &event { Some(error.clone()) } else { None };
+        self.report(position, event, held);
+        match (self.at(position), unreadable) {
+            (Some((.., Action::End(End::Hit))), _) => cache.inner.metrics.served(&stored),
+            (Some((.., Action::End(End::Error(_)))), _) => return self.rules.purpose == Purpose::JoinedGet,
+            (_, Some(error)) if is_first => cache.count_unreadable(&error),
+            _ => {}
+        }
+        true
+    }
+
+    /// The event for a value of this size, if the call has no room for it.
+    fn refuse_value(&self, size: usize) -> Option<Event> {
+        let max = self.request.max_bytes;
+        match self.rules.purpose {
+            Purpose::Get if self.rules.is_alone => None,
+            Purpose::Get => {
+                check_size(limited::BATCH_BYTES, self.bytes.saturating_add(size), max).err().map(|why| Event::Failed(why.into()))
+            }
+            Purpose::JoinedGet => (size > SHORT).then_some(Event::NoRoom),
+            // The first value always has room, so that each call makes progress.
+            Purpose::Lookup(_) => (self.bytes > max).then_some(Event::NoRoom),
+        }
+    }
+
+    /// Adds a value to those of the call, as the caller's type.
+    fn take_value(&mut self, name: &str, value: Bytes) -> Result<(Event, Held<T>), Error> {
+        let size = value.len();
+        if let Some(refusal) = self.refuse_value(size) {
+            // No further value of a plain get is decoded in vain.
+            if self.rules.purpose == Purpose::Get {
+                self.bytes = self.bytes.saturating_add(size);
+            }
+            return Ok((refusal, Held::Nothing));
+        }
+        let is_attached = self.rules.purpose == Purpose::JoinedGet;
+        let value = (self.request.read)(name, if is_attached { value } else { self.reserved.attach(value) })?;
+        (self.bytes, self.keeps_memory) = (self.bytes.saturating_add(size), true);
+        Ok((Event::Ready, Held::Value(value)))
+    }
+
+    /// Makes the requests that change entries: one for many that are missing, and one for each of the others.
+    async fn claim(&mut self) {
+        let (mut missing, mut others, mut known) = (Vec::new(), Vec::new(), HashSet::default());
+        let mut is_unread = false;
+        for position in 0..self.entries.len() {
+            let Some((_, key, action)) = self.at(position) else { break };
+            is_unread |= matches!(action, Action::ClaimUnread);
+            match action {
+                Action::ClaimUnread | Action::ClaimMissing if self.rules.is_alone || known.insert(key) => {
+                    missing.push((position, key));
+                }
+                // Its key gets a vacancy earlier in the list.
+                Action::ClaimUnread | Action::ClaimMissing => self.report(position, Event::Busy, Held::Nothing),
+                Action::Claim { .. } | Action::Replace(_) | Action::RemoveNotice(_) => {
+                    let (cache, purpose, memory, action) = (self.cache, self.rules.purpose, self.memory, action.clone());
+                    others.push(async move { (position, cache.change_entry(key, action, purpose, memory).await) });
+                }
+                _ => {}
+            }
+        }
+        let keys: Vec<_> = missing.iter().map(|(_, key)| *key).collect();
+        let (leases, others) = join(self.cache.claim_missing(&keys), join_all(others)).await;
+        for ((position, _), lease) in missing.into_iter().zip(leases) {
+            match lease {
+                Ok(Some(lease)) => self.report(position, Event::Claimed, Held::Lease(lease)),
+                Ok(None) => self.report(position, Event::Busy, Held::Nothing),
+                Err(error) => self.report(position, Event::Failed(error), Held::Nothing),
+            }
+        }
+        for (position, changed) in others {
+            let (event, held) = changed.unwrap_or_else(|error| (Event::Failed(error), Held::Nothing));
+            self.report(position, event, held);
+        }
+        // At once, because the call may wait for long.
+        if is_unread && self.misses < self.entries.len() {
+            self.cache.inner.miss_streak.record(false);
+        }
+    }
+
+    /// Makes vacancies of the claims. Their tags are read once for all, and after the claims were made.
+    async fn begin(&mut self) {
+        let (cache, tags) = (self.cache, self.cache.hold_tags().await);
+        for position in 0..self.entries.len() {
+            let Some((_, key, Action::Begin)) = self.at(position) else { continue };
+            if let Some(near) = self.near {
+                near.insert(key, None, None);
+            }
+            cache.inner.metrics.claim();
+            match (self.take_held(position), &tags) {
+                (Held::Lease(lease), Ok(tags)) => {
+                    let mut vacancy = Vacancy::new(cache.clone(), lease, tags.clone());
+                    vacancy.permit.is_retry = self.rules.is_retry;
+                    self.report(position, Event::Ready, Held::Vacancy(vacancy));
+                }
+                (_, Err(error)) => self.report(position, Event::Failed(error.clone()), Held::Nothing),
+                // Impossible: each claim of a lookup comes with its lease.
+                (_, Ok(_)) => self.report(position, Event::Failed(cache.no_value("its claim is lost".to_owned())), Held::Nothing),
+            }
+        }
+    }
+
+    /// Performs the actions that need neither the store nor a wait.
+    fn stay_in_process(&mut self) {
+        let (cache, in_process) = (self.cache, &self.cache.inner.in_process);
+        let unreadable = |error| (Event::Unreadable { error, is_replaceable: false }, Held::Nothing);
+        for position in 0..self.entries.len() {
+            let Some((name, key, action)) = self.at(position) else { break };
+            let mut cause = None;
+            let (event, held) = match action.clone() {
+                Action::UseOldCopy { error, .. } => {
+                    let copy = self.near.and_then(|near| cache.outage_copy(near, key, &error));
+                    cause = Some(error);
+                    copy.map_or((Event::Missing, Held::Nothing), |copy| self.take_value(name, copy).unwrap_or_else(unreadable))
+                }
+                Action::UseShared(value) => self.take_value(name, value).unwrap_or_else(unreadable),
+                Action::BeginHere { is_retry } => match in_process.try_join(key, is_retry) {
+                    Ok(permit) => (Event::Ready, Held::Vacancy(cache.unclaimed(permit))),
+                    Err(running) => (Event::Busy, Held::Running(running)),
+                },
+                Action::BeginUnshared => (Event::Ready, Held::Vacancy(cache.unclaimed(in_process.unshared(key)))),
+                _ => continue,
+            };
+            self.report(position, event, held);
+            if let (Some(error), Some((.., Action::BeginHere { .. }))) = (cause, self.at(position)) {
+                cache.warn_without_store(&error);
+            }
+        }
+    }
+
+    /// Waits until an entry has an event. `deadline`: `None` for never.
+    async fn wait(&mut self, deadline: Option<Instant>) -> Result<(), Error> {
+        self.entries.iter().zip(self.keys).try_for_each(|(entry, key)| self.cache.refuse_recursion(key, entry.name))?;
+        self.reserved = Reservation::of(self.memory);
+        if self.entries.iter().any(|entry| matches!(entry.progress.action(), Action::WaitHere)) {
+            self.wait_in_process().await
+        } else {
+            self.wait_in_store(deadline).await;
+            Ok(())
+        }
+    }
+
+    /// Waits for all computations in this process. Their values are not kept, so a later call would not get them.
+    async fn wait_in_process(&mut self) -> Result<(), Error> {
+        let (cache, began) = (self.cache, Instant::now());
+        for position in 0..self.entries.len() {
+            let Some((name, _, Action::WaitHere)) = self.at(position) else { continue };
+            let mut outcome = None;
+            if let Held::Running(mut running) = self.take_held(position) {
+                let running = pin!(running.outcome());
+                outcome = tokio::select! {
+                    biased;
+                    closed = cache.inner.store.closed() => return Err(closed),
+                    outcome = watch(EntryWaiter::in_process(cache, name), began, running) => outcome,
+                };
+            }
+            if matches!(outcome, Some(ComputeOutcome::Value(_))) {
+                cache.inner.metrics.computed_without_store();
+            }
+            self.report(position, outcome.map_or(Event::Changed, Event::Shared), Held::Nothing);
+        }
+        Ok(())
+    }
+
+    /// Waits for one entry, and takes what computations in this process share of the others meanwhile.
+    async fn wait_in_store(&mut self, deadline: Option<Instant>) {
+        // The caller reads the busy entries again after each wait. Half of them end before one that is chosen at random, so that
+        // happens a few times only, in whichever order they end.
+        let chosen = if self.rules.is_alone { 0 } else { usize::try_from(random() % self.keys.len().max(1) as u64).unwrap_or(0) };
+        let Some((name, key, &Action::Wait(expected))) = self.at(chosen) else { return };
+        let (cache, flights, began) = (self.cache, &self.cache.inner.flights, Instant::now());
+        let mut listeners = Vec::new();
+        for (position, key) in self.keys.iter().enumerate().filter(|(position, _)| *position != chosen) {
+            listeners.push((position, flights.listen(key)));
+        }
+        let store = cache.cache_store(self.memory);
+        let waited = async {
+            let until = deadline.unwrap_or_else(|| after(began, MAX_TIME));
+            let wait = pin!(flights.wait(&store, key, cache.claim_request(None)?, until, deadline.is_some(), expected));
+            watch(EntryWaiter::in_flight(cache, name), began, wait).await
+        };
+        match waited.await {
+            Ok(outcome) => {
+                cache.inner.metrics.waited(began.elapsed(), wait_outcome(&outcome));
+                self.rules.is_retry = matches!(outcome, FlightOutcome::Retry(_));
+                let (event, held) = match outcome {
+                    // The read of the entry waits until there is memory for it.
+                    FlightOutcome::Hit(stored) if !cache.try_reserve_for(&stored, &mut self.reserved) => {
+                        (Event::Changed, Held::Nothing)
+                    }
+                    FlightOutcome::Shared(ComputeOutcome::Value(value)) => {
+                        cache.inner.metrics.miss();
+                        // Each guest gets a copy of its own.
+                        self.reserved.reserve(value.len()).await;
+                        (Event::Shared(ComputeOutcome::Value(value)), Held::Nothing)
+                    }
+                    outcome => flight_event(outcome),
+                };
+                self.report(chosen, event, held);
+            }
+            Err(error) => self.report(chosen, Event::Failed(error), Held::Nothing),
+        }
+        // A value that the store does not keep is passed on once, to those that wait at that moment.
+        for (position, listener) in listeners {
+            if let Some(outcome) = listener.shared() {
+                self.report(position, Event::Shared(outcome), Held::Nothing);
+            }
+        }
+    }
+
+    /// If a wait has given a vacancy, has the call claim what else is free, for the same computation.
+    fn read_others_again(&mut self) {
+        let is_retry =
+            |entry: &Entry<'_, T>| if let Held::Vacancy(vacancy) = &entry.held { Some(vacancy.permit.is_retry) } else { None };
+        let Some(is_retry) = self.entries.iter().find_map(is_retry) else { return };
+        self.rules.is_retry = is_retry;
+        for position in self.positions(|action| matches!(action, Action::Wait(_))) {
+            self.report(position, Event::Changed, Held::Nothing);
+        }
+    }
+}
+
+impl Cache {
+    /// Claims entries that are probably missing. `None` for one that another caller has claimed or set.
+    async fn claim_missing(&self, keys: &[&str]) -> Vec<Result<Option<Box<ClaimLease>>, Error>> {
+        let claim = |keys| async move {
+            let leases = async { self.inner.flights.claim_missing(&self.inner.store, keys, &self.claim_request(None)?).await };
+            leases.await.unwrap_or_else(|error| keys.iter().map(|_| Err(error.clone())).collect())
+        };
+        match keys.len() {
+            0 => return Vec::new(),
+            1..=CHUNK_CLAIMS => return claim(keys).await,
+            _ => {}
+        }
+        let (mut requests, mut leases) = (OrderedFutures::default(), Vec::with_capacity(keys.len()));
+        for keys in keys.chunks(CHUNK_CLAIMS) {
+            requests.send(claim(keys)).await;
+        }
+        while let Some(more) = requests.next().await {
+            leases.extend(more);
+        }
+        leases
+    }
+
+    /// Performs an action that changes one entry.
+    async fn change_entry<T>(
+        &self,
+        key: &str,
+        action: Action,
+        purpose: Purpose,
+        memory: Option<&Arc<ReadMemory>>,
+    ) -> Result<(Event, Held<T>), Error> {
+        Ok(match action {
+            Action::Claim { stale: Some(stale), early } if purpose == Purpose::Get => {
+                match self.claim_refresh(key, stale, early).await? {
+                    Refresh::Claimed(guard) => (Event::Claimed, Held::Guard(guard)),
+                    Refresh::Served(stored) => (Event::Served(stored), Held::Nothing),
+                    Refresh::Gone => (Event::Busy, Held::Nothing),
+                    Refresh::TooLarge => (Event::Changed, Held::Nothing),
+                }
+            }
+            Action::Claim { stale, early } => {
+                let mut reserved = Reservation::of(memory);
+                let expected = if stale.is_some() { Expected::Anything } else { Expected::Nothing };
+                let seen = stale.clone().map(|stale| reserved.keep_stale(stale)).transpose()?;
+                let request = ClaimRequest { early, ..self.claim_request(seen)? };
+                let is_stale = |stored: &[u8]| {
+                    stale.as_deref().is_some_and(|stale| EntryHeader::identity(stale) == EntryHeader::identity(stored))
+                };
+                match self.inner.flights.claim(&self.cache_store(memory), key, &request, expected, &mut reserved).await?.0 {
+                    // The call has memory only for the entry that it has read.
+                    FlightOutcome::Hit(stored) if memory.is_some() && !is_stale(&stored) => (Event::Changed, Held::Nothing),
+                    outcome => flight_event(outcome),
+                }
+            }
+            Action::Replace(stored) => match self.claim_unreadable(key, stored).await? {
+                Some(lease) => (Event::Claimed, Held::Lease(lease)),
+                None => (Event::Changed, Held::Nothing),
+            },
+            Action::RemoveNotice(notice) => {
+                self.remove_notice(key, notice).await?;
+                (Event::Missing, Held::Nothing)
+            }
+            _ => (Event::Changed, Held::Nothing),
+        })
+    }
+}
+
+fn flight_event<T>(outcome: FlightOutcome) -> (Event, Held<T>) {
+    let event = match outcome {
+        FlightOutcome::Claimed(lease) | FlightOutcome::Retry(lease) => return (Event::Claimed, Held::Lease(lease)),
+        FlightOutcome::Hit(stored) => Event::Served(stored),
+        FlightOutcome::Shared(outcome) => Event::Shared(outcome),
+        FlightOutcome::Busy => Event::Busy,
+        FlightOutcome::TooLarge => Event::Changed,
+    };
+    (event, Held::Nothing)
+}
+
+fn wait_outcome(outcome: &FlightOutcome) -> WaitOutcome {
+    match outcome {
+        FlightOutcome::Hit(_) | FlightOutcome::Shared(_) | FlightOutcome::TooLarge => WaitOutcome::Filled,
+        FlightOutcome::Claimed(_) | FlightOutcome::Retry(_) => WaitOutcome::Vacant,
+        FlightOutcome::Busy => WaitOutcome::Busy,
+    }
+}

@@ -1,0 +1,249 @@
+//! Reads entries from the store: within the memory of a guest, and without those that a tag has invalidated.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join, try_join_all};
+
+use super::rules::Purpose;
+use crate::account::Account;
+use crate::backoff::random;
+use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
+use crate::cache::faults::is_mistake;
+use crate::cache::freshness::{Freshness, freshness_at};
+use crate::cache::near::{CopyLifetime, NearCache};
+use crate::cache::{CHUNK_ENTRIES, Cache};
+use crate::envelope::{EntryHeader, is_tagged};
+use crate::error::Error;
+
+/// What the store has under a key.
+#[derive(Debug, Clone)]
+pub(super) enum Fetched {
+    /// An entry, and for how long its value can be copied; `None`: not at all.
+    Entry(Bytes, Option<CopyLifetime>),
+    Missing,
+    /// The entry was not read, because there is no memory for it now.
+    NoRoom,
+    Failed(Error),
+}
+
+/// How a list of entries is read.
+#[derive(Clone, Copy)]
+pub(super) struct Fetch<'a> {
+    pub(super) purpose: Purpose,
+    /// Where the values are to be copied.
+    pub(super) near: Option<&'a NearCache>,
+    pub(super) memory: Option<&'a Arc<ReadMemory>>,
+    pub(super) waits_for_memory: bool,
+}
+
+impl Cache {
+    /// Reads an entry. Memory is reserved for it and for its value.
+    pub(super) async fn fetch_one(&self, key: &str, near: Option<&NearCache>, reserved: &mut Reservation) -> Fetched {
+        let fetch = async {
+            let (stored, lifetime) = match near.and_then(|near| self.begin_copy(near, key)) {
+                None => (self.fetch_reserved(key, reserved).await?, None),
+                // Boxed, so that reads without a near cache do not reserve room for this future.
+                Some(token) => {
+                    // Both are one round trip. The value does not depend on its lifetime, which a server that pauses writes does not tell.
+                    let ttl = async { Ok(self.inner.store.prepaid().ttl(key).await.ok()) };
+                    let (stored, ttl) = Box::pin(try_join(self.fetch_reserved(key, reserved), ttl)).await?;
+                    let fresh = stored.as_deref().and_then(|stored| self.copyable_for(stored));
+                    (stored, fresh.and_then(|fresh| CopyLifetime::new(token, fresh, ttl?)))
+                }
+            };
+            Ok(self.validate(key, stored).await?.map_or(Fetched::Missing, |stored| Fetched::Entry(stored, lifetime)))
+        };
+        fetch.await.unwrap_or_else(Fetched::Failed)
+    }
+
+    /// Reads entries, each with its own result. Also returns the memory for them and for their values.
+    pub(super) async fn fetch_list(&self, keys: &[String], fetch: Fetch<'_>) -> (Vec<Fetched>, Reservation) {
+        let mut reserved = Reservation::of(fetch.memory);
+        let tokens: Vec<_> =
+            fetch.near.map(|near| keys.iter().map(|key| self.begin_copy(near, key)).collect()).unwrap_or_default();
+        let mut fetched = match self.fetch_together(keys, fetch, &mut reserved).await {
+            Ok(fetched) => fetched,
+            Err(error) if keys.len() > 1 && matches!(fetch.purpose, Purpose::Lookup(_)) && !is_mistake(&error) => {
+                Box::pin(self.fetch_usable(keys, fetch, &mut reserved, error)).await
+            }
+            Err(error) => vec![Fetched::Failed(error); keys.len()],
+        };
+        if self.has_envelope() && fetched.iter().any(Fetched::has_tags) {
+            self.validate_fetched(keys, &mut fetched).await;
+        }
+        if fetch.near.is_none() {
+            let read = keys.iter().zip(&fetched).filter(|(_, fetched)| !matches!(fetched, Fetched::Failed(_)));
+            self.drop_expired_copies(read.map(|(key, _)| key.as_str()));
+            return (fetched, reserved);
+        }
+        let (prepaid, mut requests) = (&self.inner.store.prepaid(), Vec::new());
+        for ((key, token), fetched) in keys.iter().zip(tokens).zip(&mut fetched) {
+            if let (Some(token), Fetched::Entry(stored, lifetime)) = (token, fetched)
+                && let Some(fresh) = self.copyable_for(stored)
+            {
+                requests.push(async move {
+                    *lifetime = prepaid.ttl(key).await.ok().and_then(|ttl| CopyLifetime::new(token, fresh, ttl));
+                });
+            }
+        }
+        join_all(requests).await;
+        (fetched, reserved)
+    }
+
+    /// Whether what was read can be served, or is due to be computed again. For a get, nothing is due without herd protection.
+    pub(super) fn freshness(&self, stored: &[u8], purpose: Purpose) -> Freshness {
+        let rules = &self.inner.expiry.rules;
+        // The clock is not free, and only values with an expiry in their envelope need it.
+        let can_be_due = (rules.has_herd() || matches!(purpose, Purpose::Lookup(_)))
+            && EntryHeader::read(stored).is_some_and(|header| header.expires.is_some());
+        freshness_at(Some(stored), if can_be_due { self.inner.store.now() } else { 0 }, |took| rules.early(took, random()))
+    }
+
+    /// Reads an entry without checking its tags.
+    pub(in crate::cache) async fn fetch_reserved(&self, key: &str, reserved: &mut Reservation) -> Result<Option<Bytes>, Error> {
+        // The usual case: there is memory for any entry, so nothing has to be found out before.
+        if reserved.try_reserve(self.largest_read()) {
+            let stored = self.inner.store.get(key).await?;
+            if reserved.is_limited() {
+                reserved.shrink(stored.as_deref().map_or(0, |stored| self.needed(stored)));
+            }
+            return Ok(stored);
+        }
+        let found = Box::pin(self.fetch_within_memory(&[key.to_owned()], reserved, true)).await?;
+        Ok(found.and_then(|mut found| found.pop().flatten()))
+    }
+
+    /// Reads entries without checking their tags. One error fails all.
+    async fn fetch_together(&self, keys: &[String], fetch: Fetch<'_>, reserved: &mut Reservation) -> Result<Vec<Fetched>, Error> {
+        let found = if fetch.purpose == Purpose::JoinedGet {
+            return Ok(self.fetch_short(keys, reserved).await);
+        } else if reserved.is_limited() {
+            self.fetch_within_memory(keys, reserved, fetch.waits_for_memory).await?
+        } else {
+            Some(self.inner.store.get_many(keys).await?)
+        };
+        Ok(found.map_or_else(|| vec![Fetched::NoRoom; keys.len()], |found| found.into_iter().map(Fetched::of).collect()))
+    }
+
+    /// Reads the entries that are not the cause of `error`. A node that is down, or a key of another program, concerns only some.
+    async fn fetch_usable(&self, keys: &[String], fetch: Fetch<'_>, reserved: &mut Reservation, error: Error) -> Vec<Fetched> {
+        let store = self.inner.store.prepaid();
+        let probes: Vec<_> = keys.chunks(1).map(|key| store.get_within(key, &[0])).collect();
+        let probes = join_all(probes).await;
+        let usable: Vec<_> = keys.iter().zip(&probes).filter(|(_, probe)| probe.is_ok()).map(|(key, _)| key.clone()).collect();
+        let found = if usable.is_empty() { Ok(Vec::new()) } else { self.fetch_together(&usable, fetch, reserved).await };
+        let mut found = found.unwrap_or_default().into_iter();
+        let result =
+            |probe: Result<_, _>| probe.and_then(|_| found.next().ok_or_else(|| error.clone())).unwrap_or_else(Fetched::Failed);
+        probes.into_iter().map(result).collect()
+    }
+
+    /// Reads the entries that are short, if there is memory for them now.
+    async fn fetch_short(&self, keys: &[String], reserved: &mut Reservation) -> Vec<Fetched> {
+        let size = SHORT.min(reserved.limit() / keys.len().max(1));
+        if !reserved.try_reserve(size.saturating_mul(keys.len())) {
+            return vec![Fetched::NoRoom; keys.len()];
+        }
+        let (store, sizes) = (&self.inner.store, vec![size; keys.len()]);
+        // A tenant with a quota of requests pays for each get.
+        let each = if store.account().is_some_and(Account::limits_requests) { 1 } else { keys.len().max(1) };
+        let requests: Vec<_> =
+            keys.chunks(each).zip(sizes.chunks(each)).map(|(keys, sizes)| store.get_within(keys, sizes)).collect();
+        let mut fetched = Vec::with_capacity(keys.len());
+        for reply in join_all(requests).await {
+            match reply {
+                Ok(found) => fetched.extend(found.into_iter().map(|found| match found {
+                    // Without an envelope an entry can be empty, which a read of limited size cannot tell from a missing one.
+                    Ok(found) if found.is_some() || self.has_envelope() => Fetched::of(found),
+                    _ => Fetched::NoRoom,
+                })),
+                Err(error) => fetched.extend(std::iter::repeat_n(Fetched::Failed(error), each)),
+            }
+        }
+        fetched
+    }
+
+    /// Reads entries once memory is reserved for them and for their values. `None` if it would have to wait, and `waits` is false.
+    async fn fetch_within_memory(
+        &self,
+        keys: &[String],
+        reserved: &mut Reservation,
+        waits: bool,
+    ) -> Result<Option<Vec<Option<Bytes>>>, Error> {
+        let limits = self.inner.pipeline.limits;
+        // The decoder stops at the first value beyond the limit of a call.
+        let most_values = limits.batch_bytes.saturating_add(limits.value_bytes);
+        let most_values = limits.value_bytes.saturating_mul(keys.len()).min(most_values);
+        let largest = self.largest_entry().saturating_mul(keys.len()).saturating_add(most_values);
+        // Without an envelope an entry can be empty, which a read of limited size cannot tell from a missing one.
+        let whole = reserved.try_reserve(largest) || !self.has_envelope();
+        let first = if whole { self.largest_entry() } else { SHORT.min(reserved.limit() / keys.len().max(1)) };
+        let (mut sizes, mut values) = (vec![first; keys.len()], 0_usize);
+        loop {
+            let needed = sizes.iter().fold(values, |sum, size| sum.saturating_add(*size));
+            if !reserved.try_reserve(needed) {
+                if !waits {
+                    return Ok(None);
+                }
+                reserved.reserve(needed).await;
+            }
+            let requests = keys.chunks(CHUNK_ENTRIES).zip(sizes.chunks(CHUNK_ENTRIES));
+            let requests = requests.map(|(keys, sizes)| self.fetch_some(keys, (!whole).then_some(sizes)));
+            let found = reserved.while_reading(if whole { 0 } else { needed }, try_join_all(requests)).await;
+            let found: Vec<_> = found?.into_iter().flatten().collect();
+            let (mut stored, mut complete) = (0_usize, true);
+            values = 0;
+            for (found, size) in found.iter().zip(&mut sizes) {
+                let (bytes, value) = match found {
+                    Ok(None) => continue,
+                    Ok(Some(bytes)) => (bytes.len(), self.largest_value(bytes)),
+                    Err(actual) => {
+                        complete = false;
+                        *size = *actual;
+                        (*actual, limits.value_bytes)
+                    }
+                };
+                stored = stored.saturating_add(bytes);
+                values = most_values.min(values.saturating_add(value));
+            }
+            let needed = stored.saturating_add(values);
+            if complete && reserved.try_reserve(needed) {
+                reserved.shrink(needed);
+                return Ok(Some(found.into_iter().map(|found| found.ok().flatten()).collect()));
+            }
+        }
+    }
+
+    /// Reads some entries, or the sizes of those that are larger than their part of `sizes`.
+    async fn fetch_some(&self, keys: &[String], sizes: Option<&[usize]>) -> Result<Vec<Result<Option<Bytes>, usize>>, Error> {
+        match sizes {
+            Some(sizes) => self.inner.store.get_within(keys, sizes).await,
+            None => Ok(self.inner.store.get_many(keys).await?.into_iter().map(Ok).collect()),
+        }
+    }
+
+    /// Removes the entries that a tag has invalidated. Tags that cannot be read concern only the entries with tags.
+    async fn validate_fetched(&self, keys: &[String], fetched: &mut [Fetched]) {
+        let stored =
+            fetched.iter().map(|fetched| if let Fetched::Entry(stored, _) = fetched { Some(stored.clone()) } else { None });
+        let valid = self.validate_many(keys, stored.collect()).await;
+        for (position, fetched) in fetched.iter_mut().enumerate().filter(|(_, fetched)| fetched.has_tags()) {
+            match &valid {
+                Ok(valid) if valid.get(position).is_some_and(Option::is_some) => {}
+                Ok(_) => *fetched = Fetched::Missing,
+                Err(error) => *fetched = Fetched::Failed(error.clone()),
+            }
+        }
+    }
+}
+
+impl Fetched {
+    fn of(stored: Option<Bytes>) -> Self {
+        stored.map_or(Self::Missing, |stored| Self::Entry(stored, None))
+    }
+
+    fn has_tags(&self) -> bool {
+        matches!(self, Self::Entry(stored, _) if is_tagged(stored))
+    }
+}
