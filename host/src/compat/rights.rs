@@ -22,6 +22,28 @@ impl FormerRights {
         let (grant, limits) = (self.grant.clone().unwrap_or(policy.grant), self.limits.clone().unwrap_or(policy.limits));
         self.policy = GuestPolicy { grant, limits, ..policy };
     }
+
+    /// The policy of a tenant, within [`RuntimeBuilder::guest_limits`].
+    ///
+    /// Each limit that the policy leaves at its default becomes the runtime's, if that is stricter. So a tenant never gains anything.
+    pub(crate) fn limit(&self, mut policy: GuestPolicy) -> GuestPolicy {
+        let Some(runtime) = &self.limits else { return policy };
+        let (own, default) = (&mut policy.limits, GuestLimits::default());
+        own.deadline = own.deadline.or(runtime.deadline);
+        for (own, default, runtime) in [
+            (&mut own.memory, default.memory, runtime.memory),
+            (&mut own.table, default.table, runtime.table),
+            (&mut own.call_bytes, default.call_bytes, runtime.call_bytes),
+            (&mut own.quotas.resources, default.quotas.resources, runtime.quotas.resources),
+            (&mut own.quotas.calls, default.quotas.calls, runtime.quotas.calls),
+            (&mut own.quotas.bytes, default.quotas.bytes, runtime.quotas.bytes),
+        ] {
+            if *own == default {
+                *own = default.min(runtime);
+            }
+        }
+        policy
+    }
 }
 
 impl RuntimeBuilder {
@@ -44,7 +66,10 @@ impl RuntimeBuilder {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "this does not reach tenants: use `GuestPolicy::call_limits`")]
+    #[deprecated(
+        since = "0.1.0",
+        note = "for tenants this only lowers the limits that their policy leaves at the default: use `GuestPolicy::call_limits`"
+    )]
     pub fn guest_limits(mut self, limits: GuestLimits) -> Self {
         self.former_rights.limits = Some(limits.clone());
         self.former_rights.policy.limits = limits;

@@ -83,8 +83,8 @@ impl Runtime {
     /// # Errors
     /// [`Invalid::DuplicateTenant`]; [`Invalid::TenantSetting`] for a quota that cannot work, or a prefix that overlaps another
     /// tenant's; [`Error::Invalid`] or [`Error::Limit`] for a malformed id; [`Error::Denied`] after a shutdown.
-    pub fn tenant(&self, id: impl AsRef<str>, mut policy: GuestPolicy) -> Result<Tenant, Error> {
-        let id = id.as_ref();
+    pub fn tenant(&self, id: impl AsRef<str>, policy: GuestPolicy) -> Result<Tenant, Error> {
+        let (id, mut policy) = (id.as_ref(), self.inner.former_rights.limit(policy));
         check_name("tenant id", id)?;
         policy.tenant_quotas.check(id)?;
         if policy.prefix.is_empty() && !policy.shared_prefix {
@@ -111,7 +111,7 @@ impl Runtime {
     /// # Errors
     /// [`Invalid::TenantSetting`] for a quota that cannot work; [`Error::Invalid`] or [`Error::Limit`] for a malformed prefix.
     pub fn unlisted_tenant(&self, name: &str, policy: GuestPolicy) -> Result<Tenant, Error> {
-        Tenant::unlisted(&self.inner, name, name, policy)
+        Tenant::unlisted(&self.inner, name, name, self.inner.former_rights.limit(policy))
     }
 
     /// The tenant with this id.
@@ -205,7 +205,7 @@ impl Tenant {
             return Err(Invalid::TenantSetting { tenant: self.id().to_owned(), setting: "tenant_quotas", why: why() }.into());
         }
         let policy = policy.prefix(prefix).tenant_quotas(tenant_quotas.clone()).shared_prefix(*shared_prefix);
-        Ok(Self { policy: Arc::new(policy), ..self.clone() })
+        Ok(Self { policy: Arc::new(self.runtime.former_rights.limit(policy)), ..self.clone() })
     }
 
     /// Its id.

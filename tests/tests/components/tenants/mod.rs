@@ -6,6 +6,7 @@ mod host_memory;
 mod life_cycle;
 mod native;
 mod output;
+mod policies;
 mod promises;
 mod quotas;
 mod reports;
