@@ -13,7 +13,7 @@ use crate::error::Invalid;
 /// The longest lease, expiry or pause: 100 years. Redis counts in signed 64-bit milliseconds since 1970.
 pub const MAX_TIME: Duration = Duration::from_hours(100 * 366 * 24);
 
-/// A checked duration: whole milliseconds, from 1 ms to [`MAX_TIME`].
+/// A checked duration: whole milliseconds, from 1 ms to 100 years.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(Duration);
 
@@ -21,7 +21,7 @@ impl Millis {
     /// Checks a duration, and cuts off fractions of a millisecond. `what` names it in the error: `lease`, `retry`, `expire` …
     ///
     /// # Errors
-    /// [`Invalid::TooShort`] under 1 ms, [`Invalid::TooLong`] over [`MAX_TIME`].
+    /// [`Invalid::TooShort`] under 1 ms, [`Invalid::TooLong`] over 100 years.
     pub fn new(what: &'static str, given: Duration) -> Result<Self, Invalid> {
         if given > MAX_TIME {
             return Err(Invalid::TooLong { what, given });

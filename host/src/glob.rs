@@ -20,7 +20,7 @@ impl Glob {
     /// Parses a pattern.
     ///
     /// # Errors
-    /// [`Invalid::Empty`], [`Invalid::Pattern`] for an unfinished set or escape, [`Limit::Size`] over [`MAX_PATTERN`].
+    /// [`Invalid::Empty`], [`Invalid::Pattern`] for an unfinished set or escape, [`Limit::Size`] over 1,024 bytes.
     pub fn new(pattern: &str) -> Result<Self, Error> {
         if pattern.is_empty() {
             return Err(Invalid::Empty { what: "pattern" }.into());

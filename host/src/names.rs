@@ -48,7 +48,7 @@ pub(crate) const COMPANION: &str = ":bellwether:";
 pub struct Prefix(String);
 
 impl Prefix {
-    /// Checks a prefix: at most [`MAX_NAME`] bytes, no control characters.
+    /// Checks a prefix: at most 512 bytes, no control characters.
     ///
     /// # Errors
     /// [`Invalid::ControlCharacter`], [`Limit::Size`].
@@ -97,7 +97,7 @@ impl LockKeys {
     ///
     /// # Errors
     /// [`Invalid`] for a name that is empty, has control characters, is reserved, or whose additional keys cannot be in the same slot;
-    /// [`Limit::Size`] for one of over [`MAX_NAME`] bytes.
+    /// [`Limit::Size`] for one of over 512 bytes.
     pub fn new(prefix: &Prefix, name: &str) -> Result<Self, Error> {
         Self::with_mode(prefix, name, LockMode::Alone)
     }

@@ -118,6 +118,8 @@ pub use settings::{CacheSettings, Pinned};
 #[doc(hidden)]
 pub use crate::compat::renamed::cache::*;
 #[doc(inline)]
+pub use crate::glob::Glob;
+#[doc(inline)]
 pub use crate::names::KeyPrefixes;
 pub use crate::stage::StageChoice;
 pub use crate::store::Ttl;

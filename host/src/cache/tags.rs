@@ -76,7 +76,7 @@ impl Cache {
     ///
     /// # Errors
     /// [`Error::Invalid`] for an empty tag, and for tags in a cache without envelopes; [`Error::Limit`] for a tag of over
-    /// [`MAX_TAG`](crate::names::MAX_TAG) bytes, and for more than [`MAX_TAGS`](crate::names::MAX_TAGS).
+    /// 128 bytes, and for more than 16 tags.
     pub fn with_tags<T: AsRef<str>>(&self, tags: impl IntoIterator<Item = T>) -> Result<Self, Error> {
         let tags = check_tags(tags)?;
         if !tags.is_empty() {

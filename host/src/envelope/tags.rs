@@ -26,7 +26,7 @@ pub struct Generation(NonZeroU64);
 /// A tag of an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tag {
-    /// The tag, of 1 to [`MAX_TAG`] bytes.
+    /// The tag, of 1 to 128 bytes.
     pub name: String,
     /// The generation that the tag has to have for the entry to be valid.
     pub generation: Generation,

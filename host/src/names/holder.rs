@@ -17,7 +17,7 @@ pub const MAX_HOLDER: usize = 64;
 pub struct Holder(Arc<str>);
 
 impl Holder {
-    /// Checks a label: 1 to [`MAX_HOLDER`] printable ASCII characters, without spaces and `@`.
+    /// Checks a label: 1 to 64 printable ASCII characters, without spaces and `@`.
     ///
     /// # Errors
     /// [`Invalid::Empty`], [`Invalid::Holder`], [`Limit::Size`].

@@ -12,7 +12,6 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::envelope::Digest;
 use crate::error::StageFault;
 use crate::glob::Glob;
 
@@ -26,6 +25,8 @@ mod registry;
 
 #[doc(hidden)]
 pub use crate::compat::renamed::stage::*;
+#[doc(inline)]
+pub use crate::envelope::{Digest, StageId};
 #[cfg(feature = "component")]
 pub(crate) use component::{in_operation, one_build, use_present_builds};
 #[cfg(not(feature = "component"))]

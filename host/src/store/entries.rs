@@ -155,7 +155,7 @@ pub trait EntryStore: Send + Sync {
     /// node fails over or keys move to another node. After a failover the returned number can be wrong: by the entries that were being
     /// deleted at that moment, and by those that the new primary had not received.
     ///
-    /// Tags can be among the keys ([`crate::names::is_tag`]). They are invalidated instead, since a value that is being computed may get one
+    /// Tags can be among the keys (they have `{}tag:` after the prefix). They are invalidated instead, since a value that is being computed may get one
     /// of them, and are not counted. `hint` is a pattern that every chosen rest matches; it only saves work.
     fn delete_matching<'a>(
         &'a self,

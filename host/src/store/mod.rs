@@ -35,8 +35,14 @@ mod replicas;
 mod token;
 pub mod unreliable;
 
+#[doc(inline)]
+pub use crate::clock::Millis;
 #[doc(hidden)]
 pub use crate::compat::renamed::store::*;
+#[doc(inline)]
+pub use crate::envelope::{Claim, Generation, Tag, TagState};
+#[doc(inline)]
+pub use crate::names::{LockKeys, LockMode};
 pub use entries::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION, StaleValue,
     TagRequest, TagVersion, Ttl, WriteCondition,
