@@ -48,6 +48,7 @@ impl From<Error> for Refused {
 pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
     let file::File { _version, store, lock, cache, caches, stages, guest, guests, http, code, metrics } = file;
     let mut runtime = Runtime::builder()
+        .store(StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(&store)).lazy(store.lazy))
         .quorum(quorum(&lock))
         .near_limits(near_limits(&cache))
         .caches_in_metrics(&cache.in_metrics)
@@ -57,8 +58,7 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         .code_cache(code_cache(code, resolve)?);
     runtime.configured_caches = settings_of_all(&cache)?;
     let guest_policy = default_policy(&guest, resolve)?;
-    let store_builder =
-        StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(&store)).lazy(store.lazy);
+    runtime.former_rights.set_policy(guest_policy.clone());
     let names_store = store.url.is_some() || store.url_env.is_some();
     let secrets = secrets(&store, names_store, resolve)?;
     if store.url.is_some() && store.url_env.is_some() {
@@ -90,7 +90,7 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     mark_shared_prefixes(guests.values_mut());
     let http = http_config(http, &guests)?;
-    Ok(Config { runtime, store: store_builder, store_env: store.url_env, secrets, guest_policy, guests, http })
+    Ok(Config { runtime, store_env: store.url_env, secrets, guest_policy, guests, http })
 }
 
 fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> Result<HttpConfig, Refused> {

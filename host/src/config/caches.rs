@@ -4,7 +4,7 @@ use super::build::{Refused, set_size, set_time, set_usize};
 use super::file::{self, Envelope, OwnCache, Part};
 use super::units::{OrNone, Time};
 use crate::cache::{
-    CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, StageChoice,
+    CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, Resilience, StageChoice,
 };
 
 /// The settings of all caches.
@@ -20,14 +20,18 @@ pub(super) fn settings_of_all(cache: &file::Cache) -> Result<CacheSettings, Refu
     set_usize(&mut limits.value_bytes, cache.max_value, "cache.max_value")?;
     set_usize(&mut limits.batch_bytes, cache.max_batch_bytes, "cache.max_batch_bytes")?;
     limits.batch_entries = cache.max_batch.unwrap_or(limits.batch_entries);
-    Ok(CacheSettings {
-        compute_without_store: cache.compute_without_store,
-        replace_unreadable: cache.replace_unreadable,
-        stale_copies: cache.stale_copies.map(|time| time.0),
-        soft_timeout: cache.soft_timeout.map(|time| time.0),
-        refresh_timeout: cache.refresh_timeout.map(|time| time.0),
-        ..convert(&settings).limits(limits)
-    })
+    // Defaults are filled in, so that a file which states them gives the same settings as one which leaves them out.
+    let default = Resilience::default();
+    Ok(convert(&settings)
+        .limits(limits)
+        .version(cache.version.as_deref().unwrap_or_default())
+        .expiry_jitter(cache.jitter.unwrap_or_default())
+        .refresh_ahead(cache.refresh_ahead.unwrap_or_default())
+        .compute_without_store(cache.compute_without_store.unwrap_or(default.computes))
+        .replace_unreadable(cache.replace_unreadable.unwrap_or(default.replaces_unreadable))
+        .stale_copies(cache.stale_copies.map_or(default.stale_copies, |time| time.0))
+        .soft_timeout(cache.soft_timeout.map_or(default.soft_timeout, |time| time.0))
+        .refresh_timeout(cache.refresh_timeout.map_or(default.refresh_timeout, |time| time.0)))
 }
 
 pub(super) fn near_limits(cache: &file::Cache) -> NearLimits {

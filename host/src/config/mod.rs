@@ -31,7 +31,6 @@ pub const VERSION: u32 = 1;
 #[derive(Debug)]
 pub struct Config {
     runtime: RuntimeBuilder,
-    store: StoreBuilder,
     /// The environment variable with the store's address, if the address is to come from there.
     store_env: Option<String>,
     secrets: secret::Secrets,
@@ -106,7 +105,7 @@ impl Config {
     /// The address of the store; `None` if it comes from the environment.
     #[must_use]
     pub fn store_url(&self) -> Option<&str> {
-        self.store_env.is_none().then(|| self.store.url())
+        self.store_env.is_none().then(|| self.runtime.store.url())
     }
 
     /// Uses another store, and does not read its address from the environment. If the configuration has an address, its user and password
@@ -114,7 +113,7 @@ impl Config {
     #[must_use]
     pub fn with_store(self, address: impl Into<String>) -> Self {
         let secrets = if self.secrets.of_named_store { secret::Secrets::default() } else { self.secrets };
-        Self { store: self.store.at(address), store_env: None, secrets, ..self }
+        Self { runtime: self.runtime.store(address), store_env: None, secrets, ..self }
     }
 
     /// A runtime with these settings and with [`Config::store`], to change further or to build.
@@ -123,9 +122,7 @@ impl Config {
     /// As [`Config::store`].
     pub fn into_builder(self) -> Result<RuntimeBuilder, Error> {
         let store = self.store()?;
-        let mut runtime = self.runtime.store(store);
-        runtime.former_rights.set_policy(self.guest_policy);
-        Ok(runtime)
+        Ok(self.runtime.store(store))
     }
 
     /// The store with these settings, to change further or to open. Reads its address and its password from the environment, if the
@@ -134,7 +131,7 @@ impl Config {
     /// # Errors
     /// [`Invalid::Config`] if such an environment variable is missing.
     pub fn store(&self) -> Result<StoreBuilder, Error> {
-        let mut store = self.store.clone();
+        let mut store = self.runtime.store.clone();
         if let Some(variable) = &self.store_env {
             let address = std::env::var(variable).map_err(|why| {
                 let why = match why {
