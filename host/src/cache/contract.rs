@@ -40,7 +40,7 @@ pub struct GetOptions<'a> {
 pub struct LookupOptions<'a> {
     /// The CBOR from which the values are computed.
     pub content: Option<&'a [u8]>,
-    /// Only a caller that waits for ever gets vacancies while the store is away.
+    /// Only a caller that waits for ever gets vacancies while the store is unavailable.
     pub wait: Wait,
     /// The tags of the values to compute.
     pub tags: &'a [String],
@@ -81,7 +81,7 @@ pub enum Filling {
     Stored,
     /// The entry was set or deleted meanwhile, one of its tags was invalidated, or the vacancy had ended.
     Outdated,
-    /// The vacancy was given out while the store was away.
+    /// The vacancy was given out while the store was unavailable.
     WithoutStore,
 }
 

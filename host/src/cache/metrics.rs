@@ -21,8 +21,8 @@
 //!   - `miss`: no value.
 //!   - `stale`: a stale value, while another caller computes a fresh one.
 //!   - `claim`: no value, because the caller is to compute it.
-//!   - `outage_copy`: an old copy in this process, because the store was away.
-//!   - `outage_compute`: no value, because the store was away. It is computed in this process, and not stored.
+//!   - `outage_copy`: an old copy in this process, because the store was unavailable.
+//!   - `outage_compute`: no value, because the store was unavailable. It is computed in this process, and not stored.
 //! - `outcome` of a fill: `stored`; `void`, because the entry was deleted or set meanwhile.
 //! - `outcome` of a wait: `filled`; `vacant`, because it became the caller's turn to compute the value; `busy`, because the wait
 //!   was over.
@@ -246,12 +246,12 @@ impl Metrics {
         self.claims.count(1);
     }
 
-    /// Counts a read that was served from an old copy while the store was away.
+    /// Counts a read that was served from an old copy while the store was unavailable.
     pub(super) fn outage_copy(&self) {
         self.outage_copies.count(1);
     }
 
-    /// Counts a read that has the value computed in this process while the store is away.
+    /// Counts a read that has the value computed in this process while the store is unavailable.
     pub(super) fn computed_without_store(&self) {
         self.outage_computes.count(1);
     }

@@ -1,4 +1,4 @@
-//! Serves callers while the store is away: from old copies in this process, or by computing values that are not stored.
+//! Serves callers while the store is unavailable: from old copies in this process, or by computing values that are not stored.
 
 use std::time::Duration;
 

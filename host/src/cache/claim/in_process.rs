@@ -1,6 +1,6 @@
-//! Single flight within this process, while the store is away.
+//! Single flight within this process, while the store is unavailable.
 //!
-//! Normally the store decides which caller among all processes computes a value. While it is away, each process decides for
+//! Normally the store decides which caller among all processes computes a value. While it is unavailable, each process decides for
 //! itself: of the callers that want an entry, one computes its value, and the others wait for it. Computations that began with a
 //! claim in the store are registered too, because the store may go away before they end.
 

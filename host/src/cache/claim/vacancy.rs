@@ -33,13 +33,13 @@ mod fill_many;
 /// dropped; after a drop, another caller is asked to compute the value. If its process dies, that happens when the claim's lease
 /// ends: after [`Herd::extend_timeout`](crate::cache::Herd::extend_timeout), or 10 s without herd protection.
 ///
-/// While the store is away, a lookup without a deadline returns a vacancy that is exclusive only in this process: see
+/// While the store is unavailable, a lookup without a deadline returns a vacancy that is exclusive only in this process: see
 /// [`Vacancy::is_claimed`].
 ///
 /// The tokio runtime in which the vacancy was obtained must still exist when it is dropped.
 pub struct Vacancy {
     pub(in crate::cache) cache: Cache,
-    /// The claim in the store; `None` if the store was away.
+    /// The claim in the store; `None` if the store was unavailable.
     lease: Option<Box<ClaimLease>>,
     preconditions: Box<TagPreconditions>,
     _tag_renewal: Option<Arc<DelayedTask>>,
@@ -60,12 +60,12 @@ impl Vacancy {
         Self { _tag_renewal: renewal, cache, lease: Some(lease), preconditions, permit }
     }
 
-    /// A vacancy that the store does not know about, because it is away.
+    /// A vacancy that the store does not know about, because it is unavailable.
     pub(in crate::cache) fn without_claim(cache: Cache, permit: ComputePermit) -> Self {
         Self { cache, lease: None, preconditions: Box::default(), _tag_renewal: None, permit }
     }
 
-    /// Whether the store recorded the claim. If not, the store was away or the entry could not be used: other processes may
+    /// Whether the store recorded the claim. If not, the store was unavailable or the entry could not be used: other processes may
     /// compute the same value, and this one is not stored.
     #[must_use]
     pub fn is_claimed(&self) -> bool {
@@ -196,7 +196,7 @@ impl Vacancy {
         if self.permit.has_waiters() { self.share_value(value).await } else { Ok(()) }
     }
 
-    /// Gives the value to the callers in this process that wait for it while the store is away.
+    /// Gives the value to the callers in this process that wait for it while the store is unavailable.
     async fn share_value(&self, value: &Bytes) -> Result<(), Error> {
         // The value can come from a guest, and is passed on to other callers.
         let value = check_cbor(value.clone()).await.map_err(|why| Invalid::Cbor { what: "value", why })?;
@@ -377,7 +377,7 @@ impl Vacancy {
         self.cache.inner.flights.share(&lease.release.key, ComputeOutcome::Failed(truncate(why).to_owned()));
     }
 
-    /// Gives the failure to the callers in this process that wait for the value while the store is away.
+    /// Gives the failure to the callers in this process that wait for the value while the store is unavailable.
     fn share_failure(&self, why: &str) {
         self.permit.finish(ComputeOutcome::Failed(truncate(why).to_owned()));
     }

@@ -51,7 +51,7 @@ impl Cache {
     /// An entry that cannot be read counts as missing: see [`Cache::lookup`]. A value that cannot be stored, for whatever reason,
     /// is returned all the same.
     ///
-    /// While the store is away, or too full to record a claim, one caller in each process computes the value, and the others in
+    /// While the store is unavailable, or too full to record a claim, one caller in each process computes the value, and the others in
     /// that process wait for it. It is not stored. With [`CacheSettings`](super::CacheSettings), the caller can get the error instead,
     /// or an old copy.
     ///

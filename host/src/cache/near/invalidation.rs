@@ -90,7 +90,7 @@ impl InvalidationState {
         (token.owner == self.number && token.epoch == epoch && now < expires_at).then_some(value)
     }
 
-    /// A copy to serve while the store is away: read within `max_age`, and not known to have changed. Notifications may have been
+    /// A copy to serve while the store is unavailable: read within `max_age`, and not known to have changed. Notifications may have been
     /// missed.
     pub(super) fn get_old(&self, key: &str, now: Instant, max_age: Duration) -> Option<Bytes> {
         let CachedCopy { value, token, .. } = self.copies.get(key)?;

@@ -250,7 +250,7 @@ impl Cache {
     }
 
     /// Invalidates what this process has of entries that are about to be written, and again when the returned guards are dropped:
-    /// copies, and values that are being computed while the store is away. This covers all handles.
+    /// copies, and values that are being computed while the store is unavailable. This covers all handles.
     pub(super) fn invalidate_local<'a, T: Keyed>(
         &'a self,
         written: &'a [T],
@@ -340,7 +340,7 @@ impl NearCache {
         self.state.get(key, now)
     }
 
-    /// A copy to serve while the store is away, if it was read within `max_age`.
+    /// A copy to serve while the store is unavailable, if it was read within `max_age`.
     pub(super) fn get_old(&self, key: &str, max_age: Duration) -> Option<Bytes> {
         self.state.get_old(key, Instant::now(), max_age)
     }

@@ -34,13 +34,13 @@ impl Cache {
     /// herd protection, they get the stale value meanwhile if there is one.
     ///
     /// If the store cannot be reached, the lookup retries until the wait is over. A wait of over 100 years, such as
-    /// [`Duration::MAX`], never ends, and its caller needs a value in any case. So while the store is away, such a caller gets a
+    /// [`Duration::MAX`], never ends, and its caller needs a value in any case. So while the store is unavailable, such a caller gets a
     /// vacancy that is exclusive in its process only: see [`Vacancy::is_claimed`] and
     /// [`CacheSettings::compute_without_store`](crate::cache::CacheSettings::compute_without_store).
     ///
     /// An entry that is damaged, has another type or was written by other stages counts as missing, and the vacancy replaces it:
     /// see [`CacheSettings::replace_unreadable`](crate::cache::CacheSettings::replace_unreadable). An entry stays if a newer release
-    /// wrote it, or if a stage is busy, slow or at a limit. A caller without a deadline then gets a vacancy as if the store were away,
+    /// wrote it, or if a stage is busy, slow or at a limit. A caller without a deadline then gets a vacancy as if the store were unavailable,
     /// and any other the error.
     ///
     /// # Errors
