@@ -145,7 +145,12 @@ async fn read_joined(
     let keys: Vec<_> = keys.into_iter().zip(&shares).filter_map(|(key, share)| share.is_ok().then_some(key)).collect();
     let reading =
         async move { contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: true }).await };
-    let mut answers = executor.perform(reading).await??.into_iter();
+    let answers = executor.perform(reading).await??;
+    if answers.iter().flatten().any(Answer::is_deferred) {
+        // A deferred get has not ended, so it keeps its share while the guest starts its other calls.
+        tokio::task::yield_now().await;
+    }
+    let mut answers = answers.into_iter();
     Ok(shares
         .into_iter()
         .filter_map(|share| share.map_or_else(|refusal| Some(Err(refusal.into())), |_| answers.next()))
