@@ -138,6 +138,10 @@ pub(crate) async fn stale() -> Result<()> {
     };
     join_all((0..20).map(give_up)).await;
 
+    // A call that fails leaves no claim either.
+    Cache::open_with("stale", CacheOptions::default().serializer("json"))?.set("foreign", &1).await?;
+    assert!(matches!(cache.get_many::<u32>(["key", "foreign"]).await, Err(Error::Corrupt(_))));
+
     let get = async |at| if is_joined(at) { cache.get::<u32>("key").await } else { Ok(Some(1)) };
     let values = join_all((0..200).map(get)).await.into_iter().collect::<Result<Vec<_>>>()?;
     assert_eq!(values.iter().filter(|value| value.is_none()).count(), 1);
