@@ -346,7 +346,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::collections::BTreeMap;
 
-    use bellwether::cache::CachePolicy;
+    use bellwether::cache::CacheSettings;
 
     use super::*;
     use crate::testing::Host;
@@ -358,8 +358,7 @@ mod tests {
             let options = if is_known { CacheOptions::default().serializer("json") } else { CacheOptions::platform() };
             let mut host = Host::new();
             if !is_known {
-                let defaults = bellwether::cache::CacheOptions::default().serializer("json");
-                host.caches = host.caches.with_policy(CachePolicy { defaults, ..CachePolicy::default() });
+                host.caches = host.caches.with_defaults(CacheSettings::default().serializer("json")).unwrap();
             }
             let cache = host.enter(|| Cache::open_with("stock", options)).unwrap();
             crate::testing::block_on(async {
