@@ -26,12 +26,24 @@ pub(super) enum Buffers {
     /// All of a map of unknown length, as which serde writes a struct with flattened fields. Also the rest of a struct or map that begins
     /// with a bare `str`, as which serde writes the tag of an enum. An untagged enum has no sign: it is written exactly as its content is.
     Guessed,
+    /// The same places, but all count as [`Place::Buffered`]. It is for a caller that has other forms to try.
+    Assumed,
+}
+
+/// How likely it is that serde reads an item through its buffer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Place {
+    Plain,
+    /// In a flattened field, or beside one. Types have their text form.
+    MaybeBuffered,
+    /// After a tag. What the buffer cannot hold is refused too.
+    Buffered,
 }
 
 /// Writes a value as one data item.
 pub(super) fn write<T: Serialize + ?Sized>(value: &T, form: Form, buffers: Buffers) -> Result<Encoded, Fault> {
     let out = Encoded { bytes: Vec::with_capacity(128), has_raw_json: false, beyond_json: false, has_guessed_form: false };
-    let mut writer = Writer { out, form, buffers, buffered: false, has_guessed_form: Cell::new(false), depth: 0 };
+    let mut writer = Writer { out, form, buffers, place: Place::Plain, has_guessed_form: Cell::new(false), depth: 0 };
     value.serialize(&mut writer)?;
     Ok(Encoded { has_guessed_form: writer.has_guessed_form.get(), ..writer.out })
 }
@@ -54,8 +66,8 @@ struct Writer {
     out: Encoded,
     form: Form,
     buffers: Buffers,
-    /// Whether the present item is written for serde's buffer.
-    buffered: bool,
+    /// That of the present item.
+    place: Place,
     has_guessed_form: Cell<bool>,
     depth: usize,
 }
@@ -78,7 +90,7 @@ impl Writer {
         if let Ok(n) = u64::try_from(n) {
             return self.head(if negative { Header::Negative(n) } else { Header::Positive(n) });
         }
-        if self.buffered {
+        if self.place == Place::Buffered {
             return Err(Fault::new("a type with `flatten` or `tag` cannot have an integer of over 64 bits: store it as text"));
         }
         let digits: Vec<u8> = n.to_be_bytes().into_iter().skip_while(|&digit| digit == 0).collect();
@@ -94,16 +106,16 @@ impl Writer {
 
     /// Writes an item inside another one.
     #[inline]
-    fn inner<T: Serialize + ?Sized>(&mut self, value: &T, buffered: bool) -> Written {
+    fn inner<T: Serialize + ?Sized>(&mut self, value: &T, place: Place) -> Written {
         if self.depth == MAX_NESTING {
             return Err(Fault::too_deep());
         }
-        let outside = self.buffered;
-        self.buffered |= buffered;
+        let outside = self.place;
+        self.place = outside.max(place);
         self.depth += 1;
         let written = value.serialize(&mut *self);
         self.depth -= 1;
-        self.buffered = outside;
+        self.place = outside;
         written
     }
 
@@ -111,15 +123,15 @@ impl Writer {
         self.out.bytes.get(start).is_some_and(|first| first >> 5 == TEXT)
     }
 
-    fn key<T: Serialize + ?Sized>(&mut self, key: &T, buffered: bool) -> Written {
+    fn key<T: Serialize + ?Sized>(&mut self, key: &T, place: Place) -> Written {
         let start = self.out.bytes.len();
-        self.inner(key, buffered)?;
+        self.inner(key, place)?;
         if self.is_text_at(start) {
             return Ok(());
         }
         self.out.beyond_json = true;
         // The buffer does not turn text back into a number. Such a key stays as it is, so that `json` refuses it.
-        if self.form == Form::Json && !self.buffered && !buffered { self.quote(start) } else { Ok(()) }
+        if self.form == Form::Json && self.place.max(place) != Place::Buffered { self.quote(start) } else { Ok(()) }
     }
 
     /// Replaces the item at `start` with its text, if it is a number or a boolean.
@@ -140,9 +152,14 @@ impl Writer {
     #[inline]
     fn open(&mut self, head: Header) -> Result<Container<'_>, Fault> {
         self.head(head)?;
-        let guesses = self.buffers == Buffers::Guessed;
         let indefinite = matches!(head, Header::Array(None) | Header::Map(None));
-        Ok(Container { writer: self, indefinite, tag_may_follow: guesses, buffered: guesses && indefinite })
+        let place = match self.buffers {
+            Buffers::Guessed if indefinite => Place::MaybeBuffered,
+            Buffers::Assumed if indefinite => Place::Buffered,
+            _ => Place::Plain,
+        };
+        let tag_may_follow = self.buffers != Buffers::Ignored && !indefinite;
+        Ok(Container { writer: self, indefinite, tag_may_follow, place })
     }
 }
 
@@ -170,10 +187,10 @@ impl<'a> Serializer for &'a mut Writer {
     widen!(serialize_u64: serialize_u8 u8, serialize_u16 u16, serialize_u32 u32);
 
     fn is_human_readable(&self) -> bool {
-        if self.buffered && self.form == Form::Compact {
+        if self.place != Place::Plain && self.form == Form::Compact {
             self.has_guessed_form.set(true);
         }
-        self.buffered || self.form != Form::Compact
+        self.place != Place::Plain || self.form != Form::Compact
     }
 
     #[inline]
@@ -266,7 +283,7 @@ impl<'a> Serializer for &'a mut Writer {
         if (name, variant) != (TAG_ENUM, UNTAGGED) {
             self.variant(variant)?;
         }
-        self.inner(value, false)
+        self.inner(value, Place::Plain)
     }
 
     #[inline]
@@ -325,18 +342,20 @@ struct Container<'a> {
     writer: &'a mut Writer,
     indefinite: bool,
     tag_may_follow: bool,
-    /// Whether the next keys and values are written for serde's buffer.
-    buffered: bool,
+    /// That of the next keys and values of a map.
+    place: Place,
 }
 
 impl Container<'_> {
     #[inline]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
         let start = self.writer.out.bytes.len();
-        self.writer.inner(value, self.buffered)?;
+        self.writer.inner(value, self.place)?;
         // The fields of a derived type have a size, so only the reference to a tag also holds a length.
         let is_bare = size_of::<&T>() > size_of::<&()>();
-        self.buffered |= std::mem::take(&mut self.tag_may_follow) && is_bare && self.writer.is_text_at(start);
+        if std::mem::take(&mut self.tag_may_follow) && is_bare && self.writer.is_text_at(start) {
+            self.place = Place::Buffered;
+        }
         Ok(())
     }
 
@@ -353,7 +372,7 @@ macro_rules! arrays {
             type Error = Fault;
 
             fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
-                self.writer.inner(value, false)
+                self.writer.inner(value, Place::Plain)
             }
 
             #[inline]
@@ -393,7 +412,7 @@ impl ser::SerializeMap for Container<'_> {
     type Error = Fault;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Written {
-        self.writer.key(key, self.buffered)
+        self.writer.key(key, self.place)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
@@ -417,7 +436,7 @@ impl ser::SerializeTupleVariant for TupleVariant<'_> {
 
     fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
         if !std::mem::take(&mut self.tag_follows) {
-            return self.writer.inner(value, false);
+            return self.writer.inner(value, Place::Plain);
         }
         let number = write(value, Form::Compact, Buffers::Ignored)?;
         let (number, _) = decode_compact(&number.bytes).ok_or_else(|| Fault::new("a CBOR tag has to be an unsigned integer"))?;

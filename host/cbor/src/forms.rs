@@ -52,7 +52,7 @@ pub fn encode_readable<T: Serialize + DeserializeOwned>(
         let written = written?;
         Ok::<_, Fault>((Contents::of(&read(&written.bytes)?)?, written))
     };
-    let guessed = match read_back(write_compactly(value, format, Buffers::Guessed)) {
+    let guessed = match read_back(write_compactly(value, format, Buffers::Assumed)) {
         Ok((copy, guessed)) if copy == original => return Ok(guessed),
         other => other,
     };

@@ -192,6 +192,15 @@ fn by_ciborium<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     ciborium::from_reader(bytes).ok()
 }
 
+/// Under `json`, a computed value is refused, and one that was set is an error for its reader. The other serializers read it back.
+fn assert_unreadable_in_json<T: Data>(value: &T) {
+    for serializer @ (format, _) in SERIALIZERS {
+        let (read, is_readable) = (format.read::<T>(&format.write(value).unwrap()).ok(), format == ValueFormat::Cbor);
+        assert_eq!(read.as_ref(), is_readable.then_some(value));
+        assert_eq!(stored::<T>(serializer, format.write_readable(value).unwrap()), read);
+    }
+}
+
 fn assert_like_serde_json<T: Data>(value: &T) {
     let json = serde_json::to_string(value).unwrap();
     assert_eq!(String::from_utf8(to_json(&ValueFormat::BareJson.write(value).unwrap()).unwrap()).unwrap(), json);
@@ -261,7 +270,7 @@ proptest! {
     ) {
         let small = numbers.values().next().unwrap().clone();
         prop_assert_eq!(accepted(&BTreeMap::from([(small.clone(), 1)])), NOT_JSON);
-        prop_assert_eq!(accepted(&flat(1, small.clone())), NOT_JSON);
+        assert_unreadable_in_json(&flat(1, small.clone()));
         prop_assert_eq!(accepted(&Internal::Struct { field: small }), NOT_JSON);
         let value = (numbers, others);
         prop_assert_eq!(accepted(&value), ALL);
@@ -376,13 +385,31 @@ fn forms_that_look_alike_are_refused_unless_the_value_is_computed() {
 }
 
 #[test]
-fn wide_integers_and_number_keys_beside_a_flattened_field_are_refused_unless_the_value_is_computed() {
+fn wide_integers_and_number_keys_are_read_back_beside_a_flattened_field() {
     let wide = flat(u128::MAX, Plain { field: 1 });
-    assert_eq!(accepted(&wide), [false; 4]);
+    assert_eq!(accepted(&wide), NOT_JSON);
     assert_computed(&SERIALIZERS[..2], &wide);
     let numbered = flat(BTreeMap::from([(1, 2)]), Plain { field: 1 });
-    assert_eq!(accepted(&numbered), NOT_JSON);
+    assert_eq!(accepted(&numbered), ALL);
     assert_computed(&SERIALIZERS, &numbered);
+}
+
+#[test]
+fn wide_integer_in_a_flattened_field_is_an_error_for_its_reader() {
+    let value = flat(1, Some(Plain { field: u128::MAX }));
+    assert!(from_slice::<Flat<u8, Option<Plain<u128>>>>(&ValueFormat::Cbor.write(&value).unwrap()).is_err());
+    assert!(ValueFormat::Cbor.write_readable(&value).is_err());
+}
+
+#[test]
+fn number_keys_in_a_flattened_option_are_lost_as_with_serde_json_unless_the_value_is_computed() {
+    let value = flat(1, Some(Plain { field: BTreeMap::from([(1, 2)]) }));
+    let lost = Flat { rest: None, ..value.clone() };
+    assert_eq!(serde_json::from_str(&serde_json::to_string(&value).unwrap()).ok().as_ref(), Some(&lost));
+    for serializer @ (format, _) in SERIALIZERS.into_iter().skip(2) {
+        assert_eq!(stored(serializer, format.write(&value).unwrap()).as_ref(), Some(&lost));
+        assert!(to_json(&format.write_readable(&value).unwrap()).is_err());
+    }
 }
 
 #[test]
@@ -400,7 +427,7 @@ fn value_with_both_forms_is_read_by_a_plain_type() {
 #[test]
 fn values_that_cannot_be_read_back_are_refused() {
     assert_eq!(accepted(&f64::INFINITY), NOT_JSON);
-    assert_eq!(accepted(&flat(1, Plain { field: u128::MAX })), [false; 4]);
+    assert_eq!(accepted(&Internal::Struct { field: u128::MAX }), [false; 4]);
     for (format, _) in SERIALIZERS {
         let error = format.write_readable(&Untagged::Newtype(1_u128)).unwrap_err();
         assert!(error.to_string().contains("cannot be read back"), "{error}");
