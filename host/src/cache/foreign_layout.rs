@@ -1,7 +1,6 @@
 //! Caches whose entries another program names and stores in its own way.
 
 use super::Caches;
-use super::pipeline::Pipeline;
 use crate::error::{Error, Invalid};
 use crate::names::KeyPrefixes;
 
@@ -67,36 +66,6 @@ impl Caches {
     }
 }
 
-impl Pipeline {
-    /// Whether keys are in another program's layout.
-    pub(super) fn has_foreign_keys(&self) -> bool {
-        !self.layout.key_prefixes.is_empty()
-    }
-
-    /// Whether a key of the store, without [`Pipeline::key_prefix`], belongs to this cache.
-    pub(super) fn owns(&self, rest: &str) -> bool {
-        !self.has_foreign_keys() || self.layout.key_prefixes.contains(rest)
-    }
-
-    /// Refuses options that the layout excludes.
-    pub(super) fn check_layout(&self, near: bool) -> Result<(), Error> {
-        let why = if self.layout != ForeignLayout::default() && !self.formats.bare {
-            "another program cannot read the envelope: set `envelope` to \"none\""
-        } else if !self.has_foreign_keys() {
-            return Ok(());
-        } else if self.identity.as_ref().is_some_and(|identity| identity.stage().escapes()) {
-            "the identity `default` escapes keys: set `identity` to \"none\", or to a stage that names entries as the other program does"
-        } else if !self.key_suffix.is_empty() {
-            "the other program's keys have no version: set `version` to \"\" for this cache"
-        } else if near {
-            "changes of the other program's keys are not tracked: set `near` to false for this cache"
-        } else {
-            return Ok(());
-        };
-        Err(unusable(&self.cache, why.to_owned()))
-    }
-}
-
-fn unusable(cache: &str, why: String) -> Error {
+pub(super) fn unusable(cache: &str, why: String) -> Error {
     Invalid::Config { what: format!("the layout of the cache {cache:?}"), why }.into()
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{Herd, Tuning};
+use super::options::{Herd, Tuning};
 use crate::clock::{Millis, millis};
 use crate::envelope::{EntryHeader, PayloadKind};
 use crate::error::Invalid;

@@ -1,13 +1,8 @@
-//! What the settings of a cache result in, and how a request is checked against the platform's.
+//! The options and limits that the settings of a cache result in, as plain data.
 
 use std::time::Duration;
 
-use super::NearLimits;
-use super::freshness::{EntryLifetime, FreshnessRules};
-use super::pipeline::format::{Choices, EnvelopeChoice, choices};
-use crate::backoff::random;
-use crate::clock::Millis;
-use crate::error::{Denied, Error, Invalid, StageKind};
+use crate::error::Denied;
 use crate::stage::StageChoice;
 
 /// The options with which a cache is opened, each with a value. [`CacheSettings`](super::CacheSettings) describe them.
@@ -127,103 +122,56 @@ impl Default for CacheLimits {
     }
 }
 
-/// Options that were checked against a policy.
-#[derive(Debug)]
-pub(super) struct ValidatedOptions {
-    pub(super) expiry: Expiry,
-    pub(super) near: bool,
-    pub(super) identity: StageChoice,
-    pub(super) serializer: StageChoice,
-    pub(super) compressor: StageChoice,
-    pub(super) formats: Choices,
+/// Limits of the copies that all caches of a [`super::Caches`] keep together.
+///
+/// # How old a value can be
+/// After another process has completed a write, this process can still read the former value
+/// - normally until the store's notification arrives: about half a round trip, and longer only if this process is too busy to
+///   read it;
+/// - if the connection for notifications breaks, until this process notices: at once if it is closed, within 1 s and
+///   [`StoreOptions::response_timeout`](crate::store::StoreOptions::response_timeout) if it goes silent, and within about 1 s if
+///   the server is no longer the primary, is replaced by Sentinels or by the other nodes of its cluster, or if its name leads to
+///   another server;
+/// - never for longer than [`NearLimits::age`].
+///
+/// A write by a [`super::Caches`] is visible to its own reads at once, whichever of its handles writes or reads: also handles
+/// without copies, with other stages, or of [`super::Caches::with_prefix`]. Any other [`super::Caches`] in this process counts as
+/// another process.
+///
+/// # How many caches have copies
+/// At most 64 of a [`super::Caches`], over all its prefixes, and at most 32 of one tenant. A cache that is opened with several
+/// serializers or compressors counts once for each. A further cache takes the place of one that was not read for a minute, whose
+/// guest was dropped, or whose tenant has at least two places more than its own. Until there is one, it reads the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NearLimits {
+    /// The total size of keys and values in bytes, with about 100 bytes more for each copy. Default: 64 MiB.
+    pub bytes: u64,
+    /// How long a copy can be served, even if the store sends no notification. Default: 10 s.
+    pub age: Duration,
 }
 
-/// How long entries live: the cache's default, and whether a call can choose another expiry.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Expiry {
-    default: Option<Millis>,
-    pinned: bool,
-    pub(super) rules: FreshnessRules,
-}
-
-impl CachePolicy {
-    /// Checks options, and completes them by the defaults. `adjust` changes the tuning that follows from both.
-    pub(super) fn resolve(
-        &self,
-        options: Option<CacheOptions>,
-        adjust: impl FnOnce(Tuning) -> Tuning,
-    ) -> Result<ValidatedOptions, Error> {
-        let CachePolicy { defaults, pins, .. } = self;
-        let tuning = options.as_ref().map(|options| options.tuning);
-        let request = options.unwrap_or_else(|| defaults.clone());
-        pinned("herd", pins.herd, defaults.herd, request.herd, |herd| match herd {
-            None => "none".to_owned(),
-            Some(herd) => format!("{:?} and {:?}", herd.herd_timeout, herd.extend_timeout),
-        })?;
-        pinned("expire", pins.expire, defaults.expire, request.expire, expiry_text)?;
-        let formats = choices(defaults, *pins, &request)?;
-        if request.herd.is_some() && formats.bare {
-            return Err(Invalid::NeedsEnvelope { what: "herd" }.into());
-        }
-        let near = request.near.or(defaults.near).unwrap_or(false);
-        pinned("near", pins.near, defaults.near.unwrap_or(false), near, |near| near.to_string())?;
-        // Without options, tuning that needs an envelope is an error where the platform has none: it contradicts itself.
-        let tuning = tuning.unwrap_or_else(|| defaults.tuning.filter(|_| formats.bare));
-        let resolve = |tuning| FreshnessRules::resolve(tuning, defaults.tuning, request.herd.is_some(), formats.bare);
-        let tuning = resolve(Some(adjust(resolve(tuning)?)))?;
-        let rules = FreshnessRules::new(request.herd, tuning)?;
-        let default = to_millis(request.expire)?;
-        rules.lifetime(default, 0)?;
-        let stage = |kind, pin, default: &StageChoice, request: &StageChoice| {
-            let default = default.named(kind);
-            let request = if *request == StageChoice::Default { default.clone() } else { request.clone() };
-            let part = match kind {
-                StageKind::Identity => "identity",
-                StageKind::Serializer => "serializer",
-                StageKind::Compressor => "compressor",
-            };
-            pinned(part, pin, &default, &request, ToString::to_string).map(|()| request)
-        };
-        Ok(ValidatedOptions {
-            expiry: Expiry { default, pinned: pins.expire, rules },
-            near,
-            identity: stage(StageKind::Identity, pins.identity, &defaults.identity, &request.identity)?,
-            serializer: stage(StageKind::Serializer, pins.serializer, &defaults.serializer, &request.serializer)?,
-            compressor: stage(StageKind::Compressor, pins.compressor, &defaults.compressor, &request.compressor)?,
-            formats,
-        })
+impl Default for NearLimits {
+    fn default() -> Self {
+        Self { bytes: 64 << 20, age: Duration::from_secs(10) }
     }
 }
 
-impl Expiry {
-    /// The lifetime of an entry that is set with this expiry.
-    pub(super) fn lifetime(self, own: Option<Duration>) -> Result<EntryLifetime, Error> {
-        Ok(self.rules.lifetime(self.expire(own)?, random())?)
-    }
-
-    fn expire(self, own: Option<Duration>) -> Result<Option<Millis>, Error> {
-        let Some(own) = to_millis(own)? else { return Ok(self.default) };
-        pinned("expire", self.pinned, self.default.map(Millis::duration), Some(own.duration()), expiry_text)?;
-        Ok(Some(own))
-    }
-
-    /// The longest time for which the store keeps an entry that is set with this expiry; `None`: until it is deleted.
-    pub(super) fn longest(self, own: Option<Duration>) -> Result<Option<Millis>, Error> {
-        Ok(self.rules.lifetime(self.expire(own)?, 0)?.kept)
-    }
-
-    /// The expiry of entries that are set without one.
-    pub(super) fn default(self) -> Option<Duration> {
-        self.default.map(Millis::duration)
-    }
-}
-
-fn to_millis(expire: Option<Duration>) -> Result<Option<Millis>, Invalid> {
-    expire.map(|time| Millis::new("expire", time)).transpose()
-}
-
-fn expiry_text(expire: Option<Duration>) -> String {
-    expire.map_or_else(|| "none".to_owned(), |time| format!("{time:?}"))
+/// Whether entries are stored with an envelope around the payload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum EnvelopeChoice {
+    /// As the platform decides, by default [`EnvelopeChoice::Standard`].
+    #[default]
+    Default,
+    /// The envelope of this library, which records an entry's stages, times and checksum.
+    Standard,
+    /// None: an entry is the bare payload, which other programs can read and write.
+    ///
+    /// Features that need the envelope return [`Invalid::NeedsEnvelope`](crate::error::Invalid::NeedsEnvelope): herd protection, lookups, tags, and entries of other
+    /// stages. An entry does not show whether it was compressed, so the compressor is applied to every value, however small; a
+    /// compressor that leaves a value as it is fails ([`crate::error::StageFault::Declined`]). An entry does not show either
+    /// which stages wrote it, or whether it is complete. If the stages of this cache cannot read it, they report the error;
+    /// anything that they can read counts as a value.
+    None,
 }
 
 /// Denies a request that differs from the value to which the part is pinned.

@@ -143,9 +143,14 @@ async fn read_joined(
     });
     let cache = cache.map_err(Failure::Trap)?;
     let keys: Vec<_> = keys.into_iter().zip(&shares).filter_map(|(key, share)| share.is_ok().then_some(key)).collect();
-    let reading =
-        async move { contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: true }).await };
-    let answers = executor.perform(reading).await??;
+    // Without keys, the call has no share of any quota.
+    let answers = if keys.is_empty() {
+        Vec::new()
+    } else {
+        let reading =
+            async move { contract::get(&cache, &keys, contract::GetOptions { content: content.as_deref(), joined: true }).await };
+        executor.perform(reading).await??
+    };
     if answers.iter().flatten().any(Answer::is_deferred) {
         // A deferred get has not ended, so it keeps its share while the guest starts its other calls.
         tokio::task::yield_now().await;

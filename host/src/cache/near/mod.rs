@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::claim::in_process::{InvalidateComputations, Keyed};
 use super::fallbacks::RateLimit;
 use super::freshness::fresh_for;
+use super::options::NearLimits;
 use super::pipeline::format::EntryFormat;
 use super::{Cache, Inner};
 use crate::account::{Account, Holding};
@@ -28,40 +29,6 @@ mod places;
 
 use invalidation::{Copies, InvalidationState, ReadToken, copies};
 use places::Places;
-
-/// Limits of the copies that all caches of a [`super::Caches`] keep together.
-///
-/// # How old a value can be
-/// After another process has completed a write, this process can still read the former value
-/// - normally until the store's notification arrives: about half a round trip, and longer only if this process is too busy to
-///   read it;
-/// - if the connection for notifications breaks, until this process notices: at once if it is closed, within 1 s and
-///   [`StoreOptions::response_timeout`](crate::store::StoreOptions::response_timeout) if it goes silent, and within about 1 s if
-///   the server is no longer the primary, is replaced by Sentinels or by the other nodes of its cluster, or if its name leads to
-///   another server;
-/// - never for longer than [`NearLimits::age`].
-///
-/// A write by a [`super::Caches`] is visible to its own reads at once, whichever of its handles writes or reads: also handles
-/// without copies, with other stages, or of [`super::Caches::with_prefix`]. Any other [`super::Caches`] in this process counts as
-/// another process.
-///
-/// # How many caches have copies
-/// At most 64 of a [`super::Caches`], over all its prefixes, and at most 32 of one tenant. A cache that is opened with several
-/// serializers or compressors counts once for each. A further cache takes the place of one that was not read for a minute, whose
-/// guest was dropped, or whose tenant has at least two places more than its own. Until there is one, it reads the store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NearLimits {
-    /// The total size of keys and values in bytes, with about 100 bytes more for each copy. Default: 64 MiB.
-    pub bytes: u64,
-    /// How long a copy can be served, even if the store sends no notification. Default: 10 s.
-    pub age: Duration,
-}
-
-impl Default for NearLimits {
-    fn default() -> Self {
-        Self { bytes: 64 << 20, age: Duration::from_secs(10) }
-    }
-}
 
 /// How long a handle without a place waits before it asks again.
 const RETRY: Duration = Duration::from_secs(1);

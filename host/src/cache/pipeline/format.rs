@@ -3,28 +3,10 @@
 use std::fmt;
 
 use super::stage_id;
-use crate::cache::options::{CacheOptions, Pins, pinned};
+use crate::cache::options::{CacheOptions, EnvelopeChoice, Pins, pinned};
 use crate::envelope::StageId;
 use crate::error::{Error, Invalid, StageKind};
 use crate::stage::{Compressor, Registered, Serializer, StageChoice, Stages};
-
-/// Whether entries are stored with an envelope around the payload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum EnvelopeChoice {
-    /// As the platform decides, by default [`EnvelopeChoice::Standard`].
-    #[default]
-    Default,
-    /// The envelope of this library, which records an entry's stages, times and checksum.
-    Standard,
-    /// None: an entry is the bare payload, which other programs can read and write.
-    ///
-    /// Features that need the envelope return [`Invalid::NeedsEnvelope`]: herd protection, lookups, tags, and entries of other
-    /// stages. An entry does not show whether it was compressed, so the compressor is applied to every value, however small; a
-    /// compressor that leaves a value as it is fails ([`crate::error::StageFault::Declined`]). An entry does not show either
-    /// which stages wrote it, or whether it is complete. If the stages of this cache cannot read it, they report the error;
-    /// anything that they can read counts as a value.
-    None,
-}
 
 impl EnvelopeChoice {
     fn is_none(self) -> bool {

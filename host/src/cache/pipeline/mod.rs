@@ -10,8 +10,9 @@ use tokio::runtime::Handle;
 use self::format::{EntryFormat, Formats};
 use self::named_keys::NamedKeys;
 use super::faults::is_refusal;
+use super::foreign_layout::{ForeignLayout, unusable};
+use super::options::CacheLimits;
 use super::version::split_version;
-use super::{CacheLimits, ForeignLayout};
 use crate::cbor::{self, ValueFormat};
 use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
 use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind, limited};
@@ -195,6 +196,34 @@ impl Pipeline {
                 (identity.as_ref().map_or(text.clone(), |stage| stage.stage().matched(&text)).into_owned(), None)
             }
         }
+    }
+
+    /// Whether keys are in another program's layout.
+    pub(in crate::cache) fn has_foreign_keys(&self) -> bool {
+        !self.layout.key_prefixes.is_empty()
+    }
+
+    /// Whether a key of the store, without [`Pipeline::key_prefix`], belongs to this cache.
+    pub(in crate::cache) fn owns(&self, rest: &str) -> bool {
+        !self.has_foreign_keys() || self.layout.key_prefixes.contains(rest)
+    }
+
+    /// Refuses options that the layout excludes.
+    pub(in crate::cache) fn check_layout(&self, near: bool) -> Result<(), Error> {
+        let why = if self.layout != ForeignLayout::default() && !self.formats.bare {
+            "another program cannot read the envelope: set `envelope` to \"none\""
+        } else if !self.has_foreign_keys() {
+            return Ok(());
+        } else if self.identity.as_ref().is_some_and(|identity| identity.stage().escapes()) {
+            "the identity `default` escapes keys: set `identity` to \"none\", or to a stage that names entries as the other program does"
+        } else if !self.key_suffix.is_empty() {
+            "the other program's keys have no version: set `version` to \"\" for this cache"
+        } else if near {
+            "changes of the other program's keys are not tracked: set `near` to false for this cache"
+        } else {
+            return Ok(());
+        };
+        Err(unusable(&self.cache, why.to_owned()))
     }
 }
 

@@ -106,7 +106,7 @@ enum Step {
     Fail,
     InProcess,
     Claim,
-    /// This and the claims come before a read, which replaces the memory of their entries.
+    /// A read gives up the memory of the entries that were read before. So claims and decoding come first.
     Decode,
     Read,
     Begin,
@@ -125,6 +125,7 @@ impl Cache {
     where
         R: Fn(&str, Bytes) -> Result<T, Error>,
     {
+        let deadline = deadline(request.purpose);
         let (name, named) = (key.0, self.stored_key(key).await);
         let near = named.as_ref().ok().and_then(|_| self.near_cache());
         if let (Ok(key), Some(near)) = (&named, &near)
@@ -137,7 +138,7 @@ impl Cache {
             let rules = self.rules(request.purpose, 1);
             let (key, entry) = self.entry(rules, name, named);
             let (keys, mut entries) = ([key], [entry]);
-            Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref)).run().await?;
+            Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref)).run(deadline).await?;
             let [entry] = entries;
             self.outcome(rules, entry)
         })
@@ -153,12 +154,18 @@ impl Cache {
     where
         R: Fn(&str, Bytes) -> Result<T, Error>,
     {
-        let rules = self.rules(request.purpose, given.len());
+        let (rules, deadline) = (self.rules(request.purpose, given.len()), deadline(request.purpose));
         // Copies would cost a plain get of many entries a request for the lifetime of each.
         let near = if request.purpose == Purpose::Get { None } else { self.near_cache() };
         let (mut keys, mut entries, mut bytes) = (Vec::with_capacity(given.len()), Vec::with_capacity(given.len()), 0);
         for &(name, content) in given {
             let (key, mut entry) = self.entry(rules, name, self.stored_key((name, content)).await);
+            // At once, because an identity that runs out of time would do so for each key.
+            if let Action::End(End::Error(error)) = entry.progress.action()
+                && request.purpose != Purpose::JoinedGet
+            {
+                return Err(error.clone());
+            }
             if let Some(near) = near.as_ref().filter(|_| bytes <= request.max_bytes && !key.is_empty())
                 && let Some(copy) = near.get(&key)
             {
@@ -174,7 +181,7 @@ impl Cache {
             entries.push(entry);
         }
         let call = Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
-        Call { is_list: true, bytes, ..call }.run().await?;
+        Call { is_list: true, bytes, ..call }.run(deadline).await?;
         Ok(entries.into_iter().map(|entry| self.outcome(rules, entry)).collect())
     }
 
@@ -264,11 +271,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     }
 
     /// Performs actions until the call has something to return.
-    async fn run(mut self) -> Result<(), Error> {
-        let deadline = match self.rules.wait() {
-            Some(Wait::UpTo(time)) => Some(after(Instant::now(), time)),
-            _ => None,
-        };
+    async fn run(mut self, deadline: Option<Instant>) -> Result<(), Error> {
         let (window, mut has_waited) = (self.window, false);
         let ended = loop {
             // Boxed, so that hits do not reserve room for the other futures.
@@ -326,7 +329,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
         if self.bytes > self.request.max_bytes && !self.rules.is_alone {
             let last_hit = self.entries.iter().rposition(|entry| matches!(entry.held, Held::Value(_)));
             inner.read_window.narrow(last_hit.map_or(0, |position| position + 1));
-        } else if window < self.entries.len() {
+        } else if window < self.entries.len() && self.positions(|action| *action == Action::End(End::Busy)).is_empty() {
             inner.read_window.open();
         }
     }
@@ -643,7 +646,9 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
                 self.rules.is_retry = matches!(outcome, FlightOutcome::Retry(_));
                 let (event, held) = match outcome {
                     // The read of the entry waits until there is memory for it.
-                    FlightOutcome::Hit(stored) if !cache.try_reserve_for(&stored, &mut self.reserved) => {
+                    FlightOutcome::Hit(stored)
+                        if is_found_by_read(&stored) && !cache.try_reserve_for(&stored, &mut self.reserved) =>
+                    {
                         (Event::Changed, Held::Nothing)
                     }
                     FlightOutcome::Shared(ComputeOutcome::Value(value)) => {
@@ -666,7 +671,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
         }
     }
 
-    /// If a wait has given a vacancy, has the call claim what else is free, for the same computation.
+    /// After a wait has given a vacancy, reads the other entries again. The same computation can then cover those that are free.
     fn read_others_again(&mut self) {
         let is_retry =
             |entry: &Entry<'_, T>| if let Held::Vacancy(vacancy) = &entry.held { Some(vacancy.permit.is_retry) } else { None };
@@ -727,7 +732,9 @@ impl Cache {
                 };
                 match self.inner.flights.claim(&self.cache_store(memory), key, &request, expected, &mut reserved).await?.0 {
                     // The call has memory only for the entry that it has read.
-                    FlightOutcome::Hit(stored) if memory.is_some() && !is_stale(&stored) => (Event::Changed, Held::Nothing),
+                    FlightOutcome::Hit(stored) if memory.is_some() && is_found_by_read(&stored) && !is_stale(&stored) => {
+                        (Event::Changed, Held::Nothing)
+                    }
                     outcome => flight_event(outcome),
                 }
             }
@@ -742,6 +749,16 @@ impl Cache {
             _ => (Event::Changed, Held::Nothing),
         })
     }
+}
+
+/// When the wait of a call ends that begins now. Other calls do not read the clock.
+fn deadline(purpose: Purpose) -> Option<Instant> {
+    if let Purpose::Lookup(Wait::UpTo(time)) = purpose { Some(after(Instant::now(), time)) } else { None }
+}
+
+/// A read of limited size takes an empty entry for a missing one. Reading such an entry again would never end.
+fn is_found_by_read(stored: &[u8]) -> bool {
+    !stored.is_empty()
 }
 
 fn flight_event<T>(outcome: FlightOutcome) -> (Event, Held<T>) {

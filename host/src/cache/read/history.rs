@@ -1,4 +1,4 @@
-//! What the last lookups of a handle tell the next ones. It saves requests, and changes no result.
+//! What the last lookups of a handle tell the next ones. It saves requests.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicUsize};
@@ -31,7 +31,8 @@ impl MissStreak {
 /// How many entries a lookup reads first; 0: all.
 ///
 /// A lookup that has no room for all its values reports the others as busy, and its caller asks again. Without a window, each of these
-/// calls would read all that are left. A call with room for more than the window goes on reading.
+/// calls would read all that are left. A call with room for more than the window goes on reading, if its guest has memory
+/// for that at once.
 #[derive(Debug, Default)]
 pub(in crate::cache) struct ReadWindow(AtomicUsize);
 

@@ -191,8 +191,13 @@ impl Progress {
             // For a get, what it has read still counts as the answer.
             (A::Claim { stale: Some(stale), .. }, E::Changed) if !is_lookup => A::Decode(stale),
             (A::ClaimMissing | A::Claim { .. }, E::Busy) => rules.while_busy(),
-            // An error of an unread claim is left to the read, for the same reason: such a store still has hits.
-            (A::ClaimUnread, E::Busy | E::Failed(_)) | (A::Claim { .. } | A::Replace(_) | A::Wait(_), E::Changed) => A::Read,
+            // A store that refuses claims can still have hits, so the error of an unread claim is left to the read.
+            (A::ClaimUnread, E::Busy | E::Failed(_)) | (A::Claim { .. } | A::Replace(_), E::Changed) => A::Read,
+            // The wait has ended before its deadline, so the next error of the store may begin another.
+            (A::Wait(_), E::Changed) => {
+                self.has_retried = false;
+                A::Read
+            }
             (A::Claim { .. } | A::Wait(_), E::Failed(error)) if is_lookup && is_full(&error) => A::ReadFromFull(error),
 
             (A::Wait(_), E::Busy)

@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use crate::cache::Cache;
 use crate::cache::claim::lease::{ClaimLease, ReleaseOnDrop};
-use crate::clock::Millis;
+use crate::clock::{MAX_TIME, Millis};
 use crate::envelope::{EntryHeader, EntryOrigin, Envelope, StageId};
 use crate::error::{Corrupt, Error, Invalid, StageFault, StageKind};
 use crate::store::Entry;
 
-/// The longest lease of another caller that a placeholder keeps. The header of an entry has no checksum, and can be damaged too.
-const LONGEST_LEASE: Duration = Duration::from_hours(24);
+/// The longest lease that is taken from a damaged entry. Its header can be damaged too, and show a claim that nobody has.
+const LONGEST_DOUBTFUL_LEASE: Duration = Duration::from_mins(5);
 
 impl Cache {
     /// Whether the entry is at fault for this error. It stays if other readers, or this one a moment later, may read it.
@@ -46,9 +46,9 @@ impl Cache {
             store.replace(&placeholder, Some(&stored), Some(lease)).await
         };
         // A refresh in progress keeps its claim and its lease, so that it stays the only computation.
+        let longest = || if Envelope::open(key, stored.clone()).is_ok() { MAX_TIME } else { LONGEST_DOUBTFUL_LEASE };
         if let Some(EntryHeader { claim: Some(claim), expires: Some(lease_end), .. }) = EntryHeader::read(&stored)
-            && let Ok(left) =
-                Millis::new("lease", Duration::from_millis(lease_end.saturating_sub(store.now())).min(LONGEST_LEASE))
+            && let Ok(left) = Millis::new("lease", Duration::from_millis(lease_end.saturating_sub(store.now())).min(longest()))
         {
             return replace(claim, left).await.map(|_| None);
         }

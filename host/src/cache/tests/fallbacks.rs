@@ -239,3 +239,28 @@ async fn unreadable_entry_is_replaced_without_changing_the_lease_of_its_refresh(
         assert!(matches!(cache.lookup::<u8>("a", Duration::ZERO).await, Ok(Found::Vacant(_))), "{own:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn damaged_entry_does_not_pass_a_long_lease_to_its_placeholder() {
+    let store = store();
+    let cache = process(&store).herd(Herd { herd_timeout: 100_000 * SECOND, extend_timeout: 50_000 * SECOND }).open().unwrap();
+    cache.set("a", &1, Some(SECOND)).await.unwrap();
+    sleep(2 * SECOND).await;
+    assert_eq!(cache.get::<u8>("a").await, Ok(None));
+    let mut damaged = cache.inner.store.get(KEY).await.unwrap().unwrap().to_vec();
+    *damaged.last_mut().unwrap() ^= 1;
+    cache.inner.store.set(&Entry { key: KEY.into(), bytes: damaged.into() }, None).await.unwrap();
+    assert!(matches!(cache.lookup::<u8>("a", Duration::ZERO).await, Ok(Found::Busy)));
+    sleep(301 * SECOND).await;
+    assert!(matches!(cache.lookup::<u8>("a", Duration::ZERO).await, Ok(Found::Vacant(_))));
+}
+
+#[tokio::test]
+async fn empty_entry_is_replaced_by_a_guest_that_is_short_of_memory() {
+    let cache = Caches::new(store()).with_guest_memory(1 << 20).cache("pages").compressor("none").open().unwrap();
+    cache.set("large", &"x".repeat(200_000), None).await.unwrap();
+    let _keeps_memory = cache.guest_lookup("large", Duration::ZERO).await.unwrap();
+    cache.inner.store.set(&Entry { key: KEY.into(), bytes: Bytes::new() }, None).await.unwrap();
+    let found = tokio::time::timeout(20 * SECOND, cache.guest_lookup("a", Duration::ZERO)).await;
+    assert!(matches!(found, Ok(Ok(Found::Vacant(_)))), "{found:?}");
+}

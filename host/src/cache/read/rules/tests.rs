@@ -198,3 +198,14 @@ proptest! {
         prop_assert_eq!(steps.iter().filter(|(_, _, after)| matches!(after, Action::Replace(_))).count(), expected);
     }
 }
+
+#[test]
+fn error_after_a_wait_that_ended_early_begins_another_wait() {
+    let purpose = Purpose::Lookup(BOUNDED);
+    let rules = Rules { purpose, is_alone: false, is_retry: false, computes_without_store: true, replaces_unreadable: true };
+    let mut progress = Progress::new(rules, false);
+    for event in [Event::Failed(away()), Event::Missing, Event::Changed, Event::Failed(away()), Event::Missing] {
+        progress.step(rules, KEY, event);
+    }
+    assert_eq!(progress.action(), &Action::Wait(Expected::Anything));
+}
