@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Cache, CacheOptions, CacheSettings, Caches, EnvelopeChoice, Herd};
+use super::options::CacheOptions;
+use super::{Cache, CacheSettings, Caches, EnvelopeChoice, Herd};
 use crate::error::{Error, Invalid};
 use crate::stage::StageChoice;
 

@@ -88,9 +88,9 @@ mod inspect;
 mod key;
 pub mod metrics;
 mod near;
-mod options;
+pub(crate) mod options;
 mod ordered_futures;
-mod outage;
+pub(crate) mod outage;
 mod pipeline;
 mod policy;
 mod read;
@@ -109,8 +109,7 @@ pub use compute::ComputeError;
 pub use foreign_layout::ForeignLayout;
 pub use inspect::{EntryDetails, EntryForm, FoundEntry, Lifetime, Listing, Peeked, Stats};
 pub use key::{Content, Key};
-pub use options::{CacheLimits, CacheOptions, CachePolicy, EnvelopeChoice, Herd, NearLimits, Pins, Tuning};
-pub use outage::Resilience;
+pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};
 pub use read::lookup::Found;
 pub use settings::{CacheSettings, Pinned};
 
@@ -138,8 +137,8 @@ pub struct Caches {
     tenant_memory: Option<Arc<ReadMemory>>,
     named_keys: NamedKeys,
     /// This, `resilience` and `version` are what the settings of all caches result in.
-    pub(crate) policy: Arc<CachePolicy>,
-    pub(crate) resilience: Resilience,
+    pub(crate) policy: Arc<options::CachePolicy>,
+    pub(crate) resilience: outage::Resilience,
     pub(crate) version: Arc<str>,
     /// By the names of caches.
     settings: Arc<BTreeMap<String, CacheSettings>>,
@@ -173,7 +172,7 @@ struct Inner {
     read_window: ReadWindow,
     flights: Flights,
     near: LazyNearCache,
-    resilience: Resilience,
+    resilience: outage::Resilience,
     in_process: InProcess,
     warnings: Arc<Warnings>,
     /// For the reads of a guest; `None`: without a limit.
@@ -198,7 +197,7 @@ impl Caches {
         let metrics = metrics::ByName::new(&[]);
         let (flights, near) = (Flights::default(), NearCaches::new(NearLimits::default()));
         let (prefix, stages, tenant, policy) = (Prefix::default(), Stages::builtin(), None, Arc::default());
-        let (resilience, in_process) = (Resilience::default(), InProcess::default());
+        let (resilience, in_process) = (outage::Resilience::default(), InProcess::default());
         Self {
             store: MeteredStore::new(store, None),
             prefix,
@@ -276,12 +275,12 @@ impl Caches {
     }
 
     /// Opens a cache with a value for each option. `None`: with those of the platform.
-    pub(crate) fn open_with_options(&self, name: &str, options: Option<CacheOptions>) -> Result<Cache, Error> {
+    pub(crate) fn open_with_options(&self, name: &str, options: Option<options::CacheOptions>) -> Result<Cache, Error> {
         self.open_with(name, options, &CacheSettings::default())
     }
 
     /// `own` are the settings of the caller, which override `options`.
-    fn open_with(&self, name: &str, options: Option<CacheOptions>, own: &CacheSettings) -> Result<Cache, Error> {
+    fn open_with(&self, name: &str, options: Option<options::CacheOptions>, own: &CacheSettings) -> Result<Cache, Error> {
         let (named, policy) = (self.settings.get(name), self.policy_of(name));
         let own_prefix = entry_prefix(&self.prefix, name)?;
         let layout = named.and_then(|named| named.layout.clone()).unwrap_or_default();

@@ -8,10 +8,9 @@ use std::time::Duration;
 #[cfg(doc)]
 use super::Cache;
 use super::near::NearCaches;
-use super::{
-    CacheLimits, CacheOptions, CachePolicy, Caches, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Pins, Resilience,
-    StageChoice, Tuning, metrics,
-};
+use super::options::{CacheOptions, CachePolicy, Pins, Tuning};
+use super::outage::Resilience;
+use super::{CacheLimits, Caches, EnvelopeChoice, ForeignLayout, Herd, NearLimits, StageChoice, metrics};
 use crate::error::{Error, Invalid, StageKind};
 
 /// How a cache behaves. A setting that is left out comes from the row above:

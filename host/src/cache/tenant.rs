@@ -77,7 +77,7 @@ impl Caches {
     }
 }
 
-impl super::CacheOptions {
+impl super::options::CacheOptions {
     fn stage_mut(&mut self, kind: StageKind) -> &mut StageChoice {
         match kind {
             StageKind::Identity => &mut self.identity,
@@ -87,7 +87,7 @@ impl super::CacheOptions {
     }
 }
 
-impl super::Pins {
+impl super::options::Pins {
     fn has_stage(self, kind: StageKind) -> bool {
         match kind {
             StageKind::Identity => self.identity,

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cache::{
-    Cache, CacheBuilder, CacheOptions, CachePolicy, CacheSettings, Caches, EnvelopeChoice, ForeignLayout, Herd, Pins, Resilience,
-    StageChoice, Tuning,
-};
+use crate::cache::options::{CacheOptions, CachePolicy, Pins, Tuning};
+use crate::cache::outage::Resilience;
+use crate::cache::{Cache, CacheBuilder, CacheSettings, Caches, EnvelopeChoice, ForeignLayout, Herd, StageChoice};
 use crate::error::Error;
 
 impl CacheSettings {

@@ -94,6 +94,16 @@ impl LockKeys {
 pub(crate) mod cache {
     #[deprecated(since = "0.1.0", note = "renamed to `EntryDetails`")]
     pub type EntryAbout = crate::cache::EntryDetails;
+    #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
+    pub type CacheOptions = crate::cache::options::CacheOptions;
+    #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
+    pub type CachePolicy = crate::cache::options::CachePolicy;
+    #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
+    pub type Pins = crate::cache::options::Pins;
+    #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
+    pub type Tuning = crate::cache::options::Tuning;
+    #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
+    pub type Resilience = crate::cache::outage::Resilience;
 }
 
 pub(crate) mod clock {

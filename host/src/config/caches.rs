@@ -3,8 +3,9 @@
 use super::build::{Refused, set_size, set_time, set_usize};
 use super::file::{self, Envelope, OwnCache, Part};
 use super::units::{OrNone, Time};
+use crate::cache::outage::Resilience;
 use crate::cache::{
-    CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, Resilience, StageChoice,
+    CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, StageChoice,
 };
 
 /// The settings of all caches.
@@ -60,7 +61,20 @@ pub(super) fn settings_of_one(own: &OwnCache, cache: &file::Cache) -> Result<Cac
     }
     let layout = ForeignLayout::default().key_prefixes(KeyPrefixes::new(&own.key_prefixes)?);
     let layout = Some(layout.optional_compression(own.optional_compression)).filter(|layout| *layout != ForeignLayout::default());
-    Ok(CacheSettings { layout, ..convert(own) })
+    // A cache that gives up the envelope also gives up what needs it.
+    let enveloped = if own.is_bare() { OwnCache::default() } else { all.clone() };
+    // These come from `[cache]` now, so that they stay if a program replaces the settings of all caches.
+    let own = OwnCache {
+        expire: own.expire.or(all.expire),
+        jitter: own.jitter.or(all.jitter),
+        pin: own.pin.clone().or(all.pin),
+        herd: own.herd.or(enveloped.herd),
+        refresh_ahead: own.refresh_ahead.or(enveloped.refresh_ahead),
+        stale_if_error: own.stale_if_error.or(enveloped.stale_if_error),
+        failures: own.failures.or(enveloped.failures),
+        ..own.clone()
+    };
+    Ok(CacheSettings { layout, ..convert(&own) })
 }
 
 /// Those settings of `[cache]` that each cache can have for itself.

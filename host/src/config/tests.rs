@@ -445,3 +445,12 @@ async fn config_sets_versions_and_keeps_unreadable_entries() {
         cache.get_or_insert_with("k", || async { 1 }).await.unwrap_err();
     }
 }
+
+#[tokio::test]
+async fn config_of_one_cache_keeps_its_pins_under_another_policy() {
+    let config = Config::parse("version = 1\n[cache]\nexpire = '1h'\npin = ['expire']\n[caches.sessions]\nnear = false").unwrap();
+    let runtime = config.into_builder().unwrap().cache_policy(crate::cache::CachePolicy::default()).build().await.unwrap();
+    let sessions = || runtime.caches().cache("sessions");
+    assert_eq!(sessions().open().unwrap().expire(), Some(std::time::Duration::from_hours(1)));
+    assert!(matches!(sessions().expire(None).open(), Err(Error::Denied(_))));
+}
