@@ -1529,7 +1529,7 @@ pub mod bellwether {
                     }
                 }
             }
-            /// How a cache behaves. The platform can pin a field, and another value is then `denied`.
+            /// How a cache behaves. The platform can pin the expiry, the herd protection and the stages. Another value is then `denied`.
             pub struct Options<'a> {
                 /// Each version has its own entries. None is the platform's version, and an empty text is no version.
                 pub version: ::core::option::Option<_rt::String>,
@@ -2598,7 +2598,7 @@ pub mod bellwether {
             }
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
-                /// Reads values. Each key has its own result.
+                /// Reads values. Joined keys fail one by one; otherwise the first error fails the call.
                 ///
                 /// With herd protection, the first `get` of a stale entry is a `miss` too. That caller computes the value, and its next `set` on
                 /// this resource completes the refresh. Tasks that share the resource count as one caller, so they should use `lookup`.
@@ -2864,7 +2864,7 @@ pub mod bellwether {
                 /// the error. Each key counts as an open resource until the call returns.
                 ///
                 /// The call waits only while all its entries are busy, so callers whose keys overlap cannot deadlock. An entry is also `busy` if its
-                /// key got a vacancy earlier in the list, or if the values before it have reached the platform's limit for one call.
+                /// key got a vacancy earlier in the list, or if the values before it have reached the size or the memory for one call.
                 #[allow(async_fn_in_trait)]
                 pub fn lookup(
                     &self,
