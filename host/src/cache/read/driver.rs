@@ -21,6 +21,7 @@ use crate::cache::claim::flights::{Expected, FlightOutcome};
 use crate::cache::claim::in_process::{ComputeOutcome, ComputePermit, RunningComputation};
 use crate::cache::claim::lease::ClaimLease;
 use crate::cache::claim::pending::{ClaimGuard, Refresh};
+use crate::cache::freshness::Freshness;
 use crate::cache::key::KeyParts;
 use crate::cache::metrics::WaitOutcome;
 use crate::cache::near::{CopyLifetime, NearCache};
@@ -94,6 +95,8 @@ enum Held<T> {
     Nothing,
     /// The value that is about to be decoded can be copied for this long.
     Lifetime(CopyLifetime),
+    /// Decoding has failed already, and is not repeated.
+    Unreadable(Error),
     Value(T),
     Guard(Box<ClaimGuard>),
     Lease(Box<ClaimLease>),
@@ -121,7 +124,7 @@ impl Cache {
         Request { purpose, read, is_guest: false, max_bytes: self.inner.pipeline.limits.batch_bytes }
     }
 
-    /// Reads one entry, as a list of one. A copy in this process is returned at once.
+    /// Reads one entry, as a list of one. A copy in this process and a fresh hit are returned at once.
     pub(super) async fn read_one<T, R>(&self, key: KeyParts<'_>, request: &Request<R>) -> Result<Outcome<T>, Error>
     where
         R: Fn(&str, Bytes) -> Result<T, Error>,
@@ -137,9 +140,22 @@ impl Cache {
         // Boxed, so that the read of a copy does not reserve room for this future.
         Box::pin(async move {
             let rules = self.rules(request.purpose, 1);
-            let (key, entry) = self.entry(rules, name, named);
+            let (key, mut entry) = self.entry(rules, name, named);
+            let mut reserved = Reservation::of(self.memory_of(request));
+            if near.is_none() && matches!(entry.progress.action(), Action::Read) {
+                let (event, _) = self.read_event(self.fetch_one(&key, None, &mut reserved).await, request.purpose);
+                if let Event::Read(stored, Freshness::Fresh) = &event {
+                    let value = self.inner.pipeline.decode(&key, stored.clone()).await;
+                    match value.and_then(|value| (request.read)(name, reserved.attach(value))) {
+                        Ok(value) => return Ok(self.fresh_hit(rules, stored, value)),
+                        Err(error) => entry.held = Held::Unreadable(error),
+                    }
+                }
+                entry.progress.step(rules, &key, event);
+            }
             let (keys, mut entries) = ([key], [entry]);
-            Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref)).run(deadline).await?;
+            let call = Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
+            Box::pin(Call { reserved, ..call }.run(deadline)).await?;
             let [entry] = entries;
             self.outcome(rules, entry)
         })
@@ -199,6 +215,32 @@ impl Cache {
         Rules { purpose, is_alone: keys == 1, is_retry: false, computes_without_store, replaces_unreadable }
     }
 
+    fn memory_of<R>(&self, request: &Request<R>) -> Option<&Arc<ReadMemory>> {
+        self.inner.read_memory.as_ref().filter(|_| request.is_guest)
+    }
+
+    /// What a read has found, and for how long its value can be copied.
+    fn read_event(&self, fetched: Fetched, purpose: Purpose) -> (Event, Option<CopyLifetime>) {
+        match fetched {
+            Fetched::Entry(stored, lifetime) => {
+                let freshness = self.freshness(&stored, purpose);
+                (Event::Read(stored, freshness), lifetime)
+            }
+            Fetched::Missing => (Event::Missing, None),
+            Fetched::NoRoom => (Event::NoRoom, None),
+            Fetched::Failed(error) => (Event::Failed(error), None),
+        }
+    }
+
+    /// Counts a hit that needed no [`Call`].
+    fn fresh_hit<T>(&self, rules: Rules, stored: &[u8], value: T) -> Outcome<T> {
+        self.inner.metrics.served(stored);
+        if rules.wait().is_some() {
+            self.inner.miss_streak.record(false);
+        }
+        Outcome::Hit(value)
+    }
+
     /// An entry at its beginning, and its key in the store. That is empty if it has none.
     fn entry<'a, T>(&self, rules: Rules, name: &'a str, key: Result<String, Error>) -> (String, Entry<'a, T>) {
         let progress = match &key {
@@ -250,7 +292,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
         entries: &'a mut [Entry<'n, T>],
         near: Option<&'a NearCache>,
     ) -> Self {
-        let memory = cache.inner.read_memory.as_ref().filter(|_| request.is_guest);
+        let memory = cache.memory_of(request);
         let has_window = rules.wait().is_some() && request.max_bytes < usize::MAX;
         let window = if has_window { cache.inner.read_window.get() } else { usize::MAX };
         let reserved = Reservation::default();
@@ -407,18 +449,12 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     }
 
     fn report_read(&mut self, position: usize, fetched: Fetched) {
-        let (event, lifetime) = match fetched {
-            Fetched::Entry(stored, lifetime) => {
-                let freshness = self.cache.freshness(&stored, self.rules.purpose);
-                (Event::Read(stored, freshness), lifetime)
-            }
-            Fetched::Missing => (Event::Missing, None),
-            Fetched::NoRoom => return self.report(position, Event::NoRoom, Held::Nothing),
-            Fetched::Failed(error) => return self.report(position, Event::Failed(error), Held::Nothing),
-        };
+        let (event, lifetime) = self.cache.read_event(fetched, self.rules.purpose);
+        let is_read = matches!(event, Event::Read(..) | Event::Missing);
         self.report(position, event, lifetime.map_or(Held::Nothing, Held::Lifetime));
         // The store has another value by now, or none. Decoding replaces the copy.
         if let (Some(near), Some((_, key, action))) = (self.near, self.at(position))
+            && is_read
             && !matches!(action, Action::Decode(_))
         {
             near.insert(key, None, None);
@@ -439,7 +475,11 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     async fn decode(&mut self, position: usize) -> bool {
         let Some((name, key, Action::Decode(stored))) = self.at(position) else { return true };
         let (cache, stored) = (self.cache, stored.clone());
-        let lifetime = if let Held::Lifetime(lifetime) = self.take_held(position) { Some(lifetime) } else { None };
+        let (lifetime, failed) = match self.take_held(position) {
+            Held::Lifetime(lifetime) => (Some(lifetime), None),
+            Held::Unreadable(error) => (None, Some(error)),
+            _ => (None, None),
+        };
         // The read of joined gets has reserved nothing for their values.
         let mut own_memory = Reservation::of(self.memory.filter(|_| self.rules.purpose == Purpose::JoinedGet));
         let (event, held) = if let Some(refusal) = self.refuse_value(0) {
@@ -450,7 +490,10 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
             if !self.rules.is_alone {
                 tokio::task::consume_budget().await;
             }
-            let value = cache.inner.pipeline.decode(key, stored.clone()).await;
+            let value = match failed {
+                Some(error) => Err(error),
+                None => cache.inner.pipeline.decode(key, stored.clone()).await,
+            };
             if let Some(near) = self.near {
                 near.insert(key, value.as_ref().ok(), lifetime);
             }
