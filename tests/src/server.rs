@@ -199,18 +199,12 @@ impl Server {
         }
         let address = redis::ConnectionAddr::Tcp("127.0.0.1".into(), self.plain_port()).into_connection_info()?;
         let client = redis::Client::open(address.set_redis_settings(login))?;
-        let connection = loop {
-            match client.get_connection_with_timeout(std::time::Duration::from_secs(2)) {
-                // A server that is paused sends SIGCHLD, which ends a read with a time-out.
-                Err(why) if why.to_string().contains("Interrupted system call") => {}
-                connection => break connection?,
-            }
-        };
+        let connection = uninterrupted(|| Ok(client.get_connection_with_timeout(std::time::Duration::from_secs(2))?))?;
         connection.set_read_timeout(Some(std::time::Duration::from_secs(5)))?;
         Ok(connection)
     }
 
-    /// Runs a command, given as words, and returns its reply.
+    /// Runs a command, given as words, and returns its reply. The command is sent again if a signal interrupts the wait for that.
     ///
     /// # Errors
     /// If the server cannot be reached, returns an error, or sends a reply of another type.
@@ -219,7 +213,7 @@ impl Server {
         for word in words {
             command.arg(word);
         }
-        command.query(&mut self.connection()?).with_context(|| format!("{words:?} to port {}", self.port))
+        uninterrupted(|| Ok(command.query(&mut self.connection()?)?)).with_context(|| format!("{words:?} to port {}", self.port))
     }
 
     /// Returns a number from `INFO`.
@@ -293,4 +287,14 @@ fn write_certificates(dir: &Path, kind: Certificate) -> Result<()> {
     std::fs::write(dir.join("cert.pem"), certificate.signed_by(&key, &issuer)?.pem())?;
     std::fs::write(dir.join("key.pem"), key.serialize_pem())?;
     Ok(())
+}
+
+/// Repeats a call that a signal has interrupted. A server that any test pauses or kills sends SIGCHLD, which ends a read with a time-out.
+fn uninterrupted<T>(call: impl Fn() -> Result<T>) -> Result<T> {
+    loop {
+        match call() {
+            Err(why) if why.to_string().contains("Interrupted system call") => {}
+            result => return result,
+        }
+    }
 }
