@@ -1755,7 +1755,7 @@ pub mod bellwether {
                 Stored,
                 /// Not stored: the entry was set or deleted meanwhile, or one of its tags was invalidated. Other callers should not get the value.
                 Outdated,
-                /// Not stored, because the vacancy was given out while the store was unavailable. The value is as good as any.
+                /// Not stored, because the vacancy was given out while the store was unavailable. The caller can use the value and share it.
                 WithoutStore,
             }
             impl ::core::fmt::Debug for Filling {
