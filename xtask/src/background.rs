@@ -1,13 +1,14 @@
 //! Runs tests while other steps compile. Tests with servers mostly wait, and the compiler can use that time.
 
-use std::fs::{self, File};
+use std::fs::File;
+use std::io::Read as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 
-/// How many lines of its output the error of a job repeats.
+/// How many lines of its output the error of a command repeats.
 const LAST_LINES: usize = 60;
 
 /// A step whose programs are built already. They must not build anything: the other steps keep the target directory locked.
@@ -16,49 +17,46 @@ pub(crate) struct Job {
     pub(crate) commands: Vec<Command>,
 }
 
-/// Runs the jobs in turn, and `compile` at the same time with the lowest priority. After a failure, neither starts another step.
+/// Runs the jobs in turn, and `compile` at the same time with the lowest priority.
 pub(crate) fn run_beside(steps: &Steps, jobs: Vec<Job>, compile: impl FnOnce(&Steps) -> Result<()> + Send) -> Result<()> {
+    let (ours, theirs) = (steps.overlapping(), steps.overlapping());
     std::thread::scope(|scope| {
-        let theirs = steps.clone();
         let compiling = scope.spawn(move || {
             // Only on Linux is this the priority of one thread and its children. A refusal only makes the tests slower.
             #[cfg(target_os = "linux")]
             let _ = rustix::process::nice(19);
             compile(&theirs)
         });
-        let tested = jobs.into_iter().try_for_each(|job| job.run(steps));
-        match (tested, compiling.join().map_err(|_| anyhow!("a step panicked"))?) {
-            (Err(first), Err(second)) => Err(anyhow!("{first:#}\n{second:#}")),
-            (tested, compiled) => tested.and(compiled),
-        }
+        let tested = all(jobs.into_iter().map(|job| job.run(&ours)));
+        all([tested, compiling.join().unwrap_or_else(|_| Err(anyhow!("a step panicked")))])
     })
 }
 
 impl Job {
-    /// Prints the output at the end, so that it does not mix with the compiler's.
+    /// Runs all commands, also after one has failed. Prints the output of each at its end, so that it does not mix with the compiler's.
     pub(crate) fn run(self, steps: &Steps) -> Result<()> {
         steps.step(&self.title, || {
             let name = self.title.replace(|letter: char| !letter.is_alphanumeric(), "-");
             let log = steps.shell().create_dir(steps.target().join("logs"))?.join(format!("{name}.log"));
             Steps::note(&format!("the output goes to {}", log.display()));
-            let output = File::create(&log)?;
-            let result = self.commands.into_iter().try_for_each(|mut command| {
+            let (output, mut unread) = (File::create(&log)?, File::open(&log)?);
+            all(self.commands.into_iter().map(|mut command| {
                 let status = command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?).status();
                 let program = command.get_program().display();
                 let status = status.with_context(|| format!("cannot start {program}"))?;
-                ensure!(status.success(), "{program} ended with {status}: see {}", log.display());
+                let mut printed = Vec::new();
+                unread.read_to_end(&mut printed)?;
+                let printed = String::from_utf8_lossy(&printed);
+                print!("{printed}");
+                // Again at the end of the run, because other steps may print thousands of lines after it.
+                ensure!(status.success(), "{program} ended with {status}: see {}\n{}", log.display(), last_lines(&printed));
                 Ok(())
-            });
-            let printed = fs::read(&log)?;
-            let printed = String::from_utf8_lossy(&printed);
-            print!("{printed}");
-            // Again at the end of the run, because the steps beside this one may print thousands of lines after it.
-            result.map_err(|why| anyhow!("{why:#}\n{}", last_lines(&printed)))
+            }))
         })
     }
 }
 
-/// The end of a job's output, where a test program says why its tests have failed.
+/// The end of a command's output, where a test program says why its tests have failed.
 fn last_lines(printed: &str) -> &str {
     let begin = printed.rmatch_indices('\n').nth(LAST_LINES).map_or(0, |(at, _)| at + 1);
     printed.get(begin..).unwrap_or(printed)
@@ -85,9 +83,24 @@ mod tests {
     }
 
     #[test]
+    fn background_failure_keeps_no_other_program_from_running() {
+        let failing = |word: &str| {
+            let mut command = Command::new("sh");
+            command.args(["-c", "echo printed $0; false", word]);
+            command
+        };
+        let job =
+            |title: &str, words: &[&str]| Job { title: title.into(), commands: words.iter().map(|it| failing(it)).collect() };
+        let jobs = vec![job("failing twice", &["a", "b"]), job("failing later", &["c"])];
+        let why = run_beside(&Steps::new().unwrap(), jobs, |_| Err(anyhow!("printed d"))).unwrap_err().to_string();
+        let printed: Vec<_> = why.lines().filter_map(|line| line.strip_prefix("printed ")).collect();
+        assert_eq!(printed, ["a", "b", "c", "d"], "{why}");
+    }
+
+    #[test]
     fn background_run_fails_if_either_side_fails() {
         run(&["true"], Ok(())).unwrap();
-        assert_eq!(run(&["true", "false", "true"], Ok(())).unwrap_err().to_string(), "failed: trial");
+        assert!(run(&["true", "false", "true"], Ok(())).unwrap_err().to_string().starts_with("failed: trial: false ended"));
         assert_eq!(run(&["true"], Err(anyhow!("a lint"))).unwrap_err().to_string(), "a lint");
     }
 }

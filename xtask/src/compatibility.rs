@@ -11,7 +11,7 @@ use toml::{Table, Value};
 use xshell::cmd;
 
 use crate::linked_workspace::{self, MEMBERS, extract, section, write};
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 use crate::toolchain::{self, WASM};
 
 /// The commits of the releases, the newest first.
@@ -43,7 +43,11 @@ pub(crate) fn run(steps: &Steps) -> Result<()> {
         steps.skip("compatibility", &format!("this checkout lacks the commit {missing}: run `git fetch --unshallow`"));
         return Ok(());
     }
-    steps.step("the programs of the releases", || check_programs(steps))?;
+    all([steps.step("the programs of the releases", || check_programs(steps)), check_items(steps)])
+}
+
+/// Compares every public item with the newest release.
+fn check_items(steps: &Steps) -> Result<()> {
     let title = "cargo-semver-checks";
     if !steps.works("cargo", &["semver-checks", "--version"]) {
         steps.skip(title, "it is missing: run `cargo install cargo-semver-checks --locked`");

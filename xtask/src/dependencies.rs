@@ -4,7 +4,7 @@ use anyhow::Result;
 use xshell::cmd;
 
 use crate::conda;
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 
 /// The version of cargo-deny that is installed if there is none.
 const VERSION: &str = "0.19.0";
@@ -33,10 +33,10 @@ pub(crate) fn check(steps: &Steps) -> Result<()> {
     if cmd!(shell, "cargo fetch --locked --quiet").quiet().ignore_stderr().run().is_err() {
         return skip(&[LICENCES, ADVISORIES], "the crates that other systems need cannot be fetched: try `cargo fetch --locked`");
     }
-    steps.step(LICENCES, || Ok(cmd!(shell, "{program} --offline check bans licenses sources").run()?))?;
+    let licences = steps.step(LICENCES, || Ok(cmd!(shell, "{program} --offline check bans licenses sources").run()?));
     // The database is a repository, which has to be reached or known from an earlier run.
     if cmd!(shell, "{program} fetch db").quiet().ignore_stderr().run().is_err() {
-        return skip(&[ADVISORIES], "their database cannot be fetched: try `cargo deny fetch db`");
+        return skip(&[ADVISORIES], "their database cannot be fetched: try `cargo deny fetch db`").and(licences);
     }
-    steps.step(ADVISORIES, || Ok(cmd!(shell, "{program} check --disable-fetch advisories").run()?))
+    all([licences, steps.step(ADVISORIES, || Ok(cmd!(shell, "{program} check --disable-fetch advisories").run()?))])
 }

@@ -15,6 +15,7 @@ mod demo;
 mod dependencies;
 mod fuzz;
 mod linked_workspace;
+mod lint;
 mod package;
 mod quick;
 mod redis;
@@ -52,13 +53,16 @@ Examples:
   cargo xtask fuzz --seconds 60                     the readers of stored bytes, with input from libFuzzer
   cargo xtask test --servers                        stores, locks and caches on Redis 6.2 and 8.8 and on Valkey 9.1
   cargo xtask quick lock::                          unit tests of the library whose name contains this, without wasmtime
-  cargo xtask test                                  formatting, lints and all tests
+  cargo xtask test                                  all tests
+  cargo xtask lint                                  formatting and lints
   cargo xtask release-check --strict                the slower checks, of which none may be skipped";
 
 #[derive(Debug, Subcommand)]
 enum Chore {
     Demo(demo::Options),
     Test(test::Options),
+    /// Checks formatting and lints. Adds rustfmt and clippy by rustup if they are missing.
+    Lint,
     ReleaseCheck(release_check::Options),
     /// Checks that programs which were written for a release still compile.
     Compatibility,
@@ -87,6 +91,7 @@ fn main() -> anyhow::Result<()> {
     match args.chore {
         Chore::Demo(options) => demo::run(&steps, &options),
         Chore::Test(options) => test::run(&steps, &options),
+        Chore::Lint => steps.finish(lint::run(&steps), false),
         Chore::ReleaseCheck(options) => release_check::run(&steps, &options),
         Chore::Compatibility => steps.finish(compatibility::run(&steps), false),
         Chore::Systems(options) => steps.finish(systems::run(&steps, &options), false),

@@ -4,14 +4,14 @@ use anyhow::Result;
 use clap::Args;
 use xshell::cmd;
 
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
 use crate::{
     background, chaos, compatibility, dependencies, package, servers, soak, stages, system_packages, systems, templates,
     toolchain,
 };
 
-/// Runs the checks that `test` leaves out.
+/// Runs the checks that `lint` and `test` leave out.
 ///
 /// They cover dependencies, templates, packages (also each alone), compatibility with releases, other features and systems, rustdoc, other versions of the
 /// server, and short runs of chaos and soak. A step whose tools are missing is skipped, and the table at the end names it.
@@ -28,31 +28,34 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
 }
 
 fn run_all(steps: &Steps) -> Result<()> {
-    let jobs = steps.step("building and installing what is needed", || {
+    let mut jobs = Vec::new();
+    let prepared = steps.step("building and installing what is needed", || {
         toolchain::ensure_lints(steps)?;
         toolchain::ensure_wasm(steps)?;
         system_packages::ensure_all(steps)?;
-        let mut jobs = servers::oldest_and_newest(steps)?;
-        jobs.extend([chaos::short(steps)?, soak::short(steps)?]);
-        Ok(jobs)
-    })?;
-    background::run_beside(steps, jobs, |steps| {
+        all([
+            servers::oldest_and_newest(steps).map(|servers| jobs.extend(servers)),
+            chaos::short(steps).map(|job| jobs.push(job)),
+            soak::short(steps).map(|job| jobs.push(job)),
+        ])
+    });
+    let checked = background::run_beside(steps, jobs, |steps| {
         let shell = steps.shell();
-        dependencies::check(steps)?;
         let rustdoc = cmd!(shell, "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", "--deny warnings");
-        steps.step("rustdoc", || Ok(rustdoc.run()?))?;
-        steps.step("each published package alone", || check_alone(steps))?;
-        steps.step("the bench with its peers", || {
-            let clippy =
-                cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
-            Ok(clippy.args(["--", "--deny", "warnings"]).run()?)
-        })?;
-        compatibility::run(steps)?;
-        systems::run(steps, &systems::Options::default())?;
-        templates::run(steps, &templates::Options::default())?;
-        steps.step("the stage in Python", || stages::check_python(steps))?;
-        package::run(steps)
-    })
+        let peers = cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
+        all([
+            dependencies::check(steps),
+            steps.step("rustdoc", || Ok(rustdoc.run()?)),
+            steps.step("each published package alone", || check_alone(steps)),
+            steps.step("the bench with its peers", || Ok(peers.args(["--", "--deny", "warnings"]).run()?)),
+            compatibility::run(steps),
+            systems::run(steps, &systems::Options::default()),
+            templates::run(steps, &templates::Options::default()),
+            steps.step("the stage in Python", || stages::check_python(steps)),
+            package::run(steps),
+        ])
+    });
+    all([prepared, checked])
 }
 
 /// In a workspace, one package turns on features of a dependency that another has forgotten to ask for. Users do not have that help.

@@ -5,11 +5,27 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+/// How long something took.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Time {
+    pub(crate) elapsed: Duration,
+    /// That of the programs which it started, if it is known.
+    pub(crate) processor: Option<Duration>,
+}
+
+/// A width applies to the elapsed time.
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&in_words(self.elapsed))?;
+        self.processor.map_or(Ok(()), |time| write!(f, " (processor: {})", in_words(time)))
+    }
+}
+
 /// How a step ended.
 #[derive(Debug, Clone)]
 pub(crate) enum Outcome {
-    Passed(Duration),
-    Failed(Duration),
+    Passed(Time),
+    Failed(Time),
     /// With the reason and the remedy.
     Skipped(String),
 }
@@ -44,8 +60,8 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = self.0.iter().map(|(title, _)| title.len()).max().unwrap_or(0);
         self.0.iter().try_for_each(|(title, outcome)| match outcome {
-            Outcome::Passed(time) => writeln!(f, "    {title:width$}  passed   {:>11}", in_words(*time)),
-            Outcome::Failed(time) => writeln!(f, "    {title:width$}  FAILED   {:>11}", in_words(*time)),
+            Outcome::Passed(time) => writeln!(f, "    {title:width$}  passed   {time:>11}"),
+            Outcome::Failed(time) => writeln!(f, "    {title:width$}  FAILED   {time:>11}"),
             Outcome::Skipped(why) => writeln!(f, "    {title:width$}  SKIPPED  {why}"),
         })
     }
@@ -68,7 +84,7 @@ mod tests {
     #[test]
     fn report_names_skipped_steps_and_strict_refuses_them() {
         let mut report = Report::default();
-        report.add("clippy", Outcome::Passed(Duration::from_secs(61)));
+        report.add("clippy", Outcome::Passed(Time { elapsed: Duration::from_secs(61), processor: None }));
         assert_eq!(report.verdict(true).unwrap(), "all passed");
         report.add("advisories", Outcome::Skipped("no database".into()));
         assert_eq!(report.to_string(), "    clippy      passed     1 min 1 s\n    advisories  SKIPPED  no database\n");
@@ -77,9 +93,16 @@ mod tests {
     }
 
     #[test]
+    fn report_shows_processor_time_where_it_is_known() {
+        let mut report = Report::default();
+        report.add("build", Outcome::Passed(Time { elapsed: Duration::from_secs(40), processor: Some(Duration::from_secs(75)) }));
+        assert_eq!(report.to_string(), "    build  passed          40 s (processor: 1 min 15 s)\n");
+    }
+
+    #[test]
     fn report_with_a_failed_step_is_an_error() {
         let mut report = Report::default();
-        report.add("chaos", Outcome::Failed(Duration::ZERO));
+        report.add("chaos", Outcome::Failed(Time::default()));
         assert_eq!(report.verdict(false).unwrap_err().to_string(), "failed: chaos");
     }
 }

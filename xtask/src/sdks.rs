@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use xshell::cmd;
 
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 use crate::templates::{self, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
 
 /// Checks, tests and packs the SDKs. The packages are then in `target/sdks`. The templates have to be built before.
@@ -17,7 +17,7 @@ pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
     let _program = shell.push_env("BELLWETHER", program);
     // New files beside the sources would have cargo build the program again.
     let _no_files = shell.push_env("PYTHONDONTWRITEBYTECODE", "1");
-    let has_python = PYTHON.step(steps, "the SDK for Python", || {
+    let python = PYTHON.step(steps, "the SDK for Python", || {
         let _there = shell.push_dir("guest-sdk/python");
         cmd!(shell, "python3 -m venv {venv}").run()?;
         let pip = ["--quiet", "--disable-pip-version-check"];
@@ -31,16 +31,16 @@ pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
         cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
         cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
         Ok(cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider").run()?)
-    })?;
-    let has_node = TYPESCRIPT.step(steps, "the SDK for TypeScript", || {
+    });
+    let node = TYPESCRIPT.step(steps, "the SDK for TypeScript", || {
         let _there = shell.push_dir("guest-sdk/typescript");
         cmd!(shell, "npm pack --silent --pack-destination {packages}").run()?;
         templates::sh(steps, TYPESCRIPT_SDK)
-    })?;
+    });
     let title = "guests in three languages on one Redis";
-    if !has_python || !has_node {
-        steps.skip(title, "it needs Python and Node.js");
-        return Ok(());
+    if !matches!((&python, &node), (Ok(true), Ok(true))) {
+        steps.skip(title, "it needs the SDKs for Python and TypeScript");
+        return all([python.map(drop), node.map(drop)]);
     }
     steps.step(title, || {
         let mut test = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider tests/languages/test_languages.py");

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use xshell::cmd;
 
 use crate::background::Job;
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 use crate::{conda, test, test_programs};
 
 /// A server that conda-forge has built.
@@ -50,12 +50,12 @@ const ALL: [&str; 8] = [
 
 /// Runs the tests of stores, locks, tags and near caches on all versions; with a name, only those that contain it in theirs.
 pub(crate) fn test_all(steps: &Steps, name: Option<&str>) -> Result<()> {
-    let Some(name) = name else { return SERVERS.iter().try_for_each(|server| server.job(steps, &ALL)?.run(steps)) };
+    let Some(name) = name else { return all(SERVERS.iter().map(|server| server.job(steps, &ALL)?.run(steps))) };
     let mut tests = test::names(steps, &[&["--workspace"], &PROGRAM[..]].concat(), &[name])?;
     tests.retain(|test| ALL.iter().any(|module| test.starts_with(module)));
     ensure!(!tests.is_empty(), "no test that runs on other versions of the server has {name:?} in its name");
     let exactly: Vec<_> = std::iter::once("--exact").chain(tests.iter().map(String::as_str)).collect();
-    SERVERS.iter().try_for_each(|server| server.job(steps, &exactly)?.run(steps))
+    all(SERVERS.iter().map(|server| server.job(steps, &exactly)?.run(steps)))
 }
 
 /// The tests of stores and locks on the oldest and the newest version, if they can be installed.

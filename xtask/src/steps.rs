@@ -1,14 +1,14 @@
-//! How a chore runs its steps: from the workspace's root, announced, timed, and stopped at the first failure.
+//! How a chore runs its steps: from the workspace's root, announced and timed.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use xshell::{Shell, cmd};
 
-use crate::report::{Outcome, Report, in_words};
+use crate::report::{Outcome, Report, Time, in_words};
 
 /// Runs the steps of one chore. Clones share the report.
 #[derive(Clone)]
@@ -17,6 +17,8 @@ pub(crate) struct Steps {
     target: PathBuf,
     began: Instant,
     colours: bool,
+    /// Whether other steps run at the same time. The system counts the processor time of all of them together.
+    overlapping: bool,
     report: Arc<Mutex<Report>>,
 }
 
@@ -37,7 +39,12 @@ impl Steps {
             .context("this program is not in a target directory: start it as `cargo xtask`")?
             .to_owned();
         let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
-        Ok(Self { shell, target, began: Instant::now(), colours, report: Arc::default() })
+        Ok(Self { shell, target, began: Instant::now(), colours, overlapping: false, report: Arc::default() })
+    }
+
+    /// A clone for steps that run at the same time as others.
+    pub(crate) fn overlapping(&self) -> Self {
+        Self { overlapping: true, ..self.clone() }
     }
 
     /// Runs commands from the workspace's root.
@@ -52,14 +59,13 @@ impl Steps {
 
     /// Announces a step and runs it; its failure is named after it.
     pub(crate) fn step<T>(&self, title: &str, step: impl FnOnce() -> Result<T>) -> Result<T> {
-        // A step on another thread may have failed.
-        self.report().verdict(false)?;
         self.say(title);
-        let began = Instant::now();
+        let (began, before) = (Instant::now(), processor_time().filter(|_| !self.overlapping));
         let done = step().with_context(|| format!("failed: {title}"));
-        let time = began.elapsed();
+        let processor = before.and_then(|before| processor_time()?.checked_sub(before));
+        let time = Time { elapsed: began.elapsed(), processor };
         self.report().add(title, if done.is_ok() { Outcome::Passed(time) } else { Outcome::Failed(time) });
-        Self::note(&format!("{title}: {}", in_words(time)));
+        Self::note(&format!("{title}: {time}"));
         done
     }
 
@@ -71,7 +77,7 @@ impl Steps {
 
     /// Ends a run of checks with the table of its steps. With `strict`, a skipped step is an error.
     pub(crate) fn finish(&self, result: Result<()>, strict: bool) -> Result<()> {
-        self.say(&format!("the run took {}", self.elapsed()));
+        self.say(&format!("the run took {}", Time { elapsed: self.began.elapsed(), processor: processor_time() }));
         eprint!("{}", self.report());
         result?;
         self.say(&self.report().verdict(strict)?);
@@ -102,5 +108,53 @@ impl Steps {
     pub(crate) fn works(&self, program: &str, args: &[&str]) -> bool {
         let command = cmd!(self.shell, "{program} {args...}").quiet().ignore_status().ignore_stderr();
         command.output().is_ok_and(|output| output.status.success())
+    }
+}
+
+/// Joins the results of steps that do not depend on each other. All of them run, and the error has every failure.
+pub(crate) fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
+    let failures: Vec<_> = results.into_iter().filter_map(Result::err).map(|why| format!("{why:#}")).collect();
+    if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("\n\n")) }
+}
+
+/// The processor time of the programs that this one has started and waited for, and of theirs.
+#[cfg(target_os = "linux")]
+fn processor_time() -> Option<Duration> {
+    let status = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // The fields `cutime` and `cstime` of proc_pid_stat(5). The program's name before them can contain spaces.
+    let fields = status.rsplit_once(')')?.1.split_whitespace().skip(13).take(2);
+    let ticks = fields.map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>()?;
+    Some(Duration::from_millis(ticks * 1000 / rustix::param::clock_ticks_per_second()))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn processor_time() -> Option<Duration> {
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    #[test]
+    fn steps_after_a_failure_run_and_every_failure_is_reported() {
+        let steps = Steps::new().unwrap();
+        let outcomes = [("first", false), ("second", true), ("third", false)];
+        let results =
+            outcomes.iter().map(|(title, passes)| steps.step(title, || if *passes { Ok(()) } else { bail!("a fault") }));
+        assert_eq!(all(results).unwrap_err().to_string(), "failed: first: a fault\n\nfailed: third: a fault");
+        assert_eq!(steps.report().verdict(false).unwrap_err().to_string(), "failed: first; third");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn processor_time_includes_programs_that_have_ended() {
+        let before = processor_time().unwrap();
+        // The system ends this loop after a second of processor time.
+        let status = std::process::Command::new("sh").args(["-c", "ulimit -t 1; while :; do :; done"]).status().unwrap();
+        assert!(!status.success());
+        assert!(processor_time().unwrap() >= before + Duration::from_millis(500));
     }
 }

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use xshell::cmd;
 
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 use crate::toolchain;
 
 const SYSTEMS: [(&str, &str); 2] = [("macOS", "aarch64-apple-darwin"), ("Windows", "x86_64-pc-windows-gnu")];
@@ -38,18 +38,17 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let _target = shell.push_env("CARGO_TARGET_DIR", steps.target());
     let features: &[&str] =
         if options.all_features { &["--all-features"] } else { &["--no-default-features", "--features", "redis,http-cache"] };
-    for (system, target) in SYSTEMS {
+    all(SYSTEMS.map(|(system, target)| {
         let title = format!("types for {system}");
         if let Err(why) = toolchain::ensure_target(steps, target) {
             steps.skip(&title, &why.to_string());
-            continue;
+            return Ok(());
         }
         let check = cmd!(shell, "cargo check --package bellwether --package bellwether-guest --target {target} {features...}");
         // Build scripts would need a C compiler for that system, although a check does not use what they build.
         let without_c = ["CC", "AR"].map(|tool| (format!("{tool}_{target}"), "true"));
-        steps.step(&title, || Ok(check.envs(without_c).run()?))?;
-    }
-    Ok(())
+        steps.step(&title, || Ok(check.envs(without_c).run()?))
+    }))
 }
 
 fn copy_without_links(from: &Path, to: &Path) -> Result<()> {

@@ -7,7 +7,7 @@ use clap::Args;
 use xshell::cmd;
 
 use crate::sdks;
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 use crate::toolchain::{self, WASM};
 
 /// Tests, builds and checks the components that `bellwether new` creates, and the SDKs for Python and TypeScript.
@@ -156,7 +156,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let _target = shell.push_env("CARGO_TARGET_DIR", rust_target(steps));
     let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
     let _faster = faster.map(|(name, value)| shell.push_env(name, value));
-    for language in [RUST, PYTHON, TYPESCRIPT, C] {
+    let tested = [RUST, PYTHON, TYPESCRIPT, C].map(|language| {
         let Language { name, install, test, build, .. } = language;
         language.step(steps, &format!("new components in {name}"), || {
             for kind in KINDS {
@@ -176,9 +176,9 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
                 }
             }
             Ok(())
-        })?;
-    }
-    sdks::run(steps, &program)
+        })
+    });
+    all([all(tested.map(|step| step.map(drop))), sdks::run(steps, &program)])
 }
 
 /// Builds the handlers of `tests/bench/handlers` with this program's templates, unless they are up to date. Returns each with its

@@ -1,22 +1,22 @@
-//! Formatting, lints and all tests.
+//! All tests.
 
 use anyhow::{Result, ensure};
 use clap::Args;
 use xshell::cmd;
 
-use crate::background::{self, Job};
-use crate::steps::Steps;
+use crate::background::Job;
+use crate::steps::{Steps, all};
 use crate::{components, servers, system_packages, test_programs, toolchain};
 
 /// The test programs that are steps of their own, because they take long.
 const SUITES: [(&str, &str); 3] =
     [("all", "tests with servers"), ("cli", "tests of the command line"), ("components", "tests of components")];
 
-/// Checks formatting and lints, and runs all tests.
+/// Runs all tests.
 ///
-/// Clippy runs while the tests wait for their servers. The run ends with a table of its steps. `release-check` has the slower checks.
+/// A suite that fails does not stop the others. The run ends with a table of its steps. `lint` and `release-check` have the other checks.
 ///
-/// What is missing is added first: the wasm target, rustfmt and clippy by rustup; redis-server, python3's venv and libfaketime by the
+/// What is missing is added first: the wasm target by rustup; redis-server, python3's venv and libfaketime by the
 /// system's package manager, if this user is root or sudo asks for no password. If not, the one command to run is printed.
 ///
 /// With a name, only the tests that have it in theirs run, and none of the other steps. All tests are built for that.
@@ -56,7 +56,7 @@ pub(crate) fn run_named(steps: &Steps, targets: &[&str], name: &str) -> Result<(
     cmd!(shell, "cargo test {targets...} --no-run").run()?;
     let count = names(steps, targets, &[name])?.len() - names(steps, targets, &[name, "--ignored"])?.len();
     ensure!(count > 0, "no test has {name:?} in its name");
-    Ok(cmd!(shell, "cargo test {targets...} -- {name}").run()?)
+    Ok(cmd!(shell, "cargo test {targets...} --no-fail-fast -- {name}").run()?)
 }
 
 /// The names of the tests of these targets that the arguments select, the ignored ones included.
@@ -68,12 +68,9 @@ pub(crate) fn names(steps: &Steps, targets: &[&str], args: &[&str]) -> Result<Ve
 
 fn run_all(steps: &Steps) -> Result<()> {
     steps.step("looking for what is needed", || {
-        toolchain::ensure_lints(steps)?;
         toolchain::ensure_wasm(steps)?;
         system_packages::ensure_all(steps)
     })?;
-    let shell = steps.shell();
-    steps.step("rustfmt", || Ok(cmd!(shell, "cargo fmt --all --check").run()?))?;
     steps.step("building the components", || components::build_for_tests(steps))?;
     let mut programs = steps.step("building the tests", || test_programs::build(steps, &[]))?;
     let mut jobs = Vec::new();
@@ -84,9 +81,32 @@ fn run_all(steps: &Steps) -> Result<()> {
     }
     let commands = programs.iter().map(|program| program.command(steps)).collect();
     jobs.insert(0, Job { title: "tests of units, examples and docs".to_owned(), commands });
-    background::run_beside(steps, jobs, |steps| {
-        let shell = steps.shell();
-        steps.step("clippy", || Ok(cmd!(shell, "cargo clippy --workspace --all-targets -- --deny warnings").run()?))?;
-        steps.step("examples in doc comments", || Ok(cmd!(shell, "cargo test --workspace --doc").run()?))
-    })
+    let tested = all(jobs.into_iter().map(|job| job.run(steps)));
+    let examples = cmd!(steps.shell(), "cargo test --workspace --doc --no-fail-fast");
+    all([tested, steps.step("examples in doc comments", || Ok(examples.run()?))])
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::io::Write as _;
+
+    /// Cargo has no way to say that it leaves packages out, so this test does, after those of the library and the program.
+    #[test]
+    fn plain_cargo_test_names_the_packages_that_it_covers() {
+        let manifest: toml::Table = include_str!("../../Cargo.toml").parse().unwrap();
+        let covered = ["host", "cli", "xtask"];
+        assert_eq!(manifest["workspace"]["default-members"], covered.to_vec().into());
+        // `cargo xtask test` starts this program without cargo's variables.
+        if std::env::var_os("CARGO_PKG_NAME").is_some() {
+            let note = format!(
+                "\nnote: without --workspace, `cargo test` covers only {}. It leaves out the suites of stores and components, \
+                 the SDK and the examples. `cargo xtask test` runs all tests.\n\n",
+                covered.join(", ")
+            );
+            // The harness would capture `eprint!`.
+            std::io::stderr().write_all(note.as_bytes()).unwrap();
+        }
+    }
 }
