@@ -7,7 +7,7 @@ use std::time::Duration;
 use bellwether::Runtime;
 use bellwether::guest::Grant;
 use bellwether::lock::LockOptions;
-use bellwether::runtime::{CodeCache, GuestPolicy, GuestRun, HttpGuest, HttpLimits, ResponseBody};
+use bellwether::runtime::{GuestPolicy, GuestRun, HttpGuest, HttpLimits, ResponseBody};
 use bellwether_tests::Server;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -17,13 +17,14 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
+use crate::compiled::{code_cache, compiled};
+
 async fn runtime(store: &str) -> Runtime {
-    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
-    Runtime::builder().store(store).grant(Grant::all()).code_cache(code_cache).build().await.unwrap()
+    Runtime::builder().store(store).grant(Grant::all()).code_cache(code_cache()).build().await.unwrap()
 }
 
-fn load(runtime: &Runtime, package: &str) -> HttpGuest {
-    runtime.load_http(bellwether_tests::component(package).unwrap()).unwrap()
+fn load(runtime: &Runtime, package: &'static str) -> HttpGuest {
+    runtime.load_http(compiled(package)).unwrap()
 }
 
 /// The handlers of WASI 0.3 and 0.2, and then the same inline.

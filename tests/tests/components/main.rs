@@ -3,6 +3,7 @@
 #![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 mod code_cache;
+mod compiled;
 mod guest_runs;
 mod guest_sdk;
 mod hostile;

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use bellwether::guest::Grant;
 use bellwether::lock::LockOptions;
-use bellwether::runtime::{CodeCache, GuestPolicy, Host, Plugin, Plugins};
+use bellwether::runtime::{GuestPolicy, Host, Plugin, Plugins};
 use bellwether::wasmtime::component::HasSelf;
 use bellwether::{GuestError, GuestLimits, Runtime};
 use bellwether_tests::Server;
+
+use crate::compiled::{code_cache, compiled};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -47,7 +49,7 @@ bellwether::plugin_world!(meeting_wit::Meeting, meeting_wit::MeetingPre);
 bellwether::plugin_world!(other_wit::Calls, other_wit::CallsPre);
 bellwether::plugin_world!(other_wit::more::More, other_wit::more::MorePre);
 
-static PLUGIN: LazyLock<Vec<u8>> = LazyLock::new(|| std::fs::read(bellwether_tests::component("test-plugin").unwrap()).unwrap());
+static PLUGIN: LazyLock<Vec<u8>> = LazyLock::new(|| std::fs::read(compiled("test-plugin")).unwrap());
 
 /// How often any plugin has asked for a price.
 static PRICES: AtomicU32 = AtomicU32::new(0);
@@ -66,8 +68,7 @@ impl wit::RuleImports for Prices {
 type Rule = Plugin<wit::Rule>;
 
 async fn runtime(store: &str) -> (Runtime, Plugins) {
-    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
-    let runtime = Runtime::builder().store(store).grant(Grant::all()).code_cache(code_cache).build().await.unwrap();
+    let runtime = Runtime::builder().store(store).grant(Grant::all()).code_cache(code_cache()).build().await.unwrap();
     let plugins = runtime.plugins(|linker| wit::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own)).unwrap();
     (runtime, plugins)
 }

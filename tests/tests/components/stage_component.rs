@@ -1,6 +1,5 @@
 //! Stages that are components: their results, their limits, and their isolation from each other.
 
-use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -11,18 +10,18 @@ use bellwether::stage::component::{CodeCache, INLINE, StageComponent, StageEngin
 use bellwether::stage::{Serializer, Stages};
 use bellwether::store::memory::MemoryStore;
 use bellwether::store::{Entry, EntryStore};
-use bellwether_tests::component;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use crate::compiled::{code_cache, compiled};
+
 static ENGINE: LazyLock<StageEngine> = LazyLock::new(|| engine(256));
 
-static WASM: LazyLock<Vec<u8>> = LazyLock::new(|| std::fs::read(component("test-misbehaving").unwrap()).unwrap());
+static WASM: LazyLock<Vec<u8>> = LazyLock::new(|| std::fs::read(compiled("test-misbehaving")).unwrap());
 
 fn engine(reserved: u32) -> StageEngine {
-    let code_cache = CodeCache::Directory(Path::new(env!("CARGO_TARGET_TMPDIR")).join("code"));
-    StageEngine::new(&StageEngineOptions { code_cache, reserved }).unwrap()
+    StageEngine::new(&StageEngineOptions { code_cache: code_cache(), reserved }).unwrap()
 }
 
 fn limits() -> StageLimits {

@@ -6,11 +6,13 @@ use std::time::Duration;
 use bellwether::cache::{Cache, CacheOptions, Caches, EntryDetails, EntryForm, Found, FoundEntry, Herd, Ttl};
 use bellwether::error::{Corrupt, Error, StageKind};
 use bellwether::stage::Stages;
-use bellwether::stage::component::{CodeCache, StageComponent, StageEngine, StageEngineOptions, StageLimits};
+use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptions, StageLimits};
 use bellwether::store::memory::MemoryStore;
 use bellwether::store::{Entry, EntryStore, Store, StoreBuilder};
 use bellwether_tests::{Server, component};
 use bytes::Bytes;
+
+use crate::compiled::code_cache;
 
 const KEY: &str = "cache:pages:pages/a/0";
 
@@ -19,8 +21,7 @@ fn build(number: u8) -> StageComponent {
     let mut wasm = std::fs::read(component("test-stages-v0-1").unwrap()).unwrap();
     // A custom section, as tools add it, with an empty name and the number.
     wasm.extend([0, 2, 0, number]);
-    let code_cache = CodeCache::Directory(std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("code"));
-    let engine = StageEngine::new(&StageEngineOptions { code_cache, reserved: 0 }).unwrap();
+    let engine = StageEngine::new(&StageEngineOptions { code_cache: code_cache(), reserved: 0 }).unwrap();
     engine.load("old", &wasm, StageLimits::default()).unwrap()
 }
 

@@ -1,6 +1,5 @@
 //! Stages that are replaced while caches use them.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -8,13 +7,15 @@ use std::time::Duration;
 use bellwether::cache::{Cache, CacheOptions};
 use bellwether::envelope::digests;
 use bellwether::error::{Corrupt, Error, Invalid};
-use bellwether::runtime::{CodeCache, Wasm};
+use bellwether::runtime::Wasm;
 use bellwether::store::EntryStore;
 use bellwether::store::memory::MemoryStore;
 use bellwether::{Runtime, RuntimeBuilder};
 use bellwether_tests::component;
 use bytes::Bytes;
 use futures_util::future::join_all;
+
+use crate::compiled::code_cache;
 
 /// The value that the stages of [`build`] can store.
 const VALUE: [u8; 100] = [0; 100];
@@ -92,7 +93,7 @@ fn wasm(number: u8) -> Wasm {
 }
 
 fn builder() -> RuntimeBuilder {
-    Runtime::builder().code_cache(CodeCache::Directory(Path::new(env!("CARGO_TARGET_TMPDIR")).join("code")))
+    Runtime::builder().code_cache(code_cache())
 }
 
 fn open(runtime: &Runtime, stage: &str) -> Cache {

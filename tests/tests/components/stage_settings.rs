@@ -4,19 +4,17 @@ use std::path::{Path, PathBuf};
 
 use bellwether::cache::{Cache, Caches, EnvelopeChoice};
 use bellwether::error::{Corrupt, Error};
-use bellwether::runtime::{CodeCache, GuestPolicy, StageLimits, StageOptions, StageSettings};
+use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, StageSettings};
 use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptions};
 use bellwether::store::memory::MemoryStore;
 use bellwether::{Runtime, RuntimeBuilder};
 use bellwether_tests::{Cluster, component};
 use bytes::Bytes;
 
-fn zstd() -> PathBuf {
-    component("stage-zstd").unwrap()
-}
+use crate::compiled::{code_cache, compiled};
 
-fn code_cache() -> CodeCache {
-    CodeCache::Directory(Path::new(env!("CARGO_TARGET_TMPDIR")).join("code"))
+fn zstd() -> PathBuf {
+    compiled("stage-zstd")
 }
 
 fn builder() -> RuntimeBuilder {

@@ -8,7 +8,7 @@ use bellwether_tests::commands::Counting;
 
 use super::*;
 
-static GUEST: LazyLock<PathBuf> = LazyLock::new(|| bellwether_tests::component("test-keyvalue").unwrap());
+static GUEST: LazyLock<PathBuf> = LazyLock::new(|| compiled("test-keyvalue"));
 
 async fn load_on(store: &str) -> (Runtime, Guest) {
     let runtime = builder().store(store).build().await.unwrap();

@@ -22,18 +22,16 @@ use std::time::Duration;
 
 use bellwether::guest::Grant;
 use bellwether::lock::LockOptions;
-use bellwether::runtime::{Capture, CodeCache, ExitStatus, Output};
+use bellwether::runtime::{Capture, ExitStatus, Output};
 use bellwether::{Guest, GuestError, GuestLimits, GuestRun, Locks, Runtime, RuntimeBuilder};
 
-static PROBE: LazyLock<PathBuf> = LazyLock::new(|| bellwether_tests::component("test-probe").unwrap());
+use crate::compiled::{code_cache, compiled};
+
+static PROBE: LazyLock<PathBuf> = LazyLock::new(|| compiled("test-probe"));
 
 /// Returns a builder for a runtime with a separate memory store and guests with all rights.
 fn builder() -> RuntimeBuilder {
     Runtime::builder().grant(Grant::all()).code_cache(code_cache())
-}
-
-fn code_cache() -> CodeCache {
-    CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"))
 }
 
 /// Loads the guest `probe` into such a runtime.
@@ -42,10 +40,7 @@ async fn probe() -> (Runtime, Guest) {
 }
 
 async fn load(builder: RuntimeBuilder) -> (Runtime, Guest) {
-    // The first test fills the code cache. The others would each compile the guest at the same time.
-    static COMPILED: std::sync::Once = std::sync::Once::new();
     let runtime = builder.build().await.unwrap();
-    COMPILED.call_once(|| drop(runtime.load(&*PROBE)));
     let guest = runtime.load(&*PROBE).unwrap();
     (runtime, guest)
 }

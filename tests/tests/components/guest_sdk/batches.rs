@@ -12,7 +12,7 @@ use super::*;
 
 async fn load(builder: RuntimeBuilder) -> (Runtime, Guest) {
     let runtime = builder.build().await.unwrap();
-    let guest = runtime.load(component("test-sdk").unwrap()).unwrap();
+    let guest = runtime.load(compiled("test-sdk")).unwrap();
     (runtime, guest)
 }
 
@@ -48,7 +48,7 @@ async fn batches_that_overlap_compute_each_entry_once_for_each_tenant() {
             let runtime = builder().store(&*store).build().await.unwrap();
             for (id, guests) in ["a", "b"].into_iter().zip(&mut guests) {
                 let tenant = runtime.tenant(id, GuestPolicy::default().grant(Grant::all())).unwrap();
-                guests.push(tenant.load(component("test-sdk").unwrap()).await.unwrap());
+                guests.push(tenant.load(compiled("test-sdk")).await.unwrap());
                 hosts.push((runtime.clone(), tenant));
             }
         }
@@ -92,7 +92,7 @@ async fn batch_returns_values_that_its_tenant_may_not_store() {
     let runtime = builder().build().await.unwrap();
     let quotas = TenantQuotas::default().write_bytes(10, Duration::from_hours(1));
     let tenant = runtime.tenant("a", GuestPolicy::default().grant(Grant::all()).tenant_quotas(quotas)).unwrap();
-    let guest = tenant.load(component("test-sdk").unwrap()).await.unwrap();
+    let guest = tenant.load(compiled("test-sdk")).await.unwrap();
     assert_eq!(printed(&guest, "batch of a hundred", GuestRun::default()).await, "100 values\n");
     assert!(!tenant.caches().open("hundred", None).unwrap().exists("99").await.unwrap());
 }
@@ -139,7 +139,7 @@ async fn joined_gets_share_requests_unless_their_tenant_has_a_quota_for_them() {
     let limited = TenantQuotas::default().requests(2_000, Duration::from_hours(1));
     for (id, quotas, requests) in [("default", TenantQuotas::default(), 100..450), ("limited", limited, 700..1_200)] {
         let tenant = runtime.tenant(id, GuestPolicy::default().grant(Grant::all()).tenant_quotas(quotas)).unwrap();
-        let guest = tenant.load(component("test-sdk").unwrap()).await.unwrap();
+        let guest = tenant.load(compiled("test-sdk")).await.unwrap();
         printed(&guest, "joined gets of one cache", GuestRun::default()).await;
         assert!(requests.contains(&tenant.usage().requests), "{id}: {:?}", tenant.usage());
     }

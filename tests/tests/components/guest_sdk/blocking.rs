@@ -33,7 +33,7 @@ fn asynchronous_guest_does_not_import_the_blocking_api() {
 
 async fn works(subject: &str) {
     let runtime = builder().build().await.unwrap();
-    let guest = runtime.load(bellwether_tests::component("test-blocking").unwrap()).unwrap();
+    let guest = runtime.load(compiled("test-blocking")).unwrap();
     let ran = run(&guest, [subject], GuestRun::default()).await;
     assert_eq!((ran.status, ran.stdout.as_str()), (0, "works\n"), "{ran:?}");
     runtime.wait_idle().await;

@@ -13,7 +13,7 @@ async fn tuned(tuning: Tuning) -> (Runtime, Guest) {
     let herd = Some(Herd { herd_timeout: HOUR, extend_timeout: HOUR });
     let defaults = CacheOptions { herd, tuning: Some(tuning), ..CacheOptions::default() };
     let runtime = builder().cache_policy(CachePolicy { defaults, ..CachePolicy::default() }).build().await.unwrap();
-    let guest = runtime.load(bellwether_tests::component("test-sdk").unwrap()).unwrap();
+    let guest = runtime.load(compiled("test-sdk")).unwrap();
     (runtime, guest)
 }
 

@@ -16,7 +16,7 @@ impl LockClass for Ordinary {}
 
 async fn try_out(subject: &str) -> Ran {
     let runtime = builder().lock_class("ordinary", Arc::new(Ordinary)).build().await.unwrap();
-    let guest = runtime.load(bellwether_tests::component("test-sdk").unwrap()).unwrap();
+    let guest = runtime.load(compiled("test-sdk")).unwrap();
     let ran = run(&guest, [subject], GuestRun::default()).await;
     runtime.wait_idle().await;
     ran
@@ -135,7 +135,7 @@ async fn work_stops_when_its_lock_is_lost() {
 #[tokio::test]
 async fn work_is_refused_if_its_lock_cannot_be_watched() {
     let runtime = builder().build().await.unwrap();
-    let guest = runtime.load(component("test-sdk").unwrap()).unwrap();
+    let guest = runtime.load(compiled("test-sdk")).unwrap();
     let limits = GuestLimits { quotas: Quotas { calls: 1, ..Quotas::default() }, ..GuestLimits::default() };
     let ran = run(&guest, ["watching without quota"], GuestRun::default().limits(limits)).await;
     assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
@@ -145,7 +145,7 @@ async fn work_is_refused_if_its_lock_cannot_be_watched() {
 async fn options_that_are_not_set_can_be_left_to_the_platform() {
     let defaults = CacheOptions::default().expire(Duration::from_hours(1)).serializer("json");
     let runtime = builder().cache_policy(CachePolicy { defaults, ..CachePolicy::default() }).build().await.unwrap();
-    let guest = runtime.load(component("test-sdk").unwrap()).unwrap();
+    let guest = runtime.load(compiled("test-sdk")).unwrap();
     let ran = run(&guest, ["options of the platform"], GuestRun::default()).await;
     assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
 }

@@ -9,14 +9,15 @@ mod outages;
 mod plain;
 
 use bellwether::guest::{Grant, Quotas};
-use bellwether::runtime::{Capture, CodeCache, Output};
+use bellwether::runtime::{Capture, Output};
 use bellwether::{Guest, GuestLimits, GuestRun, Runtime, RuntimeBuilder};
 use bellwether_tests::component;
 
+use crate::compiled::{code_cache, compiled};
+
 /// Returns a builder for a runtime with a separate memory store and guests with all rights.
 fn builder() -> RuntimeBuilder {
-    let code_cache = CodeCache::Directory(component::target().unwrap().join("tmp").join("code"));
-    Runtime::builder().grant(Grant::all()).code_cache(code_cache)
+    Runtime::builder().grant(Grant::all()).code_cache(code_cache())
 }
 
 /// The end of a run, and its output.

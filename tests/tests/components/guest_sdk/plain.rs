@@ -29,7 +29,7 @@ fn python(server: &Server, doing: &str) {
 async fn guest_and_python_program_share_entries_without_an_envelope() {
     let server = tokio::task::spawn_blocking(Server::start).await.unwrap().unwrap();
     let runtime = builder().store(server.url()).cache_policy(policy()).build().await.unwrap();
-    let guest = runtime.load(bellwether_tests::component("test-sdk").unwrap()).unwrap();
+    let guest = runtime.load(compiled("test-sdk")).unwrap();
     let works = async |subject| {
         let ran = run(&guest, [subject], GuestRun::default()).await;
         assert_eq!((ran.status, ran.stderr.as_str()), (0, ""), "{subject}");

@@ -1,17 +1,17 @@
 //! A platform that runs two tenants in one process, on one server: a hostile one, and a neighbour that behaves.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bellwether::guest::Grant;
 use bellwether::lock::Guard;
-use bellwether::runtime::{Capture, CodeCache, ExitStatus, Output};
+use bellwether::runtime::{Capture, ExitStatus, Output};
 use bellwether::{GuestError, GuestRun, Runtime, RuntimeBuilder};
 use bellwether_tests::Server;
 use tokio::task::JoinHandle;
 
 use super::guests::DEADLINE;
 use super::{child, memory};
+use crate::compiled::code_cache;
 
 const HOSTILE: &str = "hostile:";
 const NEIGHBOUR: &str = "neighbour:";
@@ -49,9 +49,8 @@ impl Platform {
     /// Starts the platform. `set_up` changes the runtime of the hostile tenant.
     pub(super) async fn start(set_up: impl FnOnce(RuntimeBuilder) -> RuntimeBuilder) -> Self {
         let server = Server::start().unwrap();
-        let code = CodeCache::Directory(Path::new(env!("CARGO_TARGET_TMPDIR")).join("code"));
         let builder =
-            |prefix: &str| Runtime::builder().store(server.url()).prefix(prefix).grant(Grant::all()).code_cache(code.clone());
+            |prefix: &str| Runtime::builder().store(server.url()).prefix(prefix).grant(Grant::all()).code_cache(code_cache());
         let tenant = set_up(builder(HOSTILE)).build().await.unwrap();
         let neighbour = Neighbour::start(builder(NEIGHBOUR).build().await.unwrap()).await;
         child::print(

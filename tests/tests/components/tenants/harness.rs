@@ -1,12 +1,12 @@
 //! Runs the commands of `tests/guests/any-kind` through a program, a plugin or an HTTP handler.
 
-use std::sync::{LazyLock, Once};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bellwether::guest::Grant;
 use bellwether::lock::LockOptions;
 use bellwether::runtime::{
-    Capture, CodeCache, GuestPolicy, HttpGuest, HttpLimits, Output, Plugin, PluginInstance, ResponseBody, TenantQuotas,
+    Capture, GuestPolicy, HttpGuest, HttpLimits, Output, Plugin, PluginInstance, ResponseBody, TenantQuotas,
 };
 use bellwether::{Error, Guest, GuestError, GuestLimits, GuestRun, Runtime, RuntimeBuilder, Tenant};
 use bytes::Bytes;
@@ -14,6 +14,8 @@ use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+
+use crate::compiled::{code_cache, compiled};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -163,8 +165,7 @@ pub(super) async fn request(handler: &HttpGuest, commands: &str) -> Response<Res
 }
 
 pub(super) fn wasm() -> Bytes {
-    static WASM: LazyLock<Bytes> =
-        LazyLock::new(|| std::fs::read(bellwether_tests::component("test-any-kind").unwrap()).unwrap().into());
+    static WASM: LazyLock<Bytes> = LazyLock::new(|| std::fs::read(compiled("test-any-kind")).unwrap().into());
     WASM.clone()
 }
 
@@ -173,12 +174,7 @@ pub(crate) async fn runtime() -> Runtime {
 }
 
 pub(super) async fn build(builder: RuntimeBuilder) -> Runtime {
-    // The first test fills the code cache. The others would each compile the guest at the same time.
-    static COMPILED: Once = Once::new();
-    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
-    let runtime = builder.grant(Grant::all()).code_cache(code_cache).build().await.unwrap();
-    COMPILED.call_once(|| drop(runtime.load(wasm())));
-    runtime
+    builder.grant(Grant::all()).code_cache(code_cache()).build().await.unwrap()
 }
 
 /// A policy that grants all locks and caches.

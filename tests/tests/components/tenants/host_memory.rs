@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bellwether::guest::{Directory, Grant};
-use bellwether::runtime::{CodeCache, GuestPolicy, Tenant, TenantQuotas, Wasm};
+use bellwether::runtime::{GuestPolicy, Tenant, TenantQuotas, Wasm};
 use bellwether::{Guest, GuestError, GuestLimits, GuestRun, Runtime};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
+
+use crate::compiled::{code_cache, compiled};
 
 fn policy() -> GuestPolicy {
     let limits = GuestLimits { memory: 16 << 20, deadline: Some(Duration::from_mins(10)), ..GuestLimits::default() };
@@ -14,15 +16,14 @@ fn policy() -> GuestPolicy {
 }
 
 async fn tenant(policy: GuestPolicy) -> (Runtime, Tenant) {
-    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
-    let runtime = Runtime::builder().code_cache(code_cache).build().await.unwrap();
+    let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
     let tenant = runtime.tenant("a", policy).unwrap();
     (runtime, tenant)
 }
 
 async fn load(policy: GuestPolicy) -> (Runtime, Tenant, Guest) {
     let (runtime, tenant) = tenant(policy).await;
-    let guest = tenant.load(&bellwether_tests::component("test-resources").unwrap()).await.unwrap();
+    let guest = tenant.load(&compiled("test-resources")).await.unwrap();
     (runtime, tenant, guest)
 }
 
@@ -149,8 +150,7 @@ async fn memories_of_a_guest_are_counted_even_if_they_are_empty() {
 
 #[tokio::test]
 async fn reserved_places_beyond_the_first_count_against_the_tenant() {
-    let code_cache = CodeCache::Directory(bellwether_tests::component::target().unwrap().join("tmp").join("code"));
-    let runtime = Runtime::builder().code_cache(code_cache).reserve_instances(16).build().await.unwrap();
+    let runtime = Runtime::builder().code_cache(code_cache()).reserve_instances(16).build().await.unwrap();
     let tenant = runtime.tenant("a", policy().tenant_quotas(TenantQuotas::default().memory(24 << 20))).unwrap();
     passes(&composed(&tenant, 300, &module("")).await, "").await;
     for part in [module("(memory 0)"), module("(table 0 funcref)") + &"(core instance (instantiate $m))".repeat(3)] {

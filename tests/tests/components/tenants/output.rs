@@ -4,10 +4,12 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use bellwether::config::Config;
-use bellwether::runtime::{CodeCache, GuestPolicy, Output, Plugin, Tenant};
+use bellwether::runtime::{GuestPolicy, Output, Plugin, Tenant};
 use bellwether::{GuestError, GuestLimits, GuestRun, Runtime};
 use bellwether_tests::component;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+use crate::compiled::{code_cache, compiled};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -64,8 +66,7 @@ const TRAP: u32 = 1;
 const LOOP: u32 = 2;
 
 async fn shop(policy: GuestPolicy) -> (Runtime, Tenant) {
-    let code_cache = CodeCache::Directory(component::target().unwrap().join("tmp").join("code"));
-    let runtime = Runtime::builder().code_cache(code_cache).build().await.unwrap();
+    let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
     let tenant = runtime.tenant("shop", policy).unwrap();
     (runtime, tenant)
 }
@@ -95,7 +96,7 @@ async fn next(lines: &mut UnboundedReceiver<String>) -> String {
 async fn panic_message_reaches_the_error_although_output_is_discarded() {
     let (_runtime, tenant) = shop(GuestPolicy::default().output(0)).await;
     let program = tenant.load(component("test-hostile").unwrap()).await.unwrap();
-    let handler = tenant.load_http(component("test-http").unwrap()).await.unwrap();
+    let handler = tenant.load_http(compiled("test-http")).await.unwrap();
     let mut response = handler.handle(http::Request::get("http://shop.test/trap").body(String::new()).unwrap()).await;
     for (error, end) in [
         (program.run(GuestRun::default().args(["panic"])).await.unwrap_err(), ": on request"),

@@ -12,6 +12,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
 use super::harness::{KINDS, build, granted, is_held, runtime, until, until_held, within};
+use crate::compiled::compiled;
 
 #[tokio::test]
 async fn any_guest_can_do_only_what_it_was_granted() {
@@ -249,7 +250,7 @@ async fn any_guest_cannot_change_what_the_platform_pins() {
 
 #[tokio::test]
 async fn any_guest_learns_nothing_of_another_from_a_serializer_that_remembers() {
-    let stage = bellwether_tests::component("test-misbehaving").unwrap();
+    let stage = compiled("test-misbehaving");
     let builder = Runtime::builder().stage("apart", &stage).stage_with("shared", &stage, StageOptions::default().shared(true));
     let runtime = build(builder).await;
     for kind in KINDS {

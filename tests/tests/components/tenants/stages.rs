@@ -1,17 +1,18 @@
 //! The stages of tenants: their isolation, their pools, their quotas, and stages of their own.
 
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bellwether::cache::Caches;
 use bellwether::error::{Error, Invalid, StageFault, StageKind};
-use bellwether::runtime::{CodeCache, GuestPolicy, StageLimits, StageOptions, Tenant, TenantQuotas};
+use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, Tenant, TenantQuotas};
 use bellwether::stage::component::{INLINE, StageEngine, StageEngineOptions};
 use bellwether::stage::{MaybeReady, Serializer, Stages};
 use bellwether::{Runtime, RuntimeBuilder};
 use bytes::Bytes;
 use futures_util::FutureExt;
+
+use crate::compiled::code_cache;
 
 const LONG: Duration = Duration::from_mins(1);
 const PAGE: u64 = 64 << 10;
@@ -50,10 +51,6 @@ fn counter(first: u8, more: &str) -> Vec<u8> {
             (instance (export "bellwether:core/serializer@0.2.0") (export "serialize" (func $f)) (export "deserialize" (func $f))))"#
     );
     wat::parse_str(text).unwrap()
-}
-
-fn code_cache() -> CodeCache {
-    CodeCache::Directory(Path::new(env!("CARGO_TARGET_TMPDIR")).join("code"))
 }
 
 fn builder() -> RuntimeBuilder {
