@@ -62,6 +62,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let shell = steps.shell();
     let http = what.is_empty() || what.contains(&What::Http);
     if http {
+        system_packages::ensure_wrk(steps)?;
         // With the same features as the bench, so that wasmtime is compiled once.
         let build = cmd!(
             shell,

@@ -56,6 +56,19 @@ const FAKETIME: Program = Program {
     ],
 };
 
+const WRK: Program = Program {
+    name: "wrk",
+    // It fails with `--version`.
+    probe: &["sh", "-c", "command -v wrk"],
+    why: "it makes the load on HTTP servers",
+    packages: &[("apt-get", "wrk"), ("apk", "wrk"), ("brew", "wrk"), ("zypper", "wrk")],
+};
+
+/// Installs wrk if it is missing.
+pub(crate) fn ensure_wrk(steps: &Steps) -> Result<()> {
+    WRK.ensure(steps)
+}
+
 /// Installs redis-server if it is missing.
 pub(crate) fn ensure_redis(steps: &Steps) -> Result<()> {
     REDIS.ensure(steps)

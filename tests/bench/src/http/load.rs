@@ -1,75 +1,60 @@
-//! Clients that send the same request again and again.
+//! The load on a server. wrk makes it, because a client that needs much of the processor makes all servers look alike.
 
+use std::io::Write as _;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
+use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
+use tokio::process::Command;
 
-/// The number of clients, each with a connection of its own.
-const CLIENTS: usize = 32;
-
-/// How long they send requests.
-const TIME: Duration = Duration::from_secs(1);
+/// Prints wrk's summary as the last line. A function that sees each response would slow it down.
+const SUMMARY: &str = r#"
+function done(summary, latency)
+  local errors = 0
+  for _, count in pairs(summary.errors) do errors = errors + count end
+  print(string.format('{"requests":%d,"errors":%d,"micros":%d,"p99":%d}',
+    summary.requests, errors, summary.duration, latency:percentile(99)))
+end"#;
 
 /// What the clients have seen.
+#[derive(Deserialize)]
 pub(super) struct Seen {
-    /// The duration of each request.
-    pub(super) times: Vec<Duration>,
-    pub(super) per_second: f64,
+    pub(super) requests: u32,
+    /// Failed connections, timeouts, and responses with a status from 400 on.
+    errors: u32,
+    micros: u64,
+    /// In microseconds.
+    pub(super) p99: u32,
 }
 
-/// Sends requests for a path. The answers have to contain `expected`.
-pub(super) async fn send(address: SocketAddr, path: &str, expected: &'static str) -> anyhow::Result<Seen> {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    let began = Instant::now();
-    let mut clients = JoinSet::new();
-    for _ in 0..CLIENTS {
-        let request = request.clone();
-        clients.spawn(async move {
-            let mut stream = TcpStream::connect(address).await.context("a client cannot connect")?;
-            stream.set_nodelay(true)?;
-            let (mut times, mut answer) = (Vec::new(), Vec::new());
-            while began.elapsed() < TIME {
-                let sent = Instant::now();
-                stream.write_all(request.as_bytes()).await?;
-                answer.clear();
-                while !is_whole(&answer)? {
-                    ensure!(stream.read_buf(&mut answer).await? > 0, "the server has closed a connection");
-                }
-                times.push(sent.elapsed());
-                ensure!(contains(&answer, expected), "an unexpected answer: {}", String::from_utf8_lossy(&answer));
-            }
-            Ok(times)
-        });
+impl Seen {
+    pub(super) fn per_second(&self) -> f64 {
+        f64::from(self.requests) / Duration::from_micros(self.micros).as_secs_f64()
     }
-    let mut times = Vec::new();
-    while let Some(client) = clients.join_next().await {
-        times.extend(client??);
-    }
-    #[allow(clippy::cast_precision_loss, reason = "there are far fewer requests")]
-    let per_second = times.len() as f64 / began.elapsed().as_secs_f64();
-    Ok(Seen { times, per_second })
 }
 
-fn contains(answer: &[u8], text: &str) -> bool {
-    answer.windows(text.len()).any(|bytes| bytes == text.as_bytes())
+/// Sends requests for a path on 32 connections, for a second. None may fail, and one more has to get an answer with `expected`.
+pub(super) async fn send(address: SocketAddr, path: &str, expected: &str) -> anyhow::Result<Seen> {
+    let mut script = tempfile::NamedTempFile::new()?;
+    script.write_all(SUMMARY.as_bytes())?;
+    let mut wrk = Command::new("wrk");
+    wrk.args(["--threads=1", "--connections=32", "--duration=1s", "--header=Host: localhost", "--script"]).arg(script.path());
+    let output = wrk.arg(format!("http://{address}{path}")).output().await.context("cannot start wrk: install it")?;
+    ensure!(output.status.success(), "wrk failed: {}", String::from_utf8_lossy(&output.stderr));
+    let printed = String::from_utf8(output.stdout)?;
+    let seen: Seen = serde_json::from_str(printed.lines().last().unwrap_or_default()).context("wrk printed no summary")?;
+    ensure!(seen.errors == 0 && seen.requests > 0, "requests have failed: {printed}");
+    let answer = ask(address, path).await?;
+    ensure!(answer.contains(expected), "an unexpected answer: {answer}");
+    Ok(seen)
 }
 
-/// Whether a response has arrived with its whole body.
-fn is_whole(answer: &[u8]) -> anyhow::Result<bool> {
-    const END: &[u8] = b"\r\n\r\n";
-    let Some(end) = answer.windows(END.len()).position(|bytes| bytes == END) else { return Ok(false) };
-    let (head, body) = answer.split_at(end + END.len());
-    let head = std::str::from_utf8(head)?.to_ascii_lowercase();
-    let mut lines = head.lines();
-    if lines.clone().any(|line| line == "transfer-encoding: chunked") {
-        return Ok(body.ends_with(b"0\r\n\r\n"));
-    }
-    match lines.find_map(|line| line.strip_prefix("content-length: ")) {
-        Some(length) => Ok(body.len() >= length.parse()?),
-        None => bail!("a response has no length: {head}"),
-    }
+async fn ask(address: SocketAddr, path: &str) -> anyhow::Result<String> {
+    let (mut stream, mut answer) = (TcpStream::connect(address).await?, String::new());
+    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes()).await?;
+    stream.read_to_string(&mut answer).await?;
+    Ok(answer)
 }

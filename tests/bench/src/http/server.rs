@@ -9,8 +9,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::load;
-use crate::measure::{Figure, micros, percentile};
+use super::load::{self, Seen};
+use crate::measure::Figure;
 
 /// A server, which ends when this is dropped.
 pub(super) struct Server {
@@ -43,37 +43,40 @@ impl Server {
 pub(super) type Subject<'a> = (&'a Server, &'a str, &'static str);
 
 /// How fast a server was.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Speed {
-    /// The median of the rounds.
+    /// Of the median round.
     per_second: f64,
-    p99: Duration,
+    /// Of the same round, in microseconds.
+    p99: u32,
     requests: usize,
 }
 
 impl Speed {
+    fn of(mut rounds: Vec<Seen>) -> Self {
+        rounds.sort_unstable_by(|one, other| one.per_second().total_cmp(&other.per_second()));
+        let requests = rounds.iter().map(|round| round.requests as usize).sum();
+        rounds
+            .get(rounds.len() / 2)
+            .map(|median| Self { per_second: median.per_second(), p99: median.p99, requests })
+            .unwrap_or_default()
+    }
+
     pub(super) fn beside(self, reference: Self, case: &str) -> Figure {
-        let detail = format!("p99 {:.0} µs, reference {:.0} µs", micros(self.p99), micros(reference.p99));
+        let detail = format!("p99 {} µs, reference {} µs", self.p99, reference.p99);
         Figure::new(case, "1/s", (self.per_second, reference.per_second), self.requests).of(detail)
     }
 }
 
 /// Asks servers in turn.
 pub(super) async fn compare<const N: usize>(subjects: [Subject<'_>; N], rounds: usize) -> anyhow::Result<[Speed; N]> {
-    let mut seen = [(); N].map(|()| (Vec::new(), Vec::new()));
+    let mut seen = [(); N].map(|()| Vec::new());
     // The first round warms them up.
     for round in 0..=rounds {
-        for ((rates, times), (server, path, expected)) in seen.iter_mut().zip(subjects) {
+        for (seen, (server, path, expected)) in seen.iter_mut().zip(subjects) {
             let answers = load::send(server.address, path, expected).await?;
-            if round > 0 {
-                rates.push(answers.per_second);
-                times.extend(answers.times);
-            }
+            seen.extend((round > 0).then_some(answers));
         }
     }
-    Ok(seen.map(|(mut rates, mut times)| {
-        rates.sort_unstable_by(f64::total_cmp);
-        let per_second = rates.get(rates.len() / 2).copied().unwrap_or_default();
-        Speed { per_second, p99: percentile(&mut times, 99), requests: times.len() }
-    }))
+    Ok(seen.map(Speed::of))
 }
