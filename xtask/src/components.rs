@@ -13,10 +13,11 @@ pub(crate) const EXAMPLES: [&str; 6] =
     ["example-crowd", "example-licences", "example-backup", "example-msgpack", "example-lz4", "example-tenant"];
 
 /// The packages under `tests/bench/components`, and those that the bench shares with tests, examples and users.
-pub(crate) const BENCH: [&str; 10] = [
+pub(crate) const BENCH: [&str; 11] = [
     "bench-stage",
     "bench-guest",
     "bench-blocking",
+    "bench-plugin",
     "bench-http",
     "bench-http-0-3",
     "test-hostile",

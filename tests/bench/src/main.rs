@@ -46,7 +46,7 @@ struct Args {
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     extism: Option<std::path::PathBuf>,
-    /// The component `bench-guest`. For tenants, `example-loyalty` and `example-msgpack` have to be beside it.
+    /// The component `bench-guest`. `bench-blocking`, `bench-plugin`, `example-loyalty` and `example-msgpack` have to be beside it.
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     guest: Option<std::path::PathBuf>,
@@ -168,7 +168,8 @@ async fn measure(args: Args) -> anyhow::Result<()> {
         let guest = component(args.guest.as_deref())?;
         cache::components::guest(&server.url(), guest, rounds, &mut report).await?;
         start::run(&hostile(guest), rounds, &mut report).await?;
-        plugins::run(rounds, &mut report).await?;
+        plugins::empty_call::run(rounds, &mut report).await?;
+        plugins::lock_read::run(&server.url(), &guest.with_file_name("bench_plugin.wasm"), rounds, &mut report).await?;
     }
     #[cfg(feature = "components")]
     if wanted(What::Tenants) {

@@ -8,12 +8,6 @@ use bellwether_guest::Serializer;
 mod read;
 mod write;
 
-/// The extension type of CBOR items: the letter C.
-const EXTENSION: i8 = 67;
-
-/// The deepest nesting of arrays and maps, in values and in stored bytes. The host allows less.
-const MAX_DEPTH: usize = 256;
-
 struct MessagePack;
 
 impl Serializer for MessagePack {

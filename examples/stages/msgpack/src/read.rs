@@ -3,7 +3,7 @@
 use ciborium_ll::{Encoder, Header, simple};
 use rmp::Marker;
 
-use crate::{EXTENSION, MAX_DEPTH, write};
+use super::write::{self, EXTENSION, MAX_DEPTH};
 
 /// Converts exactly one `MessagePack` item to CBOR.
 pub(crate) fn cbor(bytes: &[u8]) -> Result<Vec<u8>, String> {

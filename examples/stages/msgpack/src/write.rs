@@ -5,7 +5,11 @@ use std::io;
 use ciborium_ll::{Decoder, Header, simple};
 use rmp::encode;
 
-use crate::{EXTENSION, MAX_DEPTH};
+/// The extension type of CBOR items: the letter C.
+pub(crate) const EXTENSION: i8 = 67;
+
+/// The deepest nesting of arrays and maps, in values and in stored bytes. The host allows less.
+pub(crate) const MAX_DEPTH: usize = 256;
 
 /// Converts exactly one CBOR item to `MessagePack`.
 pub(crate) fn message_pack(value: &[u8]) -> Result<Vec<u8>, String> {

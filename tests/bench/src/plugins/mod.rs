@@ -1,0 +1,5 @@
+//! `plugin-*`: the cost of calling plugins.
+
+pub(crate) mod empty_call;
+pub(crate) mod lock_read;
+mod msgpack;
