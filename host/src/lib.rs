@@ -83,6 +83,8 @@ pub mod own_files;
 mod recorders;
 #[cfg(feature = "component")]
 pub mod runtime;
+#[cfg(feature = "component")]
+mod split;
 pub mod stage;
 pub mod store;
 #[cfg(test)]

@@ -7,6 +7,8 @@
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "a test fails by panicking")]
 #![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -15,11 +17,13 @@ use bellwether::runtime::{CodeCache, CompileLimits, Wasm};
 use bellwether::{Error, GuestRun, Runtime};
 
 /// The tests, by their names.
-const TESTS: [(&str, fn()); 4] = [
+const TESTS: [(&str, fn()); 6] = [
     ("compilation_that_takes_too_long_is_ended", time_is_limited),
     ("compilation_that_takes_too_much_memory_is_ended", memory_is_limited),
     ("component_that_is_too_large_is_not_compiled", size_is_limited),
     ("component_within_the_limits_is_compiled", good_guest_runs),
+    ("compilation_of_an_interpreter_is_limited", interpreter_is_limited),
+    ("compilation_of_an_interpreter_is_shared_by_compilers", interpreter_is_shared),
 ];
 
 /// How much longer than its limit a compilation may take on a machine that does much else.
@@ -69,10 +73,14 @@ fn filters(args: &[String]) -> (Vec<&str>, Vec<&str>) {
 /// A guest of some 10 bytes for each local of each function. Every one of the nested loops changes all locals, and the compiler
 /// keeps track of each in each. Loops and locals cost time and memory. More functions cost only time.
 fn hard_to_compile(functions: usize, loops: usize, locals: usize) -> Vec<u8> {
+    guest(&hard_functions(functions, loops, locals))
+}
+
+fn hard_functions(functions: usize, loops: usize, locals: usize) -> String {
     let changes: Vec<String> =
         (0..locals).map(|n| format!("(local.set {n} (i32.add (local.get {n}) (local.get {})))", (n + 1) % locals)).collect();
     let body = format!("{}{}{}", "(loop ".repeat(loops), changes.concat(), "(br_if 0 (local.get 0)))".repeat(loops));
-    guest(&format!("(func (local{}) {body})", " i32".repeat(locals)).repeat(functions))
+    format!("(func (local{}) {body})", " i32".repeat(locals)).repeat(functions)
 }
 
 /// A guest with these functions, whose `run` succeeds. By its names it is a stage too, so that it is compiled as one.
@@ -146,15 +154,70 @@ fn good_guest_runs() {
     });
 }
 
+/// The items that make a module the snapshot of an interpreter, which is split from its data.
+fn snapshot(program: u8) -> String {
+    format!("(memory 1) {}", format!(r#"(data (i32.const 0) "{program}")"#).repeat(100))
+}
+
+fn interpreter_is_limited() {
+    let time = Duration::from_secs(1);
+    let wasm = guest(&(snapshot(0) + &hard_functions(50, 200, 2000)));
+    refuse(
+        "long compilation of an interpreter",
+        &wasm,
+        &CompileLimits::default().time(time),
+        "cannot be compiled within 1s",
+        time,
+    );
+}
+
+/// A compiler waits for another that has the same part, and leaves out a part that the host has.
+fn interpreter_is_shared() {
+    let directory = tempfile::tempdir().unwrap();
+    let tokio = tokio::runtime::Runtime::new().unwrap();
+    let code_cache = CodeCache::Directory(directory.path().to_owned());
+    let runtime = tokio.block_on(Runtime::builder().code_cache(code_cache).build()).unwrap();
+    let load = |program| runtime.load(Wasm::named("program", guest(&snapshot(program)))).unwrap();
+    let code = directory.path().join("bellwether-code/modules");
+    let files = |is_wanted: fn(&str) -> bool| {
+        let files = fs::read_dir(&code).unwrap().flat_map(|folder| fs::read_dir(folder.unwrap().path()).unwrap()).flatten();
+        files.filter(|file| is_wanted(&file.file_name().to_string_lossy())).map(|file| file.path()).collect::<Vec<_>>()
+    };
+
+    drop(load(1));
+    let [turn] = &files(|name| name.starts_with("turn-"))[..] else { panic!("there is not one turn for the one part") };
+    let turn = fs::File::open(turn).unwrap();
+    turn.lock().unwrap();
+    let second = std::thread::scope(|scope| {
+        let second = scope.spawn(|| load(2));
+        let is_waiter = |line: &str| line.contains("->") && line.contains(&format!(":{} ", turn.metadata().unwrap().ino()));
+        // Only Linux lists the waiters.
+        while fs::read_to_string("/proc/locks").is_ok_and(|locks| !locks.lines().any(is_waiter)) {
+            assert!(!second.is_finished(), "the compiler has not waited for its turn");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        turn.unlock().unwrap();
+        second.join().unwrap()
+    });
+
+    let is_code = |name: &str| name.len() == 43;
+    files(is_code).iter().try_for_each(fs::remove_file).unwrap();
+    let third = load(3);
+    assert_eq!(files(is_code).len(), 1, "only its data is new");
+    for guest in [second, third] {
+        assert!(tokio.block_on(guest.run(GuestRun::default())).unwrap().success());
+    }
+}
+
 /// The most resident memory of this process, in MiB. Only Linux tells it.
 fn memory() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let most = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse::<u64>().ok());
     most.unwrap_or(0) / 1024
 }
 
 /// The child processes of this one. Only Linux tells them.
 fn children() -> String {
-    let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-    tasks.filter_map(|task| std::fs::read_to_string(task.path().join("children")).ok()).collect()
+    let tasks = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok()).collect()
 }

@@ -8,6 +8,7 @@ use wasmtime_wasi::{p2, p3};
 use super::accepted;
 use super::code::Code;
 use super::state::Host;
+use crate::stage::component::CompiledComponent;
 
 /// A component that can be run, by its entry point.
 pub(super) enum Command {
@@ -18,7 +19,7 @@ pub(super) enum Command {
 }
 
 /// Finds the entry point of a component. An error says why it cannot be run, and what to do.
-pub(super) fn command(component: &Component, code: &Code) -> Result<Command, String> {
+pub(super) fn command(component: &CompiledComponent, code: &Code) -> Result<Command, String> {
     let engine = component.engine();
     let run = Run::of(component, engine)?;
     if let Run::P2(name) = &run {
@@ -28,8 +29,8 @@ pub(super) fn command(component: &Component, code: &Code) -> Result<Command, Str
 }
 
 /// Links a component. An error says which import is missing, and what to do.
-pub(super) fn linked<T: 'static>(component: &Component, linker: &Linker<T>) -> Result<InstancePre<T>, String> {
-    linker.instantiate_pre(component).map_err(|why| {
+pub(super) fn linked<T: 'static>(component: &CompiledComponent, linker: &Linker<T>) -> Result<InstancePre<T>, String> {
+    component.link(linker).map_err(|why| {
         let ty = component.component_type();
         let other_version = ty.imports(component.engine()).find_map(|(name, _)| accepted::other_version(name));
         let text = || format!("imports what guests cannot import: {why:#}. They can import {}", accepted::can_import());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
-use wasmtime::component::{Component, InstancePre, Linker};
+use wasmtime::component::{InstancePre, Linker};
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig};
 
 use super::footprint::Footprint;
@@ -18,7 +18,8 @@ use super::{accepted, check, wasi_config, wasi_logging};
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
 use crate::stage::component::{
-    CodeCache, CompileLimits, EpochTicker, OpenCodeCache, Order, SharedCode, Target, compile_only, compile_within,
+    CodeCache, CompileLimits, CompiledComponent, EpochTicker, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within,
+    on_demand,
 };
 
 /// A component: a file, or bytes with a name for errors.
@@ -120,28 +121,34 @@ impl From<Bytes> for Wasm {
 pub(super) struct Code {
     cache: Option<OpenCodeCache>,
     compile_limits: CompileLimits,
-    engine: Engine,
+    compiler: PartCompiler,
     linker: Arc<Linker<Host>>,
     /// The same without the interfaces that a platform may define itself.
     base_linker: Linker<Host>,
     pub(super) unknown_imports: UnknownImports,
-    shared: SharedCode<(Component, Footprint)>,
+    shared: SharedCode<GuestCode>,
     pub(super) ticker: EpochTicker,
     pub(super) slots: Slots,
     /// The turns of asynchronous loads. Each can take the memory of the compiler's limits.
     pub(super) compilers: Arc<Semaphore>,
 }
 
+/// What all loads of the same bytes share, and their instances.
+pub(super) struct GuestCode {
+    pub(super) component: CompiledComponent,
+    pub(super) footprint: Footprint,
+}
+
 /// A component that was found to have the exports `E`.
 pub(super) struct Build<E> {
     pub(super) exports: E,
     /// Later loads of the same bytes find the code for as long as this lives.
-    code: Arc<(Component, Footprint)>,
+    code: Arc<GuestCode>,
 }
 
 impl<E> Build<E> {
-    pub(super) fn footprint(&self) -> Footprint {
-        self.code.1
+    pub(super) fn code(&self) -> &Arc<GuestCode> {
+        &self.code
     }
 }
 
@@ -161,12 +168,12 @@ impl Code {
         let ticker = EpochTicker::start("bellwether-guests", vec![engine.clone()])
             .map_err(|why| cannot(format!("no thread could be started: {why}")))?;
         let compilers = Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(4)));
-        let (shared, slots) = (SharedCode::default(), Slots::new(reserved));
-        Ok(Self { cache, compile_limits, engine, linker, base_linker, unknown_imports, shared, ticker, slots, compilers })
+        let (compiler, shared, slots) = (PartCompiler::new(engine), SharedCode::default(), Slots::new(reserved));
+        Ok(Self { cache, compile_limits, compiler, linker, base_linker, unknown_imports, shared, ticker, slots, compilers })
     }
 
     pub(super) fn engine(&self) -> &Engine {
-        &self.engine
+        self.compiler.engine()
     }
 
     /// What every guest can import.
@@ -186,7 +193,7 @@ impl Code {
     }
 
     /// Links a program or an HTTP handler. An error says which import is missing, and what to do.
-    pub(super) fn link(&self, component: &Component) -> Result<InstancePre<Host>, String> {
+    pub(super) fn link(&self, component: &CompiledComponent) -> Result<InstancePre<Host>, String> {
         if self.unknown_imports == UnknownImports::Refuse {
             return check::linked(component, &self.linker);
         }
@@ -216,30 +223,26 @@ impl Code {
     pub(super) fn compile<E>(
         &self,
         wasm: &Wasm,
-        check: impl FnOnce(&Component) -> Result<E, String>,
+        check: impl FnOnce(&CompiledComponent) -> Result<E, String>,
     ) -> Result<Arc<Build<E>>, Error> {
         let (name, bytes) = (wasm.name(), wasm.read()?);
         let code = self.shared.get_or_compile(&bytes, || self.compile_new(&name, &bytes));
-        let build = code.and_then(|code| Ok(Arc::new(Build { exports: check(&code.0)?, code })));
+        let build = code.and_then(|code| Ok(Arc::new(Build { exports: check(&code.component)?, code })));
         build.map_err(|why| Invalid::Component { name, why }.into())
     }
 
-    fn compile_new(&self, name: &str, bytes: &[u8]) -> Result<(Component, Footprint), String> {
+    fn compile_new(&self, name: &str, bytes: &[u8]) -> Result<GuestCode, String> {
         ComponentInfo::parse(bytes)?.is_no_component().map_or(Ok(()), Err)?;
         let began = std::time::Instant::now();
-        let compiled = compile_within(&self.compile_limits, name, bytes, Target::Guest, self.cache(), {
-            let engine = self.engine.clone();
-            move |wasm| Component::from_binary(&engine, wasm)
-        });
-        let component = compiled?.map_err(|why| cannot_compile(&why))?;
+        let component = compile_within(&self.compile_limits, name, bytes, Target::Guest, self.cache(), &self.compiler)?;
         tracing::debug!(guest = name, took = ?began.elapsed(), "compiled a guest, or found it in the code cache");
         let mut footprint = Footprint::read(bytes).map_err(|why| format!("cannot be read: {why}"))?;
-        if let Some(needs) = component.resources_required().filter(|_| self.slots.are_reserved()) {
+        if let Some(needs) = component.needs().filter(|_| self.slots.are_reserved()) {
             // Each component instance can wait on a stack of its own.
-            let places = footprint.handle_tables.max(needs.num_tables.into()).div_ceil(PER_SLOT.into());
-            footprint.extra_places = places.max(needs.num_memories.into()).saturating_sub(1);
+            let places = footprint.handle_tables.max(needs.tables.into()).div_ceil(PER_SLOT.into());
+            footprint.extra_places = places.max(needs.memories.into()).saturating_sub(1);
         }
-        Ok((component, footprint))
+        Ok(GuestCode { component, footprint })
     }
 }
 
@@ -288,10 +291,6 @@ const TABLE: usize = 1_000_000;
 /// How much memory a free slot keeps, in bytes.
 const KEPT: usize = 1 << 20;
 
-fn cannot_compile(why: &wasmtime::Error) -> String {
-    format!("cannot be compiled: {why:#}")
-}
-
 /// Lets new components be compiled by another process, in which the compiler has [limits](CompileLimits). Call this first in `main`, before any
 /// thread starts: that process is this program again, and there the result is its exit code.
 ///
@@ -310,12 +309,9 @@ fn cannot_compile(why: &wasmtime::Error) -> String {
 /// Without it, components are compiled on a thread. If that takes too long, loading fails, but the thread goes on.
 #[must_use]
 pub fn compiler_process() -> Option<ExitCode> {
-    crate::stage::component::compiler_process(|Order { target, code_cache, wasm }| match target {
-        Target::Guest => {
-            let (engine, _) = code_cache.open().and_then(|cache| engine(cache.as_ref(), 0)).map_err(|why| why.to_string())?;
-            Component::from_binary(&engine, &wasm).map(drop).map_err(|why| cannot_compile(&why))
-        }
-        Target::Stage { has_images } => compile_only(&code_cache, has_images, &wasm),
+    crate::stage::component::compiler_process(|target, cache| match target {
+        Target::Guest => engine(cache, 0).map(|(engine, _)| engine),
+        Target::Stage { has_images } => on_demand(cache, has_images),
     })
 }
 

@@ -87,7 +87,7 @@ impl Guest {
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
         let (turn, deadline) = (self.loaded.admit().await?, self.loaded.deadline(&run));
         let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
-        let prepared = self.loaded.prepare(run, build.footprint()).await?;
+        let prepared = self.loaded.prepare(run, build.code()).await?;
         let (loaded, outputs) = (self.loaded.clone(), prepared.outputs.clone());
         let running = async move {
             let _ticking = loaded.code().ticker.keep_ticking();

@@ -8,10 +8,9 @@ use tracing::{Instrument as _, Span};
 use wasmtime::Store;
 use wasmtime_wasi::I32Exit;
 
-use super::code::Code;
+use super::code::{Code, GuestCode};
 use super::compute_threads::{RecentMoves, Run};
 use super::error::GuestError;
-use super::footprint::Footprint;
 use super::limits::GuestMeter;
 use super::policy::GuestPolicy;
 use super::reuse::Wear;
@@ -105,26 +104,26 @@ impl Loaded {
 
     /// Makes a store with the policy's limits, in which one instance can be started. Call it on the caller's tokio runtime: the
     /// guest's locks and caches work there, even if the guest moves to other threads.
-    pub(super) async fn prepare(&self, run: GuestRun, footprint: Footprint) -> Result<Prepared, GuestError> {
+    pub(super) async fn prepare(&self, run: GuestRun, code: &Arc<GuestCode>) -> Result<Prepared, GuestError> {
         let slot = self.code().slots.take().await.ok_or_else(|| GuestError::Start {
             guest: self.name.to_string(),
             why: "all reserved instances are in use: raise `reserve_instances`, or limit the `calls` and `memory` of tenants"
                 .to_owned(),
         })?;
-        self.prepare_in(slot, run, footprint)
+        self.prepare_in(slot, run, code)
     }
 
-    pub(super) fn prepare_in(&self, slot: Slot, mut run: GuestRun, footprint: Footprint) -> Result<Prepared, GuestError> {
+    pub(super) fn prepare_in(&self, slot: Slot, mut run: GuestRun, code: &Arc<GuestCode>) -> Result<Prepared, GuestError> {
         let policy = self.policy().of_run(&mut run);
         let (tenant, guest) = (self.account().id(), &self.name);
         let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
         let wear = Wear::new(self.tenant.state.stages.changes());
-        let mut store = GuestState::new_store(&self.tenant, guest, run, &outputs, policy)?;
-        GuestMeter::admit(&mut store, GuestState::meter, footprint).map_err(|refusal| {
+        let mut store = GuestState::new_store(&self.tenant, guest, run, &outputs, policy, code)?;
+        GuestMeter::admit(&mut store, GuestState::meter, code.footprint).map_err(|refusal| {
             let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
             GuestError::of_trap(guest, &why, Some(refusal), "")
         })?;
-        Ok(Prepared { store, outputs, wear, slot, extra_places: footprint.extra_places, extra_slots: None })
+        Ok(Prepared { store, outputs, wear, slot, extra_places: code.footprint.extra_places, extra_slots: None })
     }
 
     /// Runs guest code until it returns, or until its deadline. While it computes, it is kept away from the threads that serve everybody.
@@ -170,11 +169,18 @@ impl Loaded {
         }
         let explained = state.meter.explain(why);
         let (why, refusal) = (explained.as_ref().unwrap_or(why), state.meter.refusal());
-        if started || refusal.is_some() || why.downcast_ref::<I32Exit>().is_some() {
+        let mut error = if started || refusal.is_some() || why.downcast_ref::<I32Exit>().is_some() {
             GuestError::of_trap(&self.name, why, refusal, &state.printed.last_errors())
         } else {
             GuestError::Start { guest: self.name.to_string(), why: format!("{why:#}") }
+        };
+        if let GuestError::Trapped { backtrace: text, .. }
+        | GuestError::Memory { backtrace: text, .. }
+        | GuestError::Start { why: text, .. } = &mut error
+        {
+            state.code.component.correct_offsets(text, why);
         }
+        error
     }
 }
 

@@ -341,7 +341,7 @@ impl<W: PluginWorld> Plugin<W> {
         let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
         let start = match self.warm.as_ref().and_then(|warm| warm.take(&build)) {
             Some(live) => Box::pin(std::future::ready(Ok(live))),
-            None => self.starting_new(Arc::clone(&build), self.loaded.prepare(self.settings.clone(), build.footprint()).await?),
+            None => self.starting_new(Arc::clone(&build), self.loaded.prepare(self.settings.clone(), build.code()).await?),
         };
         self.start_missing(&build);
         Ok(start)
@@ -354,7 +354,7 @@ impl<W: PluginWorld> Plugin<W> {
             let (plugin, build, turn) = (self.clone(), Arc::clone(build), self.loaded.tenant.background_turn());
             tokio::spawn(async move {
                 // A call that finds no instance starts one itself, and reports why it cannot.
-                let Ok(mut prepared) = plugin.loaded.prepare_in(slot, plugin.settings.clone(), build.footprint()) else { return };
+                let Ok(mut prepared) = plugin.loaded.prepare_in(slot, plugin.settings.clone(), build.code()) else { return };
                 if let Some(share) = prepared.memory_share() {
                     share.defer();
                 }

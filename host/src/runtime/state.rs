@@ -10,6 +10,7 @@ use wasmtime_wasi::sockets::WasiSocketsCtxView;
 use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView, WasiView as _};
 
 use super::Tenant;
+use super::code::GuestCode;
 use super::error::GuestError;
 use super::limits::GuestMeter;
 use super::network::{Lookups, NetworkAccess};
@@ -25,6 +26,7 @@ pub(super) type Outputs = [Option<GuestOutput>; 2];
 
 /// The runtime's part of a [`Host`].
 pub(super) struct GuestState {
+    pub(super) code: Arc<GuestCode>,
     network: NetworkAccess,
     bellwether: BellwetherCtx,
     pub(super) printed: OutputQuota,
@@ -46,6 +48,7 @@ impl GuestState {
         run: GuestRun,
         outputs: &Outputs,
         policy: GuestPolicy,
+        code: &Arc<GuestCode>,
     ) -> Result<Store<Host>, GuestError> {
         let limits = policy.get_call_limits();
         let printed = OutputQuota::new(limits.output);
@@ -61,6 +64,7 @@ impl GuestState {
         let bellwether =
             BellwetherCtx::with_limits(tenant.locks(), &tenant.caches(), grant, &limits).account(&tenant.state.account);
         let state = Self {
+            code: Arc::clone(code),
             network,
             bellwether,
             printed,

@@ -9,6 +9,7 @@ mod guest_sdk;
 mod hostile;
 mod http;
 mod plugins;
+mod shared_interpreters;
 mod stage_component;
 mod stage_entries;
 mod stage_replacement;

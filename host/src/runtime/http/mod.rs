@@ -282,7 +282,7 @@ impl HttpGuest {
     async fn new_instance(&self) -> Result<Box<Instance>, GuestError> {
         let Shared { loaded, build, settings, .. } = &*self.0;
         let build = build.get().map_err(|why| loaded.closed(why))?;
-        Ok(Instance::new(loaded.prepare(settings.clone(), build.footprint()).await?, build))
+        Ok(Instance::new(loaded.prepare(settings.clone(), build.code()).await?, build))
     }
 }
 

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use wasmtime::component::{Component, InstancePre};
+use wasmtime::component::InstancePre;
 
 use super::accepted;
+use super::compiled::CompiledComponent;
 use super::exports::Exports;
 use super::sandbox::{self, Unlinked};
 use super::state::{InstanceState, MAX_MEMORIES};
 
 /// The code for one wasmtime engine.
 pub(super) struct Code {
+    pub(super) component: CompiledComponent,
     pub(super) pre: InstancePre<InstanceState>,
     pub(super) exports: Exports,
     /// How many memories an instance counts as.
@@ -22,16 +24,16 @@ pub(super) struct Code {
 
 impl Code {
     /// Links a component, and counts its images until it is dropped. An error continues a sentence about the component.
-    pub(super) fn link(component: &Component, images: &Arc<AtomicUsize>) -> Result<Self, String> {
-        let pre = sandbox::link(component.engine(), component).and_then(|linker| Ok(linker.instantiate_pre(component)?));
-        let (pre, exports) = (pre.map_err(explain)?, Exports::of(component)?);
-        let memories = component.resources_required().map_or(MAX_MEMORIES, |needs| needs.num_memories as usize);
+    pub(super) fn link(component: CompiledComponent, images: &Arc<AtomicUsize>) -> Result<Self, String> {
+        let pre = sandbox::link(component.engine(), &component).and_then(|linker| Ok(component.link(&linker)?));
+        let (pre, exports) = (pre.map_err(explain)?, Exports::of(&component)?);
+        let memories = component.needs().map_or(MAX_MEMORIES, |needs| needs.memories as usize);
         let memories = memories.clamp(1, MAX_MEMORIES);
         let images = component.engine().get_memory_init_cow().then(|| {
             images.fetch_add(memories, Relaxed);
             Arc::clone(images)
         });
-        Ok(Self { pre, exports, memories, images })
+        Ok(Self { component, pre, exports, memories, images })
     }
 
     pub(super) fn has_images(&self) -> bool {

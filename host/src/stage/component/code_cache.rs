@@ -2,6 +2,8 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use wasmtime::{Cache, CacheConfig};
@@ -32,6 +34,8 @@ pub enum CodeCache {
 pub(crate) struct OpenCodeCache {
     folder: OwnFolder,
     wasmtime: Cache,
+    /// wasmtime counts each part of a component.
+    components_found: Arc<AtomicUsize>,
 }
 
 const FOLDER: &str = "bellwether-code";
@@ -89,7 +93,7 @@ impl OpenCodeCache {
         // Otherwise the 256th use of an entry compresses it again, which takes over 150 MB in a running service.
         config.with_optimized_compression_level(config.baseline_compression_level());
         let failed = |why| FileError::Failed(folder.path().to_owned(), std::io::Error::other(format!("{why:#}")));
-        Ok(Self { wasmtime: Cache::new(config).map_err(failed)?, folder })
+        Ok(Self { wasmtime: Cache::new(config).map_err(failed)?, folder, components_found: Arc::default() })
     }
 
     /// The same cache, for an engine.
@@ -97,14 +101,20 @@ impl OpenCodeCache {
         self.wasmtime.clone()
     }
 
-    /// How often code was found.
+    /// How often all code of a component was found.
     pub(crate) fn hits(&self) -> usize {
-        self.wasmtime.cache_hits()
+        self.components_found.load(Relaxed)
     }
 
-    /// How often this process has added code.
-    pub(super) fn additions(&self) -> usize {
-        self.wasmtime.cache_misses()
+    /// Runs the compilation of one component, and tells whether this process has added code meanwhile.
+    pub(super) fn observe<T>(&self, compile: impl FnOnce() -> T) -> (T, bool) {
+        let (hits, misses) = (self.wasmtime.cache_hits(), self.wasmtime.cache_misses());
+        let compiled = compile();
+        let has_added = self.wasmtime.cache_misses() != misses;
+        if !has_added && self.wasmtime.cache_hits() != hits {
+            self.components_found.fetch_add(1, Relaxed);
+        }
+        (compiled, has_added)
     }
 
     /// The directory with which another process opens the same cache.

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use wasmtime::component::Component;
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 use super::code::Code;
@@ -14,7 +13,7 @@ use super::instance::Blueprint;
 use super::kept::Kept;
 use super::threads::Threads;
 use super::trial::{CompileLimits, Target, compile_within};
-use super::{LoadedSettings, SharedCode, StageComponent, StageLimits, StageSettings, accepted};
+use super::{LoadedSettings, PartCompiler, SharedCode, StageComponent, StageLimits, StageSettings, accepted};
 use crate::account::Account;
 use crate::clock::MAX_TIME;
 use crate::component_info::ComponentInfo;
@@ -62,8 +61,8 @@ impl StageEngine {
         let ticker = EpochTicker::start("bellwether-epoch", vec![mapping.clone(), copying.clone()])
             .map_err(|error| unusable(&format!("no thread could be started: {error}")))?;
         let shared = Arc::new(Shared {
-            mapping,
-            copying,
+            mapping: PartCompiler::new(mapping),
+            copying: PartCompiler::new(copying),
             pooling: OnceLock::new(),
             code: SharedCode::default(),
             pooled_code: SharedCode::default(),
@@ -85,9 +84,9 @@ impl StageEngine {
     }
 
     /// Compiles a component, or takes its code from the code cache, and checks that it starts. `name` is its name in messages.
-    /// Stages with equal bytes share their code.
+    /// Stages with equal bytes share their code, and so do equal interpreters in different stages.
     ///
-    /// Compiling blocks the thread: 50 ms for a small Rust component, seconds for one that contains an interpreter.
+    /// Compiling blocks the thread: 50 ms for a small Rust component, seconds for the first one that contains an interpreter.
     ///
     /// # Errors
     /// [`Invalid::Component`] if the bytes are not a component, or if it imports what stages cannot import, exports no stage, or does not
@@ -131,8 +130,9 @@ impl StageEngine {
         check(name, &limits)?;
         owner.map_or(Ok(()), |owner| owner.check_processor_time())?;
         let shared = &self.shared;
-        let engine = if owner.is_none() || shared.images.load(Relaxed) < MAX_IMAGES { &shared.mapping } else { &shared.copying };
-        let code = shared.code.get_or_compile(wasm, || self.compile(engine, name, wasm)).map_err(unusable)?;
+        let compiler =
+            if owner.is_none() || shared.images.load(Relaxed) < MAX_IMAGES { &shared.mapping } else { &shared.copying };
+        let code = shared.code.get_or_compile(wasm, || self.compile(compiler, name, wasm)).map_err(unusable)?;
         if let (None, Some((setting, _))) = (&code.exports.configure, settings.as_ref().and_then(|settings| settings.0.first())) {
             return Err(unusable(format!("takes no settings: leave out `{setting}`, or build it with the interface `settings`")));
         }
@@ -152,19 +152,18 @@ impl StageEngine {
     /// in which instances are allocated does not change it.
     fn pooled_code(&self, name: &str, wasm: &[u8]) -> Option<Arc<Code>> {
         let Shared { cache, options, ticker, .. } = &*self.shared;
-        let reserve = || pooling(&mut config(cache.as_ref()), options.reserved).inspect(|engine| ticker.add(engine));
-        let engine = self.shared.pooling.get_or_init(reserve).as_ref()?;
-        let code = self.shared.pooled_code.get_or_compile(wasm, || self.compile(engine, name, wasm));
+        let reserve =
+            || pooling(&mut config(cache.as_ref()), options.reserved).inspect(|engine| ticker.add(engine)).map(PartCompiler::new);
+        let compiler = self.shared.pooling.get_or_init(reserve).as_ref()?;
+        let code = self.shared.pooled_code.get_or_compile(wasm, || self.compile(compiler, name, wasm));
         code.inspect_err(|why| tracing::debug!(stage = name, "a stage has no reserved address space, where it {why}")).ok()
     }
 
-    fn compile(&self, engine: &Engine, name: &str, wasm: &[u8]) -> Result<Code, String> {
+    fn compile(&self, compiler: &PartCompiler, name: &str, wasm: &[u8]) -> Result<Code, String> {
         accepted::refusal(&ComponentInfo::parse(wasm)?).map_or(Ok(()), Err)?;
-        let (target, engine) = (Target::Stage { has_images: engine.get_memory_init_cow() }, engine.clone());
-        let code_cache = self.shared.cache.as_ref();
-        let component =
-            compile_within(&self.compile_limits, name, wasm, target, code_cache, move |wasm| compile(&engine, wasm))??;
-        Code::link(&component, &self.shared.images)
+        let target = Target::Stage { has_images: compiler.engine().get_memory_init_cow() };
+        let component = compile_within(&self.compile_limits, name, wasm, target, self.shared.cache.as_ref(), compiler)?;
+        Code::link(component, &self.shared.images)
     }
 }
 
@@ -172,11 +171,11 @@ impl StageEngine {
 #[derive(Debug)]
 pub(super) struct Shared {
     /// Maps the data of a component into its instances.
-    mapping: Engine,
+    mapping: PartCompiler,
     /// Copies it: see [`MAX_IMAGES`].
-    copying: Engine,
+    copying: PartCompiler,
     /// Has the reserved slots, from the first fresh stage on. Other stages would fill them with idle instances.
-    pooling: OnceLock<Option<Engine>>,
+    pooling: OnceLock<Option<PartCompiler>>,
     code: SharedCode<Code>,
     pooled_code: SharedCode<Code>,
     images: Arc<AtomicUsize>,
@@ -204,7 +203,7 @@ fn config(cache: Option<&OpenCodeCache>) -> Config {
 }
 
 /// An engine whose instances get their address space when they start.
-fn on_demand(cache: Option<&OpenCodeCache>, has_images: bool) -> Result<Engine, Error> {
+pub(crate) fn on_demand(cache: Option<&OpenCodeCache>, has_images: bool) -> Result<Engine, Error> {
     Engine::new(config(cache).memory_init_cow(has_images)).map_err(|error| unusable(&format!("{error:#}")))
 }
 
@@ -245,14 +244,4 @@ fn check(name: &str, limits: &StageLimits) -> Result<(), Invalid> {
         return Err(of("deadline", "it is over 100 years: set a shorter one"));
     }
     Ok(())
-}
-
-fn compile(engine: &Engine, wasm: &[u8]) -> Result<Component, String> {
-    Component::from_binary(engine, wasm).map_err(|why| format!("is not a component that this version can run: {why:#}"))
-}
-
-/// Compiles a component for nothing but the code cache.
-pub(crate) fn compile_only(code_cache: &CodeCache, has_images: bool, wasm: &[u8]) -> Result<(), String> {
-    let engine = code_cache.open().and_then(|cache| on_demand(cache.as_ref(), has_images));
-    compile(&engine.map_err(|why| why.to_string())?, wasm).map(drop)
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use wasmtime::{PoolConcurrencyLimitError, Store, Trap, UpdateDeadline, WasmBacktrace};
+use wasmtime::{Engine, PoolConcurrencyLimitError, Store, Trap, UpdateDeadline, WasmBacktrace};
 
 use super::StageLimits;
 use super::code::Code;
@@ -128,7 +128,7 @@ impl Blueprint {
             drop(store);
             (store, started) = self.instantiate(&self.code, owner, may_move);
         }
-        let functions = started.map_err(|error| match self.fault(&error, store.data_mut(), self.limits.output) {
+        let functions = started.map_err(|error| match self.fault(&error, &mut store, self.limits.output) {
             StageFault::Trapped(text) => StageFault::Start(text),
             fault => fault,
         })?;
@@ -198,11 +198,13 @@ impl Blueprint {
                 };
                 (answer, memory <= instance.replace_at)
             }
-            Err(error) => (Err(self.fault(&error, instance.store.data_mut(), output)), false),
+            Err(error) => (Err(self.fault(&error, &mut instance.store, output)), false),
         }
     }
 
-    fn fault(&self, error: &wasmtime::Error, state: &mut InstanceState, output: u64) -> StageFault {
+    fn fault(&self, error: &wasmtime::Error, store: &mut Store<InstanceState>, output: u64) -> StageFault {
+        let code = self.pooled.as_ref().filter(|code| Engine::same(code.pre.engine(), store.engine())).unwrap_or(&self.code);
+        let state = store.data_mut();
         let printed = state.take_printed().unwrap_or_default();
         if let Some(fault) = error.downcast_ref::<StageFault>() {
             return fault.clone();
@@ -224,6 +226,7 @@ impl Blueprint {
         }
         if let Some(backtrace) = error.downcast_ref::<WasmBacktrace>() {
             text = format!("{text}\n{backtrace}");
+            code.component.correct_offsets(&mut text, error);
         }
         StageFault::Trapped(bounded(text, MAX_ERROR_TEXT))
     }

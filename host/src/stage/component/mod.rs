@@ -39,11 +39,13 @@ mod caller;
 mod code;
 mod code_cache;
 mod code_eviction;
+mod compiled;
 mod engine;
 mod epoch_ticker;
 mod exports;
 mod instance;
 mod kept;
+mod part_compiler;
 mod pool;
 mod sandbox;
 mod settings;
@@ -59,16 +61,18 @@ pub(crate) use builds::{in_operation, one_build, use_present_builds};
 pub use caller::INLINE;
 pub use code_cache::CodeCache;
 pub(crate) use code_cache::OpenCodeCache;
-pub(crate) use engine::compile_only;
+pub(crate) use compiled::CompiledComponent;
+pub(crate) use engine::on_demand;
 pub use engine::{StageEngine, StageEngineOptions};
 pub(crate) use epoch_ticker::EpochTicker;
 pub(crate) use instance::out_of_hostcall_fuel;
+pub(crate) use part_compiler::PartCompiler;
 pub(crate) use settings::LoadedSettings;
 pub use settings::StageSettings;
 pub(crate) use shared_code::SharedCode;
 pub use stage_component::StageComponent;
 pub use trial::CompileLimits;
-pub(crate) use trial::{Order, Target, compile_within, compiler_process, needs_trial};
+pub(crate) use trial::{Target, compile_within, compiler_process, needs_trial};
 
 /// The limits of one stage component.
 #[derive(Debug, Clone, PartialEq, Eq)]

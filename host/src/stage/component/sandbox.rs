@@ -4,9 +4,10 @@
 //! panics. Nothing in this file waits, does I/O, or returns different results on different machines.
 
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
-use wasmtime::component::{Component, ComponentType, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType, Val};
+use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType, Val};
 use wasmtime::{Engine, StoreContextMut};
 
+use super::compiled::CompiledComponent;
 use super::state::InstanceState;
 
 /// The packages of WASI 0.2 that the standard libraries of languages import.
@@ -37,7 +38,7 @@ impl From<wasmtime::Error> for Unlinked {
 ///
 /// # Errors
 /// [`Unlinked`], with all imports that stages cannot have.
-pub(super) fn link(engine: &Engine, component: &Component) -> Result<Linker<InstanceState>, Unlinked> {
+pub(super) fn link(engine: &Engine, component: &CompiledComponent) -> Result<Linker<InstanceState>, Unlinked> {
     let mut linker = Linker::new(engine);
     let mut ungranted = Vec::new();
     for (name, import) in component.component_type().imports(engine) {
@@ -54,6 +55,7 @@ pub(super) fn link(engine: &Engine, component: &Component) -> Result<Linker<Inst
                 }
             }
             (_, ComponentItem::Type(_)) => {}
+            (_, ComponentItem::Module(_)) if component.is_split() => {}
             _ => ungranted.push(name.to_owned()),
         }
     }

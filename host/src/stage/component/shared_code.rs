@@ -1,13 +1,19 @@
-//! Compiles and maps equal components once, however often they are loaded.
+//! Compiles and maps equal components, and equal parts of components, once, however often they are loaded.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use sha2::{Digest as _, Sha256};
 
-/// Compiled code `T` by the digest of its component, for as long as it is in use.
+pub(super) type CodeDigest = [u8; 32];
+
+pub(super) fn digest(wasm: &[u8]) -> CodeDigest {
+    Sha256::digest(wasm).into()
+}
+
+/// Compiled code `T` by the digest of its source, for as long as it is in use.
 #[derive(Debug)]
-pub(crate) struct SharedCode<T>(Mutex<HashMap<[u8; 32], Arc<Place<T>>>>);
+pub(crate) struct SharedCode<T>(Mutex<HashMap<CodeDigest, Arc<Place<T>>>>);
 
 /// Locked during a compilation, so that other loads of the same component wait for its result.
 type Place<T> = Mutex<Weak<T>>;
@@ -15,7 +21,7 @@ type Place<T> = Mutex<Weak<T>>;
 impl<T> SharedCode<T> {
     /// The code of these bytes. This blocks the thread.
     pub(crate) fn get_or_compile<E>(&self, wasm: &[u8], compile: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E> {
-        let place = self.place(Sha256::digest(wasm).into());
+        let place = self.place(digest(wasm));
         let mut known = place.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(code) = known.upgrade() {
             return Ok(code);
@@ -25,7 +31,14 @@ impl<T> SharedCode<T> {
         Ok(code)
     }
 
-    fn place(&self, digest: [u8; 32]) -> Arc<Place<T>> {
+    /// Leaves out what is being compiled.
+    pub(super) fn in_use(&self) -> Vec<CodeDigest> {
+        let places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_in_use = |place: &Place<T>| place.try_lock().is_ok_and(|code| code.strong_count() > 0);
+        places.iter().filter(|(_, place)| is_in_use(place)).map(|(digest, _)| *digest).collect()
+    }
+
+    fn place(&self, digest: CodeDigest) -> Arc<Place<T>> {
         let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !places.contains_key(&digest) {
             // A compilation follows, which takes far longer than this search. A place that no load has cannot be locked.

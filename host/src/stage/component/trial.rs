@@ -9,18 +9,24 @@
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
+use std::fs::File;
 use std::io::{Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use sha2::{Digest, Sha256};
+use wasmtime::Engine;
 
 use super::code_cache::{CodeCache, OpenCodeCache};
+use super::compiled::CompiledComponent;
+use super::part_compiler::{PartCompiler, try_out};
+use super::shared_code::{CodeDigest, digest};
 use crate::clock::millis;
-use crate::own_files::{self, Replace};
+use crate::error::Error;
+use crate::own_files::{self, FileError, Replace};
+use crate::split::Splitting;
 
 /// The limits of the compiler for one component, and of the code that is kept of all.
 ///
@@ -36,19 +42,23 @@ use crate::own_files::{self, Replace};
 pub struct CompileLimits {
     /// The size of the component, in bytes. 64 MiB by default.
     pub size: u64,
-    /// The processor time of the compiler, on all cores together. 2 minutes by default: a component with an interpreter of Python takes
-    /// 20 s. Without a [process of its own](crate::runtime::compiler_process), or on another system than Linux, this is elapsed time.
+    /// The processor time of the compiler, on all cores together. 2 minutes by default: the first interpreter of Python takes
+    /// some 20 s. Without a [process of its own](crate::runtime::compiler_process), or on another system than Linux, this is elapsed time.
+    /// A [shared interpreter](field@Self::share_interpreters) counts only for the component that brings it.
     pub time: Duration,
     /// The memory of the compiler, in bytes. 4 GiB by default.
     pub memory: u64,
     /// The size of the [code cache](CodeCache), in bytes. 512 MiB by default. Whenever code is added, that which was not used for the
     /// longest time is deleted until the rest fits.
     pub cache_size: u64,
+    /// Whether components with an equal interpreter, such as that of Python, share its code. True by default. The
+    /// [`Component`](wasmtime::component::Component) then imports some of its own modules.
+    pub share_interpreters: bool,
 }
 
 impl Default for CompileLimits {
     fn default() -> Self {
-        Self { size: 64 << 20, time: Duration::from_mins(2), memory: 4 << 30, cache_size: 512 << 20 }
+        Self { size: 64 << 20, time: Duration::from_mins(2), memory: 4 << 30, cache_size: 512 << 20, share_interpreters: true }
     }
 }
 
@@ -80,6 +90,13 @@ impl CompileLimits {
         self.cache_size = size;
         self
     }
+
+    /// Sets whether components share the code of equal interpreters. If not, each is compiled whole.
+    #[must_use]
+    pub fn share_interpreters(mut self, share: bool) -> Self {
+        self.share_interpreters = share;
+        self
+    }
 }
 
 /// What a component is compiled for. Each has its own settings of the engine, and so its own code.
@@ -92,13 +109,6 @@ pub(crate) enum Target {
     },
 }
 
-/// A component to compile in the other process.
-pub(crate) struct Order {
-    pub(crate) target: Target,
-    pub(crate) code_cache: CodeCache,
-    pub(crate) wasm: Vec<u8>,
-}
-
 /// Whether this program can be started as a compiler.
 static CAN_COMPILE: AtomicBool = AtomicBool::new(false);
 
@@ -107,22 +117,28 @@ const TARGET: &str = "BELLWETHER_COMPILE_FOR";
 const CACHE: &str = "BELLWETHER_COMPILE_INTO";
 const MEMORY: &str = "BELLWETHER_COMPILE_MEMORY";
 const MILLISECONDS: &str = "BELLWETHER_COMPILE_MILLISECONDS";
+const SHARING: &str = "BELLWETHER_COMPILE_SHARING";
+/// The number of digests in its input before the component. They are those of the parts that need no trial.
+const PARTS_IN_USE: &str = "BELLWETHER_COMPILE_PARTS_IN_USE";
+
+/// With this variable, tests split components that have no interpreter too.
+const SPLIT_EVERYTHING: &str = "BELLWETHER_TEST_SPLIT_EVERYTHING";
 
 /// How long a component is compiled before the log mentions it.
 const LONG: Duration = Duration::from_secs(1);
 
-/// Compiles a component elsewhere if it is new to this machine, and then here by `compile`, which finds the code in the cache.
+/// Compiles a component elsewhere if it is new to this machine, and then here, where the code is found in the cache.
 ///
 /// # Errors
-/// If the component exceeds a limit. The text continues a sentence about it.
-pub(crate) fn compile_within<T: Send + 'static>(
+/// If the component exceeds a limit, or cannot be compiled. The text continues a sentence about it.
+pub(crate) fn compile_within(
     limits: &CompileLimits,
     name: &str,
     wasm: &[u8],
     target: Target,
     code_cache: Option<&OpenCodeCache>,
-    compile: impl FnOnce(&[u8]) -> T + Send + 'static,
-) -> Result<T, String> {
+    compiler: &PartCompiler,
+) -> Result<CompiledComponent, String> {
     let size = wasm.len() as u64;
     if size > limits.size {
         return Err(format!(
@@ -133,22 +149,35 @@ pub(crate) fn compile_within<T: Send + 'static>(
     }
     let known = KnownComponent::of(wasm, target, code_cache);
     let is_known = known.as_ref().is_some_and(KnownComponent::is_known);
-    let (has_trial, additions) = (!is_known && CAN_COMPILE.load(Relaxed), code_cache.map(OpenCodeCache::additions));
-    let compiled = if is_known {
-        // Its code may no longer be in the cache.
-        let _mention = MentionIfLong::start(name);
-        compile(wasm)
-    } else if has_trial {
-        try_in_process(name, wasm, target, code_cache, limits)?;
+    let has_trial = !is_known && CAN_COMPILE.load(Relaxed);
+    if has_trial {
+        try_in_process(name, wasm, target, code_cache, limits, &compiler.parts_in_use())?;
         known.iter().for_each(KnownComponent::record);
+    }
+    let (compiler, splitting) = (compiler.clone(), splitting(limits.share_interpreters));
+    let compile = move |wasm: &[u8]| compiler.compile(wasm, splitting).map_err(|why| target.refusal(&why));
+    let compile_here = || {
+        if !is_known && !has_trial {
+            return compile_on_thread(name, wasm, limits, compile)?;
+        }
+        // The code of a known component may no longer be in the cache.
+        let _mention = is_known.then(|| MentionIfLong::start(name));
         compile(wasm)
-    } else {
-        compile_on_thread(name, wasm, limits, compile)?
     };
-    if let Some(cache) = code_cache.filter(|cache| has_trial || Some(cache.additions()) != additions) {
+    let Some(cache) = code_cache else { return compile_here() };
+    let (component, has_added) = cache.observe(compile_here);
+    if has_trial || has_added {
         cache.shrink_to(limits.cache_size);
     }
-    Ok(compiled)
+    component
+}
+
+fn splitting(share_interpreters: bool) -> Splitting {
+    match (share_interpreters, std::env::var_os(SPLIT_EVERYTHING)) {
+        (false, _) => Splitting::Off,
+        (true, None) => Splitting::Interpreters,
+        (true, Some(_)) => Splitting::Everything,
+    }
 }
 
 fn too_slow(time: Duration) -> String {
@@ -214,6 +243,7 @@ fn try_in_process(
     target: Target,
     code_cache: Option<&OpenCodeCache>,
     limits: &CompileLimits,
+    parts_in_use: &[CodeDigest],
 ) -> Result<(), String> {
     let failed = |why: std::io::Error| format!("cannot be compiled, as the compiler does not start: {why}");
     // The link works even if an upgrade has replaced the file of this program.
@@ -222,15 +252,16 @@ fn try_in_process(
     let mut command = Command::new(program);
     command.env(TARGET, target.to_text()).env(MEMORY, limits.memory.to_string());
     command.env(MILLISECONDS, millis(limits.time).to_string());
+    command.env(SHARING, limits.share_interpreters.to_string()).env(PARTS_IN_USE, parts_in_use.len().to_string());
     command.env(CACHE, code_cache.map(|cache| cache.directory().as_os_str()).unwrap_or_default());
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut compiler = Compiler(command.spawn().map_err(failed)?);
     let (input, errors) = (compiler.0.stdin.take(), compiler.0.stderr.take());
     let (sender, receiver) = mpsc::channel();
-    let wasm = wasm.to_vec();
+    let order = [parts_in_use.as_flattened(), wasm].concat();
     // The compiler reads everything before it compiles, and closes its standard error when it ends.
     let talk = move || {
-        let sent = input.map_or(Ok(()), |mut input| input.write_all(&wasm));
+        let sent = input.map_or(Ok(()), |mut input| input.write_all(&order));
         let mut text = String::new();
         if let Some(errors) = errors {
             // What can be read of the error is enough.
@@ -281,17 +312,27 @@ impl Drop for Compiler {
     }
 }
 
-/// Becomes a compiler if this process was started as one. `compile` returns the reason if a component cannot be compiled.
-pub(crate) fn compiler_process(compile: impl FnOnce(Order) -> Result<(), String>) -> Option<ExitCode> {
+/// Becomes a compiler if this process was started as one. `engine` makes the engine for a target.
+pub(crate) fn compiler_process(engine: fn(Target, Option<&OpenCodeCache>) -> Result<Engine, Error>) -> Option<ExitCode> {
     CAN_COMPILE.store(true, Relaxed);
     let target = Target::of_text(&std::env::var(TARGET).ok()?)?;
     let code_cache = cache_of_variable(std::env::var_os(CACHE));
     limit_memory(std::env::var(MEMORY).ok()?.parse().ok()?);
     let time = Duration::from_millis(std::env::var(MILLISECONDS).ok()?.parse().ok()?);
-    let mut wasm = Vec::new();
-    let read =
-        limit_time(time).and_then(|()| std::io::stdin().read_to_end(&mut wasm)).map_err(|why| format!("cannot be read: {why}"));
-    Some(match read.and_then(|_| compile(Order { target, code_cache, wasm })) {
+    let splitting = splitting(std::env::var(SHARING).ok()?.parse().ok()?);
+    let mut parts_in_use = vec![CodeDigest::default(); std::env::var(PARTS_IN_USE).ok()?.parse().ok()?];
+    let mut compile = || {
+        let (mut input, mut wasm) = (std::io::stdin(), Vec::new());
+        limit_time(time)
+            .and_then(|()| input.read_exact(parts_in_use.as_flattened_mut()))
+            .and_then(|()| input.read_to_end(&mut wasm))
+            .map_err(|why| format!("cannot be read: {why}"))?;
+        let cache = code_cache.open().map_err(|why| why.to_string())?;
+        let engine = engine(target, cache.as_ref()).map_err(|why| why.to_string())?;
+        try_out(&engine, &wasm, splitting, &parts_in_use, |part| wait_for_turn(cache.as_ref()?, target, part))
+            .map_err(|why| target.refusal(&why))
+    };
+    Some(match compile() {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             // Without a reader, nobody waits for the result.
@@ -342,6 +383,28 @@ fn limit_memory(bytes: u64) {
 fn limit_memory(_: u64) {}
 
 impl Target {
+    /// Continues a sentence about a component that wasmtime has refused.
+    fn refusal(self, why: &wasmtime::Error) -> String {
+        match self {
+            Self::Guest => format!("cannot be compiled: {why:#}"),
+            Self::Stage { .. } => format!("is not a component that this version can run: {why:#}"),
+        }
+    }
+
+    /// The name of a mark in the code cache.
+    fn mark(self, digest: &CodeDigest) -> String {
+        let kind = match self {
+            Self::Guest => "guest-",
+            Self::Stage { has_images: false } => "copying-stage-",
+            Self::Stage { has_images: true } => "stage-",
+        };
+        digest.iter().fold(kind.to_owned(), |mut name, byte| {
+            // Writing to a text cannot fail.
+            let _ = write!(name, "{byte:02x}");
+            name
+        })
+    }
+
     fn to_text(self) -> String {
         match self {
             Self::Guest => "guest".to_owned(),
@@ -370,18 +433,7 @@ struct KnownComponent(PathBuf);
 impl KnownComponent {
     /// `None` without a directory for marks.
     fn of(wasm: &[u8], target: Target, code_cache: Option<&OpenCodeCache>) -> Option<Self> {
-        let code_cache = code_cache?;
-        let mut name = match target {
-            Target::Guest => "guest-",
-            Target::Stage { has_images: false } => "copying-stage-",
-            Target::Stage { has_images: true } => "stage-",
-        }
-        .to_owned();
-        for byte in Sha256::digest(wasm) {
-            // Writing to a text cannot fail.
-            let _ = write!(name, "{byte:02x}");
-        }
-        Some(Self(code_cache.mark(&name)))
+        Some(Self(code_cache?.mark(&target.mark(&digest(wasm)))))
     }
 
     fn is_known(&self) -> bool {
@@ -389,9 +441,22 @@ impl KnownComponent {
     }
 
     fn record(&self) {
-        let folder = self.0.parent().map_or(Ok(()), own_files::create_folders);
-        if let Err(why) = folder.and_then(|()| own_files::write(&self.0, b"", Replace::Nothing)) {
+        if let Err(why) = create_mark(&self.0) {
             tracing::debug!("the next start compiles the component twice: {why}");
         }
     }
+}
+
+/// Waits until no other compiler has the turn for a part. That one has then put the code into the cache, or has ended. So components
+/// that are loaded at the same time compile their interpreter once. Without a turn, a part may be compiled twice.
+fn wait_for_turn(code_cache: &OpenCodeCache, target: Target, part: &CodeDigest) -> Option<File> {
+    let mark = code_cache.mark(&format!("turn-{}", target.mark(part)));
+    // It fails if the mark exists.
+    let _ = create_mark(&mark);
+    File::open(mark).ok().filter(|file| file.lock().is_ok())
+}
+
+fn create_mark(mark: &Path) -> Result<(), FileError> {
+    mark.parent().map_or(Ok(()), own_files::create_folders)?;
+    own_files::write(mark, b"", Replace::Nothing)
 }
