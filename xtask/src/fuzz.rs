@@ -22,7 +22,7 @@ pub(crate) struct Options {
     seconds: u64,
 }
 
-const TARGETS: [&str; 5] = ["envelope", "cbor", "json", "escape", "stages"];
+const TARGETS: [&str; 6] = ["envelope", "cbor", "json", "escape", "stages", "split"];
 
 /// What `cargo fuzz --sanitizer none` gives the compiler. None of it needs a nightly one, and what that would add, the address
 /// sanitizer, has nothing to find in code without `unsafe`.

@@ -4,11 +4,12 @@ use anyhow::Result;
 use clap::Args;
 use xshell::cmd;
 
+use crate::background::Job;
 use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
 use crate::{
-    background, chaos, compatibility, dependencies, package, servers, soak, stages, system_packages, systems, templates,
-    toolchain,
+    background, chaos, compatibility, components, dependencies, package, servers, soak, stages, system_packages, systems,
+    templates, test_programs, toolchain,
 };
 
 /// Runs the checks that `lint` and `test` leave out.
@@ -37,6 +38,7 @@ fn run_all(steps: &Steps) -> Result<()> {
             servers::oldest_and_newest(steps).map(|servers| jobs.extend(servers)),
             chaos::short(steps).map(|job| jobs.push(job)),
             soak::short(steps).map(|job| jobs.push(job)),
+            split_components(steps).map(|job| jobs.push(job)),
         ])
     });
     let checked = background::run_beside(steps, jobs, |steps| {
@@ -56,6 +58,18 @@ fn run_all(steps: &Steps) -> Result<()> {
         ])
     });
     all([prepared, checked])
+}
+
+/// The components of the tests have no interpreter, so `test` compiles them whole.
+fn split_components(steps: &Steps) -> Result<Job> {
+    components::build_for_tests(steps)?;
+    let mut commands: Vec<_> =
+        test_programs::build(steps, &["--test", "components"])?.iter().map(|it| it.command(steps)).collect();
+    for command in &mut commands {
+        // These count the parts that the usual rule gives.
+        command.env("BELLWETHER_TEST_SPLIT_EVERYTHING", "1").args(["--skip", "shared_interpreters::", "--skip", "code_cache::"]);
+    }
+    Ok(Job { title: "tests of components that are split".to_owned(), commands })
 }
 
 /// In a workspace, one package turns on features of a dependency that another has forgotten to ask for. Users do not have that help.

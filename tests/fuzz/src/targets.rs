@@ -9,12 +9,20 @@ use bellwether::names::{self, Prefix, entry_prefix, escape_last, hash_tag, unesc
 use bellwether::stage::builtin::{JsonStage, Lz4Stage, PostcardStage, ZlibStage};
 use bellwether::stage::{Compressor, MaybeReady, Serializer};
 use bytes::Bytes;
+use split::Splitting;
+use wasmparser::{Validator, WasmFeatures};
+
+// In the library it needs the feature `component`, with which all of wasmtime would be instrumented.
+#[path = "../../../host/src/split/mod.rs"]
+#[allow(dead_code, reason = "the library uses more of it")]
+mod split;
 
 /// A target and its name.
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets by their names, which are those of their corpora.
-pub const ALL: [Target; 5] = [("envelope", envelope), ("cbor", cbor), ("json", json), ("escape", escape), ("stages", stages)];
+pub const ALL: [Target; 6] =
+    [("envelope", envelope), ("cbor", cbor), ("json", json), ("escape", escape), ("stages", stages), ("split", split)];
 
 /// An entry as it comes from the store: what can be opened can be sealed again, and is the same.
 pub fn envelope(bytes: &[u8]) {
@@ -121,5 +129,24 @@ fn now<T>(work: MaybeReady<'_, T>) -> Result<T, bellwether::error::StageFault> {
     match std::pin::Pin::new(&mut work).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => answer,
         Poll::Pending => panic!("it waits for something"),
+    }
+}
+
+/// A component file: its parts have the same code, and are all valid only if it is. They are, unless code names a data segment.
+pub fn split(bytes: &[u8]) {
+    let Some(parts) = split::split(bytes, Splitting::Everything) else { return };
+    let module = |index: usize| parts.modules[index].bytes();
+    for code in &parts.moves {
+        let part = code.module.map_or(parts.rest.as_slice(), module);
+        assert_eq!(part[code.now.clone()], bytes[code.before..][..code.now.len()]);
+    }
+    let validate = |wasm: &[u8]| Validator::new_with_features(WasmFeatures::all()).validate_all(wasm).map(drop);
+    match (validate(bytes), (0..parts.modules.len()).map(module).chain([parts.rest.as_slice()]).try_for_each(validate)) {
+        (Err(why), Ok(())) => panic!("the parts of an invalid component are valid: {why}"),
+        (Ok(()), Err(why)) => {
+            let is_expected = why.message().contains("data count") || why.message().contains("bellwether-");
+            assert!(is_expected, "a part of a valid component is invalid: {why}");
+        }
+        _ => {}
     }
 }
