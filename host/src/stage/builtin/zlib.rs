@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use miniz_oxide::deflate::core::{CompressorOxide, TDEFLFlush, TDEFLStatus, compress, create_comp_flags_from_zip_params};
+use miniz_oxide::deflate::core::{CompressorOxide, TDEFLFlush, TDEFLStatus, compress};
 use miniz_oxide::inflate::TINFLStatus;
 use miniz_oxide::inflate::core::inflate_flags::{TINFL_FLAG_PARSE_ZLIB_HEADER, TINFL_FLAG_USING_NON_WRAPPING_OUTPUT_BUF};
 use miniz_oxide::inflate::core::{DecompressorOxide, decompress};
@@ -12,8 +12,8 @@ use super::work;
 use crate::error::StageFault;
 use crate::stage::{Compressor, MaybeReady};
 
-/// The built-in default compressor `zlib`: RFC 1950 at level 6. Values under 64 bytes, and values that would not become smaller, are stored
-/// uncompressed.
+/// The built-in default compressor `zlib`: RFC 1950, at level 1 up to 4 KiB and at level 4 above. Values under 64 bytes, and values
+/// that would not become smaller, are stored uncompressed.
 #[derive(Debug, Clone, Copy)]
 pub struct ZlibStage;
 
@@ -57,13 +57,17 @@ impl Compressor for ZlibStage {
 /// Smaller values gain next to nothing.
 const MIN_SIZE: usize = 64;
 
-/// Takes about two milliseconds to compress.
+/// Takes about a millisecond to compress.
 const LARGE: usize = 64 * 1024;
 
 /// If the output is larger than this, decompression starts again on another thread.
 const LARGE_OUTPUT: u64 = 512 * 1024;
 
-const LEVEL: i32 = 6;
+/// A short value has few earlier matches to choose from, so a longer search gains little. Beyond level 4, it gains about 1 % in a
+/// long one.
+fn level(size: usize) -> u8 {
+    if size <= 4 * 1024 { 1 } else { 4 }
+}
 
 thread_local! {
     // The state of a compressor takes some 300 KiB and that of a decompressor 10 KiB, which is too much to set up for each value.
@@ -75,8 +79,9 @@ thread_local! {
 fn deflate(bytes: &[u8], most: usize) -> Option<Vec<u8>> {
     let mut out = vec![0; most];
     DEFLATE.with_borrow_mut(|state| {
-        let state = state.get_or_insert_with(|| Box::new(CompressorOxide::new(create_comp_flags_from_zip_params(LEVEL, 15, 0))));
+        let state = state.get_or_insert_default();
         state.reset();
+        state.set_compression_level_raw(level(bytes.len()));
         let (mut read, mut written) = (0, 0);
         loop {
             let (rest, room) = (bytes.get(read..)?, out.get_mut(written..)?);
