@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bellwether::cache::{Cache, Caches, StageChoice};
@@ -16,7 +15,7 @@ use redis::aio::MultiplexedConnection;
 
 use super::TASKS;
 use crate::document::document;
-use crate::measure::{Figure, in_turn_async, median, micros};
+use crate::measure::{Figure, each, median};
 use crate::pinned;
 use crate::report::Report;
 
@@ -26,12 +25,16 @@ const TURNS: usize = 10;
 /// The number of calls in a turn of one task, and of each of many tasks.
 const CALLS: (usize, usize) = (100, 40);
 
+/// How many misses in a row a handle reads before it claims.
+const READING_MISSES: usize = 16;
+
 /// What is measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Call {
     Hit,
+    /// One of a long series of misses, which claim their entries without a read.
     Miss,
-    /// A miss of a handle that has not missed before, and so reads the entry before it claims it.
+    /// The ordinary miss: the handle has had a hit lately, and so reads the entry before it claims it.
     FirstMiss,
     /// The raw commands of a miss with zlib between them, and maybe a third one that claims the entry.
     MissFloor {
@@ -48,7 +51,7 @@ struct Case {
     goal: &'static str,
 }
 
-const CASES: [Case; 10] = [
+const CASES: [Case; 11] = [
     Case { name: "cache-compute-hit", call: Call::Hit, tasks: 1, compressor: None, goal: "≤ 1.25 ×" },
     Case { name: "cache-compute-hit-64", call: Call::Hit, tasks: TASKS, compressor: None, goal: "≤ 3 ×" },
     Case { name: "cache-compute-hit-64-lz4", call: Call::Hit, tasks: TASKS, compressor: Some("lz4"), goal: "≤ 1.5 ×" },
@@ -57,6 +60,7 @@ const CASES: [Case; 10] = [
     Case { name: "cache-compute-miss-first", call: Call::FirstMiss, tasks: 1, compressor: None, goal: "report" },
     Case { name: "cache-compute-miss-floor", call: Call::MissFloor { claims: true }, tasks: 1, compressor: None, goal: "report" },
     Case { name: "cache-compute-miss-64", call: Call::Miss, tasks: TASKS, compressor: None, goal: "≤ 3.5 ×" },
+    Case { name: "cache-compute-miss-first-64", call: Call::FirstMiss, tasks: TASKS, compressor: None, goal: "≤ 3.5 ×" },
     Case {
         name: "cache-compute-miss-64-floor",
         call: Call::MissFloor { claims: false },
@@ -99,25 +103,34 @@ async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure
     // Keys of the same length, which `clear` deletes too.
     let raw_prefix = cache.entry_key("raw").await?;
     let _: () = raw.set(&raw_prefix, &text).await?;
-    let sides = Arc::new(Sides { call: case.call, caches, cache, raw, raw_prefix, text, misses: AtomicU64::new(0) });
-    let figure = if case.tasks == 1 {
-        let times = in_turn_async(TURNS * rounds, CALLS.0, async || sides.ours().await, async || sides.raw().await).await?;
-        Figure::of_times(case.name, times, TURNS * rounds * CALLS.0)
-    } else {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        for _ in 0..TURNS * rounds {
-            let (one, other) = (sides.clone(), sides.clone());
-            ours.push(pinned::by_tasks(case.tasks, CALLS.1, move |_, _| one.clone().ours_shared()).await?);
-            theirs.push(pinned::by_tasks(case.tasks, CALLS.1, move |_, _| other.clone().raw_shared()).await?);
+    let is_first = case.call == Call::FirstMiss;
+    let handle = || if is_first { caches.cache(case.name).open() } else { Ok(cache.clone()) };
+    let handles = (0..case.tasks).map(|_| handle()).collect::<Result<_, _>>()?;
+    let sides = Arc::new(Sides { call: case.call, handles, raw, raw_prefix, text, misses: AtomicU64::new(0) });
+    let usual_calls = if case.tasks == 1 { CALLS.0 } else { CALLS.1 };
+    let calls = if is_first { READING_MISSES } else { usual_calls };
+    let turns = TURNS * rounds * usual_calls / calls;
+    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    for _ in 0..turns {
+        if is_first {
+            for handle in &sides.handles {
+                handle.get_or_insert_with("hit", || async { sides.text.clone() }).await?;
+            }
         }
-        let calls = u32::try_from(case.tasks * CALLS.1)?;
-        let each = |times: &mut Vec<Duration>| micros(median(times)) / f64::from(calls);
-        Figure::new(case.name, "µs", (each(&mut ours), each(&mut theirs)), TURNS * rounds * case.tasks * CALLS.1)
-    };
-    if matches!(case.call, Call::Miss | Call::FirstMiss) {
-        ensure!(sides.cache.exists("0").await?, "a computed value was not stored");
+        if case.tasks == 1 {
+            ours.extend(each(calls, async || sides.ours(0).await).await?);
+            theirs.extend(each(calls, async || sides.raw().await).await?);
+        } else {
+            let (one, other, all) = (sides.clone(), sides.clone(), u32::try_from(case.tasks * calls)?);
+            ours.push(pinned::by_tasks(case.tasks, calls, move |task, _| one.clone().ours_shared(task)).await? / all);
+            theirs.push(pinned::by_tasks(case.tasks, calls, move |_, _| other.clone().raw_shared()).await? / all);
+        }
     }
-    sides.cache.clear().await?;
+    let figure = Figure::of_times(case.name, (median(&mut ours), median(&mut theirs)), turns * case.tasks * calls);
+    if matches!(case.call, Call::Miss | Call::FirstMiss) {
+        ensure!(cache.exists("0").await?, "a computed value was not stored");
+    }
+    cache.clear().await?;
     let against = if case.call == Call::Hit { "raw GET of the text, p50" } else { "raw GET and SET of the text, p50" };
     Ok(figure.of(stored).against(against).goal(case.goal))
 }
@@ -125,8 +138,8 @@ async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure
 /// The subject and the reference of a case.
 struct Sides {
     call: Call,
-    caches: Caches,
-    cache: Cache,
+    /// One for each task.
+    handles: Vec<Cache>,
     raw: MultiplexedConnection,
     raw_prefix: String,
     text: String,
@@ -134,14 +147,11 @@ struct Sides {
 }
 
 impl Sides {
-    async fn ours(&self) -> anyhow::Result<()> {
-        let compute = || async { self.text.clone() };
+    async fn ours(&self, task: usize) -> anyhow::Result<()> {
+        let (cache, compute) = (&self.handles[task], || async { self.text.clone() });
         let value = match self.call {
-            Call::Hit => self.cache.get_or_insert_with("hit", compute).await?,
-            Call::Miss => self.cache.get_or_insert_with(self.new_number().to_string(), compute).await?,
-            Call::FirstMiss => {
-                self.caches.cache(self.cache.name()).open()?.get_or_insert_with(self.new_number().to_string(), compute).await?
-            }
+            Call::Hit => cache.get_or_insert_with("hit", compute).await?,
+            Call::Miss | Call::FirstMiss => cache.get_or_insert_with(self.new_number().to_string(), compute).await?,
             Call::MissFloor { .. } => return self.raw_miss(self.call).await,
         };
         ensure!(value.len() == self.text.len(), "the value has changed");
@@ -166,8 +176,8 @@ impl Sides {
         Ok(raw.set(&key, &stored[..]).await?)
     }
 
-    async fn ours_shared(self: Arc<Self>) -> anyhow::Result<()> {
-        self.ours().await
+    async fn ours_shared(self: Arc<Self>, task: usize) -> anyhow::Result<()> {
+        self.ours(task).await
     }
 
     async fn raw_shared(self: Arc<Self>) -> anyhow::Result<()> {

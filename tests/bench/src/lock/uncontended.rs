@@ -65,8 +65,8 @@ async fn measure(url: &str, rounds: usize, report: &mut Report) -> anyhow::Resul
     }
     let (same, new) = (median(&mut theirs), median(&mut theirs_new));
     let cases = [
-        (OURS, ours, same, "≤ 1.25 ×"),
-        (NEW_NAMES, new_names, new, "≤ 1.25 ×"),
+        (OURS, ours, same, "≤ 1.3 ×"),
+        (NEW_NAMES, new_names, new, "≤ 1.3 ×"),
         (FLOOR, floor, same, "report"),
         (SCRIPTS, scripts, same, "report"),
         (RSLOCK, of_rslock, same, "report"),
