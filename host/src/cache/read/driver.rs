@@ -436,7 +436,25 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
             let Some((fetched, reserved)) = replies.next().await else { return };
             self.reserved = reserved;
             for (&position, fetched) in positions.iter().zip(fetched) {
-                self.report_read(position, fetched);
+                let Some((name, key, stored)) = self.plain_hit(position, &fetched) else {
+                    self.report_read(position, fetched);
+                    continue;
+                };
+                tokio::task::consume_budget().await;
+                let value = self.cache.inner.pipeline.decode(key, stored.clone()).await;
+                match (value.and_then(|value| self.take_value(name, value)), self.entries.get_mut(position)) {
+                    (Ok((Event::Ready, held)), Some(entry)) => {
+                        (entry.progress, entry.held) = (Progress::ended(End::Hit), held);
+                        self.cache.inner.metrics.served(stored);
+                    }
+                    (taken, _) => {
+                        let held = taken.err().map_or(Held::Nothing, Held::Unreadable);
+                        self.report(position, Event::Read(stored.clone(), Freshness::Fresh), held);
+                        if !self.decode(position).await {
+                            return;
+                        }
+                    }
+                }
             }
             // Claims come first, because other callers may be about to compute the same values.
             let needs_claim =
@@ -446,6 +464,14 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
                 return;
             }
         }
+    }
+
+    /// The keys and the bytes of a fresh entry, if the call makes neither claims nor copies. Its value needs no step of the rules.
+    fn plain_hit<'f>(&self, position: usize, fetched: &'f Fetched) -> Option<(&'n str, &'a str, &'f Bytes)> {
+        let (Fetched::Entry(stored, _), Some((name, key, Action::Read))) = (fetched, self.at(position)) else { return None };
+        let is_plain = self.rules.purpose == Purpose::Get && self.near.is_none() && !self.cache.inner.expiry.rules.has_herd();
+        (is_plain && self.bytes <= self.request.max_bytes && self.cache.freshness(stored, Purpose::Get) == Freshness::Fresh)
+            .then_some((name, key, stored))
     }
 
     fn report_read(&mut self, position: usize, fetched: Fetched) {
