@@ -206,6 +206,8 @@ pub(super) struct ConfirmTarget<'a> {
     pub(super) route: Option<Route>,
     /// Whether that was the first request with the token.
     pub(super) token_is_new: bool,
+    /// What the primary has reported with its answer to such a request.
+    pub(super) report: Option<&'a str>,
 }
 
 /// The route of a request that is sent now, if replicas are to be asked about it.
@@ -228,7 +230,7 @@ pub(super) async fn confirm(
     if seen == Err(ReplicaAcks::Moved) {
         // A node of a cluster may have redirected the request, or it was sent again on another connection. The present primary
         // knows whether it has the lock.
-        let target = ConfirmTarget { route: route(store, lock, Some(quorum)), ..target };
+        let target = ConfirmTarget { route: route(store, lock, Some(quorum)), report: None, ..target };
         // It may have to be connected to first.
         let status = timeout_at(time.limit.max(time.latest), store.holding(lock, token)).await;
         let now = Instant::now();
@@ -262,6 +264,9 @@ async fn poll_replicas(
     let mut poll = replicas.survey(lock, token, ends, route);
     if target.token_is_new {
         poll.token_is_new();
+        if let Some(report) = target.report {
+            poll.primary_reported(report);
+        }
     }
     let mut seen = ReplicaAcks::Unknown;
     let (mut confirming, mut action) = QuorumConfirmation::new(quorum, time, Instant::now());
