@@ -97,8 +97,6 @@ pub(super) struct PendingAcquire<'a> {
     route: Option<Route>,
     /// Whether no earlier request can have given the lock to the token.
     token_is_new: bool,
-    /// What the primary has reported on its replication with the answer to the last attempt.
-    report: Option<String>,
     /// Whether the outcome of a request is not known.
     pub(super) uncertain: bool,
     /// Set once the token may have a place in the store's queue.
@@ -118,7 +116,6 @@ impl<'a> PendingAcquire<'a> {
             sent: Instant::now(),
             route: None,
             token_is_new: false,
-            report: None,
             uncertain: false,
             in_use: None,
             waiter: None,
@@ -130,7 +127,6 @@ impl<'a> PendingAcquire<'a> {
     fn start_request(&mut self) {
         self.sent = Instant::now();
         self.token_is_new = !self.uncertain;
-        self.report = None;
         self.route = route(self.lock.shared.queues.store(), &self.lock.keys, self.lock.options.quorum);
     }
 
@@ -210,15 +206,7 @@ impl<'a> PendingAcquire<'a> {
         }
         // If the outcome of one attempt is not known, the answer to a later one does not reveal it.
         let was_uncertain = std::mem::replace(&mut self.uncertain, true);
-        let store = lock.shared.queues.store();
-        let answer = if self.route.is_some() && self.token_is_new {
-            store.attempt_with_report(&lock.keys, request, queueing).await.map(|(attempt, report)| {
-                self.report = report;
-                attempt
-            })
-        } else {
-            store.attempt(&lock.keys, request, queueing).await
-        };
+        let answer = lock.shared.queues.store().attempt(&lock.keys, request, queueing).await;
         let now = Instant::now();
         let request = request.clone();
         match &answer {
@@ -302,7 +290,6 @@ impl<'a> PendingAcquire<'a> {
             quorum: options.quorum,
             route: self.route,
             token_is_new: self.token_is_new,
-            report: self.report.as_deref(),
         };
         let seen = confirm(target, &self.token()?, lease.ends(), time).await?;
         if seen.is_none() {

@@ -206,8 +206,6 @@ pub(super) struct ConfirmTarget<'a> {
     pub(super) route: Option<Route>,
     /// Whether that was the first request with the token.
     pub(super) token_is_new: bool,
-    /// What the primary has reported with its answer to such a request.
-    pub(super) report: Option<&'a str>,
 }
 
 /// The route of a request that is sent now, if replicas are to be asked about it.
@@ -230,7 +228,7 @@ pub(super) async fn confirm(
     if seen == Err(ReplicaAcks::Moved) {
         // A node of a cluster may have redirected the request, or it was sent again on another connection. The present primary
         // knows whether it has the lock.
-        let target = ConfirmTarget { route: route(store, lock, Some(quorum)), report: None, ..target };
+        let target = ConfirmTarget { route: route(store, lock, Some(quorum)), ..target };
         // It may have to be connected to first.
         let status = timeout_at(time.limit.max(time.latest), store.holding(lock, token)).await;
         let now = Instant::now();
@@ -264,9 +262,6 @@ async fn poll_replicas(
     let mut poll = replicas.survey(lock, token, ends, route);
     if target.token_is_new {
         poll.token_is_new();
-        if let Some(report) = target.report {
-            poll.primary_reported(report);
-        }
     }
     let mut seen = ReplicaAcks::Unknown;
     let (mut confirming, mut action) = QuorumConfirmation::new(quorum, time, Instant::now());

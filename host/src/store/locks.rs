@@ -37,17 +37,6 @@ pub trait LockStore: Send + Sync {
     /// [`Watch`] is granted the lock in its turn.
     fn attempt<'a>(&'a self, lock: &'a LockKeys, request: &'a AcquireRequest, mode: QueueMode) -> Reply<'a, Attempt>;
 
-    /// [`LockStore::attempt`] for a lock that replicas are to confirm. A success can come with the primary's report on its replication
-    /// at that moment, for [`ReplicaPoll::primary_reported`](super::ReplicaPoll::primary_reported).
-    fn attempt_with_report<'a>(
-        &'a self,
-        lock: &'a LockKeys,
-        request: &'a AcquireRequest,
-        mode: QueueMode,
-    ) -> Reply<'a, (Attempt, Option<String>)> {
-        Box::pin(async move { Ok((self.attempt(lock, request, mode).await?, None)) })
-    }
-
     /// Tries once to take several plain locks with one token: all of them, if each is free or has this token already, and none otherwise.
     /// They get one fence, larger than that of every earlier holder of each, and the lease starts again. With `fair`, the attempt also fails
     /// while others wait for one of the locks, even if it is free. Locks for which [`LockStore::same_step`] returns false are refused.

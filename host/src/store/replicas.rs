@@ -37,10 +37,6 @@ pub trait ReplicaPoll: Send {
     /// Says that the request was the first with this token, so a replica that has the token has received the request.
     fn token_is_new(&mut self) {}
 
-    /// Passes on the report that came with that first request, so that the primary need not be asked for it. See
-    /// [`LockStore::attempt_with_report`](super::LockStore::attempt_with_report).
-    fn primary_reported(&mut self, _report: &str) {}
-
     /// Asks all replicas that have not confirmed the token and are not being asked already. With `doubtful`, the servers are also asked again
     /// for their list of replicas. Returns at once; [`ReplicaPoll::news`] gives the results.
     fn ask(&mut self, doubtful: bool);

@@ -211,8 +211,7 @@ impl HeldState {
         };
         let time = ConfirmTime::new(Wait::None, None, self.lease()?.ends(), Instant::now());
         let tenant = self.owner.label();
-        let target =
-            ConfirmTarget { tenant, store, lock: &self.lock, quorum: self.quorum, route, token_is_new: false, report: None };
+        let target = ConfirmTarget { tenant, store, lock: &self.lock, quorum: self.quorum, route, token_is_new: false };
         let confirmed = confirm(target, &self.token, ends, time).await;
         let mut state = self.state();
         state.tries_shared_path = !matches!(confirmed, Ok(Some(_))) && !state.tries_shared_path;

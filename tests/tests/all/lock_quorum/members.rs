@@ -96,35 +96,3 @@ async fn promoted_replica_neither_confirms_for_the_old_primary_nor_counts_as_its
     let next = locks.open("next", LockOptions { kind: Kind::Quorum, ..LockOptions::default() }).unwrap();
     assert!(next.acquire(LONG).await.unwrap().is_some(), "the new primary has one replica, and that one follows");
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn promoted_replica_does_not_confirm_its_own_lock() {
-    let (primary, replicas) = primary_with(2);
-    let address = Proxy::start(primary.port()).unwrap();
-    let locks = locks(&format!("redis://127.0.0.1:{}", address.port())).await;
-    acquire_and_release(&locks).await;
-    until("the release to arrive", || Ok(replicas.iter().all(|replica| holder(replica).is_none()).then_some(()))).unwrap();
-    replicas[0].command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
-    address.lead_to(replicas[0].port());
-    address.disconnect();
-    while lock(&locks, Kind::Simple).is_locked().await.is_err() {}
-    let locks = locks.with_quorum(at_least(1));
-    assert!(!is_granted(&locks).await, "the new primary has no replica yet");
-    replicas[1].command::<()>(&["REPLICAOF", "127.0.0.1", &replicas[0].port().to_string()]).unwrap();
-    acquire_and_release(&locks).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn quorum_of_a_new_token_needs_no_further_request_to_the_primary() {
-    const CYCLES: u64 = 100;
-    let (primary, _replicas) = primary_with(2);
-    let locks = locks(&primary.url()).await;
-    acquire_and_release(&locks).await;
-    primary.command::<()>(&["CONFIG", "RESETSTAT"]).unwrap();
-    for _ in 0..CYCLES {
-        acquire_and_release(&locks).await;
-    }
-    // Lists of replicas and their reports to the primary add a few each second.
-    let requests = primary.info("total_reads_processed").unwrap();
-    assert!(requests < 3 * CYCLES, "{requests} requests");
-}

@@ -1,12 +1,12 @@
 //! The operations on locks.
 
-use futures_util::future::{BoxFuture, FutureExt, TryFutureExt, join_all};
+use futures_util::future::{BoxFuture, FutureExt, join_all};
 use redis::Value;
 
 use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
 use super::scripts::lock_batch::Operation;
 use super::scripts::request::{Argument, Request, may_overtake};
-use super::scripts::{self, LockScript, Script};
+use super::scripts::{self, LockScript};
 use super::topology::{Topology, slots};
 use super::{RedisStore, proxy};
 use crate::clock::Millis;
@@ -27,17 +27,27 @@ use moving_slot::{MovingSlot, is_half_moved};
 
 impl LockStore for RedisStore {
     fn attempt<'a>(&'a self, lock: &'a LockKeys, request: &'a AcquireRequest, queueing: QueueMode) -> Reply<'a, Attempt> {
-        self.attempt_by(LockScript::Acquire.script(lock), lock, request, queueing).map_ok(|(attempt, _)| attempt).boxed()
-    }
-
-    fn attempt_with_report<'a>(
-        &'a self,
-        lock: &'a LockKeys,
-        request: &'a AcquireRequest,
-        queueing: QueueMode,
-    ) -> Reply<'a, (Attempt, Option<String>)> {
-        let script = if lock.share().is_alone() { &scripts::ACQUIRE_REPORTING } else { LockScript::Acquire.script(lock) };
-        self.attempt_by(script, lock, request, queueing).boxed()
+        async move {
+            let argument = Argument::Queueing(self.waiter(), queueing, request);
+            let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
+            let operation = lease.map(|lease| Operation::Acquire { lease });
+            let reply = match self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await {
+                Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
+                    return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
+                }
+                reply => reply?,
+            };
+            if let Some(fence) = inspect::digits(&reply) {
+                self.after_acquire();
+                return Ok(Attempt::Acquired { fence });
+            }
+            match numbers(&reply).as_deref() {
+                Some([0, left, fence]) => Ok(Attempt::Busy { lease_left: time_left(*left), fence: fence.unsigned_abs() }),
+                Some([2]) => Err(already_released(&self.address)),
+                _ => Err(self.unexpected_reply("an attempt's outcome", &reply)),
+            }
+        }
+        .boxed()
     }
 
     fn attempt_all<'a>(&'a self, locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> Reply<'a, AttemptAll> {
@@ -75,8 +85,7 @@ impl LockStore for RedisStore {
         async move {
             let operation = (release.withdraws.is_none() && release.next.is_none()).then_some(Operation::Release);
             let argument = Argument::Next(self.waiter(), release);
-            let reply = match self.run_or_batch(LockScript::Release.script(lock), lock, release.token, argument, operation).await
-            {
+            let reply = match self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await {
                 Err(error) if is_half_moved(&error) => return MovingSlot::begin(self).release(lock, release).boxed().await,
                 reply => reply?,
             };
@@ -210,38 +219,6 @@ impl LockStore for RedisStore {
 }
 
 impl RedisStore {
-    /// An attempt by this script, and the report on replication if the script has made one.
-    async fn attempt_by(
-        &self,
-        script: &'static Script,
-        lock: &LockKeys,
-        request: &AcquireRequest,
-        queueing: QueueMode,
-    ) -> Result<(Attempt, Option<String>), Error> {
-        let argument = Argument::Queueing(self.waiter(), queueing, request);
-        let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
-        let operation = lease.map(|lease| Operation::Acquire { lease });
-        let reply = match self.run_or_batch(script, lock, &request.token, argument, operation).await {
-            Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
-                return Ok((MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await?, None));
-            }
-            reply => reply?,
-        };
-        let (fence, report) = match reply.as_sequence() {
-            Some([fence, Value::BulkString(report)]) => (fence, Some(String::from_utf8_lossy(report).into_owned())),
-            _ => (&reply, None),
-        };
-        if let Some(fence) = inspect::digits(fence) {
-            self.after_acquire();
-            return Ok((Attempt::Acquired { fence }, report));
-        }
-        match numbers(&reply).as_deref() {
-            Some([0, left, fence]) => Ok((Attempt::Busy { lease_left: time_left(*left), fence: fence.unsigned_abs() }, None)),
-            Some([2]) => Err(already_released(&self.address)),
-            _ => Err(self.unexpected_reply("an attempt's outcome", &reply)),
-        }
-    }
-
     /// Called after a lock was acquired.
     fn after_acquire(&self) {
         eviction::warn_once(&self.eviction_checked, self.executor.topology(), self.executor.timeout(), &self.address);
@@ -250,7 +227,7 @@ impl RedisStore {
     /// Runs a script on a lock. With an `operation` that does the same, it can be a part of a batch.
     async fn run_or_batch(
         &self,
-        script: &'static Script,
+        script: LockScript,
         lock: &LockKeys,
         token: &Token,
         argument: Argument<'_>,
@@ -262,7 +239,7 @@ impl RedisStore {
         {
             return reply.map_err(|fault| self.error(fault, lock.key()));
         }
-        self.ask(Request::Run(script, lock, token, argument)).await
+        self.ask(Request::Run(script.script(lock), lock, token, argument)).await
     }
 }
 

@@ -52,7 +52,6 @@ macro_rules! script {
 }
 
 script!(ACQUIRE, "acquire.lua" after "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5, true);
-script!(ACQUIRE_REPORTING, "acquire_reporting.lua" with "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua" "acquire.lua", 5, true);
 script!(ADOPT, "adopt.lua" after "clock.lua" "fence.lua", 2, true);
 script!(RELEASE, "release.lua" after "release_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5, true);
 script!(ACQUIRE_BATCH, "acquire_batch.lua" with "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua" "acquire.lua", 2, true);

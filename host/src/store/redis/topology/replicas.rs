@@ -1,8 +1,7 @@
 //! Finds out whether a lock has arrived at the replicas of a server.
 //!
 //! A poll asks the primary and the replicas at the same time. The primary says where its stream of writes stands, and who follows
-//! it. A replica says where it stands in which stream, and what it has of the lock. For a new token, the primary has
-//! usually made its statement already, in the script that took the lock.
+//! it. A replica says where it stands in which stream, and what it has of the lock.
 //!
 //! Each replica has a connection that stays open; in a cluster, one that allows reads from a replica. A replica that cannot be
 //! asked, or no longer serves the key, counts as one that does not have the lock, and the list of replicas is refreshed.
@@ -165,15 +164,6 @@ enum Answer {
 impl ReplicaPoll for Poll<'_> {
     fn token_is_new(&mut self) {
         self.token_is_new = true;
-    }
-
-    fn primary_reported(&mut self, report: &str) {
-        // Its offset is that before the request, and so proves nothing about a token that replicas may have had already.
-        if self.token_is_new
-            && let Some(replication) = Replication::parse(report)
-        {
-            self.take_statement(Ok(Statement { replication, nodes: None }));
-        }
     }
 
     fn ask(&mut self, doubtful: bool) {

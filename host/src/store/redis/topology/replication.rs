@@ -27,8 +27,7 @@ impl Replication {
         Self::parse(&lines(reply, WANTED)?).ok_or_else(|| unexpected_reply(WANTED, reply))
     }
 
-    /// Parses the text of the reply.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let (mut role, mut id, mut written, mut applied, mut following) = (None, None, None, None, Vec::new());
         for (name, value) in text.lines().filter_map(|line| line.split_once(':')) {
             match name {
