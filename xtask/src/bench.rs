@@ -43,6 +43,8 @@ enum What {
     /// What it costs that a guest answers HTTP requests. The first time this installs `wasmtime`, for comparison, and builds
     /// handlers in Python and TypeScript.
     Http,
+    /// What it costs to load a component in Python or TypeScript. The first time this builds three in each language.
+    Load,
     /// What a lock costs beside a bare SET NX, a hand-over beside a BLPOP, and both beside other libraries.
     Lock,
 }
@@ -63,6 +65,9 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let http = what.is_empty() || what.contains(&What::Http);
     if http {
         system_packages::ensure_wrk(steps)?;
+    }
+    let load = what.is_empty() || what.contains(&What::Load);
+    if http || load {
         // With the same features as the bench, so that wasmtime is compiled once.
         let build = cmd!(
             shell,
@@ -70,7 +75,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
         );
         steps.step("building the program (the first time this compiles wasmtime, optimised)", || Ok(build.run()?))?;
     }
-    let mut command = match (http, components) {
+    let mut command = match (http || load, components) {
         // On its own, cargo would give the library other features than the program has, and compile it again.
         (true, _) => shell.cmd(steps.target().join("release").join("bellwether-bench")),
         (false, true) => cmd!(shell, "cargo run --quiet --release --package bellwether-bench --features peers --"),
@@ -84,8 +89,11 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
         if what.is_empty() || what.contains(&What::Stage) {
             command = command.arg("--extism").arg(extism(steps)?);
         }
+        let program = steps.target().join("release").join("bellwether");
+        if load {
+            command = command.arg("--languages").arg(templates::bench_components(steps, &program)?);
+        }
         if http {
-            let program = steps.target().join("release").join("bellwether");
             command = command.arg("--http").arg(built.of("bench-http")).arg("--bellwether").arg(&program);
             for (language, component) in templates::bench_handlers(steps, &program)? {
                 command = command.arg(format!("--http-{language}")).arg(component);

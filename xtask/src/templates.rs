@@ -129,6 +129,30 @@ impl Language {
         }
         steps.step(title, step).map(|()| true)
     }
+
+    /// Builds a new project in which one file may have another source, unless it is up to date. `None` if that is skipped.
+    fn build_for_bench(
+        &self,
+        steps: &Steps,
+        program: &Path,
+        project: &str,
+        kind: &str,
+        replaced: Option<(&str, &str)>,
+    ) -> Result<Option<PathBuf>> {
+        let (Self { name, install, build, .. }, shell) = (self, steps.shell());
+        let folder = bench_folder(steps).join(project);
+        let component = folder.join(project).with_extension("wasm");
+        let has_source = |(file, source)| shell.read_file(folder.join(file)).is_ok_and(|found| found == source);
+        let create = || {
+            shell.remove_path(&folder)?;
+            cmd!(shell, "{program} new {kind} {folder} --language {name}").quiet().ignore_stdout().run()?;
+            let _there = shell.push_dir(&folder);
+            replaced.map_or(Ok(()), |(file, source)| shell.write_file(file, source))?;
+            sh(steps, &format!("{install}\n{build}"))
+        };
+        let is_built = component.exists() && replaced.is_none_or(has_source);
+        Ok((is_built || self.step(steps, &format!("building {project}"), create)?).then_some(component))
+    }
 }
 
 fn rust_target(steps: &Steps) -> PathBuf {
@@ -184,24 +208,27 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
 /// Builds the handlers of `tests/bench/handlers` with this program's templates, unless they are up to date. Returns each with its
 /// language.
 pub(crate) fn bench_handlers(steps: &Steps, program: &Path) -> Result<Vec<(&'static str, PathBuf)>> {
-    let (shell, mut built) = (steps.shell(), Vec::new());
+    let mut built = Vec::new();
     for language in [PYTHON, TYPESCRIPT] {
-        let Language { name, install, build, bench_handler: Some(BenchHandler { source, file, .. }), .. } = language else {
-            continue;
-        };
-        let folder = steps.target().join("bench-handlers").join(name);
-        let component = folder.join(name).with_extension("wasm");
-        let is_built = component.exists() && shell.read_file(folder.join(file)).ok().as_deref() == Some(source);
-        let create = || {
-            shell.remove_path(&folder)?;
-            cmd!(shell, "{program} new http {folder} --language {name}").quiet().ignore_stdout().run()?;
-            let _there = shell.push_dir(&folder);
-            shell.write_file(file, source)?;
-            sh(steps, &format!("{install}\n{build}"))
-        };
-        if is_built || language.step(steps, &format!("building a handler in {name}"), create)? {
-            built.push((name, component));
-        }
+        let Some(handler) = &language.bench_handler else { continue };
+        let component = language.build_for_bench(steps, program, language.name, "http", Some((handler.file, handler.source)))?;
+        built.extend(component.map(|component| (language.name, component)));
     }
     Ok(built)
+}
+
+/// Builds those handlers, an edit of each, and a program in each language. Returns the folder of their projects.
+pub(crate) fn bench_components(steps: &Steps, program: &Path) -> Result<PathBuf> {
+    bench_handlers(steps, program)?;
+    for language in [PYTHON, TYPESCRIPT] {
+        let Language { name, bench_handler: Some(handler), .. } = &language else { continue };
+        let edited = handler.source.replace("/read/", "/look/");
+        language.build_for_bench(steps, program, &format!("{name}-edited"), "http", Some((handler.file, &edited)))?;
+        language.build_for_bench(steps, program, &format!("{name}-program"), "guest", None)?;
+    }
+    Ok(bench_folder(steps))
+}
+
+fn bench_folder(steps: &Steps) -> PathBuf {
+    steps.target().join("bench-handlers")
 }

@@ -10,6 +10,8 @@ mod document;
 mod herd;
 #[cfg(feature = "components")]
 mod http;
+#[cfg(feature = "components")]
+mod interpreters;
 mod lock;
 mod measure;
 mod pinned;
@@ -23,6 +25,8 @@ mod stage;
 mod start;
 #[cfg(feature = "components")]
 mod tenants;
+
+use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
 use tokio::runtime;
@@ -61,6 +65,10 @@ struct Args {
     #[cfg(feature = "components")]
     #[command(flatten)]
     http_parts: http::Parts,
+    /// The folder of the components in Python and TypeScript.
+    #[cfg(feature = "components")]
+    #[arg(long, value_name = "DIR")]
+    languages: Option<std::path::PathBuf>,
     /// Print only the figures of this case, or of all cases with this prefix if it ends in `*`. Can be repeated.
     #[arg(long = "case", value_name = "NAME")]
     cases: Vec<String>,
@@ -95,6 +103,10 @@ enum Part {
     #[cfg(feature = "components")]
     #[command(hide = true)]
     Memory(tenants::memory::Options),
+    /// Loads the components of one language.
+    #[cfg(feature = "components")]
+    #[command(hide = true)]
+    Interpreters(interpreters::Options),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -115,12 +127,22 @@ enum What {
     /// The cost of HTTP handlers that are guests.
     #[cfg(feature = "components")]
     Http,
+    /// The cost of loading components that contain an interpreter.
+    #[cfg(feature = "components")]
+    Load,
     /// The cost of locks compared with SET NX and BLPOP, and with other libraries.
     Lock,
 }
 
-fn main() -> anyhow::Result<()> {
-    let args = Args::parse();
+fn main() -> anyhow::Result<ExitCode> {
+    #[cfg(feature = "components")]
+    if let Some(done) = std::env::var_os(interpreters::HAS_COMPILER).and_then(|_| bellwether::runtime::compiler_process()) {
+        return Ok(done);
+    }
+    run(Args::parse()).map(|()| ExitCode::SUCCESS)
+}
+
+fn run(args: Args) -> anyhow::Result<()> {
     match args.part {
         Some(Part::Lock(part)) => single_threaded()?.block_on(lock::run_part(part)),
         Some(Part::Reader(options)) => single_threaded()?.block_on(herd::reader::run(options)),
@@ -134,6 +156,10 @@ fn main() -> anyhow::Result<()> {
         }
         #[cfg(feature = "components")]
         Some(Part::Memory(options)) => tenants::memory::run_part(&options),
+        #[cfg(feature = "components")]
+        Some(Part::Interpreters(options)) => {
+            runtime::Builder::new_multi_thread().enable_all().build()?.block_on(interpreters::run_part(options))
+        }
         None => runtime::Builder::new_multi_thread().enable_all().build()?.block_on(measure(args)),
     }
 }
@@ -184,6 +210,11 @@ async fn measure(args: Args) -> anyhow::Result<()> {
     #[cfg(feature = "components")]
     if wanted(What::Http) {
         http::run(&server.url(), component(args.http.as_deref())?, &args.http_parts, rounds, &mut report).await?;
+    }
+    #[cfg(feature = "components")]
+    if wanted(What::Load) {
+        let folder = anyhow::Context::context(args.languages.as_deref(), "the components are missing: give --languages")?;
+        interpreters::run(folder, rounds, &mut report).await?;
     }
     if wanted(What::Herd) {
         herd::run(&server, args.rounds.map_or(30, usize::from), &mut report).await?;
