@@ -33,7 +33,7 @@ impl Tenant {
     /// the host does not provide. The text names the problem and the remedy. [`Error::Denied`] if the tenant was removed.
     pub async fn load(&self, wasm: impl Into<Wasm>) -> Result<Guest, Error> {
         let (tenant, wasm) = (self.clone(), wasm.into());
-        self.loading(move || Guest::load(tenant, &wasm)).await
+        self.loading(wasm, move |wasm| Guest::load(tenant, wasm)).await
     }
 }
 
@@ -50,7 +50,7 @@ impl Guest {
     /// As [`Tenant::load`]. The guest is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
-        Ok(self.build.put(self.loaded.tenant.loading(move || this.loaded.code().command(&wasm)).await?)?)
+        Ok(self.build.put(self.loaded.tenant.loading(wasm, move |wasm| this.loaded.code().command(wasm)).await?)?)
     }
 
     pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {

@@ -40,6 +40,7 @@ mod http;
 mod limiter;
 mod limits;
 mod loaded;
+mod loading;
 pub mod metrics;
 mod network;
 mod output;

@@ -171,7 +171,7 @@ impl Tenant {
             return Err(Invalid::TenantSetting { tenant: self.id().to_owned(), setting: "plugins", why }.into());
         }
         let (plugins, tenant, wasm) = (plugins.clone(), self.clone(), wasm.into());
-        self.loading(move || plugins.load_for(tenant, &wasm)).await
+        self.loading(wasm, move |wasm| plugins.load_for(tenant, wasm)).await
     }
 }
 
@@ -265,7 +265,7 @@ impl<W: PluginWorld> Plugin<W> {
     /// As [`Tenant::load_plugin`]. The plugin is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
-        self.put_build(self.loaded.tenant.loading(move || this.plugins.compile::<W>(&wasm)).await?)
+        self.put_build(self.loaded.tenant.loading(wasm, move |wasm| this.plugins.compile::<W>(wasm)).await?)
     }
 
     pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {

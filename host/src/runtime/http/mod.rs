@@ -91,7 +91,7 @@ impl Tenant {
     /// As [`Tenant::load`], and if the component exports no handler.
     pub async fn load_http(&self, wasm: impl Into<Wasm>) -> Result<HttpGuest, Error> {
         let (tenant, wasm) = (self.clone(), wasm.into());
-        self.loading(move || HttpGuest::load(tenant, &wasm)).await
+        self.loading(wasm, move |wasm| HttpGuest::load(tenant, wasm)).await
     }
 }
 
@@ -153,7 +153,7 @@ impl HttpGuest {
     /// As [`Tenant::load_http`]. The handler is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
-        self.put_build(self.0.loaded.tenant.loading(move || compile(this.0.loaded.code(), &wasm)).await?)
+        self.put_build(self.0.loaded.tenant.loading(wasm, move |wasm| compile(this.0.loaded.code(), wasm)).await?)
     }
 
     pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {

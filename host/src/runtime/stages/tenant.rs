@@ -75,7 +75,7 @@ impl Tenant {
 
     async fn load_stage(&self, name: &str, wasm: Wasm, options: StageOptions) -> Result<LoadedStage, Error> {
         let (stages, account, name) = (self.runtime.stages.clone(), Arc::clone(&self.state.account), name.to_owned());
-        let loaded = self.loading(move || stages.load_one(&name, &wasm, options, Some(&account))).await;
+        let loaded = self.loading(wasm, move |wasm| stages.load_one(&name, wasm, options, Some(&account))).await;
         loaded.map_err(|error| name_tenant(error, self.id()))
     }
 }

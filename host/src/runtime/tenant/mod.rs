@@ -8,7 +8,6 @@ use tokio::time::timeout;
 
 use self::calls::Calls;
 use self::registry::PrefixClaim;
-use super::builder::blocking;
 use super::stages::TenantStages;
 use super::{GuestPolicy, Inner, Runtime};
 use crate::account::{Account, TenantQuotas, Usage};
@@ -64,7 +63,7 @@ pub(super) struct TenantState {
     /// Whether [`Runtime::tenant`] made it. Otherwise it lives as long as its handles and guests.
     is_listed: bool,
     prefix: Prefix,
-    loading: Arc<tokio::sync::Mutex<()>>,
+    pub(super) loading: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// What [`Runtime::shutdown_within`] did.
@@ -286,25 +285,6 @@ impl Tenant {
         }
         let _claim: Arc<PrefixClaim> = self.runtime.tenants.claim_of(&self.state)?;
         self.runtime.caches.with_prefix(self.state.prefix.clone()).clear_all().await
-    }
-
-    /// Reads and compiles on a thread that may block. A tenant has one such thread, so its loads cannot crowd out those of others.
-    pub(super) async fn loading<T: Send + 'static>(
-        &self,
-        load: impl FnOnce() -> Result<T, Error> + Send + 'static,
-    ) -> Result<T, Error> {
-        let span = tracing::info_span!("load", tenant = self.state.account.label());
-        let loaded = async {
-            let own_turn = Arc::clone(&self.state.loading).lock_owned().await;
-            let turn = Arc::clone(&self.runtime.code.compilers).acquire_owned().await;
-            let work = move || {
-                // The work goes on if the caller leaves, so it keeps the turns.
-                let _turns = (own_turn, turn);
-                span.in_scope(load)
-            };
-            blocking(work).await
-        };
-        self.state.account.while_open(loaded).await?
     }
 }
 
