@@ -8,6 +8,8 @@ use std::time::Duration;
 use thiserror::Error as ThisError;
 
 mod corrupt;
+#[cfg(feature = "component")]
+mod digest;
 mod invalid;
 pub(crate) mod limited;
 mod stage;
@@ -16,6 +18,8 @@ mod tenant;
 #[doc(hidden)]
 pub use crate::compat::renamed::error::*;
 pub use corrupt::Corrupt;
+#[cfg(feature = "component")]
+pub use digest::WrongDigest;
 pub use invalid::{CborFault, Invalid};
 pub use stage::{StageError, StageFault, StageKind};
 pub use tenant::{SpentQuota, TenantClosed};

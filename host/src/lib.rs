@@ -95,6 +95,8 @@ mod test_recorder;
 pub mod text;
 #[doc(hidden)]
 pub mod units;
+#[cfg(feature = "component")]
+mod weak_map;
 #[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
 mod weak_set;
 

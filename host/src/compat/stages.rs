@@ -6,13 +6,13 @@ impl RuntimeBuilder {
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `stage_with`")]
     pub fn stage(self, name: impl Into<String>, wasm: impl Into<Wasm>) -> Self {
-        self.stage_with(name, wasm, StageOptions::default())
+        self.stage_with(name, wasm.into(), StageOptions::default())
     }
 
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `stage_with` and `StageOptions::limits`")]
     pub fn stage_with_limits(self, name: impl Into<String>, wasm: impl Into<Wasm>, limits: StageLimits) -> Self {
-        self.stage_with(name, wasm, StageOptions::default().limits(limits))
+        self.stage_with(name, wasm.into(), StageOptions::default().limits(limits))
     }
 
     #[doc(hidden)]
@@ -29,7 +29,7 @@ impl RuntimeBuilder {
 
     fn change_last_stage(mut self, change: impl FnOnce(StageOptions) -> StageOptions) -> Self {
         match self.stages.pop() {
-            Some(last) => self.stage_with(last.name, last.wasm, change(last.options)),
+            Some(last) => self.stage_with(last.name, last.source, change(last.options)),
             None => self,
         }
     }

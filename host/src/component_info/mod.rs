@@ -7,7 +7,10 @@ use std::fmt;
 
 use crate::error::StageKind;
 
+mod digest;
 mod read;
+
+pub use digest::ComponentDigest;
 
 /// A component file, described without compiling it: see `ComponentInfo::read`.
 #[derive(Debug, Clone, PartialEq, Eq)]

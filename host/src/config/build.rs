@@ -8,7 +8,7 @@ use super::Config;
 use super::caches::{near_limits, settings_of_all, settings_of_one};
 use super::explain::most_similar;
 use super::file;
-use super::guests::{ConfiguredGuest, Digest, mark_shared_prefixes};
+use super::guests::{ConfiguredGuest, mark_shared_prefixes};
 use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::secret::{Secret, Secrets};
 use super::units::{Size, Time};
@@ -17,7 +17,8 @@ use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
 use crate::names::{Holder, Prefix};
 use crate::runtime::{
-    CallLimits, CodeCache, CompileLimits, GuestPolicy, Runtime, StageLimits, StageOptions, StageSettings, TenantQuotas,
+    CallLimits, CodeCache, CompileLimits, ComponentDigest, ComponentSource, GuestPolicy, Runtime, StageLimits, StageOptions,
+    StageSettings, TenantQuotas,
 };
 use crate::store::{StoreBuilder, StoreOptions};
 
@@ -81,7 +82,8 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         if let Some(format) = stage.format {
             options = options.format(format);
         }
-        runtime = runtime.stage_with(stage.name, resolve(&stage.file), options);
+        let source = ComponentSource::from(resolve(&stage.file)).pin(pin("stage.sha256", stage.sha256.as_deref())?);
+        runtime = runtime.stage_with(stage.name, source, options);
     }
     let guests = guests.into_iter().map(|(name, guest)| {
         let configured = configured_guest(&name, &guest, resolve).map_err(|why| why.within(format!("guests.{name}")))?;
@@ -230,8 +232,12 @@ fn configured_guest(name: &str, guest: &file::Guest, resolve: &dyn Fn(&Path) -> 
     let Some(component) = &guest.component else {
         return Err(Refused::Field("component", "is missing: name the .wasm file of the guest"));
     };
-    let digest = guest.sha256.as_deref().map(Digest::parse).transpose().map_err(|why| Refused::Field("sha256", why))?;
+    let digest = pin("sha256", guest.sha256.as_deref())?;
     Ok(ConfiguredGuest::new(name, resolve(component), digest, policy_of(guest, resolve)?))
+}
+
+fn pin(field: &'static str, text: Option<&str>) -> Result<Option<ComponentDigest>, Refused> {
+    text.map(str::parse).transpose().map_err(|_| Refused::Field(field, ComponentDigest::MALFORMED))
 }
 
 fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<GuestPolicy, Refused> {

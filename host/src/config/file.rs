@@ -249,6 +249,8 @@ pub(super) struct Stage {
     pub(super) name: String,
     /// The file of the component.
     pub(super) file: PathBuf,
+    /// The digest of the component, as `sha256sum` prints it. Another component is refused.
+    pub(super) sha256: Option<String>,
     /// How long one call can take.
     pub(super) deadline: Option<Time>,
     /// How long a call can wait for a free instance.

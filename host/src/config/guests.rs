@@ -2,24 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use sha2::{Digest as _, Sha256};
-
 use crate::error::{Error, Invalid};
 use crate::names::CACHES;
-use crate::runtime::{GuestPolicy, Runtime, Tenant, Wasm};
+use crate::runtime::{ComponentDigest, ComponentSource, GuestPolicy, Runtime, Tenant, Wasm};
 
 /// A guest with a table `[guests.NAME]` in the configuration.
 #[derive(Debug, Clone)]
 pub struct ConfiguredGuest {
     name: String,
     component: PathBuf,
-    digest: Option<Digest>,
+    digest: Option<ComponentDigest>,
     policy: GuestPolicy,
 }
 
 impl ConfiguredGuest {
-    pub(super) fn new(name: &str, component: PathBuf, digest: Option<Digest>, policy: GuestPolicy) -> Self {
+    pub(super) fn new(name: &str, component: PathBuf, digest: Option<ComponentDigest>, policy: GuestPolicy) -> Self {
         Self { name: name.to_owned(), component, digest, policy }
     }
 
@@ -40,25 +37,27 @@ impl ConfiguredGuest {
         &self.policy
     }
 
-    /// Reads the component, and checks its digest if the configuration has one.
+    /// Its component, pinned to the `sha256` of the configuration. Load it with [`ConfiguredGuest::tenant`].
+    #[must_use]
+    pub fn source(&self) -> ComponentSource {
+        ComponentSource::from(&self.component).pin(self.digest)
+    }
+
+    /// Reads the file of [`ConfiguredGuest::source`] on this thread.
     ///
     /// # Errors
     /// [`Invalid::Component`] for a file that cannot be read or has another digest.
     pub fn read(&self) -> Result<Wasm, Error> {
-        let name = self.component.display().to_string();
-        let refuse = |why| Error::from(Invalid::Component { name: name.clone(), why });
-        let bytes = Bytes::from(std::fs::read(&self.component).map_err(|why| refuse(format!("cannot be read: {why}")))?);
-        let found = Digest(Sha256::digest(&bytes).into());
-        match self.digest {
-            Some(expected) if expected != found => Err(refuse(format!(
-                "has the sha256 {found}, and the configuration expects {expected} for the guest {:?}: it is another build, or was changed",
-                self.name
-            ))),
-            _ => Ok(Wasm::named(name, bytes)),
-        }
+        self.source().read().map(Wasm::from).map_err(|why| match why {
+            // Programs expect this variant here.
+            Error::Invalid(Invalid::WrongDigest(wrong)) => {
+                Error::from(Invalid::Component { why: wrong.why(), name: wrong.name }).of_tenant(&self.name)
+            }
+            why => why,
+        })
     }
 
-    /// Adds the tenant with its name and its policy. Load the result of [`ConfiguredGuest::read`] with it.
+    /// Adds the tenant with its name and its policy. Load [`ConfiguredGuest::source`] with it.
     ///
     /// The prefix is that of the configuration. It is [shared](GuestPolicy::shared_prefix) if it is empty, or overlaps `cache:` or
     /// that of another guest there.
@@ -81,32 +80,5 @@ pub(super) fn mark_shared_prefixes<'a>(guests: impl Iterator<Item = &'a mut Conf
         while let Some(longer) = policies.next_if(|next| next.prefix.starts_with(&first.prefix)) {
             (first.shared_prefix, longer.shared_prefix) = (true, true);
         }
-    }
-}
-
-/// A SHA-256 digest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Digest([u8; 32]);
-
-impl Digest {
-    /// Reads the form that `sha256sum` prints.
-    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
-        const WHY: &str = "is not a SHA-256 digest: write the 64 hexadecimal digits that `sha256sum` prints";
-        let mut digest = [0; 32];
-        let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-        if pairs.len() != digest.len() || !rest.is_empty() {
-            return Err(WHY);
-        }
-        for (byte, pair) in digest.iter_mut().zip(pairs) {
-            let digit = |of: u8| char::from(of).to_digit(16).and_then(|digit| u8::try_from(digit).ok()).ok_or(WHY);
-            *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-        }
-        Ok(Self(digest))
-    }
-}
-
-impl std::fmt::Display for Digest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }

@@ -195,6 +195,7 @@ fn config_refuses_settings_with_their_line() {
         ("[store]\nurl = \"memory:\"\nurl_env = \"X\"", "line 4: `store.url_env` excludes"),
         ("[guest]\ncomponent = \"a.wasm\"", "line 3: `guest.component` is for a guest with a name"),
         ("[guests.a]\nnetwork = true", "line 2: `guests.a.component` is missing"),
+        ("[[stage]]\nname = \"a\"\nfile = \"a\"\nsha256 = \"12\"", "line 5: `stage.sha256` is not a SHA-256 digest"),
         ("[guests.a]\ncomponent = \"a\"\nsha256 = \"12\"", "line 4: `guests.a.sha256` is not a SHA-256 digest"),
         (&format!("[guests.a]\ncomponent = \"a\"\nsha256 = \"{digest}0\""), "not a SHA-256 digest"),
         ("[guests.a]\ncomponent = \"a\"\nallow = [\"b\"]", "`[guests.a]`: the allowed host \"b\": has no port"),

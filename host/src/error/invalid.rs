@@ -335,6 +335,18 @@ pub enum Invalid {
         /// What is wrong, and what to do.
         why: String,
     },
+    /// A text that is no digest.
+    #[error("{text:?} {why}")]
+    Digest {
+        /// The text.
+        text: String,
+        /// What is wrong, and what to do.
+        why: &'static str,
+    },
+    /// A component that has another digest than its pin.
+    #[cfg(feature = "component")]
+    #[error(transparent)]
+    WrongDigest(Box<super::WrongDigest>),
     /// An id that no tenant has.
     #[error("there is no tenant {tenant:?}: add it with `Runtime::tenant`")]
     UnknownTenant {

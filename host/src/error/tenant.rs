@@ -62,3 +62,30 @@ impl From<TenantClosed> for Error {
         Denied::Closed(why).into()
     }
 }
+
+#[cfg(feature = "component")]
+impl Error {
+    /// Adds the tenant to the error of a load.
+    pub(crate) fn of_tenant(mut self, tenant: &str) -> Self {
+        use super::Invalid;
+
+        match &mut self {
+            Self::Invalid(Invalid::Component { why, .. }) => *why = format!("of the tenant {tenant:?} {why}"),
+            Self::Invalid(Invalid::Config { what, .. }) => *what = format!("{what} of the tenant {tenant:?}"),
+            Self::Invalid(Invalid::WrongDigest(wrong)) => wrong.tenant = Some(tenant.to_owned()),
+            _ => {}
+        }
+        self
+    }
+}
+
+/// The words that name a tenant after the name of its component, if it has one.
+#[cfg(feature = "component")]
+pub(super) struct OfTenant<'a>(pub(super) Option<&'a str>);
+
+#[cfg(feature = "component")]
+impl fmt::Display for OfTenant<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.map_or(Ok(()), |tenant| write!(f, " of the tenant {tenant:?}"))
+    }
+}

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use tokio_util::task::TaskTracker;
 
-use super::code::{Code, Wasm};
+use super::code::Code;
+use super::loading::Loader;
 use super::stages::{LoadedStages, Stage, StageOptions};
 use super::unknown_imports::UnknownImports;
-use super::{CodeCache, CompileLimits, Inner, Runtime, StageLimits};
+use super::{CodeCache, CompileLimits, ComponentSource, Inner, Runtime, StageLimits, Wasm};
 use crate::cache::{CacheSettings, Caches, NearLimits, StageChoice};
 use crate::compat::rights::FormerRights;
 use crate::error::Error;
@@ -137,8 +138,8 @@ impl RuntimeBuilder {
 
     /// Registers a component for all tenants, under this name for each kind of stage that it exports. `wasm` is a path or bytes.
     /// [`Tenant::add_stage`](super::Tenant::add_stage) registers one for a single tenant.
-    pub fn stage_with(mut self, name: impl Into<String>, wasm: impl Into<Wasm>, options: StageOptions) -> Self {
-        self.stages.push(Stage { name: name.into(), wasm: wasm.into(), options });
+    pub fn stage_with(mut self, name: impl Into<String>, wasm: impl Into<ComponentSource>, options: StageOptions) -> Self {
+        self.stages.push(Stage { name: name.into(), source: wasm.into(), options });
         self
     }
 
@@ -235,7 +236,7 @@ impl RuntimeBuilder {
 
     /// The registered components, with their names and limits.
     pub fn stages(&self) -> impl Iterator<Item = (&str, &Wasm, &StageLimits)> {
-        self.stages.iter().map(|stage| (stage.name.as_str(), &stage.wasm, &stage.options.limits))
+        self.stages.iter().map(|stage| (stage.name.as_str(), &stage.source.wasm, &stage.options.limits))
     }
 
     pub(super) fn compiler_settings(&self) -> (&CodeCache, &CompileLimits, UnknownImports) {
@@ -249,8 +250,9 @@ impl RuntimeBuilder {
     /// lock class or a setting that cannot be used.
     pub async fn build(self) -> Result<Runtime, Error> {
         let prefix = Prefix::new(&self.prefix)?;
+        let loader = Loader::new();
         let loaded_stages = LoadedStages::new(self.code_cache.clone(), self.compile_limits.clone());
-        let (stages, defaults) = loaded_stages.load(self.native_stages, self.stages).await?;
+        let (stages, defaults) = loaded_stages.load(&loader, self.native_stages, self.stages).await?;
         let with_stages = defaults
             .into_iter()
             .fold(self.configured_caches, |settings, (kind, name)| settings.stage(kind, StageChoice::Named(name)));
@@ -287,6 +289,7 @@ impl RuntimeBuilder {
                 stages: loaded_stages,
                 prefix,
                 code,
+                loader,
                 #[cfg(feature = "http")]
                 http: Arc::new(super::http::HttpClient::new(self.uses_proxies)),
                 former_rights: self.former_rights,
@@ -294,17 +297,5 @@ impl RuntimeBuilder {
                 ending_guests,
             }),
         })
-    }
-}
-
-/// Runs compilation, which takes long, on a thread where it does not block other tasks.
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Error> + Send + 'static) -> Result<T, Error> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(failed) => match failed.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The tokio runtime is shutting down, and this future ends with it.
-            Err(_) => std::future::pending().await,
-        },
     }
 }

@@ -19,13 +19,13 @@ pub(super) enum Command {
 }
 
 /// Finds the entry point of a component. An error says why it cannot be run, and what to do.
-pub(super) fn command(component: &CompiledComponent, code: &Code) -> Result<Command, String> {
+pub(super) fn command(component: &CompiledComponent, code: &Code, imports: Option<&Linker<Host>>) -> Result<Command, String> {
     let engine = component.engine();
     let run = Run::of(component, engine)?;
     if let Run::P2(name) = &run {
         refuse_async_imports(component, engine, &format!("its synchronous `{name}`"))?;
     }
-    run.command(code.link(component)?)
+    run.command(code.link(component, imports)?)
 }
 
 /// Links a component. An error says which import is missing, and what to do.

@@ -1,121 +1,23 @@
-//! The code of guests: where it is read from, and the engine that compiles and runs it.
+//! The code of guests, and the engine that compiles and runs it.
 
-use std::fmt;
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use tokio::sync::Semaphore;
 use wasmtime::component::{InstancePre, Linker};
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig};
 
 use super::footprint::Footprint;
 use super::slots::Slots;
+pub(super) use super::source::Wasm;
 use super::state::Host;
 use super::unknown_imports::{UnknownImports, define_as_traps};
 use super::{accepted, check, wasi_config, wasi_logging};
-use crate::component_info::ComponentInfo;
+use crate::component_info::{ComponentDigest, ComponentInfo};
 use crate::error::{Error, Invalid};
 use crate::stage::component::{
     CodeCache, CompileLimits, CompiledComponent, EpochTicker, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within,
     on_demand,
 };
-
-/// A component: a file, or bytes with a name for errors.
-#[derive(Clone)]
-pub enum Wasm {
-    /// The component in this file.
-    File(PathBuf),
-    /// A component in memory.
-    Bytes {
-        /// The name in errors.
-        name: String,
-        /// The component's binary.
-        bytes: Bytes,
-    },
-}
-
-impl Wasm {
-    /// A component in memory, with a name for errors.
-    pub fn named(name: impl Into<String>, bytes: impl Into<Bytes>) -> Self {
-        Self::Bytes { name: name.into(), bytes: bytes.into() }
-    }
-
-    pub(crate) fn name(&self) -> String {
-        match self {
-            Self::File(path) => path.display().to_string(),
-            Self::Bytes { name, .. } => name.clone(),
-        }
-    }
-
-    pub(super) fn read(&self) -> Result<Bytes, Error> {
-        match self {
-            Self::File(path) => match std::fs::read(path) {
-                Ok(bytes) => Ok(bytes.into()),
-                Err(why) => Err(Invalid::Component { name: self.name(), why: format!("cannot be read: {why}") }.into()),
-            },
-            Self::Bytes { bytes, .. } => Ok(bytes.clone()),
-        }
-    }
-}
-
-impl fmt::Debug for Wasm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => write!(f, "File({})", path.display()),
-            Self::Bytes { name, bytes } => write!(f, "Bytes({name}, {} bytes)", bytes.len()),
-        }
-    }
-}
-
-impl From<&Path> for Wasm {
-    fn from(path: &Path) -> Self {
-        Self::File(path.to_owned())
-    }
-}
-
-impl From<PathBuf> for Wasm {
-    fn from(path: PathBuf) -> Self {
-        Self::File(path)
-    }
-}
-
-impl From<&PathBuf> for Wasm {
-    fn from(path: &PathBuf) -> Self {
-        Self::File(path.clone())
-    }
-}
-
-impl From<&str> for Wasm {
-    fn from(path: &str) -> Self {
-        Self::File(path.into())
-    }
-}
-
-impl From<String> for Wasm {
-    fn from(path: String) -> Self {
-        Self::File(path.into())
-    }
-}
-
-impl From<Vec<u8>> for Wasm {
-    fn from(bytes: Vec<u8>) -> Self {
-        Self::named("component", bytes)
-    }
-}
-
-impl From<&[u8]> for Wasm {
-    fn from(bytes: &[u8]) -> Self {
-        Self::named("component", bytes.to_vec())
-    }
-}
-
-impl From<Bytes> for Wasm {
-    fn from(bytes: Bytes) -> Self {
-        Self::named("component", bytes)
-    }
-}
 
 /// The engine of guests, and the imports that they can use.
 pub(super) struct Code {
@@ -129,14 +31,13 @@ pub(super) struct Code {
     shared: SharedCode<GuestCode>,
     pub(super) ticker: EpochTicker,
     pub(super) slots: Slots,
-    /// The turns of asynchronous loads. Each can take the memory of the compiler's limits.
-    pub(super) compilers: Arc<Semaphore>,
 }
 
 /// What all loads of the same bytes share, and their instances.
 pub(super) struct GuestCode {
     pub(super) component: CompiledComponent,
     pub(super) footprint: Footprint,
+    digest: ComponentDigest,
 }
 
 /// A component that was found to have the exports `E`.
@@ -149,6 +50,10 @@ pub(super) struct Build<E> {
 impl<E> Build<E> {
     pub(super) fn code(&self) -> &Arc<GuestCode> {
         &self.code
+    }
+
+    pub(super) fn digest(&self) -> ComponentDigest {
+        self.code.digest
     }
 }
 
@@ -167,9 +72,8 @@ impl Code {
         let linker = completed(base_linker.clone());
         let ticker = EpochTicker::start("bellwether-guests", vec![engine.clone()])
             .map_err(|why| cannot(format!("no thread could be started: {why}")))?;
-        let compilers = Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(4)));
         let (compiler, shared, slots) = (PartCompiler::new(engine), SharedCode::default(), Slots::new(reserved));
-        Ok(Self { cache, compile_limits, compiler, linker, base_linker, unknown_imports, shared, ticker, slots, compilers })
+        Ok(Self { cache, compile_limits, compiler, linker, base_linker, unknown_imports, shared, ticker, slots })
     }
 
     pub(super) fn engine(&self) -> &Engine {
@@ -192,14 +96,25 @@ impl Code {
         Ok(completed(linker))
     }
 
-    /// Links a program or an HTTP handler. An error says which import is missing, and what to do.
-    pub(super) fn link(&self, component: &CompiledComponent) -> Result<InstancePre<Host>, String> {
+    /// Links a program or an HTTP handler. `imports` is the linker of a platform that adds its own. An error says which import is
+    /// missing, and what to do.
+    pub(super) fn link(
+        &self,
+        component: &CompiledComponent,
+        imports: Option<&Linker<Host>>,
+    ) -> Result<InstancePre<Host>, String> {
+        let linker = imports.unwrap_or(&self.linker);
         if self.unknown_imports == UnknownImports::Refuse {
-            return check::linked(component, &self.linker);
+            return check::linked(component, linker);
         }
-        let mut linker = Linker::clone(&self.linker);
+        let mut linker = linker.clone();
         define_as_traps(&mut linker, component).map_err(|why| format!("has imports that cannot be linked to traps: {why:#}"))?;
         check::linked(component, &linker)
+    }
+
+    /// How the check before compiling treats imports that this host does not have. Only linking shows what a platform has added.
+    pub(super) fn unknown_imports_with(&self, imports: Option<&Linker<Host>>) -> UnknownImports {
+        if imports.is_some() { UnknownImports::Trap } else { self.unknown_imports }
     }
 
     /// The number of components whose code was found in the code cache.
@@ -211,12 +126,17 @@ impl Code {
         self.cache.as_ref()
     }
 
+    /// The code of a component that is loaded in this process. It does not wait for a compilation.
+    pub(super) fn in_use(&self, digest: ComponentDigest) -> Option<Arc<GuestCode>> {
+        self.shared.get(digest)
+    }
+
     /// Compiles a program and finds its entry point.
-    pub(super) fn command(&self, wasm: &Wasm) -> Result<Arc<Build<check::Command>>, Error> {
+    pub(super) fn command(&self, wasm: &Wasm, imports: Option<&Linker<Host>>) -> Result<Arc<Build<check::Command>>, Error> {
         let wasm = Wasm::named(wasm.name(), wasm.read()?);
-        let refusal = accepted::of_program(&ComponentInfo::read(wasm.clone())?, self.unknown_imports);
+        let refusal = accepted::of_program(&ComponentInfo::read(wasm.clone())?, self.unknown_imports_with(imports));
         refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
-        self.compile(&wasm, |component| check::command(component, self))
+        self.compile(&wasm, |component| check::command(component, self, imports))
     }
 
     /// Compiles a component, and checks it. The check's error says why it cannot be used, and what to do.
@@ -226,12 +146,12 @@ impl Code {
         check: impl FnOnce(&CompiledComponent) -> Result<E, String>,
     ) -> Result<Arc<Build<E>>, Error> {
         let (name, bytes) = (wasm.name(), wasm.read()?);
-        let code = self.shared.get_or_compile(&bytes, || self.compile_new(&name, &bytes));
+        let code = self.shared.get_or_compile(&bytes, |digest| self.compile_new(&name, &bytes, digest));
         let build = code.and_then(|code| Ok(Arc::new(Build { exports: check(&code.component)?, code })));
         build.map_err(|why| Invalid::Component { name, why }.into())
     }
 
-    fn compile_new(&self, name: &str, bytes: &[u8]) -> Result<GuestCode, String> {
+    fn compile_new(&self, name: &str, bytes: &[u8], digest: ComponentDigest) -> Result<GuestCode, String> {
         ComponentInfo::parse(bytes)?.is_no_component().map_or(Ok(()), Err)?;
         let began = std::time::Instant::now();
         let component = compile_within(&self.compile_limits, name, bytes, Target::Guest, self.cache(), &self.compiler)?;
@@ -242,7 +162,7 @@ impl Code {
             let places = footprint.handle_tables.max(needs.tables.into()).div_ceil(PER_SLOT.into());
             footprint.extra_places = places.max(needs.memories.into()).saturating_sub(1);
         }
-        Ok(GuestCode { component, footprint })
+        Ok(GuestCode { component, footprint, digest })
     }
 }
 

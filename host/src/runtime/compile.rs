@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::code::{Code, Wasm};
+use super::code::Code;
 use super::unknown_imports::UnknownImports;
-use super::{CodeCache, CompileLimits, RuntimeBuilder};
+use super::{CodeCache, CompileLimits, RuntimeBuilder, Wasm};
 use crate::component_info::{ComponentInfo, ComponentKind};
 use crate::error::{Error, Invalid};
 use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits, Target, needs_trial};
@@ -69,7 +69,7 @@ impl Compiler {
         let (began, hits) = (Instant::now(), self.guests.cache_hits());
         match info.refusal_with(self.guests.unknown_imports) {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),
-            None if matches!(kind, ComponentKind::Guest { .. }) => drop(self.guests.command(&wasm)?),
+            None if matches!(kind, ComponentKind::Guest { .. }) => drop(self.guests.command(&wasm, None)?),
             // Only the platform knows what a plugin exports and imports.
             None => drop(self.guests.compile(&wasm, |_| Ok(()))?),
         }
@@ -87,7 +87,8 @@ impl Compiler {
         let (began, hits) = (Instant::now(), self.stages.code_cache_hits());
         // A fresh stage has the same code. It would load it twice, and the second time from the cache.
         limits.fresh = false;
-        self.stages.load_for(None, name, &bytes, limits, None)?;
+        let code = self.stages.code_for(None, name, &bytes, &limits)?;
+        self.stages.start(None, name, &bytes, code, limits, None)?;
         let was_cached = !is_new && self.stages.code_cache_hits() > hits;
         Ok(Compiled { kind: ComponentKind::Stage, was_cached, took: began.elapsed() })
     }

@@ -11,6 +11,7 @@ use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::{ExitStatus, GuestRun};
+use super::source::ComponentSource;
 use super::state::GuestState;
 use super::tenant::held::Held;
 use crate::error::Error;
@@ -31,7 +32,7 @@ impl Tenant {
     /// # Errors
     /// [`Invalid::Component`](crate::error::Invalid::Component) if the bytes are not a component, or it cannot be run, or it imports what
     /// the host does not provide. The text names the problem and the remedy. [`Error::Denied`] if the tenant was removed.
-    pub async fn load(&self, wasm: impl Into<Wasm>) -> Result<Guest, Error> {
+    pub async fn load(&self, wasm: impl Into<ComponentSource>) -> Result<Guest, Error> {
         let (tenant, wasm) = (self.clone(), wasm.into());
         self.loading(wasm, move |wasm| Guest::load(tenant, wasm)).await
     }
@@ -40,7 +41,7 @@ impl Tenant {
 impl Guest {
     pub(crate) fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
         let loaded = Loaded::new(tenant, "program", &wasm.name());
-        Ok(Self { build: Held::new(loaded.account(), loaded.code().command(wasm)?), loaded })
+        Ok(Self { build: Held::new(loaded.account(), loaded.code().command(wasm, None)?), loaded })
     }
 
     /// Puts another build in the place of this guest, for all its clones. Runs that have begun end with the old one. The name and the
@@ -48,13 +49,13 @@ impl Guest {
     ///
     /// # Errors
     /// As [`Tenant::load`]. The guest is then unchanged.
-    pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
+    pub async fn replace_async(&self, wasm: impl Into<ComponentSource>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
-        Ok(self.build.put(self.loaded.tenant.loading(wasm, move |wasm| this.loaded.code().command(wasm)).await?)?)
+        Ok(self.build.put(self.loaded.tenant.loading(wasm, move |wasm| this.loaded.code().command(wasm, None)).await?)?)
     }
 
     pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
-        Ok(self.build.put(self.loaded.code().command(wasm)?)?)
+        Ok(self.build.put(self.loaded.code().command(wasm, None)?)?)
     }
 
     pub(crate) fn tenant(&self) -> &Tenant {

@@ -1,30 +1,244 @@
-//! Loads of components: they wait for their turn, and work on a thread that may block.
+//! Loads of components: they wait for their turns, and work on threads that may block.
+//!
+//! Only code that is new to the process needs a turn of the compiler. A tenant has one such turn at a time, and tenants get them in
+//! the order of their arrival. Loads of the same new bytes share one turn. The platform's own stages count as one more tenant.
 
 use std::sync::Arc;
 
+use tokio::sync::{Mutex, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use tracing::{Instrument as _, Span};
+
 use super::Tenant;
-use super::builder::blocking;
-use super::code::Wasm;
+use super::source::{ComponentSource, FetchedComponent, Wasm};
+use crate::component_info::ComponentDigest;
 use crate::error::Error;
+use crate::weak_map::WeakMap;
+
+/// What the loads of all tenants share.
+#[derive(Debug)]
+pub(super) struct Loader {
+    /// Each turn can take the memory of the compiler's limits.
+    compilers: Arc<Semaphore>,
+    new_code: WeakMap<CodeKey, NewCode>,
+}
+
+/// The share of one tenant.
+#[derive(Debug, Default)]
+pub(super) struct OwnTurns {
+    /// For reading, linking and starting, which take a thread for a short time.
+    thread: Arc<Mutex<()>>,
+    compiler: Arc<Mutex<()>>,
+}
+
+/// Guests and stages have different engines, and so different code for the same bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum CodeKey {
+    Guest(ComponentDigest),
+    Stage(ComponentDigest),
+}
+
+/// Where the loads of the same bytes meet.
+#[derive(Debug, Default)]
+struct NewCode {
+    /// Held by the one that waits for the compiler or has it.
+    first: Arc<Mutex<()>>,
+    turn_ended: Notify,
+}
+
+/// What a load has waited for.
+enum Turn<C> {
+    /// The code is in the process, and stays while this lives.
+    NotNeeded(C),
+    Compiler(CompilerTurn),
+}
+
+struct CompilerTurn {
+    code: Arc<NewCode>,
+    _held: (OwnedMutexGuard<()>, OwnedMutexGuard<()>, Option<OwnedSemaphorePermit>),
+}
+
+impl Drop for CompilerTurn {
+    fn drop(&mut self) {
+        self.code.turn_ended.notify_waiters();
+    }
+}
 
 impl Tenant {
-    /// Reads and compiles on a thread that may block. A tenant has one such thread, so its loads cannot crowd out those of others.
+    /// Reads a guest, checks its pin, and gives its bytes to `load` on a thread that may block. `load` can compile it.
     pub(super) async fn loading<T: Send + 'static>(
         &self,
-        wasm: Wasm,
+        source: ComponentSource,
         load: impl FnOnce(&Wasm) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
+        let (loader, own) = (&self.runtime.loader, &*self.state.loading);
+        let loaded = self.while_loading(async {
+            let component = loader.fetch(own, source).await?;
+            let digest = component.digest;
+            loader
+                .compile(own, CodeKey::Guest(digest), || self.runtime.code.in_use(digest), move || load(&component.into()))
+                .await
+        });
+        // The id of an unlisted tenant is often the component's own name.
+        loaded.await.map_err(|why| if self.is_listed() { why.of_tenant(self.id()) } else { why })
+    }
+
+    /// Waits for a load until the tenant is closed.
+    pub(super) async fn while_loading<T>(&self, load: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let span = tracing::info_span!("load", tenant = self.state.account.label());
-        let loaded = async {
-            let own_turn = Arc::clone(&self.state.loading).lock_owned().await;
-            let turn = Arc::clone(&self.runtime.code.compilers).acquire_owned().await;
-            let work = move || {
-                // The work goes on if the caller leaves, so it keeps the turns.
-                let _turns = (own_turn, turn);
-                span.in_scope(|| load(&wasm))
-            };
-            blocking(work).await
+        // The box keeps the futures of all public loads small.
+        self.state.account.while_open(Box::pin(load).instrument(span)).await?
+    }
+}
+
+impl Loader {
+    pub(super) fn new() -> Self {
+        Self::with_turns(std::thread::available_parallelism().map_or(1, usize::from).max(4))
+    }
+
+    fn with_turns(turns: usize) -> Self {
+        Self { compilers: Arc::new(Semaphore::new(turns)), new_code: WeakMap::default() }
+    }
+
+    /// Reads a component, and checks its pin.
+    pub(super) async fn fetch(&self, own: &OwnTurns, source: ComponentSource) -> Result<FetchedComponent, Error> {
+        own.work(move || source.read()).await
+    }
+
+    /// Runs `work`, which compiles a component unless `in_use` finds its code.
+    pub(super) async fn compile<C: Send + 'static, T: Send + 'static>(
+        &self,
+        own: &OwnTurns,
+        key: CodeKey,
+        in_use: impl Fn() -> Option<C>,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        match self.turn(own, key, in_use).await {
+            Turn::NotNeeded(code) => own.work(holding(code, work)).await,
+            Turn::Compiler(turn) => blocking(holding(turn, work)).await,
+        }
+    }
+
+    async fn turn<C>(&self, own: &OwnTurns, key: CodeKey, in_use: impl Fn() -> Option<C>) -> Turn<C> {
+        let code = self.new_code.join(key);
+        let found = async {
+            loop {
+                let ended = code.turn_ended.notified();
+                if let Some(found) = in_use() {
+                    return found;
+                }
+                ended.await;
+            }
         };
-        self.state.account.while_open(loaded).await?
+        let turn = async {
+            // The tenant's own turn comes first. Otherwise others with the same bytes would wait for all its earlier loads.
+            let own = Arc::clone(&own.compiler).lock_owned().await;
+            let first = Arc::clone(&code.first).lock_owned().await;
+            // The semaphore is never closed.
+            let shared = Arc::clone(&self.compilers).acquire_owned().await.ok();
+            CompilerTurn { code: Arc::clone(&code), _held: (own, first, shared) }
+        };
+        tokio::select! {
+            biased;
+            found = found => Turn::NotNeeded(found),
+            turn = turn => Turn::Compiler(turn),
+        }
+    }
+}
+
+impl OwnTurns {
+    /// Runs work that compiles nothing. A tenant has one thread for that, so its loads cannot crowd out those of others.
+    pub(super) async fn work<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        blocking(holding(Arc::clone(&self.thread).lock_owned().await, work)).await
+    }
+}
+
+/// Work goes on if its caller leaves, so the work keeps the turn.
+fn holding<H, T>(held: H, work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    move || {
+        let _held = held;
+        work()
+    }
+}
+
+/// Runs work on a thread where it does not block other tasks.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let span = Span::current();
+    match tokio::task::spawn_blocking(move || span.in_scope(work)).await {
+        Ok(done) => done,
+        Err(failed) => match failed.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            // The tokio runtime is shutting down, and this future ends with it.
+            Err(_) => std::future::pending().await,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::pin::pin;
+    use std::task::Poll;
+
+    use futures_util::poll;
+
+    use super::*;
+
+    fn key(bytes: &[u8]) -> CodeKey {
+        CodeKey::Guest(ComponentDigest::of(bytes))
+    }
+
+    fn new() -> Option<()> {
+        None
+    }
+
+    fn tenants<const N: usize>() -> [OwnTurns; N] {
+        std::array::from_fn(|_| OwnTurns::default())
+    }
+
+    #[tokio::test]
+    async fn load_of_code_in_use_needs_no_turn() {
+        let (loader, [ann, bob]) = (Loader::with_turns(1), tenants());
+        let _compiling = loader.turn(&ann, key(b"new"), new).await;
+        for tenant in [&ann, &bob] {
+            assert!(matches!(poll!(pin!(loader.turn(tenant, key(b"old"), || Some(())))), Poll::Ready(Turn::NotNeeded(()))));
+        }
+    }
+
+    #[tokio::test]
+    async fn loads_of_the_same_bytes_share_a_turn() {
+        let (loader, [ann, bob, cat], compiled) = (Loader::with_turns(2), tenants(), Cell::new(None));
+        let first = loader.turn(&ann, key(b"same"), || compiled.get()).await;
+        let mut second = pin!(loader.turn(&bob, key(b"same"), || compiled.get()));
+        assert!(poll!(&mut second).is_pending());
+        assert!(matches!(poll!(pin!(loader.turn(&cat, key(b"other"), new))), Poll::Ready(Turn::Compiler(_))));
+        compiled.set(Some(()));
+        drop(first);
+        assert!(matches!(poll!(second), Poll::Ready(Turn::NotNeeded(()))));
+    }
+
+    #[tokio::test]
+    async fn load_compiles_if_the_first_with_its_bytes_has_left_no_code() {
+        let (loader, [ann, bob]) = (Loader::with_turns(2), tenants());
+        let first = loader.turn(&ann, key(b"same"), new).await;
+        let mut second = pin!(loader.turn(&bob, key(b"same"), new));
+        assert!(poll!(&mut second).is_pending());
+        drop(first);
+        assert!(matches!(poll!(second), Poll::Ready(Turn::Compiler(_))));
+    }
+
+    #[tokio::test]
+    async fn load_does_not_wait_for_the_queue_of_another_tenant() {
+        let (loader, [ann, bob], compiled) = (Loader::with_turns(2), tenants(), Cell::new(None));
+        let _compiling = loader.turn(&ann, key(b"first"), new).await;
+        let mut queued = pin!(loader.turn(&ann, key(b"second"), || compiled.get()));
+        assert!(poll!(&mut queued).is_pending());
+        let turn = poll!(pin!(loader.turn(&bob, key(b"second"), || compiled.get())));
+        assert!(matches!(turn, Poll::Ready(Turn::Compiler(_))));
+        compiled.set(Some(()));
+        drop(turn);
+        assert!(matches!(poll!(queued), Poll::Ready(Turn::NotNeeded(()))));
     }
 }

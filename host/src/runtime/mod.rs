@@ -50,6 +50,7 @@ mod policy;
 mod reuse;
 mod run;
 mod slots;
+mod source;
 mod stages;
 mod state;
 mod std_stream;
@@ -62,11 +63,11 @@ mod wasi_logging;
 pub use crate::account::{Budget, TenantQuotas, Usage};
 #[doc(hidden)]
 pub use crate::compat::renamed::runtime::*;
-pub use crate::component_info::{ComponentInfo, ComponentKind, Language, Need};
+pub use crate::component_info::{ComponentDigest, ComponentInfo, ComponentKind, Language, Need};
 pub use crate::guest::CallLimits;
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
 pub use builder::{RuntimeBuilder, StoreChoice};
-pub use code::{Wasm, compiler_process};
+pub use code::compiler_process;
 pub use compile::{Compiled, Compiler};
 pub use error::GuestError;
 pub use guest::Guest;
@@ -79,6 +80,7 @@ pub use output::{Capture, Output, OutputLine};
 pub use plugin::{Plugin, PluginInstance, PluginWorld, Plugins};
 pub use policy::GuestPolicy;
 pub use run::{ExitStatus, GuestRun, Input};
+pub use source::{ComponentSource, FetchedComponent, Wasm};
 pub use stages::StageOptions;
 pub use state::Host;
 pub use tenant::{Shutdown, Tenant};
@@ -96,6 +98,7 @@ pub(crate) struct Inner {
     stages: stages::LoadedStages,
     prefix: Prefix,
     code: code::Code,
+    loader: loading::Loader,
     #[cfg(feature = "http")]
     http: Arc<http::HttpClient>,
     pub(crate) former_rights: FormerRights,

@@ -35,6 +35,7 @@ use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::reuse::{Reuse, Ticket};
 use super::run::GuestRun;
+use super::source::ComponentSource;
 use super::state::{GuestState, Host};
 use super::tenant::held::Held;
 use super::warm::Warm;
@@ -157,7 +158,7 @@ impl Tenant {
     ///
     /// # Errors
     /// As [`Tenant::load`], and if an export of the world is missing or has another type.
-    pub async fn load_plugin<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
+    pub async fn load_plugin<W: PluginWorld>(&self, wasm: impl Into<ComponentSource>) -> Result<Plugin<W>, Error> {
         self.load_plugin_with(&Plugins::without_imports(&self.runtime), wasm).await
     }
 
@@ -165,7 +166,11 @@ impl Tenant {
     ///
     /// # Errors
     /// As [`Tenant::load_plugin`].
-    pub async fn load_plugin_with<W: PluginWorld>(&self, plugins: &Plugins, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
+    pub async fn load_plugin_with<W: PluginWorld>(
+        &self,
+        plugins: &Plugins,
+        wasm: impl Into<ComponentSource>,
+    ) -> Result<Plugin<W>, Error> {
         if !Arc::ptr_eq(&plugins.runtime, &self.runtime) {
             let why = "belong to another runtime: call `plugins` on the runtime of this tenant".to_owned();
             return Err(Invalid::TenantSetting { tenant: self.id().to_owned(), setting: "plugins", why }.into());
@@ -263,7 +268,7 @@ impl<W: PluginWorld> Plugin<W> {
     ///
     /// # Errors
     /// As [`Tenant::load_plugin`]. The plugin is then unchanged.
-    pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
+    pub async fn replace_async(&self, wasm: impl Into<ComponentSource>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
         self.put_build(self.loaded.tenant.loading(wasm, move |wasm| this.plugins.compile::<W>(wasm)).await?)
     }

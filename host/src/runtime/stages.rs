@@ -1,9 +1,9 @@
 //! The stages of a runtime that are components: how they are loaded, and replaced while caches use them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::builder::blocking;
-use super::{CodeCache, CompileLimits, Runtime, Wasm};
+use super::loading::{CodeKey, Loader, OwnTurns};
+use super::{CodeCache, CompileLimits, ComponentDigest, ComponentSource, Runtime, Tenant};
 use crate::account::Account;
 use crate::error::{Error, Invalid, StageKind};
 use crate::stage::Stages;
@@ -19,7 +19,7 @@ pub(super) use tenant::TenantStages;
 #[derive(Debug)]
 pub(crate) struct Stage {
     pub(crate) name: String,
-    pub(crate) wasm: Wasm,
+    pub(crate) source: ComponentSource,
     pub(crate) options: StageOptions,
 }
 
@@ -33,8 +33,10 @@ struct Loaded {
     compile_limits: CompileLimits,
     /// Created for the first component, because it has a thread.
     engine: Mutex<Option<StageEngine>>,
-    /// Locked while another build is loaded, so that builds follow each other.
     stages: Mutex<Vec<LoadedStage>>,
+    /// Locked while another build is loaded, so that builds follow each other.
+    replacing: tokio::sync::Mutex<()>,
+    turns: OwnTurns,
 }
 
 #[derive(Debug, Clone)]
@@ -48,45 +50,73 @@ type Defaults = Vec<(StageKind, String)>;
 
 impl LoadedStages {
     pub(super) fn new(code_cache: CodeCache, compile_limits: CompileLimits) -> Self {
-        Self(Arc::new(Loaded { code_cache, compile_limits, engine: Mutex::default(), stages: Mutex::default() }))
+        let (engine, stages, replacing, turns) = Default::default();
+        Self(Arc::new(Loaded { code_cache, compile_limits, engine, stages, replacing, turns }))
     }
 
     /// Loads the platform's components, and adds them to the other stages.
-    pub(super) async fn load(&self, stages: Stages, components: Vec<Stage>) -> Result<(Stages, Defaults), Error> {
+    pub(super) async fn load(
+        &self,
+        loader: &Loader,
+        stages: Stages,
+        components: Vec<Stage>,
+    ) -> Result<(Stages, Defaults), Error> {
         let mut loaded = Vec::new();
-        for Stage { name, wasm, options } in components {
-            let this = self.clone();
-            loaded.push(blocking(move || this.load_one(&name, &wasm, options, None)).await?);
+        for stage in components {
+            loaded.push(Box::pin(self.load_one(loader, &self.0.turns, stage, None)).await?);
         }
         let registered = register(stages, &loaded);
-        *self.0.stages.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
+        *self.stages() = loaded;
         registered
     }
 
-    fn replace(&self, name: &str, wasm: &Wasm, format: Option<String>) -> Result<(), Error> {
-        let mut stages = self.0.stages.lock().unwrap_or_else(PoisonError::into_inner);
-        let at = position(&stages, name, "replaced")?;
-        let mut options = stages[at].options.clone();
+    async fn replace(&self, loader: &Loader, name: &str, source: ComponentSource, format: Option<String>) -> Result<(), Error> {
+        let _replacing = self.0.replacing.lock().await;
+        let at = position(&self.stages(), name, "replaced")?;
+        let mut options = self.stages()[at].options.clone();
         options.format = format.or(options.format);
-        stages[at].replace(self.load_one(name, wasm, options, None)?)
+        let new = Box::pin(self.load_one(loader, &self.0.turns, Stage { name: name.to_owned(), source, options }, None)).await?;
+        self.stages()[at].replace(new)
     }
 
-    /// This blocks the thread.
-    fn load_one(
+    fn digest(&self, name: &str) -> Option<ComponentDigest> {
+        self.stages().iter().rfind(|stage| stage.component.name() == name)?.component.digest()
+    }
+
+    async fn load_one(
         &self,
-        name: &str,
-        wasm: &Wasm,
-        mut options: StageOptions,
-        owner: Option<&Arc<Account>>,
+        loader: &Loader,
+        turns: &OwnTurns,
+        Stage { name, source, mut options }: Stage,
+        owner: Option<Arc<Account>>,
     ) -> Result<LoadedStage, Error> {
-        let settings = options.settings.load().map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
+        let (this, of_stage, given) = (self.clone(), name.clone(), options.settings);
+        let prepare = move || Ok((given.load().map_err(|why| Invalid::Component { name: of_stage, why })?, this.engine()?));
+        let (settings, engine) = turns.work(prepare).await?;
         // A later build gets the same bytes, even if a file has changed.
         options.settings = settings.clone().into();
-        let mut component = self.engine()?.load_for(owner, name, &wasm.read()?, options.limits.clone(), Some(settings))?;
-        if let Some(format) = &options.format {
-            component = component.format(format);
-        }
-        Ok(LoadedStage { component, options })
+        let fetched = loader.fetch(turns, source).await?;
+        let compile = {
+            let (engine, owner, name, limits) = (engine.clone(), owner.clone(), name.clone(), options.limits.clone());
+            let bytes = fetched.bytes.clone();
+            move || engine.code_for(owner.as_ref(), &name, &bytes, &limits)
+        };
+        let in_use = || engine.code_in_use(fetched.digest, &options.limits);
+        let code = loader.compile(turns, CodeKey::Stage(fetched.digest), in_use, compile).await?;
+        // The stage's own code decides how long its start takes, so that must not keep a turn of the compiler.
+        let start = move || {
+            let mut component =
+                engine.start(owner.as_ref(), &name, &fetched.bytes, code, options.limits.clone(), Some(settings))?;
+            if let Some(format) = &options.format {
+                component = component.format(format);
+            }
+            Ok(LoadedStage { component, options })
+        };
+        turns.work(start).await
+    }
+
+    fn stages(&self) -> MutexGuard<'_, Vec<LoadedStage>> {
+        self.0.stages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn engine(&self) -> Result<StageEngine, Error> {
@@ -96,6 +126,14 @@ impl LoadedStages {
         }
         let options = StageEngineOptions { code_cache: self.0.code_cache.clone(), ..StageEngineOptions::default() };
         Ok(engine.insert(StageEngine::new(&options)?.with_compile_limits(self.0.compile_limits.clone())).clone())
+    }
+}
+
+impl Tenant {
+    /// Loads a stage on this tenant's account, without registering it.
+    async fn load_own_stage(&self, name: &str, source: ComponentSource, options: StageOptions) -> Result<LoadedStage, Error> {
+        let (stage, owner) = (Stage { name: name.to_owned(), source, options }, Arc::clone(&self.state.account));
+        self.while_loading(self.runtime.stages.load_one(&self.runtime.loader, &self.state.loading, stage, Some(owner))).await
     }
 }
 
@@ -158,8 +196,8 @@ impl Runtime {
     /// [`Invalid::Component`] if there is no such stage, and those of [`RuntimeBuilder::build`] for a component that cannot be used.
     ///
     /// [`RuntimeBuilder::build`]: super::RuntimeBuilder::build
-    pub async fn replace_stage(&self, name: &str, wasm: impl Into<Wasm>) -> Result<(), Error> {
-        self.replace_stage_by(name, wasm.into(), None).await
+    pub async fn replace_stage(&self, name: &str, wasm: impl Into<ComponentSource>) -> Result<(), Error> {
+        self.inner.stages.replace(&self.inner.loader, name, wasm.into(), None).await
     }
 
     /// [`Runtime::replace_stage`] by a build that writes another format, with the name of that format. Entries in the old format are reported as
@@ -167,12 +205,18 @@ impl Runtime {
     ///
     /// # Errors
     /// As [`Runtime::replace_stage`].
-    pub async fn replace_stage_and_format(&self, name: &str, wasm: impl Into<Wasm>, format: &str) -> Result<(), Error> {
-        self.replace_stage_by(name, wasm.into(), Some(format.to_owned())).await
+    pub async fn replace_stage_and_format(
+        &self,
+        name: &str,
+        wasm: impl Into<ComponentSource>,
+        format: &str,
+    ) -> Result<(), Error> {
+        self.inner.stages.replace(&self.inner.loader, name, wasm.into(), Some(format.to_owned())).await
     }
 
-    async fn replace_stage_by(&self, name: &str, wasm: Wasm, format: Option<String>) -> Result<(), Error> {
-        let (stages, name) = (self.inner.stages.clone(), name.to_owned());
-        blocking(move || stages.replace(&name, &wasm, format)).await
+    /// The digest of the present build of a stage. `None` if no component has this name.
+    #[must_use]
+    pub fn stage_digest(&self, name: &str) -> Option<ComponentDigest> {
+        self.inner.stages.digest(name)
     }
 }

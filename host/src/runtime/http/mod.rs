@@ -46,6 +46,7 @@ use super::loaded::Loaded;
 use super::policy::GuestPolicy;
 use super::reuse::Reuse;
 use super::run::GuestRun;
+use super::source::ComponentSource;
 use super::state::Host;
 use super::tenant::held::Held;
 use super::{CallLimits, Tenant, accepted, check};
@@ -89,7 +90,7 @@ impl Tenant {
     ///
     /// # Errors
     /// As [`Tenant::load`], and if the component exports no handler.
-    pub async fn load_http(&self, wasm: impl Into<Wasm>) -> Result<HttpGuest, Error> {
+    pub async fn load_http(&self, wasm: impl Into<ComponentSource>) -> Result<HttpGuest, Error> {
         let (tenant, wasm) = (self.clone(), wasm.into());
         self.loading(wasm, move |wasm| HttpGuest::load(tenant, wasm)).await
     }
@@ -151,7 +152,7 @@ impl HttpGuest {
     ///
     /// # Errors
     /// As [`Tenant::load_http`]. The handler is then unchanged.
-    pub async fn replace_async(&self, wasm: impl Into<Wasm>) -> Result<(), Error> {
+    pub async fn replace_async(&self, wasm: impl Into<ComponentSource>) -> Result<(), Error> {
         let (this, wasm) = (self.clone(), wasm.into());
         self.put_build(self.0.loaded.tenant.loading(wasm, move |wasm| compile(this.0.loaded.code(), wasm)).await?)
     }
@@ -305,7 +306,7 @@ fn compile(code: &Code, wasm: &Wasm) -> Result<Arc<Build<ProxyPre<Host>>>, Error
     let wasm = Wasm::named(wasm.name(), wasm.read()?);
     let refusal = accepted::unknown_imports(&ComponentInfo::read(wasm.clone())?, code.unknown_imports);
     refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
-    code.compile(&wasm, |component| handler(component, || code.link(component)))
+    code.compile(&wasm, |component| handler(component, || code.link(component, None)))
 }
 
 /// Finds the handler of a component. An error says why it has none.

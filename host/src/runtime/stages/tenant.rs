@@ -8,7 +8,7 @@ use crate::account::{Account, Holding};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid};
 use crate::names::check_name;
-use crate::runtime::{Tenant, Wasm};
+use crate::runtime::{ComponentSource, Tenant};
 
 /// The most stages of its own that a tenant can have.
 const MAX_STAGES: usize = 64;
@@ -23,7 +23,7 @@ impl Tenant {
     /// [`Invalid::TenantSetting`] if the name is malformed, if the platform or the tenant has a stage with it, or if the tenant has
     /// 64 stages. [`Invalid::Component`] or [`Invalid::Config`] for a component or limits that cannot be used. [`Error::Limit`] if
     /// the tenant's quotas have no room to start it, and [`Error::Denied`] after the tenant's removal.
-    pub async fn add_stage(&self, name: &str, wasm: impl Into<Wasm>, options: StageOptions) -> Result<(), Error> {
+    pub async fn add_stage(&self, name: &str, wasm: impl Into<ComponentSource>, options: StageOptions) -> Result<(), Error> {
         let stages = &self.state.stages;
         stages.with_own(|own| stages.check_new(own, name))?;
         let new = self.load_stage(name, wasm.into(), options).await?;
@@ -41,7 +41,7 @@ impl Tenant {
     /// # Errors
     /// [`Invalid::Component`] if it has no such stage, or the new build lacks a kind of stage that the old one has. Otherwise as
     /// [`Tenant::add_stage`]. Nothing changes then.
-    pub async fn replace_stage(&self, name: &str, wasm: impl Into<Wasm>, options: StageOptions) -> Result<(), Error> {
+    pub async fn replace_stage(&self, name: &str, wasm: impl Into<ComponentSource>, options: StageOptions) -> Result<(), Error> {
         let stages = &self.state.stages;
         stages.with_own(|own| position(&own.stages, name, "replaced").map(drop))?;
         let new = self.load_stage(name, wasm.into(), options).await?;
@@ -73,10 +73,8 @@ impl Tenant {
         })
     }
 
-    async fn load_stage(&self, name: &str, wasm: Wasm, options: StageOptions) -> Result<LoadedStage, Error> {
-        let (stages, account, name) = (self.runtime.stages.clone(), Arc::clone(&self.state.account), name.to_owned());
-        let loaded = self.loading(wasm, move |wasm| stages.load_one(&name, wasm, options, Some(&account))).await;
-        loaded.map_err(|error| name_tenant(error, self.id()))
+    async fn load_stage(&self, name: &str, wasm: ComponentSource, options: StageOptions) -> Result<LoadedStage, Error> {
+        self.load_own_stage(name, wasm, options).await.map_err(|error| name_tenant(error, self.id()))
     }
 }
 
@@ -152,14 +150,11 @@ impl Holding for Mutex<Own> {
     }
 }
 
-fn name_tenant(mut error: Error, tenant: &str) -> Error {
-    match &mut error {
-        Error::Invalid(Invalid::Component { why, .. }) => *why = format!("of the tenant {tenant:?} {why}"),
-        Error::Invalid(Invalid::Config { what, .. }) => *what = format!("{what} of the tenant {tenant:?}"),
-        Error::Invalid(why @ Invalid::StageName { .. }) => return invalid_stages(tenant, format!("cannot get this name: {why}")),
-        _ => {}
+fn name_tenant(error: Error, tenant: &str) -> Error {
+    match error {
+        Error::Invalid(why @ Invalid::StageName { .. }) => invalid_stages(tenant, format!("cannot get this name: {why}")),
+        error => error.of_tenant(tenant),
     }
-    error
 }
 
 fn invalid_stages(tenant: &str, why: String) -> Error {

@@ -63,7 +63,7 @@ pub(super) struct TenantState {
     /// Whether [`Runtime::tenant`] made it. Otherwise it lives as long as its handles and guests.
     is_listed: bool,
     prefix: Prefix,
-    pub(super) loading: Arc<tokio::sync::Mutex<()>>,
+    pub(super) loading: Arc<super::loading::OwnTurns>,
 }
 
 /// What [`Runtime::shutdown_within`] did.

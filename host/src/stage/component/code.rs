@@ -10,10 +10,12 @@ use super::compiled::CompiledComponent;
 use super::exports::Exports;
 use super::sandbox::{self, Unlinked};
 use super::state::{InstanceState, MAX_MEMORIES};
+use crate::component_info::ComponentDigest;
 
 /// The code for one wasmtime engine.
 pub(super) struct Code {
     pub(super) component: CompiledComponent,
+    pub(super) digest: ComponentDigest,
     pub(super) pre: InstancePre<InstanceState>,
     pub(super) exports: Exports,
     /// How many memories an instance counts as.
@@ -24,7 +26,7 @@ pub(super) struct Code {
 
 impl Code {
     /// Links a component, and counts its images until it is dropped. An error continues a sentence about the component.
-    pub(super) fn link(component: CompiledComponent, images: &Arc<AtomicUsize>) -> Result<Self, String> {
+    pub(super) fn link(component: CompiledComponent, digest: ComponentDigest, images: &Arc<AtomicUsize>) -> Result<Self, String> {
         let pre = sandbox::link(component.engine(), &component).and_then(|linker| Ok(component.link(&linker)?));
         let (pre, exports) = (pre.map_err(explain)?, Exports::of(&component)?);
         let memories = component.needs().map_or(MAX_MEMORIES, |needs| needs.memories as usize);
@@ -33,7 +35,7 @@ impl Code {
             images.fetch_add(memories, Relaxed);
             Arc::clone(images)
         });
-        Ok(Self { component, pre, exports, memories, images })
+        Ok(Self { component, digest, pre, exports, memories, images })
     }
 
     pub(super) fn has_images(&self) -> bool {

@@ -16,7 +16,7 @@ use super::trial::{CompileLimits, Target, compile_within};
 use super::{LoadedSettings, PartCompiler, SharedCode, StageComponent, StageLimits, StageSettings, accepted};
 use crate::account::Account;
 use crate::clock::MAX_TIME;
-use crate::component_info::ComponentInfo;
+use crate::component_info::{ComponentDigest, ComponentInfo};
 use crate::error::{Error, Invalid, StageFault};
 
 /// The most table elements in a reserved slot. Instances of a component with larger tables use no reserved slots.
@@ -108,7 +108,7 @@ impl StageEngine {
         settings: &StageSettings,
     ) -> Result<StageComponent, Error> {
         let settings = settings.load().map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
-        self.load_for(None, name, wasm, limits, Some(settings))
+        self.start(None, name, wasm, self.code_for(None, name, wasm, &limits)?, limits, Some(settings))
     }
 
     /// The number of components whose code was found in the code cache since this engine was created.
@@ -117,27 +117,51 @@ impl StageEngine {
         self.shared.cache.as_ref().map_or(0, OpenCodeCache::hits)
     }
 
-    /// [`StageEngine::load`] for a stage that can belong to one tenant. Without `settings`, its instances are not configured, and must not be called.
-    pub(crate) fn load_for(
+    /// The first half of [`StageEngine::load`], for a stage that can belong to one tenant. It runs no code of the stage.
+    pub(crate) fn code_for(
         &self,
         owner: Option<&Arc<Account>>,
         name: &str,
         wasm: &[u8],
-        limits: StageLimits,
-        settings: Option<LoadedSettings>,
-    ) -> Result<StageComponent, Error> {
-        let unusable = |why: String| Error::from(Invalid::Component { name: name.to_owned(), why });
-        check(name, &limits)?;
+        limits: &StageLimits,
+    ) -> Result<StageCode, Error> {
+        check(name, limits)?;
         owner.map_or(Ok(()), |owner| owner.check_processor_time())?;
         let shared = &self.shared;
         let compiler =
             if owner.is_none() || shared.images.load(Relaxed) < MAX_IMAGES { &shared.mapping } else { &shared.copying };
-        let code = shared.code.get_or_compile(wasm, || self.compile(compiler, name, wasm)).map_err(unusable)?;
+        let code = shared.code.get_or_compile(wasm, |digest| self.compile(compiler, name, wasm, digest));
+        let code = code.map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
+        let pooled = self.wants_slots(&code, limits).then(|| self.pooled_code(name, wasm)).flatten();
+        Ok(StageCode { code, pooled })
+    }
+
+    /// The result of [`StageEngine::code_for`], if that has nothing to compile.
+    pub(crate) fn code_in_use(&self, digest: ComponentDigest, limits: &StageLimits) -> Option<StageCode> {
+        let code = self.shared.code.get(digest)?;
+        let pooled = if self.wants_slots(&code, limits) { Some(self.shared.pooled_code.get(digest)?) } else { None };
+        Some(StageCode { code, pooled })
+    }
+
+    fn wants_slots(&self, code: &Code, limits: &StageLimits) -> bool {
+        limits.fresh && code.has_images() && !matches!(self.shared.pooling.get(), Some(None))
+    }
+
+    /// The second half, which compiles nothing. Without `settings`, its instances are not configured, and must not be called.
+    pub(crate) fn start(
+        &self,
+        owner: Option<&Arc<Account>>,
+        name: &str,
+        wasm: &[u8],
+        StageCode { code, pooled }: StageCode,
+        limits: StageLimits,
+        settings: Option<LoadedSettings>,
+    ) -> Result<StageComponent, Error> {
+        let unusable = |why: String| Error::from(Invalid::Component { name: name.to_owned(), why });
         if let (None, Some((setting, _))) = (&code.exports.configure, settings.as_ref().and_then(|settings| settings.0.first())) {
             return Err(unusable(format!("takes no settings: leave out `{setting}`, or build it with the interface `settings`")));
         }
-        let pooled = (limits.fresh && code.has_images()).then(|| self.pooled_code(name, wasm)).flatten();
-        let blueprint = Blueprint::new(name, code, pooled, limits, settings, shared);
+        let blueprint = Blueprint::new(name, code, pooled, limits, settings, &self.shared);
         let _measured = owner.and_then(|owner| owner.measure());
         blueprint.start(owner, false).map(drop).map_err(|fault| match fault {
             StageFault::Quota(quota) => quota.into(),
@@ -155,16 +179,23 @@ impl StageEngine {
         let reserve =
             || pooling(&mut config(cache.as_ref()), options.reserved).inspect(|engine| ticker.add(engine)).map(PartCompiler::new);
         let compiler = self.shared.pooling.get_or_init(reserve).as_ref()?;
-        let code = self.shared.pooled_code.get_or_compile(wasm, || self.compile(compiler, name, wasm));
+        let code = self.shared.pooled_code.get_or_compile(wasm, |digest| self.compile(compiler, name, wasm, digest));
         code.inspect_err(|why| tracing::debug!(stage = name, "a stage has no reserved address space, where it {why}")).ok()
     }
 
-    fn compile(&self, compiler: &PartCompiler, name: &str, wasm: &[u8]) -> Result<Code, String> {
+    fn compile(&self, compiler: &PartCompiler, name: &str, wasm: &[u8], digest: ComponentDigest) -> Result<Code, String> {
         accepted::refusal(&ComponentInfo::parse(wasm)?).map_or(Ok(()), Err)?;
         let target = Target::Stage { has_images: compiler.engine().get_memory_init_cow() };
         let component = compile_within(&self.compile_limits, name, wasm, target, self.shared.cache.as_ref(), compiler)?;
-        Code::link(component, &self.shared.images)
+        Code::link(component, digest, &self.shared.images)
     }
+}
+
+/// All code that a stage needs.
+pub(crate) struct StageCode {
+    code: Arc<Code>,
+    /// The same for reserved slots.
+    pooled: Option<Arc<Code>>,
 }
 
 /// The state that all stages of an engine share.

@@ -34,11 +34,11 @@ impl PartCompiler {
     pub(super) fn compile(&self, wasm: &[u8], splitting: Splitting) -> wasmtime::Result<CompiledComponent> {
         let engine = &self.engine;
         let module = |module: &ImportedModule<'_>| match module {
-            ImportedModule::Code(code) => self.modules.get_or_compile(code, || Module::from_binary(engine, code)),
+            ImportedModule::Code(code) => self.modules.get_or_compile(code, |_| Module::from_binary(engine, code)),
             ImportedModule::Data(data) => Module::from_binary(engine, data).map(Arc::new),
         };
         let in_parts = in_parts(engine, wasm, splitting, |split| {
-            let rest = self.rests.get_or_compile(&split.rest, || Component::from_binary(engine, &split.rest))?;
+            let rest = self.rests.get_or_compile(&split.rest, |_| Component::from_binary(engine, &split.rest))?;
             let modules = split.modules.iter().map(module).collect::<wasmtime::Result<_>>()?;
             Ok(CompiledComponent::of_parts(rest, modules, split.moves.clone(), split.needs))
         });

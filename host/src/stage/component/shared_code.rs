@@ -1,50 +1,71 @@
 //! Compiles and maps equal components, and equal parts of components, once, however often they are loaded.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
-use sha2::{Digest as _, Sha256};
+use super::lock;
+use crate::component_info::ComponentDigest;
 
+/// A digest as the compiler's process reads it.
 pub(super) type CodeDigest = [u8; 32];
 
 pub(super) fn digest(wasm: &[u8]) -> CodeDigest {
-    Sha256::digest(wasm).into()
+    *ComponentDigest::of(wasm).as_bytes()
 }
 
 /// Compiled code `T` by the digest of its source, for as long as it is in use.
 #[derive(Debug)]
-pub(crate) struct SharedCode<T>(Mutex<HashMap<CodeDigest, Arc<Place<T>>>>);
+pub(crate) struct SharedCode<T>(Mutex<HashMap<ComponentDigest, Arc<Place<T>>>>);
 
-/// Locked during a compilation, so that other loads of the same component wait for its result.
-type Place<T> = Mutex<Weak<T>>;
+#[derive(Debug)]
+struct Place<T> {
+    /// Locked during a compilation, so that other loads of the same component wait for its result.
+    compiling: Mutex<()>,
+    code: Mutex<Weak<T>>,
+}
+
+impl<T> Place<T> {
+    fn is_in_use(&self) -> bool {
+        lock(&self.code).strong_count() > 0
+    }
+}
 
 impl<T> SharedCode<T> {
     /// The code of these bytes. This blocks the thread.
-    pub(crate) fn get_or_compile<E>(&self, wasm: &[u8], compile: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E> {
-        let place = self.place(digest(wasm));
-        let mut known = place.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(code) = known.upgrade() {
+    pub(crate) fn get_or_compile<E>(
+        &self,
+        wasm: &[u8],
+        compile: impl FnOnce(ComponentDigest) -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        let digest = ComponentDigest::of(wasm);
+        let place = self.place(digest);
+        let _compiling = lock(&place.compiling);
+        if let Some(code) = lock(&place.code).upgrade() {
             return Ok(code);
         }
-        let code = Arc::new(compile()?);
-        *known = Arc::downgrade(&code);
+        let code = Arc::new(compile(digest)?);
+        *lock(&place.code) = Arc::downgrade(&code);
         Ok(code)
+    }
+
+    /// `None` also while the code is being compiled.
+    pub(crate) fn get(&self, digest: ComponentDigest) -> Option<Arc<T>> {
+        lock(&lock(&self.0).get(&digest)?.code).upgrade()
     }
 
     /// Leaves out what is being compiled.
     pub(super) fn in_use(&self) -> Vec<CodeDigest> {
-        let places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_in_use = |place: &Place<T>| place.try_lock().is_ok_and(|code| code.strong_count() > 0);
-        places.iter().filter(|(_, place)| is_in_use(place)).map(|(digest, _)| *digest).collect()
+        lock(&self.0).iter().filter(|(_, place)| place.is_in_use()).map(|(digest, _)| *digest.as_bytes()).collect()
     }
 
-    fn place(&self, digest: CodeDigest) -> Arc<Place<T>> {
-        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn place(&self, digest: ComponentDigest) -> Arc<Place<T>> {
+        let mut places = lock(&self.0);
         if !places.contains_key(&digest) {
-            // A compilation follows, which takes far longer than this search. A place that no load has cannot be locked.
-            places.retain(|_, place| Arc::strong_count(place) > 1 || place.lock().is_ok_and(|code| code.strong_count() > 0));
+            // A compilation follows, which takes far longer than this search.
+            places.retain(|_, place| Arc::strong_count(place) > 1 || place.is_in_use());
         }
-        Arc::clone(places.entry(digest).or_default())
+        let new = || Arc::new(Place { compiling: Mutex::default(), code: Mutex::default() });
+        Arc::clone(places.entry(digest).or_insert_with(new))
     }
 }
 
@@ -61,7 +82,7 @@ mod tests {
     #[test]
     fn code_is_shared_while_it_is_in_use() {
         let shared = SharedCode::default();
-        let load = |wasm: &[u8], code: Result<u8, ()>| shared.get_or_compile(wasm, || code);
+        let load = |wasm: &[u8], code: Result<u8, ()>| shared.get_or_compile(wasm, |_| code);
         assert_eq!(load(b"a", Err(())), Err(()));
         let first = load(b"a", Ok(1));
         assert_eq!((load(b"b", Ok(2)), load(b"a", Ok(3))), (Ok(Arc::new(2)), Ok(Arc::new(1))));
@@ -69,5 +90,14 @@ mod tests {
         assert_eq!(load(b"a", Ok(4)), Ok(Arc::new(4)));
         assert_eq!(load(b"c", Ok(5)), Ok(Arc::new(5)));
         assert!(shared.0.lock().is_ok_and(|places| places.len() == 1));
+    }
+
+    #[test]
+    fn code_is_found_without_waiting_for_a_compilation() {
+        let (shared, digest) = (SharedCode::default(), ComponentDigest::of(b"a"));
+        let code = shared.get_or_compile(b"a", |digest| shared.get(digest).map_or(Ok(1), Err));
+        assert_eq!((&code, shared.get(digest)), (&Ok(Arc::new(1)), Some(Arc::new(1))));
+        drop(code);
+        assert_eq!(shared.get(digest), None);
     }
 }

@@ -11,6 +11,7 @@ use super::caller::{Call, Caller};
 use super::instance::{Blueprint, Instance};
 use super::tenant_pools::TenantPools;
 use crate::account::Account;
+use crate::component_info::ComponentDigest;
 use crate::envelope::Digest;
 use crate::error::{Error, Invalid, StageFault, StageKind};
 use crate::stage::{Compressor, Identity, MaybeReady, Serializer, binding};
@@ -91,6 +92,12 @@ impl StageComponent {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The digest of its present build. `None` once its tenant has removed it.
+    #[must_use]
+    pub fn digest(&self) -> Option<ComponentDigest> {
+        self.builds.present().map(|build| build.stage.code.digest)
     }
 
     /// The identity, if it exports one.

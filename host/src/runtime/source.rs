@@ -1,0 +1,176 @@
+//! Where a component comes from, and the check of its pin.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use crate::component_info::ComponentDigest;
+use crate::error::{Error, Invalid, WrongDigest};
+
+/// A component: a file, or bytes with a name for errors.
+#[derive(Clone)]
+pub enum Wasm {
+    /// The component in this file.
+    File(PathBuf),
+    /// A component in memory.
+    Bytes {
+        /// The name in errors.
+        name: String,
+        /// The component's binary.
+        bytes: Bytes,
+    },
+}
+
+impl Wasm {
+    /// A component in memory, with a name for errors.
+    pub fn named(name: impl Into<String>, bytes: impl Into<Bytes>) -> Self {
+        Self::Bytes { name: name.into(), bytes: bytes.into() }
+    }
+
+    pub(crate) fn name(&self) -> String {
+        match self {
+            Self::File(path) => path.display().to_string(),
+            Self::Bytes { name, .. } => name.clone(),
+        }
+    }
+
+    pub(super) fn read(&self) -> Result<Bytes, Error> {
+        match self {
+            Self::File(path) => match std::fs::read(path) {
+                Ok(bytes) => Ok(bytes.into()),
+                Err(why) => Err(Invalid::Component { name: self.name(), why: format!("cannot be read: {why}") }.into()),
+            },
+            Self::Bytes { bytes, .. } => Ok(bytes.clone()),
+        }
+    }
+}
+
+impl fmt::Debug for Wasm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => write!(f, "File({})", path.display()),
+            Self::Bytes { name, bytes } => write!(f, "Bytes({name}, {} bytes)", bytes.len()),
+        }
+    }
+}
+
+impl From<&Path> for Wasm {
+    fn from(path: &Path) -> Self {
+        Self::File(path.to_owned())
+    }
+}
+
+impl From<PathBuf> for Wasm {
+    fn from(path: PathBuf) -> Self {
+        Self::File(path)
+    }
+}
+
+impl From<&PathBuf> for Wasm {
+    fn from(path: &PathBuf) -> Self {
+        Self::File(path.clone())
+    }
+}
+
+impl From<&str> for Wasm {
+    fn from(path: &str) -> Self {
+        Self::File(path.into())
+    }
+}
+
+impl From<String> for Wasm {
+    fn from(path: String) -> Self {
+        Self::File(path.into())
+    }
+}
+
+impl From<Vec<u8>> for Wasm {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self::named("component", bytes)
+    }
+}
+
+impl From<&[u8]> for Wasm {
+    fn from(bytes: &[u8]) -> Self {
+        Self::named("component", bytes.to_vec())
+    }
+}
+
+impl From<Bytes> for Wasm {
+    fn from(bytes: Bytes) -> Self {
+        Self::named("component", bytes)
+    }
+}
+
+/// What a load takes: a component, and the digest that it must have. All that converts into [`Wasm`] converts into this.
+///
+/// ```no_run
+/// # async fn example(tenant: bellwether::Tenant, reviewed: &str) -> Result<(), bellwether::Error> {
+/// use bellwether::runtime::{ComponentDigest, ComponentSource};
+///
+/// let digest: ComponentDigest = reviewed.parse()?;
+/// let guest = tenant.load(ComponentSource::from("report.wasm").pin(digest)).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Debug, Clone)]
+pub struct ComponentSource {
+    pub(super) wasm: Wasm,
+    pub(super) pin: Option<ComponentDigest>,
+}
+
+impl ComponentSource {
+    /// Accepts only the component with this digest. Another one is refused with [`Invalid::WrongDigest`] before it is compiled.
+    #[must_use]
+    pub fn pin(self, digest: impl Into<Option<ComponentDigest>>) -> Self {
+        Self { pin: digest.into(), ..self }
+    }
+
+    /// This blocks the thread.
+    pub(crate) fn read(&self) -> Result<FetchedComponent, Error> {
+        let (name, bytes) = (self.wasm.name(), self.wasm.read()?);
+        let digest = ComponentDigest::of(&bytes);
+        WrongDigest::check(&name, self.pin, digest)?;
+        Ok(FetchedComponent { name, bytes, digest })
+    }
+}
+
+impl<T: Into<Wasm>> From<T> for ComponentSource {
+    fn from(wasm: T) -> Self {
+        Self { wasm: wasm.into(), pin: None }
+    }
+}
+
+/// A component in memory that has passed the check of its pin. It can be loaded without being read again.
+#[derive(Clone)]
+pub struct FetchedComponent {
+    pub(super) name: String,
+    pub(super) bytes: Bytes,
+    pub(super) digest: ComponentDigest,
+}
+
+impl FetchedComponent {
+    /// Its binary.
+    #[must_use]
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    /// Its digest.
+    #[must_use]
+    pub fn digest(&self) -> ComponentDigest {
+        self.digest
+    }
+}
+
+impl From<FetchedComponent> for Wasm {
+    fn from(component: FetchedComponent) -> Self {
+        Self::named(component.name, component.bytes)
+    }
+}
+
+impl fmt::Debug for FetchedComponent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FetchedComponent").field("name", &self.name).field("digest", &self.digest).finish_non_exhaustive()
+    }
+}
