@@ -92,6 +92,28 @@ impl Glob {
         }
     }
 
+    /// Whether this pattern matches every text that the other one matches. It can miss that, as for `*?` and `a*`, but never claims it
+    /// wrongly.
+    #[cfg(feature = "component")]
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        // For each number of the other's first tokens: whether the tokens so far cover exactly those.
+        let mut covered: Vec<_> = (0..=other.tokens.len()).map(|count| count == 0).collect();
+        for token in &self.tokens {
+            covered = if *token == Token::Run {
+                let first = covered.iter().position(|covered| *covered);
+                (0..covered.len()).map(|count| first.is_some_and(|first| count >= first)).collect()
+            } else {
+                let covers = |next: &Token| match next {
+                    Token::Run => false,
+                    Token::Char(c) => token.takes(*c),
+                    Token::One | Token::Set { .. } => *token == Token::One || token == next,
+                };
+                std::iter::once(false).chain(covered.iter().zip(&other.tokens).map(|(before, next)| *before && covers(next))).collect()
+            };
+        }
+        covered.last() == Some(&true)
+    }
+
     /// Converts the pattern for texts into one for their stored form. `stored` gives the stored form of a character; stored texts can have
     /// any suffix. The result may match more than necessary. It has only a few `*`, because some servers need exponential time for many.
     #[must_use]

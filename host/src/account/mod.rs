@@ -1,12 +1,14 @@
 //! A tenant's account: its quotas, its usage, and what has to end with it. Locks, caches, stages and guests all charge the same one.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicU64, fence};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, fence};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -19,14 +21,19 @@ use crate::recorders::Metric;
 use crate::units::show_time;
 use crate::weak_set::WeakSet;
 
+mod caller;
 pub(crate) mod metrics;
 pub(crate) mod processor_clock;
 mod quotas;
 mod rates;
 pub(crate) mod short_pauses;
+mod turns;
 
+pub use caller::Caller;
+pub(crate) use quotas::machine_cores;
 pub use quotas::{Budget, TenantQuotas, Usage};
 pub(crate) use rates::Spending;
+pub(crate) use turns::Turns;
 
 /// How often paused work looks whether it waits in vain.
 const STALLED: Duration = Duration::from_millis(100);
@@ -34,7 +41,8 @@ const STALLED: Duration = Duration::from_millis(100);
 /// The account of one tenant. Two accounts are different tenants, even if their ids are equal.
 pub(crate) struct Account {
     id: Arc<str>,
-    quotas: TenantQuotas,
+    quotas: RwLock<TenantQuotas>,
+    quotas_changed: Notify,
     is_metered: bool,
     metrics: Option<Arc<TenantMetrics>>,
     calls: AtomicU64,
@@ -44,11 +52,16 @@ pub(crate) struct Account {
     processor_nanos: Counter,
     memory: AtomicU64,
     peak_memory: AtomicU64,
-    pace: Option<Mutex<Pace>>,
+    max_memory: AtomicU64,
+    pace: Rule<Pace>,
     /// Paused work continues in the order of its arrival. Otherwise a loop could take all the time of the tenant's other calls.
     paused: tokio::sync::Mutex<()>,
-    /// The blocking threads of all its stages, from the first stage on.
-    pub(crate) stage_threads: OnceLock<Arc<Semaphore>>,
+    /// For the cache requests of its guests.
+    pub(crate) request_turns: Turns,
+    /// For the blocking threads of all its stages that are components.
+    pub(crate) stage_threads: Turns,
+    /// For its places in the queue of large jobs.
+    pub(crate) large_jobs: Turns,
     holdings: WeakSet<dyn Holding>,
     closed: OnceLock<TenantClosed>,
     closing: Notify,
@@ -65,14 +78,38 @@ pub(crate) trait Holding: Send + Sync {
 }
 
 /// A total, and its budget if there is one.
+#[derive(Default)]
 struct Counter {
     total: AtomicU64,
-    spending: Option<Mutex<Spending>>,
+    spending: Rule<Spending>,
 }
 
-impl Counter {
-    fn new(budget: Option<Budget<u64>>) -> Self {
-        Self { total: AtomicU64::new(0), spending: budget.map(|budget| Mutex::new(Spending::new(budget))) }
+/// The state of a quota that a tenant may lack. Work takes no lock while it does.
+struct Rule<T> {
+    applies: AtomicBool,
+    /// It stays while the quota is lifted, so that lifting a quota for a moment does not renew it.
+    state: Mutex<Option<T>>,
+}
+
+impl<T> Rule<T> {
+    fn with<R>(&self, apply: impl FnOnce(&mut T) -> R) -> Option<R> {
+        if self.applies.load(Relaxed) { lock(&self.state).as_mut().map(apply) } else { None }
+    }
+
+    fn set<Q>(&self, quota: Option<Q>, new: impl FnOnce(Q) -> T, change: impl FnOnce(&mut T, Q)) {
+        let mut state = lock(&self.state);
+        self.applies.store(quota.is_some(), Relaxed);
+        match (quota, &mut *state) {
+            (Some(quota), Some(state)) => change(state, quota),
+            (Some(quota), None) => *state = Some(new(quota)),
+            (None, _) => {}
+        }
+    }
+}
+
+impl<T> Default for Rule<T> {
+    fn default() -> Self {
+        Self { applies: AtomicBool::new(false), state: Mutex::new(None) }
     }
 }
 
@@ -82,35 +119,70 @@ impl Account {
         let cleanup = TaskTracker::new();
         // A closed tracker still gives tokens. Its `wait` returns when there are none.
         cleanup.close();
-        let processor = quotas.processor_time.map(|Budget { amount, period }| Budget { amount: nanos(amount), period });
-        Arc::new(Self {
+        let account = Arc::new(Self {
             id: id.into(),
+            quotas: RwLock::default(),
+            quotas_changed: Notify::new(),
             is_metered,
             metrics,
             calls: AtomicU64::new(0),
             read_bytes: AtomicU64::new(0),
-            written_bytes: Counter::new(quotas.write_bytes),
-            requests: Counter::new(quotas.requests),
-            processor_nanos: Counter::new(processor),
+            written_bytes: Counter::default(),
+            requests: Counter::default(),
+            processor_nanos: Counter::default(),
             memory: AtomicU64::new(0),
             peak_memory: AtomicU64::new(0),
-            pace: quotas.cores.map(|cores| Mutex::new(Pace::new(cores, Instant::now()))),
+            max_memory: AtomicU64::new(0),
+            pace: Rule::default(),
             paused: tokio::sync::Mutex::default(),
-            stage_threads: OnceLock::new(),
+            request_turns: Turns::new(0),
+            stage_threads: Turns::new(0),
+            large_jobs: Turns::new(0),
             holdings: WeakSet::default(),
             closed: OnceLock::new(),
             closing: Notify::new(),
             cleanup,
-            quotas,
-        })
+        });
+        account.set_quotas(quotas);
+        account
+    }
+
+    /// Replaces the quotas, which have to be checked. What is spent stays spent, and what is in use stays in use.
+    pub(crate) fn set_quotas(&self, new: TenantQuotas) {
+        let (mut quotas, now) = (self.quotas.write().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let processor = new.processor_time.map(|Budget { amount, period }| Budget { amount: nanos(amount), period });
+        let budgets = [(&self.written_bytes, new.write_bytes), (&self.requests, new.requests), (&self.processor_nanos, processor)];
+        for (counter, budget) in budgets {
+            counter.spending.set(budget, Spending::new, |spending, budget| spending.set_budget(budget, now));
+        }
+        self.pace.set(new.cores, |cores| Pace::new(cores, now), |pace, cores| pace.set_cores(cores, now));
+        self.max_memory.store(new.memory.unwrap_or(u64::MAX), Relaxed);
+        self.request_turns.resize(new.request_turns());
+        self.stage_threads.resize(new.threads().unwrap_or(1));
+        self.large_jobs.resize(new.threads().unwrap_or(usize::MAX).min(machine_cores()));
+        *quotas = new;
+        drop(quotas);
+        self.quotas_changed.notify_waiters();
+    }
+
+    /// Frees idle instances if the tenant has more memory than its quota allows.
+    pub(crate) fn release_excess_memory(&self) {
+        if self.memory.load(Relaxed) > self.max_memory.load(Relaxed) {
+            self.release_idle();
+        }
+    }
+
+    fn release_idle(&self) {
+        self.holdings.members().iter().for_each(|holding| holding.release_idle());
     }
 
     pub(crate) fn id(&self) -> &Arc<str> {
         &self.id
     }
 
-    pub(crate) fn quotas(&self) -> &TenantQuotas {
-        &self.quotas
+    /// The quotas that it has now.
+    pub(crate) fn quotas(&self) -> TenantQuotas {
+        self.quotas.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// False for a guest that was loaded without a tenant and has no quotas. Nobody can read its usage, so it need not be counted.
@@ -167,13 +239,12 @@ impl Account {
     }
 
     fn charge(&self, counter: &Counter, amount: u64, setting: &'static str, unit: &str) -> Result<(), Box<SpentQuota>> {
-        if let Some(spending) = &counter.spending {
-            let (mut spending, now) = (lock(spending), Instant::now());
-            if let Err(left) = spending.check(amount, now) {
-                let Budget { amount, period } = spending.budget();
-                return Err(self.refusal(setting, format!("{amount} {unit} in {}", show_time(period)), Some(left)));
-            }
-            spending.add(amount, now);
+        let charged = counter.spending.with(|spending| {
+            let now = Instant::now();
+            spending.check(amount, now).map(|()| spending.add(amount, now)).map_err(|left| (spending.budget(), left))
+        });
+        if let Some(Err((Budget { amount, period }, left))) = charged {
+            return Err(self.refusal(setting, format!("{amount} {unit} in {}", show_time(period)), Some(left)));
         }
         counter.total.fetch_add(amount, Relaxed);
         Ok(())
@@ -188,23 +259,22 @@ impl Account {
     fn count_processor_time(&self, time: Duration) {
         let before = self.processor_nanos.total.fetch_add(nanos(time), Relaxed);
         self.report(|metrics| &metrics.processor, (before % 1_000 + nanos(time)) / 1_000);
-        if let Some(spending) = &self.processor_nanos.spending {
-            lock(spending).add(nanos(time), Instant::now());
-        }
-        if let Some(pace) = &self.pace {
-            lock(pace).add(time, Instant::now());
-        }
+        self.processor_nanos.spending.with(|spending| spending.add(nanos(time), Instant::now()));
+        self.pace.with(|pace| pace.add(time, Instant::now()));
     }
 
     /// Refuses further computing if the processor time is spent.
     pub(crate) fn check_processor_time(&self) -> Result<(), Box<SpentQuota>> {
-        let Some(spending) = &self.processor_nanos.spending else { return Ok(()) };
-        let mut spending = lock(spending);
-        spending.check(1, Instant::now()).map_err(|left| {
-            let Budget { amount, period } = spending.budget();
+        let check = |spending: &mut Spending| spending.check(1, Instant::now()).map_err(|left| (spending.budget(), left));
+        self.processor_nanos.spending.with(check).unwrap_or(Ok(())).map_err(|(Budget { amount, period }, left)| {
             let allowed = format!("{} of processor time in {}", show_time(Duration::from_nanos(amount)), show_time(period));
             self.refusal("processor_time", allowed, Some(left))
         })
+    }
+
+    /// Whether it has a quota of cores.
+    pub(crate) fn has_cores(&self) -> bool {
+        self.pace.applies.load(Relaxed)
     }
 
     /// Whether the tenant has used more than its cores, so that computing has to await [`Account::pause`] first.
@@ -223,13 +293,16 @@ impl Account {
                 Err(_) => return,
             }
         };
-        while let Some(left) = self.pause_left() {
-            tokio::time::sleep(left).await;
+        loop {
+            let changed = self.quotas_changed.notified();
+            let Some(left) = self.pause_left() else { return };
+            // More cores shorten the pause.
+            let _ = tokio::time::timeout(left, changed).await;
         }
     }
 
     fn pause_left(&self) -> Option<Duration> {
-        lock(self.pace.as_ref()?).pause(Instant::now())
+        self.pace.with(|pace| pace.pause(Instant::now()))?
     }
 
     /// An empty share of the tenant's memory, for one instance.
@@ -317,6 +390,26 @@ impl Drop for Measurement<'_> {
     }
 }
 
+/// Charges the processor time of a future that runs on a task of its own. It never pauses, because others may wait for it.
+pub(crate) fn charged<F: Future>(account: Option<Arc<Account>>, work: F) -> impl Future<Output = F::Output> {
+    ChargedWork { account, work: Box::pin(work) }
+}
+
+struct ChargedWork<F> {
+    account: Option<Arc<Account>>,
+    work: Pin<Box<F>>,
+}
+
+impl<F: Future> Future for ChargedWork<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let Self { account, work } = self.get_mut();
+        let _measured = account.as_deref().and_then(Account::measure);
+        work.as_mut().poll(cx)
+    }
+}
+
 /// Memory that counts against a tenant's quota until this is dropped.
 #[derive(Debug)]
 pub(crate) struct MemoryShare {
@@ -335,7 +428,7 @@ impl MemoryShare {
             deferred <= self.max().saturating_sub(self.account.memory.load(Relaxed))
         } else {
             self.take(bytes) || {
-                self.account.holdings.members().iter().for_each(|holding| holding.release_idle());
+                self.account.release_idle();
                 self.take(bytes)
             }
         };
@@ -353,11 +446,12 @@ impl MemoryShare {
     }
 
     fn max(&self) -> u64 {
-        self.account.quotas.memory.unwrap_or(u64::MAX)
+        self.account.max_memory.load(Relaxed)
     }
 
     fn take(&mut self, bytes: u64) -> bool {
-        let fits = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.max());
+        // A tenant can have more than a quota that was lowered. Only growth is refused then.
+        let fits = |used: u64| used.checked_add(bytes).filter(|sum| bytes == 0 || *sum <= self.max());
         let Ok(before) = self.account.memory.fetch_update(Relaxed, Relaxed, fits) else { return false };
         self.account.peak_memory.fetch_max(before + bytes, Relaxed);
         self.bytes += bytes;
@@ -384,4 +478,52 @@ fn nanos(time: Duration) -> u64 {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    const HOUR: Duration = Duration::from_hours(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn changed_budget_keeps_what_is_spent() {
+        let requests = |amount| TenantQuotas::default().requests(amount, HOUR);
+        let account = Account::new("a", requests(3), true, None);
+        account.charge_requests(3).unwrap();
+        account.set_quotas(TenantQuotas::default());
+        account.charge_requests(100).unwrap();
+        account.set_quotas(requests(4));
+        account.charge_requests(1).unwrap();
+        account.charge_requests(1).unwrap_err();
+        tokio::time::advance(HOUR).await;
+        account.set_quotas(TenantQuotas::default().requests(4, 2 * HOUR));
+        assert_eq!(account.charge_requests(4), Ok(()), "a period that has ended stays ended");
+        assert_eq!(account.usage().requests, 108);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn changed_cores_shorten_a_pause() {
+        let account = Account::new("a", TenantQuotas::default().cores(0.001), true, None);
+        account.count_processor_time(Duration::from_millis(50));
+        let mut pause = std::pin::pin!(account.pause());
+        assert!(pause.as_mut().now_or_never().is_none());
+        account.set_quotas(TenantQuotas::default().cores(1.0));
+        assert!(pause.now_or_never().is_some());
+    }
+
+    #[test]
+    fn lowered_memory_refuses_only_growth() {
+        let account = Account::new("a", TenantQuotas::default(), true, None);
+        let mut share = account.memory_share();
+        share.grow(100).unwrap();
+        account.set_quotas(TenantQuotas::default().memory(50));
+        assert!(share.grow(0).is_ok() && share.grow(1).is_err());
+        share.shrink(60);
+        share.grow(10).unwrap();
+    }
 }

@@ -1,5 +1,7 @@
 //! What a tenant may use, and what it has used.
 
+use std::sync::LazyLock;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use crate::error::Invalid;
@@ -58,6 +60,15 @@ pub struct Usage {
     pub read_bytes: u64,
     /// Bytes that were written to caches, as [`TenantQuotas::write_bytes`] counts them.
     pub written_bytes: u64,
+}
+
+/// The most threads that `cores` give to a tenant.
+const MAX_THREADS: usize = 64;
+
+/// How many cores this process can use.
+pub(crate) fn machine_cores() -> usize {
+    static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, usize::from));
+    *CORES
 }
 
 impl Default for TenantQuotas {
@@ -120,6 +131,12 @@ impl TenantQuotas {
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
     pub(crate) fn request_turns(&self) -> usize {
         self.requests_at_once.or(self.cores.map(|cores| ((32.0 * cores) as usize).max(8))).unwrap_or(64)
+    }
+
+    /// How many threads its `cores` allow for work that cannot pause once it runs.
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+    pub(super) fn threads(&self) -> Option<usize> {
+        self.cores.map(|cores| (cores.ceil() as usize).clamp(1, MAX_THREADS))
     }
 
     /// Refuses quotas that cannot work.

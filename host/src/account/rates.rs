@@ -24,6 +24,12 @@ impl Spending {
         self.budget
     }
 
+    /// What is used counts against the new budget, whose period has begun with the present one.
+    pub(super) fn set_budget(&mut self, budget: Budget<u64>, now: Instant) {
+        self.began = self.began.filter(|began| now.saturating_duration_since(*began) < self.budget.period);
+        self.budget = budget;
+    }
+
     /// Whether an amount fits. The error is the time until the next period.
     pub(crate) fn check(&mut self, amount: u64, now: Instant) -> Result<(), Duration> {
         let left = self.advance(now);
@@ -60,6 +66,14 @@ pub(super) struct Pace {
 impl Pace {
     pub(super) fn new(cores: f64, now: Instant) -> Self {
         Self { cores, done_at: now }
+    }
+
+    /// More cores finish the work so far sooner. With fewer it takes no longer, because it was within the quota of its time.
+    pub(super) fn set_cores(&mut self, cores: f64, now: Instant) {
+        if cores > self.cores {
+            self.done_at = after(now, self.done_at.saturating_duration_since(now).mul_f64(self.cores / cores));
+        }
+        self.cores = cores;
     }
 
     pub(super) fn add(&mut self, time: Duration, now: Instant) {

@@ -7,7 +7,7 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use super::{Account, lock, processor_clock};
+use super::{Account, processor_clock};
 
 /// How long a guest computes between two pauses. That is about one round trip to a store nearby.
 const STRETCH: Duration = Duration::from_micros(80);
@@ -28,9 +28,9 @@ pub(crate) fn allow_on_this_thread() {
 impl Account {
     /// Sleeps for a moment, if that is due.
     pub(crate) fn pause_shortly(&self) {
-        if let Some(pace) = &self.pace
+        if self.has_cores()
             && RESUMED.get().is_some_and(|resumed| resumed.elapsed() > STRETCH)
-            && lock(pace).is_behind(tokio::time::Instant::now())
+            && self.pace.with(|pace| pace.is_behind(tokio::time::Instant::now())) == Some(true)
         {
             processor_clock::sleep(PAUSE);
             RESUMED.set(Some(Instant::now()));

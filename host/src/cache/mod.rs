@@ -50,7 +50,7 @@ use serde::de::DeserializeOwned;
 use tracing::Instrument as _;
 
 use self::budget::metered_store::MeteredStore;
-use self::budget::read_memory::ReadMemory;
+use self::budget::read_memory::{ReadMemory, TenantReadMemory};
 use self::budget::write_quota::WriteQuota;
 use self::claim::flights::Flights;
 use self::claim::in_process::InProcess;
@@ -134,7 +134,7 @@ pub struct Caches {
     /// See [`Pipeline::stage_set`].
     stage_set: u64,
     /// For the reads of all guests of the tenant together.
-    tenant_memory: Option<Arc<ReadMemory>>,
+    tenant_memory: Option<Arc<TenantReadMemory>>,
     named_keys: NamedKeys,
     /// This, `resilience` and `version` are what the settings of all caches result in.
     pub(crate) policy: Arc<options::CachePolicy>,
@@ -258,7 +258,8 @@ impl Caches {
     #[doc(hidden)]
     #[must_use]
     pub fn with_guest_memory(&self, bytes: u64) -> Self {
-        let memory = self.tenant_memory.as_ref().map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));
+        let tenant = self.tenant_memory.as_ref().and_then(|tenant| tenant.current());
+        let memory = tenant.map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));
         Self { store: self.store.taking_turns(), read_memory: Some(memory), ..self.clone() }
     }
 

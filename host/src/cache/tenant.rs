@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use super::budget::metered_store::MeteredStore;
-use super::budget::read_memory::ReadMemory;
+use super::budget::read_memory::TenantReadMemory;
 use super::{Caches, StageChoice};
 use crate::account::Account;
 use crate::error::{Error, StageKind};
@@ -20,7 +20,7 @@ impl Caches {
             stages: self.stages.clone().for_account(name, account),
             tenant: Some(name.into()),
             account: Some(Arc::clone(account)),
-            tenant_memory: account.quotas().memory.map(ReadMemory::new),
+            tenant_memory: account.is_metered().then(|| TenantReadMemory::new(account)),
             warnings: if account.is_metered() { self.warnings.for_tenant() } else { Arc::clone(&self.warnings) },
             ..self.clone()
         }

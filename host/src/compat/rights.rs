@@ -133,11 +133,16 @@ impl GuestRun {
         Self { limits: Some(limits), ..self }
     }
 
+    pub(crate) fn has_former_rights(&self) -> bool {
+        self.grant.is_some() || self.limits.is_some()
+    }
+
     /// The policy with the grant and the limits of this run, if it has any.
-    pub(crate) fn take_former_rights(&mut self, policy: GuestPolicy) -> GuestPolicy {
+    pub(crate) fn former_rights_over(&self, policy: &GuestPolicy) -> GuestPolicy {
+        let policy = policy.clone();
         GuestPolicy {
-            grant: self.grant.take().unwrap_or(policy.grant),
-            limits: self.limits.take().unwrap_or(policy.limits),
+            grant: self.grant.clone().unwrap_or(policy.grant),
+            limits: self.limits.clone().unwrap_or(policy.limits),
             ..policy
         }
     }

@@ -86,7 +86,7 @@ pub(super) fn open(
     mut guest: BellwetherCtxView<'_>,
     (name, options): (String, Options),
 ) -> Result<Resource<CacheEntry>, Failure> {
-    guest.ctx.grant.cache(&name)?;
+    guest.ctx.check_grant(|grant| grant.cache(&name))?;
     let cache = options.apply(guest.ctx.caches.cache(&name)).open()?;
     let reserved = guest.reserve(1)?;
     guest.insert(cache, reserved)
@@ -138,10 +138,11 @@ async fn read_joined(
         return Err(Limit::Count { what: "keys of a joined get", max: JOINED_GETS as u64 }.into());
     }
     let (cache, executor, shares) = guest.with(|view| {
+        let cache = view.shared(this).map_err(Failure::Trap)?;
+        view.ctx.check_handle(&*cache)?;
         let shares: Vec<_> = keys.iter().map(|key| view.ctx.quota.call(key.len() + size(content.as_ref()))).collect();
-        (view.shared(this), view.ctx.executor.clone(), shares)
-    });
-    let cache = cache.map_err(Failure::Trap)?;
+        Ok::<_, Failure>((cache, view.ctx.executor.clone(), shares))
+    })?;
     let keys: Vec<_> = keys.into_iter().zip(&shares).filter_map(|(key, share)| share.is_ok().then_some(key)).collect();
     // Without keys, the call has no share of any quota.
     let answers = if keys.is_empty() {
@@ -172,7 +173,7 @@ pub(super) async fn lookup(
     let call = Call::begin(&mut guest, &this, bytes)?;
     // Each key can get a vacancy.
     let reserved: Vec<_> = guest.with(|view| keys.iter().map(|_| view.reserve(1)).collect::<Result<_, _>>())?;
-    let found = call.perform(|cache| async move {
+    let found = call.perform_waiting(&mut guest, move |cache| async move {
         let options =
             contract::LookupOptions { content: content.as_deref(), wait: wait.into(), tags: &tags, unreadable: &unreadable };
         contract::lookup(&cache, &keys, options).await
@@ -263,8 +264,8 @@ pub(super) async fn fill_each(
         return Err(Invalid::VacancyTwice.into());
     }
     let bytes = sizes(values.iter().map(|(_, value)| value.len())) + text_sizes(&tags);
-    let call = guest.with(|view| Call::on(&view, Arc::clone(&vacancies), bytes)).map_err(Error::from);
-    // If the quota refuses the call, the vacancies never see their values, and have to be told.
+    let call = guest.with(|view| Call::on(&view, Arc::clone(&vacancies), bytes));
+    // If the call is refused, the vacancies never see their values, and have to be told.
     let call = call.inspect_err(|refusal| vacancies.iter().for_each(|vacancy| vacancy.not_shared(refusal)))?;
     call.perform(|vacancies| async move {
         let fills = vacancies.iter().zip(values).map(|(vacancy, (_, value))| (&**vacancy, Bytes::from(value))).collect();

@@ -9,7 +9,7 @@
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
@@ -23,6 +23,7 @@ use wasmtime::component::Resource;
 use super::convert::Failure;
 use super::interface::Caller;
 use super::quota::{CallShare, Share};
+use super::rights::Granted;
 use super::view::BellwetherCtxView;
 use crate::account::Account;
 use crate::error::{Error, Limit};
@@ -64,13 +65,18 @@ pub(super) struct Call<N> {
     executor: CallExecutor,
 }
 
-impl<N: Send + Sync + 'static> Call<N> {
+impl<N: Granted> Call<N> {
     /// Begins a call whose arguments have this many bytes.
     pub(super) fn begin(guest: &mut Caller<'_>, this: &Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
         guest.with(|view| Ok(Self::on(&view, view.shared(this).map_err(Failure::Trap)?, bytes)?))
     }
 
-    /// Begins a call that consumes its resource. The resource is removed even if the call exceeds the quota.
+    /// Begins a call that the guest may also make after its grant was withdrawn, such as the release of a lock.
+    pub(super) fn begin_without_grant(guest: &mut Caller<'_>, this: &Resource<Entry<N>>) -> Result<Self, Failure> {
+        guest.with(|view| Ok(Self::within_quota(&view, view.shared(this).map_err(Failure::Trap)?, 0)?))
+    }
+
+    /// Begins a call that consumes its resource. The resource is removed even if the call is refused.
     pub(super) fn last(guest: &mut Caller<'_>, this: Resource<Entry<N>>, bytes: usize) -> Result<Self, Failure> {
         guest.with(|view| {
             let entry = view.table.delete(this).map_err(|why| Failure::Trap(why.into()))?;
@@ -79,8 +85,38 @@ impl<N: Send + Sync + 'static> Call<N> {
     }
 
     /// Begins a call on any native object.
-    pub(super) fn on(guest: &BellwetherCtxView<'_>, native: Arc<N>, bytes: usize) -> Result<Self, Limit> {
+    pub(super) fn on(guest: &BellwetherCtxView<'_>, native: Arc<N>, bytes: usize) -> Result<Self, Error> {
+        guest.ctx.check_handle(&*native)?;
+        Ok(Self::within_quota(guest, native, bytes)?)
+    }
+
+    fn within_quota(guest: &BellwetherCtxView<'_>, native: Arc<N>, bytes: usize) -> Result<Self, Limit> {
         Ok(Self { native, share: guest.ctx.quota.call(bytes)?, executor: guest.ctx.executor.clone() })
+    }
+
+    /// [`Call::perform`] for a call that can wait for another holder. It ends when its grant is withdrawn.
+    pub(super) async fn perform_waiting<A, F>(
+        self,
+        guest: &mut Caller<'_>,
+        work: impl FnOnce(Arc<N>) -> F + Send + 'static,
+    ) -> Result<A, Failure>
+    where
+        A: Send + 'static,
+        F: Future<Output = Result<A, Error>> + Send + 'static,
+    {
+        let policy = guest.with(|view| view.ctx.rights.followed().cloned());
+        self.perform(|native| async move {
+            let work = pin!(work(Arc::clone(&native)));
+            let Some(policy) = policy else { return work.await };
+            let answer = tokio::select! {
+                biased;
+                answer = work => answer?,
+                why = policy.withdrawn(&*native) => return Err(why.into()),
+            };
+            policy.check(&*native)?;
+            Ok(answer)
+        })
+        .await
     }
 
     /// Charges renewals that the guest asks for to its tenant. Those of the host are free, but a guest could send these in a loop.

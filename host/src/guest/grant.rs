@@ -83,6 +83,26 @@ impl Names {
             Self::Matching(globs) => globs.iter().any(|glob| glob.matches(name)),
         }
     }
+
+    /// The same set as patterns.
+    pub(crate) fn patterns(&self) -> Vec<Glob> {
+        match self {
+            Self::None => Vec::new(),
+            Self::All => vec![Glob::any()],
+            Self::Matching(globs) => globs.clone(),
+        }
+    }
+
+    /// The reverse of [`Names::patterns`].
+    pub(crate) fn of_patterns(patterns: Vec<Glob>) -> Self {
+        if patterns.is_empty() {
+            Self::None
+        } else if patterns.contains(&Glob::any()) {
+            Self::All
+        } else {
+            Self::Matching(patterns)
+        }
+    }
 }
 
 /// A directory of the host that a guest can access.
@@ -94,6 +114,13 @@ pub struct Directory {
     pub guest: String,
     /// Whether the guest may write to it.
     pub write: bool,
+}
+
+impl Directory {
+    /// Whether this gives a guest all that the other one does.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.host == other.host && self.guest == other.guest && (self.write || !other.write)
+    }
 }
 
 fn allow(names: &Names, what: &str, name: &str) -> Result<(), Denied> {

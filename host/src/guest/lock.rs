@@ -1,5 +1,6 @@
 //! The interface `lock`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use wasmtime::component::Resource;
@@ -54,13 +55,16 @@ pub(super) fn open_target(
     target: Target,
     options: &Options,
 ) -> Result<(AnyLock, Reservation), Failure> {
-    let BellwetherCtx { locks, grant, lock_use, .. } = &*guest.ctx;
+    let BellwetherCtx { locks, lock_use, .. } = &*guest.ctx;
     let target = contract::Target::from(target);
     let class = options.lock_class.as_ref().map(|class| Class { name: &class.name, note: class.note.as_deref() });
-    class.map_or(Ok(()), |class| grant.lock_class(class.name))?;
-    target.names().iter().try_for_each(|name| grant.lock(name))?;
-    let options = options.complete(lock_use.rules().default_lease());
-    let lock = AnyLock::open(locks, &target, class, lock_use.rules().apply(options)?)?;
+    guest.ctx.check_grant(|grant| {
+        class.map_or(Ok(()), |class| grant.lock_class(class.name))?;
+        target.names().iter().try_for_each(|name| grant.lock(name))
+    })?;
+    let rules = lock_use.rules();
+    let options = options.complete(rules.default_lease());
+    let lock = AnyLock::open(locks, &target, class, rules.apply(options)?)?;
     let reserved = guest.reserve(lock.name_count())?;
     target.names().iter().try_for_each(|name| lock_use.add(name, options.lease.is_none()))?;
     Ok((lock, reserved))
@@ -78,12 +82,22 @@ pub(super) async fn acquire(
 /// Waits for a guard and adds it to the guest's table. Its quota is reserved before.
 pub(super) async fn keep_guard(
     mut guest: Caller<'_>,
-    call: Call<AnyLock>,
+    mut call: Call<AnyLock>,
     wait: Wait,
 ) -> Result<Option<Resource<GuardEntry>>, Failure> {
-    let reserved = guest.with(|view| view.reserve(call.native.name_count()))?;
-    let guard = call.perform(|lock| async move { lock.acquire(wait.into()).await }).await?;
+    let reserved = prepare_guard(&mut guest, &mut call)?;
+    let guard = call.perform_waiting(&mut guest, move |lock| async move { lock.acquire(wait.into()).await }).await?;
     guard.map(|guard| guest.with(|mut view| view.insert(guard, reserved))).transpose()
+}
+
+/// Reserves the quota of a guard, and names the caller for the lock's class. An earlier call may have opened the lock.
+fn prepare_guard(guest: &mut Caller<'_>, call: &mut Call<AnyLock>) -> Result<Reservation, Failure> {
+    guest.with(|view| {
+        if let Some(lock) = view.ctx.caller().and_then(|caller| call.native.for_caller(caller)) {
+            call.native = Arc::new(lock);
+        }
+        view.reserve(call.native.name_count())
+    })
 }
 
 pub(super) async fn available(mut guest: Caller<'_>, this: Resource<LockEntry>) -> Result<u32, Failure> {
@@ -96,8 +110,8 @@ pub(super) async fn adopt(
     this: Resource<LockEntry>,
     token: String,
 ) -> Result<Resource<GuardEntry>, Failure> {
-    let call = Call::begin(&mut guest, &this, token.len())?;
-    let reserved = guest.with(|view| view.reserve(1))?;
+    let mut call = Call::begin(&mut guest, &this, token.len())?;
+    let reserved = prepare_guard(&mut guest, &mut call)?;
     let guard = call.perform(|lock| async move { lock.adopt(&token).await }).await?;
     guest.with(|mut view| view.insert(guard, reserved))
 }
@@ -119,18 +133,18 @@ pub(super) async fn renew(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> 
 }
 
 pub(super) async fn remaining(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<Option<Milliseconds>, Failure> {
-    let call = Call::begin(&mut guest, &this, 0)?;
+    let call = Call::begin_without_grant(&mut guest, &this)?;
     let lock_use = lock_use(&mut guest);
     Ok(call.perform(|guard| async move { lock_use.remaining(&guard).await }).await?.map(millis))
 }
 
 pub(super) async fn lost(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
-    let call = Call::begin(&mut guest, &this, 0)?;
+    let call = Call::begin_without_grant(&mut guest, &this)?;
     call.perform(|guard| async move { Ok(guard.lost().await) }).await.map(drop)
 }
 
 pub(super) async fn release(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<(), Failure> {
-    let call = Call::begin(&mut guest, &this, 0)?;
+    let call = Call::begin_without_grant(&mut guest, &this)?;
     call.perform(|guard| async move { guard.release().await }).await
 }
 

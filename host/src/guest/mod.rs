@@ -48,13 +48,16 @@ mod limits;
 mod lock;
 mod quota;
 mod reuse;
+mod rights;
 mod v0;
 mod view;
 
+pub use crate::account::Caller;
 #[doc(hidden)]
 pub use crate::compat::renamed::guest::*;
 pub use grant::{Directory, Grant, Names};
 pub(crate) use interface::Calls;
 pub use limits::CallLimits;
+pub(crate) use rights::PolicySource;
 pub use view::{BellwetherCtx, BellwetherCtxView, BellwetherView, HasBellwether, add_to_linker};
 pub(crate) use view::{PACKAGES, Package};

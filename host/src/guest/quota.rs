@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::call::lock;
 use super::limits::CallLimits;
 use crate::account::{Account, MemoryShare};
 use crate::clock::{MAX_TIME, Millis};
@@ -39,6 +40,13 @@ impl Quota {
         }
     }
 
+    /// Shares that are taken stay valid.
+    pub(super) fn set_limits(&self, limits: &CallLimits) {
+        for (pool, max) in [(&self.resources, limits.resources), (&self.calls, limits.calls), (&self.bytes, limits.bytes)] {
+            pool.max.store(max, Ordering::Relaxed);
+        }
+    }
+
     /// Takes the share of `count` locks, guards, caches or vacancies.
     pub(super) fn resources(&self, count: usize) -> Result<Share, Limit> {
         self.resources.take(count as u64)
@@ -55,7 +63,7 @@ impl Quota {
     }
 
     pub(super) fn max_resources(&self) -> u64 {
-        self.resources.max
+        self.resources.max.load(Ordering::Relaxed)
     }
 
     fn memory(&self, bytes: usize) -> Result<Option<MemoryShare>, Limit> {
@@ -90,20 +98,21 @@ impl Drop for Share {
 #[derive(Debug)]
 struct Pool {
     what: &'static str,
-    max: u64,
+    max: AtomicU64,
     used: AtomicU64,
 }
 
 impl Pool {
     fn new(what: &'static str, max: u64) -> Arc<Self> {
-        Arc::new(Self { what, max, used: AtomicU64::new(0) })
+        Arc::new(Self { what, max: AtomicU64::new(max), used: AtomicU64::new(0) })
     }
 
     fn take(self: &Arc<Self>, amount: u64) -> Result<Share, Limit> {
-        let fits = |used: u64| used.checked_add(amount).filter(|&sum| sum <= self.max);
+        let max = self.max.load(Ordering::Relaxed);
+        let fits = |used: u64| used.checked_add(amount).filter(|&sum| amount == 0 || sum <= max);
         match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
             Ok(_) => Ok(Share { pool: Arc::clone(self), amount }),
-            Err(_) => Err(Limit::Count { what: self.what, max: self.max }),
+            Err(_) => Err(Limit::Count { what: self.what, max }),
         }
     }
 }
@@ -162,7 +171,7 @@ pub(super) struct LockUse(Arc<LockUseState>);
 
 #[derive(Debug)]
 struct LockUseState {
-    rules: LockRules,
+    rules: Mutex<LockRules>,
     names: Mutex<UsedNames>,
     long_extension: tokio::sync::Mutex<()>,
 }
@@ -183,11 +192,16 @@ impl LockUse {
     pub(super) fn new(rules: LockRules) -> Self {
         let (today, yesterday) = (HashMap::new(), HashMap::new());
         let names = UsedNames { hasher: RandomState::new(), today, yesterday, began: Instant::now() };
-        Self(Arc::new(LockUseState { rules, names: Mutex::new(names), long_extension: tokio::sync::Mutex::default() }))
+        let (rules, names) = (Mutex::new(rules), Mutex::new(names));
+        Self(Arc::new(LockUseState { rules, names, long_extension: tokio::sync::Mutex::default() }))
     }
 
-    pub(super) fn rules(&self) -> &LockRules {
-        &self.0.rules
+    pub(super) fn rules(&self) -> LockRules {
+        *lock(&self.0.rules)
+    }
+
+    pub(super) fn set_rules(&self, rules: LockRules) {
+        *lock(&self.0.rules) = rules;
     }
 
     /// Counts a name, unless the guest has used it before.
@@ -199,7 +213,7 @@ impl LockUse {
         }
         let digest = names.hasher.hash_one(name);
         let is_known = names.yesterday.remove(&digest).is_some() || names.today.contains_key(&digest);
-        let max = self.0.rules.names;
+        let max = self.rules().names;
         if !is_known && (names.today.len() + names.yesterday.len()) as u64 >= max {
             return Err(Limit::Count { what: "lock names that are used within a day (`lock_names`)", max });
         }
@@ -234,7 +248,7 @@ impl LockUse {
 
     /// Extends the lease of a guest's lock, but not over the longest one.
     pub(super) async fn extend(&self, guard: &AnyGuard, by: Duration) -> Result<(), Error> {
-        let LockUseState { rules, long_extension, .. } = &*self.0;
+        let (rules, long_extension) = (self.rules(), &self.0.long_extension);
         let by = Millis::new("extension", by)?.duration();
         // Long extensions take turns. Otherwise thousands of them at once would each find room for themselves.
         let _turn = if by > rules.max_lease / 10_000 { Some(long_extension.lock().await) } else { None };
@@ -248,8 +262,7 @@ impl LockUse {
     }
 
     fn names(&self) -> MutexGuard<'_, UsedNames> {
-        // Nothing that holds the lock can panic.
-        self.0.names.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.names)
     }
 }
 

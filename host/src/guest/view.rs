@@ -9,7 +9,8 @@ use super::grant::Grant;
 use super::interface::{Calls, Interface};
 use super::limits::CallLimits;
 use super::quota::{LockRules, LockUse, Quota};
-use super::{cache, keyvalue, lock, v0};
+use super::rights::Rights;
+use super::{Caller, cache, keyvalue, lock, v0};
 use crate::account::Account;
 use crate::cache::Caches;
 use crate::error::Error;
@@ -105,12 +106,13 @@ impl HasData for HasBellwether {
 pub struct BellwetherCtx {
     pub(super) locks: Locks,
     pub(super) caches: Caches,
-    pub(super) grant: Grant,
+    pub(super) rights: Rights,
     pub(super) quota: Quota,
     pub(super) lock_use: LockUse,
     pub(super) executor: CallExecutor,
     /// The last error that the guest got from a call.
     pub(super) last_error: Option<Error>,
+    pub(super) caller: Option<Caller>,
 }
 
 impl BellwetherCtx {
@@ -125,8 +127,27 @@ impl BellwetherCtx {
 
     /// The same for caches that have their limits already.
     pub(crate) fn with_own_caches(locks: Locks, caches: Caches, grant: Grant, limits: &CallLimits) -> Self {
-        let (quota, lock_use) = (Quota::new(limits), LockUse::new(LockRules::of(limits)));
-        Self { locks, caches, grant, quota, lock_use, executor: CallExecutor::here(), last_error: None }
+        Self {
+            locks,
+            caches,
+            rights: Rights::Fixed(grant),
+            quota: Quota::new(limits),
+            lock_use: LockUse::new(LockRules::of(limits)),
+            executor: CallExecutor::here(),
+            last_error: None,
+            caller: None,
+        }
+    }
+
+    /// Sets the call that lock classes are told about from now on.
+    pub fn set_caller(&mut self, caller: Caller) {
+        self.caller = Some(caller);
+    }
+
+    /// The call that was set last.
+    #[must_use]
+    pub fn caller(&self) -> Option<&Caller> {
+        self.caller.as_ref()
     }
 
     pub(crate) fn limit_writes(self, bytes: Option<u64>) -> Self {
@@ -145,10 +166,10 @@ impl BellwetherCtx {
         self.last_error.as_ref()
     }
 
-    pub(crate) fn with_rules(mut self, change: impl FnOnce(&mut LockRules)) -> Self {
-        let mut rules = *self.lock_use.rules();
+    pub(crate) fn with_rules(self, change: impl FnOnce(&mut LockRules)) -> Self {
+        let mut rules = self.lock_use.rules();
         change(&mut rules);
-        self.lock_use = LockUse::new(rules);
+        self.lock_use.set_rules(rules);
         self
     }
 }

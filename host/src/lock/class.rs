@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::owner::Owner;
 use super::{Guard, Lock};
+use crate::account::Caller;
 use crate::clock::Wait;
 use crate::error::{Error, Invalid, Limit, LossReason};
 use crate::names::check_name;
@@ -97,6 +98,8 @@ pub struct Request<'a> {
     pub wait: Wait,
     /// Why the caller wants it: the note with which the lock was opened.
     pub note: Option<&'a str>,
+    /// The call of the guest that wants it. `None` for the platform's own code.
+    pub caller: Option<&'a Caller>,
 }
 
 /// A lock of a class that is or was held.
@@ -109,6 +112,8 @@ pub struct Hold {
     pub fence: u64,
     /// The note with which the lock was opened.
     pub note: Option<String>,
+    /// The call of the guest that acquired or adopted it. `None` for the platform's own code.
+    pub caller: Option<Caller>,
 }
 
 /// The registered classes, by name. Clones are cheap.
@@ -134,7 +139,7 @@ impl Classes {
         }
         match self.0.get_key_value(name) {
             Some((name, class)) => {
-                Ok(ClassMember { name: name.as_str().into(), class: Arc::clone(class), note: note.map(Arc::from) })
+                Ok(ClassMember { name: name.as_str().into(), class: Arc::clone(class), note: note.map(Arc::from), caller: None })
             }
             None => Err(Invalid::UnknownClass { name: name.to_owned(), known: self.known() }.into()),
         }
@@ -152,16 +157,17 @@ const CLASS_NAME: &str = "lock class name";
 /// The class of a lock, with the note for it.
 #[derive(Debug, Clone)]
 pub(super) struct ClassMember {
-    name: Arc<str>,
+    pub(super) name: Arc<str>,
     class: Arc<dyn LockClass>,
     note: Option<Arc<str>>,
+    pub(super) caller: Option<Caller>,
 }
 
 impl ClassMember {
     /// Acquires the lock through its class.
     pub(super) async fn acquire(&self, lock: &Lock, wait: Wait) -> Result<Option<Guard>, Error> {
         let ordinary = Lock { member: None, ..lock.clone() };
-        let request = Request { lock: &ordinary, wait, note: self.note.as_deref() };
+        let request = Request { lock: &ordinary, wait, note: self.note.as_deref(), caller: self.caller.as_ref() };
         let Some(guard) = self.class.acquire(request).await? else { return Ok(None) };
         if !guard.held.is_of(lock) {
             let (class, given, lock) = (self.name.to_string(), guard.name().to_owned(), lock.name().to_owned());
@@ -173,7 +179,7 @@ impl ClassMember {
     /// Begins a hold. From here on, the class is notified when it ends.
     pub(super) async fn begin(&self, guard: Guard) -> Result<Guard, Error> {
         let note = self.note.as_deref().map(str::to_owned);
-        let hold = Arc::new(Hold { lock: guard.name().to_owned(), fence: guard.fence(), note });
+        let hold = Arc::new(Hold { lock: guard.name().to_owned(), fence: guard.fence(), note, caller: self.caller.clone() });
         let owner = guard.held.owner.clone();
         guard.held.notify_class_at_end(EndNotice { owner, class: Arc::clone(&self.class), hold: Arc::clone(&hold) });
         self.class.acquired(&hold).await?;

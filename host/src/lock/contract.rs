@@ -194,6 +194,42 @@ impl AnyGuard {
     }
 }
 
+/// What the host needs to apply a guest's grant.
+#[cfg(feature = "component")]
+impl AnyLock {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        let locks = match self {
+            Self::OneName(lock) => slice::from_ref(lock),
+            Self::ManyNames(lock) => &*lock.locks,
+        };
+        locks.iter().map(Lock::name)
+    }
+
+    pub(crate) fn class(&self) -> Option<&str> {
+        let Self::OneName(lock) = self else { return None };
+        Some(&lock.member.as_ref()?.name)
+    }
+
+    /// The same lock, whose class is told about this caller. `None` if it has no class.
+    pub(crate) fn for_caller(&self, caller: &super::Caller) -> Option<Self> {
+        let Self::OneName(lock @ Lock { member: Some(_), .. }) = self else { return None };
+        let mut lock = lock.clone();
+        lock.member.as_mut()?.caller = Some(caller.clone());
+        Some(Self::OneName(lock))
+    }
+}
+
+#[cfg(feature = "component")]
+impl AnyGuard {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        let guards = match self {
+            Self::OneName(guard) => slice::from_ref(guard),
+            Self::ManyNames(guard) => &*guard.guards,
+        };
+        guards.iter().map(Guard::name)
+    }
+}
+
 fn needs_one_name(what: &'static str) -> Error {
     Invalid::NeedsOneName { what }.into()
 }

@@ -54,6 +54,7 @@ use crate::long_wait::{MentionedNames, watch};
 use crate::names::{KeyPrefixes, LockKeys, LockMode, Prefix};
 use crate::store::{Store, Token};
 
+pub use crate::account::Caller;
 #[doc(inline)]
 pub use crate::clock::Wait;
 #[doc(inline)]

@@ -37,7 +37,7 @@ const MAX_NAMES: usize = 100;
 #[derive(Debug, Clone)]
 pub struct MultiLock {
     /// Sorted by key, each once.
-    locks: Arc<[Lock]>,
+    pub(super) locks: Arc<[Lock]>,
 }
 
 impl MultiLock {
@@ -113,7 +113,7 @@ impl MultiLock {
 #[must_use = "the locks are released when their guard is dropped"]
 pub struct MultiGuard {
     fence: u64,
-    guards: Vec<Guard>,
+    pub(super) guards: Vec<Guard>,
 }
 
 impl MultiGuard {

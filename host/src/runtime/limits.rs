@@ -9,9 +9,10 @@ use wasmtime::{ResourceLimiter, Store};
 use super::error::MemoryRefusal;
 use super::footprint::Footprint;
 use super::reuse::Room;
+use super::tenant::LivePolicy;
 use crate::account::{Account, MemoryShare};
 use crate::compat::limits::GuestLimits;
-use crate::guest::CallLimits;
+use crate::guest::{CallLimits, PolicySource as _};
 
 /// The most memories of a guest. Each takes 4 GiB of address space, however small it is.
 const MEMORIES: u32 = 64;
@@ -54,8 +55,10 @@ pub struct GuestMeter {
     unmeasured: u64,
     /// The memory of its tenant.
     tenant_memory: u64,
-    memory_left: u64,
-    table_left: u64,
+    memory_used: u64,
+    table_used: u64,
+    /// Limits the growth of memories and tables in place of `limits`. A panic leaves it intact.
+    policy: AssertUnwindSafe<Option<Arc<LivePolicy>>>,
     memories: u32,
     /// The bytes of its WASI resources.
     resources: u64,
@@ -75,8 +78,9 @@ impl GuestMeter {
             former_limits: GuestLimits::of(limits),
             unmeasured: limits.host_memory(),
             tenant_memory: u64::MAX,
-            memory_left: limits.memory,
-            table_left: limits.table,
+            memory_used: 0,
+            table_used: 0,
+            policy: AssertUnwindSafe(None),
             memories: 0,
             resources: 0,
             share: AssertUnwindSafe(None),
@@ -91,6 +95,15 @@ impl GuestMeter {
         let unmeasured = limits.memory.min(tenant_memory).max(HOST_MEMORY);
         let share = AssertUnwindSafe(account.is_metered().then(|| account.memory_share()));
         Self { unmeasured, tenant_memory, share, ..Self::with_limits(limits) }
+    }
+
+    /// Lets the instance grow within the limits that its policy has at that time.
+    pub(super) fn following(self, policy: &Arc<LivePolicy>) -> Self {
+        Self { policy: AssertUnwindSafe(Some(Arc::clone(policy))), ..self }
+    }
+
+    fn current_limits(&self) -> CallLimits {
+        self.policy.as_ref().filter(|policy| policy.changes() > 0).map_or(self.limits, |policy| policy.limits())
     }
 
     /// Applies the limits to the store that has this meter, except for the deadline.
@@ -136,9 +149,11 @@ impl GuestMeter {
 
     /// What the instance can still get, if it is the only one of its tenant.
     pub(super) fn room(&self) -> Room {
-        let used = (self.limits.memory - self.memory_left).saturating_add(self.resources);
+        let CallLimits { memory, table, .. } = self.current_limits();
+        let (memory_left, table_left) = (memory.saturating_sub(self.memory_used), table.saturating_sub(self.table_used));
+        let used = self.memory_used.saturating_add(self.resources);
         let for_resources = self.limits.host_memory().saturating_sub(self.resources);
-        Room([self.memory_left, self.table_left, for_resources, self.tenant_memory.saturating_sub(used)])
+        Room([memory_left, table_left, for_resources, self.tenant_memory.saturating_sub(used)])
     }
 
     /// Forgets refusals that the guest has survived.
@@ -196,22 +211,24 @@ impl ResourceLimiter for GuestMeter {
         // The first growth of an empty memory looks like a new memory, so such a memory counts twice.
         let memories = self.memories + u32::from(current == 0);
         wasmtime::ensure!(memories <= MEMORIES, "it has more than {MEMORIES} memories: compose it of fewer components");
-        let Some(left) = self.memory_left.checked_sub(more) else {
-            return Ok(self.refuse(MemoryRefusal::Limit(self.limits.memory)));
-        };
+        let max = self.current_limits().memory;
+        if more > max.saturating_sub(self.memory_used) {
+            return Ok(self.refuse(MemoryRefusal::Limit(max)));
+        }
         if let Err(why) = self.charge(if desired == 0 { PAGE } else { more }) {
             return Ok(self.refuse(why));
         }
-        (self.memory_left, self.memories) = (left, memories);
+        (self.memory_used, self.memories) = (self.memory_used + more, memories);
         Ok(true)
     }
 
     fn table_growing(&mut self, current: usize, desired: usize, maximum: Option<usize>) -> wasmtime::Result<bool> {
-        let Some(more) = growth(current, desired, maximum).filter(|more| *more <= self.table_left) else { return Ok(false) };
+        let left = self.current_limits().table.saturating_sub(self.table_used);
+        let Some(more) = growth(current, desired, maximum).filter(|more| *more <= left) else { return Ok(false) };
         if let Err(why) = self.charge(more.saturating_mul(size_of::<usize>() as u64)) {
             return Ok(self.refuse(why));
         }
-        self.table_left -= more;
+        self.table_used += more;
         Ok(true)
     }
 

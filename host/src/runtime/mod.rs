@@ -59,6 +59,7 @@ mod unknown_imports;
 mod warm;
 mod wasi_config;
 mod wasi_logging;
+mod withdrawal;
 
 pub use crate::account::{Budget, TenantQuotas, Usage};
 #[doc(hidden)]

@@ -24,6 +24,7 @@ use wasmtime_wasi::sockets::{SocketAddrUse, WasiSocketsCtxView};
 
 use super::policy::GuestPolicy;
 use super::state;
+use super::tenant::LivePolicy;
 use crate::error::{Error, Invalid};
 
 /// A host and a port to which a guest may connect by TCP: `api.example.com:443`, `10.0.0.7:*`, `[2001:db8::7]:8080`. The port `*` is any port.
@@ -127,6 +128,11 @@ impl AllowedHost {
         same && self.port.is_none_or(|own| own == port)
     }
 
+    /// Whether this allows all that the other one does.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        self.host == other.host && (self.port.is_none() || self.port == other.port)
+    }
+
     fn has_name(&self, name: &str) -> bool {
         matches!(&self.host, Host::Name(own) if own.eq_ignore_ascii_case(name.strip_suffix('.').unwrap_or(name)))
     }
@@ -144,62 +150,105 @@ const NAME_BYTES: usize = 1_024;
 /// The most addresses of allowed names that are remembered for one run.
 const FOUND: usize = 10_000;
 
-/// The allowed hosts of one run, and the addresses that it has found for them.
+/// What the sockets of one instance may reach by its current policy, and what they have reached.
 #[derive(Debug)]
-struct Allowed {
+pub(super) struct Sockets {
+    policy: Arc<LivePolicy>,
+    reached: Mutex<Reached>,
+}
+
+#[derive(Debug, Default)]
+struct Reached {
+    /// The addresses that the guest has found, by their allowed names.
+    found: HashMap<String, HashSet<IpAddr>>,
+    /// The entries of policies that have allowed a connection.
     hosts: Vec<AllowedHost>,
-    /// With the allowed port; `None` for any port.
-    found: Mutex<HashSet<(IpAddr, Option<u16>)>>,
+    /// Whether a socket has needed the grant `network`.
+    whole_network: bool,
 }
 
-impl Allowed {
-    fn new(hosts: Vec<AllowedHost>) -> Arc<Self> {
-        let addresses = hosts.iter().filter_map(|host| match host.host {
-            Host::Address(address) => Some((address, host.port)),
-            Host::Name(_) => None,
-        });
-        let found = Mutex::new(addresses.collect());
-        Arc::new(Self { hosts, found })
-    }
-
-    /// Whether the guest may look this up. An address is its own answer, without a lookup.
-    fn has_name(&self, name: &str) -> bool {
-        name.parse::<IpAddr>().is_ok() || self.hosts.iter().any(|host| host.has_name(name))
-    }
-
+impl Reached {
     /// Remembers an address of a name.
-    fn add(&self, name: &str, address: IpAddr) {
-        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        for host in self.hosts.iter().filter(|host| host.has_name(name)) {
-            if found.len() < FOUND {
-                found.insert((address.to_canonical(), host.port));
-            }
+    fn add(&mut self, policy: &GuestPolicy, name: &str, address: IpAddr) {
+        if let Some(AllowedHost { host: Host::Name(name), .. }) = policy.hosts.iter().find(|host| host.has_name(name))
+            && self.found.values().map(HashSet::len).sum::<usize>() < FOUND
+        {
+            self.found.entry(name.clone()).or_default().insert(address.to_canonical());
         }
     }
 
-    fn has_address(&self, address: SocketAddr) -> bool {
+    /// Decides about the use of an address, and remembers what has allowed it.
+    fn permit(&mut self, policy: &GuestPolicy, address: SocketAddr, purpose: SocketAddrUse) -> bool {
         let ip = address.ip().to_canonical();
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        found.contains(&(ip, None)) || found.contains(&(ip, Some(address.port())))
+        let leads_there = |allowed: &&AllowedHost| {
+            allowed.port.is_none_or(|port| port == address.port())
+                && match &allowed.host {
+                    Host::Address(own) => *own == ip,
+                    Host::Name(name) => self.found.get(name).is_some_and(|found| found.contains(&ip)),
+                }
+        };
+        match (purpose, policy.hosts.iter().find(leads_there)) {
+            // Each connect asks for this first. It does not let a guest listen.
+            (SocketAddrUse::TcpBind, _) if address.ip().is_unspecified() && address.port() == 0 => true,
+            (SocketAddrUse::TcpConnect, Some(host)) => {
+                if !self.hosts.contains(host) {
+                    self.hosts.push(host.clone());
+                }
+                true
+            }
+            _ => self.permit_all(policy),
+        }
     }
 
-    fn permits(&self, address: SocketAddr, purpose: SocketAddrUse) -> bool {
-        match purpose {
-            // Each connect asks for this first. It does not let a guest listen.
-            SocketAddrUse::TcpBind => address.ip().is_unspecified() && address.port() == 0,
-            SocketAddrUse::TcpConnect => self.has_address(address),
-            _ => false,
+    fn permit_all(&mut self, policy: &GuestPolicy) -> bool {
+        self.whole_network |= policy.grant.network;
+        policy.grant.network
+    }
+
+    /// Describes something that the guest has reached, and that this policy does not allow.
+    fn withdrawn(&self, policy: &GuestPolicy) -> Option<String> {
+        if policy.grant.network {
+            return None;
         }
+        let lost = self.hosts.iter().find(|reached| !policy.hosts.iter().any(|allowed| allowed.covers(reached)));
+        lost.map(|host| format!("the host {host}")).or_else(|| self.whole_network.then(|| "the network".to_owned()))
     }
 }
 
-/// What a run may look up.
+impl Sockets {
+    /// Whether the guest may look this up.
+    fn has_name(&self, name: &str) -> bool {
+        may_look_up(&self.policy.current(), name)
+    }
+
+    fn add(&self, name: &str, address: IpAddr) {
+        self.with(|reached, policy| reached.add(policy, name, address));
+    }
+
+    /// See [`Reached::withdrawn`].
+    pub(super) fn withdrawn(&self, policy: &GuestPolicy) -> Option<String> {
+        self.reached.lock().unwrap_or_else(PoisonError::into_inner).withdrawn(policy)
+    }
+
+    fn with<R>(&self, decide: impl FnOnce(&mut Reached, &GuestPolicy) -> R) -> R {
+        // The policy is read under the lock. So the check after a change sees every connection that the former policy allowed.
+        let mut reached = self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        decide(&mut reached, &self.policy.current())
+    }
+}
+
+/// An address is its own answer, without a lookup.
+fn may_look_up(policy: &GuestPolicy, name: &str) -> bool {
+    policy.grant.network || name.parse::<IpAddr>().is_ok() || policy.hosts.iter().any(|host| host.has_name(name))
+}
+
+/// The network of one instance.
 #[derive(Debug, Default)]
 pub(super) struct NetworkAccess {
-    /// Whether it has the grant `network`.
-    pub(super) is_whole: bool,
-    /// `None` if the WASI context decides: it allows all names or none.
-    allowed: Option<Arc<Allowed>>,
+    /// Whether it has started with the grant `network`.
+    is_whole: bool,
+    /// `None` if it has started without any host. The WASI context then allows nothing.
+    pub(super) sockets: Option<Arc<Sockets>>,
     /// The names and turns of the lookups whose addresses a guest of WASI 0.2 can read, by the number of their stream.
     streams: HashMap<u32, (String, OwnedSemaphorePermit)>,
     turns: Option<Arc<Semaphore>>,
@@ -212,23 +261,23 @@ impl NetworkAccess {
         Arc::clone(self.turns.get_or_insert_with(|| Arc::new(Semaphore::new(most))))
     }
 
-    /// Gives a guest the network of its policy.
-    pub(super) fn grant(policy: &GuestPolicy, wasi: &mut WasiCtxBuilder) -> Self {
-        if policy.grant.network {
-            // `inherit_network` alone allows all addresses, but neither protocol.
-            wasi.inherit_network().allow_tcp(true).allow_udp(true).allow_ip_name_lookup(true);
-            return Self { is_whole: true, ..Self::default() };
-        }
-        if policy.hosts.is_empty() {
+    /// Gives an instance the network of its policy.
+    pub(super) fn grant(live: &Arc<LivePolicy>, at_start: &GuestPolicy, wasi: &mut WasiCtxBuilder) -> Self {
+        let is_whole = at_start.grant.network;
+        if !is_whole && at_start.hosts.is_empty() {
             return Self::default();
         }
-        let allowed = Allowed::new(policy.hosts.clone());
-        let checked = Arc::clone(&allowed);
-        wasi.allow_tcp(true).allow_ip_name_lookup(true).socket_addr_check(move |address, purpose| {
-            let permitted = checked.permits(address, purpose);
-            Box::pin(std::future::ready(permitted))
+        let sockets = Arc::new(Sockets { policy: Arc::clone(live), reached: Mutex::default() });
+        let checked = Arc::clone(&sockets);
+        wasi.allow_tcp(true).allow_udp(is_whole).allow_ip_name_lookup(true).socket_addr_check(move |address, purpose| {
+            Box::pin(std::future::ready(checked.with(|reached, policy| reached.permit(policy, address, purpose))))
         });
-        Self { allowed: Some(allowed), ..Self::default() }
+        Self { is_whole, sockets: Some(sockets), ..Self::default() }
+    }
+
+    /// Whether a new socket may use every address without further checks. The instance then depends on the grant `network`.
+    pub(super) fn uses_whole(&self) -> bool {
+        self.sockets.as_ref().is_some_and(|sockets| sockets.with(Reached::permit_all))
     }
 }
 
@@ -317,7 +366,7 @@ impl p2::Host for Lookups<'_> {
         if name.len() > NAME_BYTES {
             return Err(ErrorCode::InvalidArgument.into());
         }
-        if self.access.allowed.as_ref().is_some_and(|allowed| !allowed.has_name(&name)) {
+        if self.access.sockets.as_ref().is_some_and(|allowed| !allowed.has_name(&name)) {
             return Err(ErrorCode::AccessDenied.into());
         }
         let turn = self.access.turns().try_acquire_owned().map_err(|_| ErrorCode::TemporaryResolverFailure)?;
@@ -331,7 +380,7 @@ impl p2::HostResolveAddressStream for Lookups<'_> {
     fn resolve_next_address(&mut self, stream: Resource<ResolveAddressStream>) -> Result<Option<IpAddress>, SocketError> {
         let name = self.access.streams.get(&stream.rep());
         let address = self.sockets.resolve_next_address(stream)?;
-        if let (Some(allowed), Some((name, _)), Some(address)) = (&self.access.allowed, name, &address) {
+        if let (Some(allowed), Some((name, _)), Some(address)) = (&self.access.sockets, name, &address) {
             allowed.add(
                 name,
                 match *address {
@@ -368,7 +417,7 @@ impl p3::HostWithStore<state::Host> for HasLookups {
         if name.len() > NAME_BYTES {
             return Ok(Err(p3::ErrorCode::InvalidArgument));
         }
-        let allowed = store.with(|mut access| access.get().access.allowed.clone());
+        let allowed = store.with(|mut access| access.get().access.sockets.clone());
         if allowed.as_ref().is_some_and(|allowed| !allowed.has_name(&name)) {
             return Ok(Err(p3::ErrorCode::AccessDenied));
         }
@@ -455,13 +504,13 @@ mod tests {
 
     #[test]
     fn allowed_addresses_are_those_of_looked_up_names() {
-        let allowed = Allowed::new(["api.example.com:80", "10.0.0.7:*"].map(|host| host.parse().unwrap()).into());
-        let connects = |address: &str| allowed.permits(address.parse().unwrap(), SocketAddrUse::TcpConnect);
-        assert!(allowed.has_name("API.example.com.") && allowed.has_name("192.0.2.1"));
-        assert!(!allowed.has_name("example.com") && !allowed.has_name("a.api.example.com"));
-        assert!(!connects("192.0.2.1:80"));
-        allowed.add("api.example.com.", "192.0.2.1".parse().unwrap());
-        allowed.add("192.0.2.2", "192.0.2.2".parse().unwrap());
+        let (policy, mut reached) = (allowing(&["api.example.com:80", "10.0.0.7:*"]), Reached::default());
+        assert!(may_look_up(&policy, "API.example.com.") && may_look_up(&policy, "192.0.2.1"));
+        assert!(!may_look_up(&policy, "example.com") && !may_look_up(&policy, "a.api.example.com"));
+        assert!(!reached.permit(&policy, "192.0.2.1:80".parse().unwrap(), SocketAddrUse::TcpConnect));
+        reached.add(&policy, "api.example.com.", "192.0.2.1".parse().unwrap());
+        reached.add(&policy, "192.0.2.2", "192.0.2.2".parse().unwrap());
+        let mut permits = |address: &str, purpose| reached.permit(&policy, address.parse().unwrap(), purpose);
         for (address, may) in [
             ("192.0.2.1:80", true),
             ("192.0.2.1:81", false),
@@ -470,11 +519,33 @@ mod tests {
             ("10.0.0.8:9", false),
             ("[::ffff:10.0.0.7]:9", true),
         ] {
-            assert_eq!(connects(address), may, "{address}");
+            assert_eq!(permits(address, SocketAddrUse::TcpConnect), may, "{address}");
         }
-        assert!(allowed.permits("0.0.0.0:0".parse().unwrap(), SocketAddrUse::TcpBind));
-        assert!(!allowed.permits("10.0.0.7:9".parse().unwrap(), SocketAddrUse::TcpBind));
-        assert!(!allowed.permits("0.0.0.0:0".parse().unwrap(), SocketAddrUse::TcpListen));
-        assert!(!allowed.permits("10.0.0.7:9".parse().unwrap(), SocketAddrUse::UdpSend));
+        assert!(permits("0.0.0.0:0", SocketAddrUse::TcpBind));
+        assert!(!permits("10.0.0.7:9", SocketAddrUse::TcpBind));
+        assert!(!permits("0.0.0.0:0", SocketAddrUse::TcpListen));
+        assert!(!permits("10.0.0.7:9", SocketAddrUse::UdpSend));
+    }
+
+    #[test]
+    fn withdrawn_host_concerns_only_an_instance_that_has_reached_it() {
+        let (both, mut reached) = (allowing(&["a.test:80", "b.test:80"]), Reached::default());
+        let (a, b): (SocketAddr, SocketAddr) = ("192.0.2.1:80".parse().unwrap(), "192.0.2.2:80".parse().unwrap());
+        reached.add(&both, "a.test", a.ip());
+        reached.add(&both, "b.test", b.ip());
+        assert!(reached.permit(&both, a, SocketAddrUse::TcpConnect));
+        let only_a = allowing(&["a.test:*"]);
+        assert!(!reached.permit(&only_a, b, SocketAddrUse::TcpConnect), "its address is known, but no longer allowed");
+        assert_eq!(reached.withdrawn(&only_a), None);
+        assert_eq!(reached.withdrawn(&allowing(&["b.test:80"])).unwrap(), "the host a.test:80");
+
+        let mut whole = allowing(&[]);
+        whole.grant.network = true;
+        assert!(reached.permit(&whole, b, SocketAddrUse::UdpSend) && reached.withdrawn(&whole).is_none());
+        assert_eq!(reached.withdrawn(&both).unwrap(), "the network");
+    }
+
+    fn allowing(hosts: &[&str]) -> GuestPolicy {
+        hosts.iter().fold(GuestPolicy::default(), |policy, host| policy.allow(host.parse().unwrap()))
     }
 }

@@ -1,6 +1,7 @@
 //! What the guests of a tenant may do and use.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use crate::guest::{CallLimits, Grant};
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 #[must_use = "a policy does nothing until a guest has it"]
 #[non_exhaustive]
 pub struct GuestPolicy {
@@ -137,9 +138,31 @@ impl GuestPolicy {
 
     /// The policy of one run, which can add to the environment.
     pub(super) fn of_run(&self, run: &mut GuestRun) -> Self {
-        let mut policy = run.take_former_rights(self.clone());
+        let mut policy = run.former_rights_over(self);
         policy.env.retain(|(name, _)| run.env.iter().all(|(other, _)| other != name));
         policy.env.append(&mut run.env);
         policy
     }
+}
+
+/// It has only the names of the environment and of `wasi:config`, because their values are often secrets.
+impl fmt::Debug for GuestPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GuestPolicy")
+            .field("grant", &self.grant)
+            .field("hosts", &self.hosts)
+            .field("env", &names_of(&self.env))
+            .field("config", &self.config.keys())
+            .field("prefix", &self.prefix)
+            .field("reuse", &self.reuse)
+            .field("tenant_quotas", &self.tenant_quotas)
+            .field("shared_prefix", &self.shared_prefix)
+            .field("call_limits", &self.get_call_limits())
+            .finish_non_exhaustive()
+    }
+}
+
+/// The names of environment variables.
+pub(super) fn names_of(env: &[(String, String)]) -> Vec<&str> {
+    env.iter().map(|(name, _)| name.as_str()).collect()
 }

@@ -5,12 +5,13 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::output::{Capture, Output, OutputLine};
+use super::policy::names_of;
 use crate::compat::limits::GuestLimits;
 use crate::guest::Grant;
 
 /// The settings of one run of a guest. By default it has no arguments, no environment and an empty standard input, and its output is
 /// discarded.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 #[must_use = "nothing runs until this is passed to `Guest::run`"]
 pub struct GuestRun {
     /// The arguments. The guest's name is added as the first one, as programs expect.
@@ -80,6 +81,19 @@ impl GuestRun {
     /// Uses the standard input, output and error of this process.
     pub fn inherit_stdio(self) -> Self {
         self.stdin(Input::Inherit).stdout(Output::Inherit).stderr(Output::Inherit)
+    }
+}
+
+/// It has only the names of the environment, because the values are often secrets.
+impl fmt::Debug for GuestRun {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GuestRun")
+            .field("args", &self.args)
+            .field("env", &names_of(&self.env))
+            .field("stdin", &self.stdin)
+            .field("stdout", &self.stdout)
+            .field("stderr", &self.stderr)
+            .finish_non_exhaustive()
     }
 }
 

@@ -18,6 +18,8 @@ use super::output::GuestOutput;
 use super::output_quota::OutputQuota;
 use super::policy::GuestPolicy;
 use super::run::{GuestRun, Input};
+use super::tenant::LivePolicy;
+use super::withdrawal::SystemAccess;
 use crate::error::Error;
 use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, Directory};
 
@@ -28,6 +30,7 @@ pub(super) type Outputs = [Option<GuestOutput>; 2];
 pub(super) struct GuestState {
     pub(super) code: Arc<GuestCode>,
     network: NetworkAccess,
+    pub(super) system_access: Option<Arc<SystemAccess>>,
     bellwether: BellwetherCtx,
     pub(super) printed: OutputQuota,
     pub(super) meter: GuestMeter,
@@ -52,9 +55,11 @@ impl GuestState {
     ) -> Result<Store<Host>, GuestError> {
         let limits = policy.get_call_limits();
         let printed = OutputQuota::new(limits.output);
-        let (wasi, network) = wasi(name, run, outputs, &printed, &policy)?;
+        let live = tenant.policy_for(&run);
+        let (wasi, network) = wasi(name, run, outputs, &printed, &live, &policy)?;
+        let system_access = SystemAccess::of(&live, &policy, &network);
         #[cfg(feature = "http")]
-        let outgoing = super::http::Outgoing::new(Arc::clone(&tenant.runtime.http), name, &policy, &tenant.state.account);
+        let outgoing = super::http::Outgoing::new(tenant, name, &live);
         let has_descriptors = policy.grant.network || !policy.hosts.is_empty() || !policy.grant.directories.is_empty();
         let GuestPolicy { grant, config, .. } = policy;
         let mut table = ResourceTable::new();
@@ -66,9 +71,10 @@ impl GuestState {
         let state = Self {
             code: Arc::clone(code),
             network,
-            bellwether,
+            system_access,
+            bellwether: bellwether.following(live.clone()),
             printed,
-            meter: GuestMeter::of_tenant(&limits, &tenant.state.account),
+            meter: GuestMeter::of_tenant(&limits, &tenant.state.account).following(&live),
             #[cfg(feature = "http")]
             outgoing,
             #[cfg(feature = "http")]
@@ -158,7 +164,7 @@ impl bellwether_wasi::RuntimeState for GuestState {
     }
 
     fn has_whole_network(&self) -> bool {
-        self.network.is_whole
+        self.network.uses_whole()
     }
 
     #[cfg(feature = "http")]
@@ -182,6 +188,7 @@ fn wasi(
     run: GuestRun,
     outputs: &Outputs,
     printed: &OutputQuota,
+    live: &Arc<LivePolicy>,
     policy: &GuestPolicy,
 ) -> Result<(WasiCtx, NetworkAccess), GuestError> {
     let mut wasi = WasiCtx::builder();
@@ -202,6 +209,6 @@ fn wasi(
         wasi.preopened_dir(host, guest, perms)
             .map_err(|why| GuestError::Directory { path: host.clone(), why: format!("{why:#}") })?;
     }
-    let network = NetworkAccess::grant(policy, &mut wasi);
+    let network = NetworkAccess::grant(live, policy, &mut wasi);
     Ok((wasi.build(), network))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::account::Account;
 use crate::clock::Millis;
@@ -34,7 +34,6 @@ pub(in crate::cache) struct MeteredStore {
 #[derive(Debug)]
 struct Meter {
     account: Arc<Account>,
-    turns: Semaphore,
     /// Lets all waiting requests go ahead. In turns, each would wait for the time-outs of all before it.
     outage: Notify,
 }
@@ -57,10 +56,8 @@ macro_rules! metered {
 
 impl MeteredStore {
     pub(in crate::cache) fn new(store: Arc<dyn Store>, account: Option<&Arc<Account>>) -> Self {
-        let meter = account.filter(|account| account.is_metered()).map(|account| {
-            let turns = Semaphore::new(account.quotas().request_turns().min(Semaphore::MAX_PERMITS));
-            Arc::new(Meter { account: Arc::clone(account), turns, outage: Notify::new() })
-        });
+        let account = account.filter(|account| account.is_metered());
+        let meter = account.map(|account| Arc::new(Meter { account: Arc::clone(account), outage: Notify::new() }));
         Self { free: store, meter, is_prepaid: false, takes_turns: false }
     }
 
@@ -152,11 +149,11 @@ impl MeteredStore {
 
 impl Meter {
     /// Waits for a turn, and charges a request that writes this many bytes. One that is given up before costs nothing.
-    async fn admit(&self, takes_turns: bool, is_prepaid: bool, written: usize) -> Result<Option<SemaphorePermit<'_>>, Error> {
+    async fn admit(&self, takes_turns: bool, is_prepaid: bool, written: usize) -> Result<Option<OwnedSemaphorePermit>, Error> {
         let turn = async {
             tokio::select! {
                 biased;
-                turn = self.turns.acquire() => turn.ok(),
+                turn = self.account.request_turns.take() => turn,
                 () = self.outage.notified() => None,
             }
         };

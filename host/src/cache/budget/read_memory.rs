@@ -7,12 +7,13 @@
 //! A read that waits has no reservation, because two reads that keep one while they wait for more could wait for each other.
 //! Instead it drops what it has read so far, and reads it again.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::memory_pool::{Permit, Pool};
+use crate::account::Account;
 use crate::cache::Cache;
 use crate::cache::pipeline::stage_id;
 use crate::envelope::{EntryOrigin, StageId};
@@ -29,6 +30,29 @@ pub(in crate::cache) struct ReadMemory {
     /// vacancy.
     free_for_stale: Pool,
     units: u32,
+}
+
+/// The memory for the reads of all guests of a tenant, which is as large as its quota.
+#[derive(Debug)]
+pub(in crate::cache) struct TenantReadMemory {
+    account: Arc<Account>,
+    /// With the quota for which it was made.
+    current: Mutex<Option<(u64, Arc<ReadMemory>)>>,
+}
+
+impl TenantReadMemory {
+    pub(in crate::cache) fn new(account: &Arc<Account>) -> Arc<Self> {
+        Arc::new(Self { account: Arc::clone(account), current: Mutex::default() })
+    }
+
+    /// `None` without a quota. After a change of the quota, running instances keep the former memory: if it shrank, one of their
+    /// reads could wait for more than there is.
+    pub(in crate::cache) fn current(&self) -> Option<Arc<ReadMemory>> {
+        let quota = self.account.quotas().memory?;
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        current.take_if(|(made_for, _)| *made_for != quota);
+        Some(Arc::clone(&current.get_or_insert_with(|| (quota, ReadMemory::new(quota))).1))
+    }
 }
 
 /// The memory that one read has reserved, until this is dropped.

@@ -1,5 +1,6 @@
 //! How much a guest writes to the store.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::store::Entry;
 /// The bytes that one guest may write within a day.
 #[derive(Debug)]
 pub(in crate::cache) struct WriteQuota {
-    max: u64,
+    max: AtomicU64,
     today: Mutex<Written>,
 }
 
@@ -27,7 +28,7 @@ const DAY: Duration = Duration::from_hours(24);
 
 impl WriteQuota {
     fn new(max: u64) -> Self {
-        Self { max, today: Mutex::new(Written { bytes: 0, began: Instant::now() }) }
+        Self { max: AtomicU64::new(max), today: Mutex::new(Written { bytes: 0, began: Instant::now() }) }
     }
 
     /// Counts bytes, unless they are too many. Fewer can then still be written.
@@ -37,9 +38,9 @@ impl WriteQuota {
         if today.began.elapsed() >= DAY {
             *today = Written { bytes: 0, began: Instant::now() };
         }
-        let sum = today.bytes.saturating_add(bytes as u64);
-        if sum > self.max {
-            return Err(Limit::Count { what: "bytes that are written to caches within a day (`write_bytes`)", max: self.max });
+        let (sum, max) = (today.bytes.saturating_add(bytes as u64), self.max.load(Relaxed));
+        if sum > max {
+            return Err(Limit::Count { what: "bytes that are written to caches within a day (`write_bytes`)", max });
         }
         today.bytes = sum;
         Ok(())
@@ -50,6 +51,18 @@ impl Caches {
     /// The same caches for one guest, which may write this many bytes to the store within a day. Callers in Rust have no limit.
     pub(crate) fn with_write_quota(&self, bytes: Option<u64>) -> Self {
         Self { write_quota: bytes.map(|max| Arc::new(WriteQuota::new(max))), ..self.clone() }
+    }
+
+    /// Counts the writes of a guest that has no limit yet, so that it can get one while its caches are open.
+    pub(crate) fn count_writes(&mut self) {
+        self.write_quota.get_or_insert_with(|| Arc::new(WriteQuota::new(u64::MAX)));
+    }
+
+    /// Changes the limit of a guest whose writes are counted. This includes the caches that are open.
+    pub(crate) fn set_write_quota(&self, bytes: Option<u64>) {
+        if let Some(quota) = &self.write_quota {
+            quota.max.store(bytes.unwrap_or(u64::MAX), Relaxed);
+        }
     }
 
     /// Begins to count again, for a new run. This includes the caches that are open.

@@ -65,6 +65,11 @@ impl Vacancy {
         Self { cache, lease: None, preconditions: Box::default(), _tag_renewal: None, permit }
     }
 
+    #[cfg(feature = "component")]
+    pub(crate) fn cache(&self) -> &Cache {
+        &self.cache
+    }
+
     /// Whether the store recorded the claim. If not, the store was unavailable or the entry could not be used: other processes may
     /// compute the same value, and this one is not stored.
     #[must_use]

@@ -9,6 +9,8 @@ use wasmtime::component::{Linker, Resource};
 use self::draft2::wasi::keyvalue::atomics::CasError;
 use super::call::{Call, Entry};
 use super::convert::Failure;
+use super::grant::Grant;
+use super::rights::Granted;
 use super::view::{BellwetherCtxView, BellwetherView, HasBellwether};
 use crate::cache::contract::{self, GetOptions};
 use crate::cache::{Cache, KeyPage};
@@ -31,6 +33,18 @@ pub struct Cas {
     bucket: Cache,
     key: String,
     seen: Option<Bytes>,
+}
+
+impl Granted for Bucket {
+    fn check(&self, grant: &Grant) -> Result<(), Denied> {
+        self.0.check(grant)
+    }
+}
+
+impl Granted for Cas {
+    fn check(&self, grant: &Grant) -> Result<(), Denied> {
+        self.bucket.check(grant)
+    }
 }
 
 /// The bucket that guests mean by an empty name, as those for `wasmtime` do.
@@ -78,7 +92,7 @@ mod draft2 {
 impl BellwetherCtxView<'_> {
     fn open_bucket(&mut self, name: &str) -> Result<Resource<BucketEntry>, Failure> {
         let name = if name.is_empty() { DEFAULT } else { name };
-        self.ctx.grant.cache(name)?;
+        self.ctx.check_grant(|grant| grant.cache(name))?;
         let reserved = self.reserve(1)?;
         let bucket = Bucket(self.ctx.caches.bucket(name)?);
         self.insert(bucket, reserved)

@@ -5,20 +5,21 @@ use std::sync::atomic::{Ordering::SeqCst, fence};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Tenant;
-use crate::account::{Account, Holding, TenantQuotas};
+use crate::account::{Account, Holding, TenantQuotas, Turns};
 use crate::runtime::GuestError;
 
 /// The running calls of a tenant.
 pub(in crate::runtime) struct Calls {
-    turns: Option<Arc<Semaphore>>,
+    turns: Turns,
     running: TaskTracker,
 }
 
@@ -30,8 +31,11 @@ pub(in crate::runtime) struct Turn {
 
 impl Calls {
     pub(super) fn new(quotas: &TenantQuotas) -> Self {
-        let running = TaskTracker::new();
-        Self { turns: quotas.calls.map(|calls| Arc::new(Semaphore::new(calls.min(Semaphore::MAX_PERMITS)))), running }
+        Self { turns: Turns::new(quotas.calls.unwrap_or(usize::MAX)), running: TaskTracker::new() }
+    }
+
+    pub(super) fn set_quotas(&self, quotas: &TenantQuotas) {
+        self.turns.resize(quotas.calls.unwrap_or(usize::MAX));
     }
 
     pub(super) fn running(&self) -> usize {
@@ -49,10 +53,10 @@ impl Tenant {
     /// Waits until a call of this guest may begin.
     pub(in crate::runtime) async fn admit(&self, guest: &str) -> Result<Turn, GuestError> {
         let account = &self.state.account;
-        let permit = match &self.state.calls.turns {
-            None => None,
-            // Boxed, so that calls without this quota stay small.
-            Some(turns) => Some(Box::pin(wait_for_turn(account, turns, guest)).await?),
+        let permit = match self.state.calls.turns.take().now_or_never() {
+            Some(permit) => permit,
+            // Boxed, so that calls that need not wait stay small.
+            None => Some(Box::pin(wait_for_turn(account, &self.state.calls.turns, guest)).await?),
         };
         let turn = Turn { _permit: permit, _token: self.state.calls.running.token() };
         let open = account.check_open().and_then(|()| self.runtime.tenants.check_running(account.id()));
@@ -68,10 +72,10 @@ impl Tenant {
     }
 }
 
-async fn wait_for_turn(account: &Account, turns: &Arc<Semaphore>, guest: &str) -> Result<OwnedSemaphorePermit, GuestError> {
-    let TenantQuotas { calls, wait, .. } = *account.quotas();
-    match account.while_open(timeout(wait, Arc::clone(turns).acquire_owned())).await {
-        Ok(Ok(Ok(permit))) => Ok(permit),
+async fn wait_for_turn(account: &Account, turns: &Turns, guest: &str) -> Result<OwnedSemaphorePermit, GuestError> {
+    let TenantQuotas { calls, wait, .. } = account.quotas();
+    match account.while_open(timeout(wait, turns.take())).await {
+        Ok(Ok(Some(permit))) => Ok(permit),
         Ok(_) => Err(GuestError::quota(guest, account.refusal("calls", format!("{} calls", calls.unwrap_or(0)), None))),
         Err(why) => Err(GuestError::closed(guest, why)),
     }

@@ -7,19 +7,24 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use self::calls::Calls;
+use self::live_policy::Policies;
 use self::registry::PrefixClaim;
 use super::stages::TenantStages;
-use super::{GuestPolicy, Inner, Runtime};
+use super::{GuestPolicy, GuestRun, Inner, Runtime};
 use crate::account::{Account, TenantQuotas, Usage};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid, TenantClosed};
+use crate::guest::PolicySource as _;
 use crate::lock::Locks;
 use crate::names::{COMPANION, Prefix, check_name, escape};
 
 pub(super) mod calls;
 pub(super) mod held;
+mod live_policy;
+mod narrowing;
 mod registry;
 
+pub(super) use live_policy::LivePolicy;
 pub(super) use registry::Registry;
 
 /// How long a removal or a shutdown waits for the store to confirm releases. They are retried in the background after that.
@@ -50,16 +55,20 @@ pub struct Tenant {
     pub(crate) runtime: Arc<Inner>,
     pub(super) state: Arc<TenantState>,
     /// That of the guests which this handle loads.
+    live_policy: Arc<LivePolicy>,
+    /// What that was when the handle was made.
     policy: Arc<GuestPolicy>,
 }
 
 /// The runtime lists this part, so it must not keep the runtime alive.
 pub(super) struct TenantState {
     pub(super) account: Arc<Account>,
-    policy: Arc<GuestPolicy>,
+    policies: Policies,
     pub(super) locks: Locks,
     pub(super) stages: TenantStages,
     pub(super) calls: Calls,
+    #[cfg(feature = "http")]
+    pub(super) connections: Arc<super::http::Connections>,
     /// Whether [`Runtime::tenant`] made it. Otherwise it lives as long as its handles and guests.
     is_listed: bool,
     prefix: Prefix,
@@ -170,8 +179,10 @@ impl Tenant {
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
             stages: TenantStages::new(runtime.caches.with_prefix(prefix.clone()).with_account(name, &account), &account),
-            calls: Calls::new(account.quotas()),
-            policy: Arc::new(policy),
+            calls: Calls::new(&policy.tenant_quotas),
+            #[cfg(feature = "http")]
+            connections: super::http::Connections::new(&account),
+            policies: Policies::new(policy),
             loading: Arc::default(),
             is_listed,
             prefix,
@@ -182,7 +193,8 @@ impl Tenant {
     }
 
     fn of(runtime: &Arc<Inner>, state: Arc<TenantState>) -> Self {
-        Self { runtime: Arc::clone(runtime), policy: Arc::clone(&state.policy), state }
+        let live_policy = Arc::clone(&state.policies.of_tenant);
+        Self { runtime: Arc::clone(runtime), policy: live_policy.current(), live_policy, state }
     }
 
     pub(crate) fn is_listed(&self) -> bool {
@@ -192,19 +204,103 @@ impl Tenant {
     /// The same tenant, for guests that need other rights or limits than its other ones. The guests that the result loads have this
     /// policy, and still share the tenant's prefix, quotas and stages.
     ///
+    /// They never gain from a [change](Tenant::set_policy) of the tenant's policy. If a change withdraws any lock, lock class, cache,
+    /// directory or host, they keep of that kind only what the tenant has. A limit that it lowers applies to them too.
+    ///
     /// # Errors
     /// [`Invalid::TenantSetting`] if the policy has another prefix or other quotas than the tenant.
     pub fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        let GuestPolicy { prefix, tenant_quotas, shared_prefix, .. } = &*self.state.policy;
-        let why = || "is the same for all its guests: leave it out of the guest's policy, or add another tenant".to_owned();
-        if !policy.prefix.is_empty() && policy.prefix != *prefix {
-            return Err(invalid_prefix(self.id(), why()));
+        let policies = self.state.policies.lock();
+        let live_policy = policies.add(self.policy_of_some_guests(policy)?);
+        Ok(Self { policy: live_policy.current(), live_policy, ..self.clone() })
+    }
+
+    /// Replaces its policy, for all its handles and for the guests that are loaded or running. What is spent of its quotas stays spent.
+    ///
+    /// A lock, a cache or a host that is no longer granted is refused from now on, also through a handle that is open. A guard can
+    /// still be released. Calls go on, unless their instance has a withdrawn directory or has connected a socket to a withdrawn host.
+    ///
+    /// On a handle from [`Tenant::with_policy`], it replaces only the policy that was given there.
+    ///
+    /// ```
+    /// # use bellwether::runtime::{GuestPolicy, Runtime, TenantQuotas};
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), bellwether::Error> {
+    /// # let runtime = Runtime::builder().build().await?;
+    /// let tenant = runtime.tenant("shop-7", GuestPolicy::default())?;
+    /// let policy = GuestPolicy::clone(&tenant.current_policy());
+    /// tenant.set_policy(policy.tenant_quotas(TenantQuotas::default().cores(2.0)))?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Invalid::TenantSetting`] for a quota that cannot work, a new directory that does not exist, another prefix or
+    /// `shared_prefix`, or the first quotas of an unlisted tenant. [`Error::Denied`] if it was removed. Nothing changes then.
+    pub fn set_policy(&self, policy: GuestPolicy) -> Result<(), Error> {
+        let TenantState { account, calls, policies, .. } = &*self.state;
+        account.check_open()?;
+        self.check_new_directories(&policy)?;
+        let policies = policies.lock();
+        if self.live_policy.is_of_tenant() {
+            let policy = self.policy_of_all_guests(policy)?;
+            let quotas = policy.tenant_quotas.clone();
+            policies.replace(&self.live_policy, policy);
+            account.set_quotas(quotas.clone());
+            calls.set_quotas(&quotas);
+        } else {
+            policies.replace(&self.live_policy, self.policy_of_some_guests(policy)?);
         }
-        if policy.tenant_quotas != TenantQuotas::default() && policy.tenant_quotas != *tenant_quotas {
-            return Err(Invalid::TenantSetting { tenant: self.id().to_owned(), setting: "tenant_quotas", why: why() }.into());
+        // Instances run the platform's code when they end, which may use this tenant.
+        drop(policies);
+        account.release_excess_memory();
+        tracing::debug!(tenant = self.id(), "changed the policy of a tenant");
+        Ok(())
+    }
+
+    /// Checks and completes a new policy of the tenant itself.
+    fn policy_of_all_guests(&self, policy: GuestPolicy) -> Result<GuestPolicy, Error> {
+        let current = self.state.policy();
+        let fixed = "cannot be changed, because its data is under its prefix: keep it, or add another tenant";
+        if !policy.prefix.is_empty() && policy.prefix != current.prefix {
+            return Err(self.invalid("prefix", fixed));
+        }
+        if policy.shared_prefix != current.shared_prefix {
+            return Err(self.invalid("shared_prefix", fixed));
+        }
+        policy.tenant_quotas.check(self.id())?;
+        if !self.state.account.is_metered() && policy.tenant_quotas != TenantQuotas::default() {
+            let why = "cannot be set, because its usage is not counted: give it a quota from the start, or use `Runtime::tenant`";
+            return Err(self.invalid("tenant_quotas", why));
+        }
+        Ok(self.runtime.former_rights.limit(policy.prefix(&current.prefix)))
+    }
+
+    /// The same for a policy that only some guests have.
+    fn policy_of_some_guests(&self, policy: GuestPolicy) -> Result<GuestPolicy, Error> {
+        let GuestPolicy { prefix, tenant_quotas, shared_prefix, .. } = &*self.state.policy();
+        let why = "is the same for all its guests: leave it out of the guest's policy, or add another tenant";
+        if !policy.prefix.is_empty() && policy.prefix != *prefix {
+            return Err(self.invalid("prefix", why));
+        }
+        // The policy may be a copy of `Tenant::policy`, with the quotas of that time.
+        if ![&TenantQuotas::default(), tenant_quotas, &self.policy.tenant_quotas].contains(&&policy.tenant_quotas) {
+            let why = "is the same for all its guests: leave it out of the guest's policy, and set it with the tenant's own handle";
+            return Err(self.invalid("tenant_quotas", why));
         }
         let policy = policy.prefix(prefix).tenant_quotas(tenant_quotas.clone()).shared_prefix(*shared_prefix);
-        Ok(Self { policy: Arc::new(self.runtime.former_rights.limit(policy)), ..self.clone() })
+        Ok(self.runtime.former_rights.limit(policy))
+    }
+
+    /// A directory that does not exist would fail every call.
+    fn check_new_directories(&self, policy: &GuestPolicy) -> Result<(), Error> {
+        let current = self.current_policy();
+        let mut new = policy.grant.directories.iter().filter(|directory| !current.grant.directories.contains(directory));
+        let Some(missing) = new.find(|directory| !directory.host.is_dir()) else { return Ok(()) };
+        Err(self.invalid("directories", &format!("has {}, which is no directory: create it first", missing.host.display())))
+    }
+
+    fn invalid(&self, setting: &'static str, why: &str) -> Error {
+        Invalid::TenantSetting { tenant: self.id().to_owned(), setting, why: why.to_owned() }.into()
     }
 
     /// Its id.
@@ -213,9 +309,30 @@ impl Tenant {
         self.state.account.id()
     }
 
-    /// The policy of the guests that this handle loads.
+    /// The policy that its guests had when this handle was made. [`Tenant::current_policy`] has the changes since.
     pub fn policy(&self) -> &GuestPolicy {
         &self.policy
+    }
+
+    /// The policy that the guests of this handle have now.
+    #[must_use]
+    pub fn current_policy(&self) -> Arc<GuestPolicy> {
+        self.live_policy.current()
+    }
+
+    /// A number that rises with each change of [`Tenant::current_policy`]. A policy that is read afterwards is at least as new.
+    #[must_use]
+    pub fn policy_changes(&self) -> u64 {
+        self.live_policy.changes()
+    }
+
+    /// The policy that the instance of a run follows.
+    pub(super) fn policy_for(&self, run: &GuestRun) -> Arc<LivePolicy> {
+        if !run.has_former_rights() {
+            return Arc::clone(&self.live_policy);
+        }
+        let policies = self.state.policies.lock();
+        policies.add(run.former_rights_over(&self.current_policy()))
     }
 
     /// The start of its keys in the store, including the runtime's prefix.
@@ -289,6 +406,11 @@ impl Tenant {
 }
 
 impl TenantState {
+    /// The tenant's own policy.
+    fn policy(&self) -> Arc<GuestPolicy> {
+        self.policies.of_tenant.current()
+    }
+
     fn close_for_shutdown(&self) {
         self.account.close(TenantClosed::ShutDown { tenant: self.account.id().to_string() });
     }

@@ -59,7 +59,7 @@ impl Registry {
         let id = state.account.id();
         match lock(&self.listed).get(id) {
             Some(listed) if Arc::ptr_eq(&listed.state, state) => Ok(Arc::clone(&listed.claim)),
-            _ => self.claim(id, &state.policy).map_err(|_| {
+            _ => self.claim(id, &state.policy()).map_err(|_| {
                 let why = "is in use again since the tenant was removed, so nothing was deleted: use the handle of its new owner";
                 invalid_prefix(id, why.to_owned())
             }),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::account::Account;
+use crate::account::{self, Account};
 
 /// The number of epoch ticks from which a call counts as slow. Three ticks mean that it took at least some 10 ms.
 pub(super) const SLOW_TICKS: u64 = 3;
@@ -65,24 +65,16 @@ pub(super) struct Threads {
     spare: Arc<Semaphore>,
 }
 
-/// The turns of one tenant.
+/// The turns of one tenant, or of a pool without one.
 #[derive(Debug)]
-pub(super) struct Turns {
-    own: Arc<Semaphore>,
-    may_borrow: bool,
+pub(super) enum Turns {
+    Tenant(Arc<Account>),
+    Pool(account::Turns),
 }
 
 impl Turns {
-    /// A call cannot pause once it runs, so a tenant with a quota of cores gets only as many threads.
-    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
     pub(super) fn new(owner: Option<&Arc<Account>>) -> Self {
-        let cores = owner.and_then(|owner| owner.quotas().cores);
-        let own = cores.map_or(1, |cores| cores.ceil() as usize).clamp(1, SPARE_THREADS);
-        let new = || Arc::new(Semaphore::new(own));
-        Self {
-            own: owner.map_or_else(new, |owner| Arc::clone(owner.stage_threads.get_or_init(new))),
-            may_borrow: cores.is_none(),
-        }
+        owner.map_or_else(|| Self::Pool(account::Turns::new(1)), |owner| Self::Tenant(Arc::clone(owner)))
     }
 }
 
@@ -93,10 +85,15 @@ impl Threads {
     }
 
     pub(super) async fn turn(&self, turns: &Turns) -> Option<OwnedSemaphorePermit> {
+        let (own, may_borrow) = match turns {
+            // A call cannot pause once it runs, so a tenant with a quota of cores gets only as many threads.
+            Turns::Tenant(account) => (&account.stage_threads, !account.has_cores()),
+            Turns::Pool(own) => (own, true),
+        };
         tokio::select! {
             biased;
-            own = Arc::clone(&turns.own).acquire_owned() => own.ok(),
-            spare = Arc::clone(&self.spare).acquire_owned(), if turns.may_borrow => spare.ok(),
+            own = own.take() => own,
+            spare = Arc::clone(&self.spare).acquire_owned(), if may_borrow => spare.ok(),
         }
     }
 

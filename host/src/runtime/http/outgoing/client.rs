@@ -1,8 +1,8 @@
-//! The connections that the requests of all guests share: to their hosts, or to a proxy.
+//! The connections of each tenant: to its hosts, or to a proxy.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::Matcher;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::crypto::{CryptoProvider, ring};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -23,11 +23,14 @@ use wasmtime_wasi_http::WasiBody;
 
 use super::REQUEST_BYTES;
 use super::connect_timeout::TimedConnector;
+use crate::account::{Account, Holding, charged};
 
-/// The most unused connections to one host.
+/// The most unused connections of a tenant to one host.
 const IDLE_CONNECTIONS: usize = 128;
 
-pub(super) type Pool = Client<TimedConnector<HttpsConnector<Connector>>, WasiBody>;
+type TlsConnector = TimedConnector<HttpsConnector<Connector>>;
+
+pub(super) type Pool = Client<TlsConnector, WasiBody>;
 
 /// The two ways to send a request.
 #[derive(Debug)]
@@ -37,11 +40,67 @@ pub(super) struct Pools {
     pub(super) single_use: Pool,
 }
 
-/// The connections of all guests of a runtime.
+/// The connections of one tenant. A server limits the streams of a connection, so a tenant could block others on a shared one.
+#[derive(Debug)]
+pub(crate) struct Connections {
+    pub(super) account: Arc<Account>,
+    /// `None` before its first request, and after its removal.
+    pools: Mutex<Option<Arc<Pools>>>,
+}
+
+impl Connections {
+    pub(crate) fn new(account: &Arc<Account>) -> Arc<Self> {
+        Arc::new(Self { account: Arc::clone(account), pools: Mutex::default() })
+    }
+
+    /// `None` as [`HttpClient::connector`].
+    pub(super) fn pools(self: &Arc<Self>, client: &HttpClient) -> Option<Arc<Pools>> {
+        let (connector, mut kept) = (client.connector()?, self.lock());
+        if let Some(pools) = &*kept {
+            return Some(Arc::clone(pools));
+        }
+        let pool = |idle_connections| {
+            Client::builder(TenantExecutor(Arc::clone(&self.account)))
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(Duration::from_secs(30))
+                .pool_max_idle_per_host(idle_connections)
+                .http2_initial_stream_window_size(REQUEST_BYTES)
+                // Replies that one call does not read must not use up the window of the tenant's other calls.
+                .http2_initial_connection_window_size(1 << 30)
+                .build(connector.clone())
+        };
+        let pools = Arc::clone(kept.insert(Arc::new(Pools { shared: pool(IDLE_CONNECTIONS), single_use: pool(0) })));
+        drop(kept);
+        self.account.hold(self);
+        Some(pools)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Arc<Pools>>> {
+        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Holding for Connections {
+    fn close(&self) {
+        *self.lock() = None;
+    }
+}
+
+/// Runs the tasks of a tenant's connections on its account. They encrypt, decrypt and parse all that its guests exchange.
+#[derive(Clone)]
+struct TenantExecutor(Arc<Account>);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for TenantExecutor {
+    fn execute(&self, task: F) {
+        tokio::spawn(charged(Some(Arc::clone(&self.0)), task));
+    }
+}
+
+/// How the guests of a runtime connect.
 #[derive(Debug)]
 pub(crate) struct HttpClient {
     proxies: Arc<Matcher>,
-    pools: OnceLock<Option<Arc<Pools>>>,
+    connector: OnceLock<Option<TlsConnector>>,
 }
 
 impl HttpClient {
@@ -49,32 +108,21 @@ impl HttpClient {
     pub(crate) fn new(uses_proxies: bool) -> Self {
         Self {
             proxies: Arc::new(if uses_proxies { Matcher::from_env() } else { Matcher::builder().build() }),
-            pools: OnceLock::new(),
+            connector: OnceLock::new(),
         }
     }
 
     /// `None` if the cryptography provider of the program supports no version of TLS.
-    pub(super) fn pools(&self) -> Option<Arc<Pools>> {
-        let connect = || {
+    fn connector(&self) -> Option<&TlsConnector> {
+        let build = || {
             let mut tcp = HttpConnector::new();
             tcp.enforce_http(false);
             tcp.set_nodelay(true);
             let connector = Connector { tcp, proxies: Arc::clone(&self.proxies) };
             let https = HttpsConnectorBuilder::new().with_tls_config(tls()?).https_or_http().enable_all_versions();
-            let connector = TimedConnector(https.wrap_connector(connector));
-            let pool = |idle_connections| {
-                Client::builder(TokioExecutor::new())
-                    .pool_timer(TokioTimer::new())
-                    .pool_idle_timeout(Duration::from_secs(30))
-                    .pool_max_idle_per_host(idle_connections)
-                    .http2_initial_stream_window_size(REQUEST_BYTES)
-                    // Tenants share connections. Replies that one does not read must not use up the window of all.
-                    .http2_initial_connection_window_size(1 << 30)
-                    .build(connector.clone())
-            };
-            Some(Arc::new(Pools { shared: pool(IDLE_CONNECTIONS), single_use: pool(0) }))
+            Some(TimedConnector(https.wrap_connector(connector)))
         };
-        self.pools.get_or_init(connect).clone()
+        self.connector.get_or_init(build).as_ref()
     }
 
     /// The credentials that a request has to show to its proxy. One in a tunnel has none, because they would reach its host.

@@ -71,16 +71,18 @@ mod tests {
     use tokio::time::{Instant, timeout};
     use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
-    use super::super::{HttpClient, OpenRequest, failure, send};
+    use super::super::{Connections, HttpClient, failure, send};
     use super::*;
+    use crate::account::{Account, TenantQuotas};
 
     #[tokio::test(start_paused = true)]
     async fn connect_has_a_limit_of_its_own_only_after_its_request() {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let request = || Request::get(format!("https://{}/", silent.local_addr().unwrap())).body(WasiBody::default()).unwrap();
-        let (pools, began) = (HttpClient::new(false).pools().unwrap(), Instant::now());
+        let connections = Connections::new(&Account::new("a", TenantQuotas::default(), true, None));
+        let (pools, began) = (connections.pools(&HttpClient::new(false)).unwrap(), Instant::now());
         let options = RequestOptions { connect_timeout: Some(10 * WITHOUT_REQUEST), ..RequestOptions::default() };
-        let sent = send(pools.clone(), request(), options, Arc::new(OpenRequest { _count: Arc::default(), _memory: None })).await;
+        let sent = send(pools.clone(), request(), options, Arc::default()).await;
         assert!(matches!(sent, Err(Error::ConnectionTimeout)) && began.elapsed() >= 10 * WITHOUT_REQUEST);
 
         let mut left_behind = pools.shared.request(request());

@@ -1,4 +1,4 @@
-//! The HTTP requests that guests send: only to the hosts of their policy, over connections that are used again.
+//! The HTTP requests that guests send: only to the hosts of their current policy, over the connections of their tenant.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,16 +14,18 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 use self::bodies::{RequestBody, ResponseBody, Upload};
 use self::client::{Pool, Pools};
 use self::connect_timeout::with_attempts;
-use crate::account::{Account, MemoryShare};
+use crate::account::MemoryShare;
 use crate::clock::after;
-use crate::runtime::{AllowedHost, GuestPolicy};
+use crate::guest::PolicySource as _;
+use crate::runtime::tenant::LivePolicy;
+use crate::runtime::{GuestPolicy, Tenant};
 
 mod bodies;
 mod client;
 mod connect_timeout;
 mod failure;
 
-pub(crate) use client::HttpClient;
+pub(crate) use client::{Connections, HttpClient};
 
 /// The time for a connection, and for the beginning of a response, if the guest gives none. Wasmtime's own client has the same.
 const TIMEOUT: Duration = Duration::from_mins(10);
@@ -35,34 +37,66 @@ const REQUEST_BYTES: u32 = 512 << 10;
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     client: Arc<HttpClient>,
+    connections: Arc<Connections>,
     /// Its name in the log.
     guest: Box<str>,
-    /// `None` for all hosts.
-    hosts: Option<Vec<AllowedHost>>,
-    /// `None` if it is not metered.
-    account: Option<Arc<Account>>,
+    policy: Arc<LivePolicy>,
     /// Each open request has a clone.
     open: Option<Arc<()>>,
-    max_open: u64,
     /// Only the first refusal is logged, so that a loop cannot fill the log.
     was_denied: bool,
 }
 
 /// Counts a request as open until it is dropped.
+#[derive(Default)]
 struct OpenRequest {
     _count: Arc<()>,
     _memory: Option<MemoryShare>,
+    permission: Option<Permission>,
+}
+
+/// The target of a request, and the policy that has allowed it.
+struct Permission {
+    target: Uri,
+    policy: Arc<LivePolicy>,
+    /// The number of the policy's changes before that.
+    changes: u64,
+}
+
+impl Permission {
+    fn check(&self) -> Result<(), Error> {
+        let is_allowed = self.policy.changes() == self.changes || allows(&self.policy.current(), &self.target);
+        if is_allowed { Ok(()) } else { Err(Error::HttpRequestDenied) }
+    }
+}
+
+impl OpenRequest {
+    /// Refuses to go on if the host was withdrawn.
+    fn check(&self) -> Result<(), Error> {
+        self.permission.as_ref().map_or(Ok(()), Permission::check)
+    }
+
+    /// Returns when the host is withdrawn.
+    async fn withdrawn(&self) -> Error {
+        let Some(permission) = &self.permission else { return std::future::pending().await };
+        loop {
+            let changed = permission.policy.changed();
+            if let Err(why) = permission.check() {
+                return why;
+            }
+            changed.await;
+        }
+    }
 }
 
 impl Outgoing {
-    pub(crate) fn new(client: Arc<HttpClient>, guest: &str, policy: &GuestPolicy, account: &Arc<Account>) -> Self {
+    pub(in crate::runtime) fn new(tenant: &Tenant, guest: &str, policy: &Arc<LivePolicy>) -> Self {
         Self {
-            client,
+            client: Arc::clone(&tenant.runtime.http),
+            connections: Arc::clone(&tenant.state.connections),
             guest: guest.into(),
-            hosts: (!policy.grant.network).then(|| policy.hosts.clone()),
-            account: account.is_metered().then(|| Arc::clone(account)),
+            policy: Arc::clone(policy),
             open: None,
-            max_open: policy.get_call_limits().host_memory() / u64::from(REQUEST_BYTES),
             was_denied: false,
         }
     }
@@ -73,31 +107,43 @@ impl Outgoing {
     }
 
     /// A further request does not wait, because the guest may read no reply before it has them all.
-    fn open_request(&mut self) -> Result<Arc<OpenRequest>, String> {
-        let (open, max) = (self.open.get_or_insert_default(), self.max_open);
+    fn open_request(&mut self, permission: Permission) -> Result<Arc<OpenRequest>, String> {
+        let (open, max) = (self.open.get_or_insert_default(), self.policy.limits().host_memory() / u64::from(REQUEST_BYTES));
         if Arc::strong_count(open) as u64 > max {
             return Err(format!("the guest has {max} open requests: read or drop their replies, or raise `memory`"));
         }
-        let mut memory = self.account.as_ref().map(Account::memory_share);
+        let account = &self.connections.account;
+        let mut memory = account.is_metered().then(|| account.memory_share());
         if let Some(memory) = &mut memory {
             memory.grow(REQUEST_BYTES.into()).map_err(|quota| quota.to_string())?;
         }
-        Ok(Arc::new(OpenRequest { _count: Arc::clone(open), _memory: memory }))
+        Ok(Arc::new(OpenRequest { _count: Arc::clone(open), _memory: memory, permission: Some(permission) }))
     }
 
-    /// Whether the policy has the host of a URI. That of a proxy does not count.
-    fn allows(&mut self, uri: &Uri) -> bool {
-        let Some(host) = uri.host() else { return false };
-        let port = uri.port_u16().unwrap_or(if uri.scheme() == Some(&Scheme::HTTP) { 80 } else { 443 });
-        let is_allowed = self.hosts.as_ref().is_none_or(|hosts| hosts.iter().any(|allowed| allowed.is(host, port)));
-        if !is_allowed && !std::mem::replace(&mut self.was_denied, true) {
+    /// `None` if the policy lacks the host of a URI.
+    fn permission(&mut self, uri: &Uri) -> Option<Permission> {
+        let changes = self.policy.changes();
+        if allows(&self.policy.current(), uri) {
+            return Some(Permission { target: uri.clone(), policy: Arc::clone(&self.policy), changes });
+        }
+        let (host, port) = host_and_port(uri)?;
+        if !std::mem::replace(&mut self.was_denied, true) {
             tracing::warn!(
                 guest = &*self.guest,
                 "a guest's request is denied: to permit it, give `--allow {host}:{port}`, or add that to its `allow`"
             );
         }
-        is_allowed
+        None
     }
+}
+
+/// Whether a policy has the host of a URI. That of a proxy does not count.
+fn allows(policy: &GuestPolicy, uri: &Uri) -> bool {
+    host_and_port(uri).is_some_and(|(host, port)| policy.grant.network || policy.hosts.iter().any(|allowed| allowed.is(host, port)))
+}
+
+fn host_and_port(uri: &Uri) -> Option<(&str, u16)> {
+    Some((uri.host()?, uri.port_u16().unwrap_or(if uri.scheme() == Some(&Scheme::HTTP) { 80 } else { 443 })))
 }
 
 /// A proxy could read another target than the one that was allowed from a user's name, or from a port that is too large.
@@ -175,13 +221,13 @@ impl WasiHttpHooks for Outgoing {
         if request.uri().authority().is_some_and(|authority| !is_host_and_port(authority)) {
             return Box::new(std::future::ready(Err(Error::HttpRequestUriInvalid)));
         }
-        if !self.allows(request.uri()) {
+        let Some(permission) = self.permission(request.uri()) else {
             return Box::new(std::future::ready(Err(Error::HttpRequestDenied)));
-        }
-        let Some(pools) = self.client.pools() else {
+        };
+        let Some(pools) = self.connections.pools(&self.client) else {
             return Box::new(std::future::ready(Err(Error::ConfigurationError)));
         };
-        let open = match self.open_request() {
+        let open = match self.open_request(permission) {
             Ok(open) => open,
             // No other code has a text that could name the limit.
             Err(why) => return Box::new(std::future::ready(Err(Error::InternalError(Some(why))))),
@@ -196,7 +242,11 @@ impl WasiHttpHooks for Outgoing {
         }
         Box::new(async move {
             let done: Box<dyn Future<Output = Result<(), Error>> + Send> = Box::new(std::future::ready(Ok(())));
-            Ok((send(pools, request, options.unwrap_or_default(), open).await?, done))
+            tokio::select! {
+                biased;
+                why = open.withdrawn() => Err(why),
+                response = send(pools, request, options.unwrap_or_default(), Arc::clone(&open)) => Ok((response?, done)),
+            }
         })
     }
 

@@ -1,0 +1,119 @@
+//! The policies of a tenant while they change: its own, and those that `with_policy` gave to some of its guests.
+
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+
+use super::narrowing::Change;
+use crate::error::Denied;
+use crate::guest::{CallLimits, Grant, PolicySource};
+use crate::runtime::GuestPolicy;
+use crate::weak_set::WeakSet;
+
+/// The policy that some guests have now.
+#[derive(Debug)]
+pub(in crate::runtime) struct LivePolicy {
+    current: RwLock<Arc<GuestPolicy>>,
+    changes: AtomicU64,
+    changed: Notify,
+    /// What these guests were given, which they never exceed. `None` for the tenant's own policy.
+    given: Option<Mutex<GuestPolicy>>,
+}
+
+impl LivePolicy {
+    fn new(policy: GuestPolicy, given: Option<GuestPolicy>) -> Arc<Self> {
+        // An instance takes the limits that it was made with for those of change 0. That holds only for the tenant's own policy.
+        let changes = AtomicU64::new(given.is_some().into());
+        Arc::new(Self { current: RwLock::new(Arc::new(policy)), changes, changed: Notify::new(), given: given.map(Mutex::new) })
+    }
+
+    pub(in crate::runtime) fn current(&self) -> Arc<GuestPolicy> {
+        Arc::clone(&self.read())
+    }
+
+    pub(super) fn is_of_tenant(&self) -> bool {
+        self.given.is_none()
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Arc<GuestPolicy>> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn publish(&self, policy: GuestPolicy) {
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(policy);
+        // In this order, a reader that has seen the number finds a policy that is at least as new.
+        self.changes.fetch_add(1, SeqCst);
+        self.changed.notify_waiters();
+    }
+}
+
+impl PolicySource for LivePolicy {
+    fn changes(&self) -> u64 {
+        self.changes.load(SeqCst)
+    }
+
+    fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    fn check(&self, check: &dyn Fn(&Grant) -> Result<(), Denied>) -> Result<(), Denied> {
+        check(&self.read().grant)
+    }
+
+    fn limits(&self) -> CallLimits {
+        self.read().get_call_limits()
+    }
+}
+
+/// All policies of a tenant.
+pub(super) struct Policies {
+    pub(super) of_tenant: Arc<LivePolicy>,
+    /// Its lock puts the changes in one order.
+    of_guests: Mutex<WeakSet<LivePolicy>>,
+}
+
+/// The right to change the policies of a tenant. Others wait until this is dropped.
+pub(super) struct PoliciesGuard<'a> {
+    of_tenant: &'a LivePolicy,
+    of_guests: MutexGuard<'a, WeakSet<LivePolicy>>,
+}
+
+impl Policies {
+    pub(super) fn new(policy: GuestPolicy) -> Self {
+        Self { of_tenant: LivePolicy::new(policy, None), of_guests: Mutex::default() }
+    }
+
+    pub(super) fn lock(&self) -> PoliciesGuard<'_> {
+        PoliciesGuard { of_tenant: &self.of_tenant, of_guests: lock(&self.of_guests) }
+    }
+}
+
+impl PoliciesGuard<'_> {
+    /// Adds a policy for some guests.
+    pub(super) fn add(&self, policy: GuestPolicy) -> Arc<LivePolicy> {
+        let live = LivePolicy::new(policy.clone(), Some(policy));
+        self.of_guests.insert(Arc::downgrade(&live));
+        live
+    }
+
+    /// Replaces one of the policies. If it is the tenant's own, the others follow.
+    pub(super) fn replace(&self, live: &LivePolicy, policy: GuestPolicy) {
+        if let Some(given) = &live.given {
+            lock(given).clone_from(&policy);
+        } else {
+            let change = Change { before: &self.of_tenant.current(), after: &policy };
+            for other in self.of_guests.members() {
+                if let Some(given) = &other.given {
+                    other.publish(change.apply(&lock(given), &other.current()));
+                }
+            }
+        }
+        live.publish(policy);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
