@@ -14,7 +14,7 @@ use crate::error::Invalid;
 #[must_use = "quotas do nothing until a policy has them"]
 #[non_exhaustive]
 pub struct TenantQuotas {
-    /// The bytes that it may write to caches: keys, and values as they are stored.
+    /// The bytes that it may write to caches: keys, and values as they are stored. Locks that it hands over count too.
     pub write_bytes: Option<Budget<u64>>,
     /// Its requests to the store. Releases and the host's renewals are never refused.
     pub requests: Option<Budget<u64>>,

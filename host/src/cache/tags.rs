@@ -228,7 +228,7 @@ impl Cache {
         let first = tag_key(&self.inner.pipeline.key_prefix, self.tags.first()?);
         let runtime = self.inner.store.free.renewal_runtime(&Handle::try_current().ok()?);
         let (cache, pause) = (self.clone(), TAG_LEASE.duration() / 3);
-        Some(self.inner.flights.background().renewals.spawn(pause, &runtime, async move {
+        let renewals = self.inner.store.charged(async move {
             loop {
                 let store = &*cache.inner.store.free;
                 let store = store.renewal_store(&first, TAG_LEASE.duration() / 5).await.unwrap_or(store);
@@ -238,7 +238,8 @@ impl Cache {
                 }
                 sleep(pause).await;
             }
-        }))
+        });
+        Some(self.inner.flights.background().renewals.spawn(pause, &runtime, renewals))
     }
 
     /// The present generations of these tags, for a value that is kept for this long; `None` if a tag was invalidated since the

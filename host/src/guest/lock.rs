@@ -150,6 +150,9 @@ pub(super) async fn release(mut guest: Caller<'_>, this: Resource<GuardEntry>) -
 
 pub(super) async fn hand_over(mut guest: Caller<'_>, this: Resource<GuardEntry>) -> Result<String, Failure> {
     let call = Call::begin(&mut guest, &this, 0)?;
+    if let AnyGuard::OneName(guard) = &*call.native {
+        guest.with(|view| view.ctx.caches.count_written(guard.stored_bytes()))?;
+    }
     call.perform(|guard| async move { guard.hand_over().await }).await
 }
 

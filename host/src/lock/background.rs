@@ -64,7 +64,7 @@ impl Background {
     /// Runs another task that [`Background::wait_idle`] and the removal of the owner wait for.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, owner: &Owner, runtime: &Handle) {
         let cleanup = owner.cleanup_token();
-        self.tasks.spawn_on(task.map(|()| drop(cleanup)), runtime);
+        self.tasks.spawn_on(owner.charged(task).map(|()| drop(cleanup)), runtime);
     }
 
     /// Waits until no task is under way.
@@ -104,10 +104,10 @@ async fn release_until_done(queues: WaitQueues, pending: PendingRelease, owner: 
             if pending.withdraws.is_some() && may_change(&error) {
                 // Waiters of this process keep the place alive, so the lock would be granted to it. `wait_idle` need not wait for
                 // this: the place ends with the process.
-                tokio::spawn(async move {
+                tokio::spawn(owner.charged(async move {
                     let outcome = retry_release(&queues, &pending, after(Instant::now(), WITHOUT_LEASE)).await;
                     tracing::debug!(lock = pending.lock.name(), ?outcome, "tried to give up a place in the queue");
-                });
+                }));
             }
         }
     }

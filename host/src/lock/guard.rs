@@ -64,6 +64,7 @@ impl Guard {
         if self.held.lease()?.ends().is_none() {
             return Ok(());
         }
+        self.held.before_extension(by.duration());
         let store = self.held.lease_store().await;
         let (sent, route) = (Instant::now(), self.held.route(store));
         let status = store.extend(&self.held.lock, &self.held.token, by).await?;
@@ -176,13 +177,22 @@ impl Guard {
     /// # Errors
     /// [`Error::Invalid`] for the guard of a read-write lock or of a permit, which cannot be handed over; [`Error::NotHeld`] if
     /// the lock was lost or released before; [`Error::Unavailable`] if it was granted a moment ago and the store cannot be
-    /// reached to confirm that.
+    /// reached to confirm that; [`Error::Limit`] if its tenant has no `write_bytes` left for the lock's keys. The guard still holds
+    /// the lock then.
     pub async fn hand_over(&self) -> Result<String, Error> {
         check_adoptable(&self.held.lock)?;
         self.confirm().await?;
         self.held.check_lease(Instant::now()).map_err(|why| self.held.not_held(why))?;
+        self.held.owner.charge_write(self.stored_bytes())?;
         self.held.give_up(LossReason::HandedOver)?;
         Ok(self.held.token.as_str().to_owned())
+    }
+
+    /// What a hand-over leaves in the store until the lease ends: the lock and its fence, with their keys.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        const FENCE_DIGITS: usize = 16;
+        let HeldState { lock, token, .. } = &*self.held;
+        lock.key().len() + token.as_str().len() + lock.fence().len() + FENCE_DIGITS
     }
 
     /// Extends a grant to a full lease, unless that is done.

@@ -43,6 +43,7 @@ use tracing::Instrument;
 
 use self::background::Background;
 use self::class::{ClassMember, Classes};
+use self::lease::held::HeldState;
 use self::lease::watchdog::Watchdog;
 use self::long_wait::LockWaiter;
 use self::options::{HandoffLease, ValidatedOptions};
@@ -53,6 +54,7 @@ use crate::error::{Error, Invalid};
 use crate::long_wait::{MentionedNames, watch};
 use crate::names::{KeyPrefixes, LockKeys, LockMode, Prefix};
 use crate::store::{Store, Token};
+use crate::weak_set::WeakSet;
 
 pub use crate::account::Caller;
 #[doc(inline)]
@@ -70,6 +72,7 @@ mod guard;
 mod handle;
 mod inspect;
 mod lease;
+mod leftovers;
 mod long_wait;
 pub mod metrics;
 mod multi;
@@ -114,6 +117,8 @@ struct Shared {
     background: Background,
     watchdog: Watchdog,
     long_waits: MentionedNames,
+    /// The holds of tenants that [`Locks::break_leftovers`] could take for leftovers.
+    long_holds: WeakSet<HeldState>,
 }
 
 impl Locks {
@@ -123,7 +128,8 @@ impl Locks {
         metrics::describe();
         let queues = WaitQueues::new(store);
         let background = Background::new(queues.clone());
-        let shared = Shared { background, queues, watchdog: Watchdog::default(), long_waits: MentionedNames::default() };
+        let (watchdog, long_waits) = (Watchdog::default(), MentionedNames::default());
+        let shared = Shared { background, queues, watchdog, long_waits, long_holds: WeakSet::default() };
         Self {
             shared: Arc::new(shared),
             prefix: Arc::default(),

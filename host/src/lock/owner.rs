@@ -1,7 +1,7 @@
 //! The tenant that a lock is used for.
 //!
-//! A call counts as one request for each name, however long it waits. Wait queues and the watchdog serve all tenants together, so
-//! they charge nothing. Releases, renewals and extensions are free.
+//! A call counts as one request for each name, however long it waits. The polls of a wait, releases, renewals and extensions count
+//! as none, because a refusal would cost a lock. The processor time of those in the background is charged.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Locks;
-use crate::account::Account;
+use crate::account::{Account, Measurement, charged};
 use crate::error::Error;
 
 /// The account of a metered tenant, or nobody.
@@ -40,6 +40,25 @@ impl Owner {
             Err(Error::Denied(_)) => Ok(()),
             charged => charged,
         }
+    }
+
+    /// Charges what stays in the store when nobody holds it.
+    pub(super) fn charge_write(&self, bytes: usize) -> Result<(), Error> {
+        self.0.as_ref().map_or(Ok(()), |account| Ok(account.charge_write(bytes as u64)?))
+    }
+
+    pub(super) fn is_tenant(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// See [`Account::measure`].
+    pub(super) fn measure(&self) -> Option<Measurement<'_>> {
+        self.0.as_deref().and_then(Account::measure)
+    }
+
+    /// Charges the processor time of work in the background.
+    pub(super) fn charged<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        charged(self.0.clone(), work)
     }
 
     /// Awaits `work`, unless the tenant is closed before. It is pinned by the caller, so that its room is not reserved twice.

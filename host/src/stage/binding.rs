@@ -1,7 +1,7 @@
-//! The account to which stages are being bound.
+//! The account to which stages are being bound, or for which they work.
 //!
 //! The public `for_tenant` has only a name, and names are not unique. So the account travels beside the call, which also takes it
-//! through an embedder's stage that wraps a component.
+//! through an embedder's stage that wraps a component or a built-in stage.
 
 use std::sync::Arc;
 
@@ -13,6 +13,11 @@ tokio::task_local! {
 
 pub(super) fn within(account: Option<Arc<Account>>, bind: impl FnOnce()) {
     ACCOUNT.sync_scope(account.or_else(self::account), bind);
+}
+
+/// The same for work that moves to other threads.
+pub(super) fn working_for<F: Future>(account: &Arc<Account>, work: F) -> impl Future<Output = F::Output> + use<F> {
+    ACCOUNT.scope(Some(Arc::clone(account)), work)
 }
 
 pub(super) fn account() -> Option<Arc<Account>> {

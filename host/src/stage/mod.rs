@@ -19,6 +19,7 @@ mod binding;
 pub mod builtin;
 #[cfg(feature = "component")]
 pub mod component;
+mod large_jobs;
 #[cfg(not(feature = "component"))]
 mod native_only;
 mod registry;
@@ -29,6 +30,7 @@ pub use crate::compat::renamed::stage::*;
 pub use crate::envelope::{Digest, StageId};
 #[cfg(feature = "component")]
 pub(crate) use component::{in_operation, one_build, use_present_builds};
+pub(crate) use large_jobs::run_large;
 #[cfg(not(feature = "component"))]
 pub(crate) use native_only::{in_operation, one_build, use_present_builds};
 pub use registry::{Registered, StageChoice, Stages};

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 use super::builtin::{CborStage, DefaultIdentity, JsonStage, Lz4Stage, PostcardStage, ZlibStage};
-use super::{Compressor, Identity, Serializer, binding};
+use super::{Compressor, Identity, MaybeReady, Serializer, binding};
 use crate::account::Account;
 use crate::envelope::StageId;
 use crate::error::{Error, Invalid, StageKind};
@@ -143,6 +145,22 @@ impl Stages {
             tables.compressors.replace(|stage| stage.for_tenant(tenant));
         });
         self
+    }
+
+    /// Lets the account of these stages pay for the large jobs of a call.
+    pub(crate) fn charged<'a, T: 'a>(&self, call: MaybeReady<'a, T>) -> MaybeReady<'a, T> {
+        match call {
+            MaybeReady::Later(work) => MaybeReady::Later(self.charged_work(work)),
+            done @ MaybeReady::Done(_) => done,
+        }
+    }
+
+    /// The same for any other work.
+    pub(crate) fn charged_work<'a, T: 'a>(&self, work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+        match &self.0.account {
+            Some(account) => Box::pin(binding::working_for(account, work)),
+            None => work,
+        }
     }
 
     /// The name of the stage with this id: `none` for no stage, and `None` for a stage that is not registered here.

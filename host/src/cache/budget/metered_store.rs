@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-use crate::account::Account;
+use crate::account::{Account, charged};
 use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::Error;
@@ -75,6 +75,11 @@ impl MeteredStore {
     /// The tenant's account, if it is metered.
     pub(in crate::cache) fn account(&self) -> Option<&Account> {
         self.meter.as_ref().map(|meter| &*meter.account)
+    }
+
+    /// Charges the processor time of work in the background to the tenant.
+    pub(in crate::cache) fn charged<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        charged(self.meter.as_ref().map(|meter| Arc::clone(&meter.account)), work)
     }
 
     /// Returns when the tenant is closed.

@@ -65,6 +65,11 @@ impl Caches {
         }
     }
 
+    /// Counts bytes that a guest leaves in the store outside of its caches.
+    pub(crate) fn count_written(&self, bytes: usize) -> Result<(), Limit> {
+        self.write_quota.as_ref().map_or(Ok(()), |quota| quota.add(bytes))
+    }
+
     /// Begins to count again, for a new run. This includes the caches that are open.
     pub(crate) fn reset_write_quota(&self) {
         if let Some(quota) = &self.write_quota {

@@ -131,7 +131,7 @@ impl ReleaseOnDrop {
     fn renewal(&self) -> DelayedTask {
         let delay = time_left(self.stale_until).unwrap_or(Duration::MAX).min(self.lease.duration() / 3);
         let renewal = renew(Arc::clone(&self.store.free), Arc::clone(&self.key), self.claim, self.lease, self.stale_until);
-        self.background.renewals.spawn(delay, &self.store.free.renewal_runtime(&self.runtime), renewal)
+        self.background.renewals.spawn(delay, &self.store.free.renewal_runtime(&self.runtime), self.store.charged(renewal))
     }
 
     /// The request that releases the claim.
@@ -166,7 +166,7 @@ impl ReleaseOnDrop {
                 release_claim(&*store, request, deadline).await;
             }
         };
-        self.background.spawn(release, &self.runtime);
+        self.background.spawn(self.store.charged(release), &self.runtime);
     }
 }
 

@@ -164,7 +164,7 @@ impl Vacancy {
     /// Counts a value that cannot be stored, and gives it to the callers in this process that wait for it. They would otherwise
     /// compute it one after another, each with the same error.
     async fn not_stored(&self, value: Bytes, tags: &[String], error: Error) -> Error {
-        let Ok(value) = check_cbor(value).await else {
+        let Ok(value) = check_cbor(&self.cache.inner.pipeline.stages, value).await else {
             self.not_shared(&error);
             return error;
         };
@@ -204,7 +204,8 @@ impl Vacancy {
     /// Gives the value to the callers in this process that wait for it while the store is unavailable.
     async fn share_value(&self, value: &Bytes) -> Result<(), Error> {
         // The value can come from a guest, and is passed on to other callers.
-        let value = check_cbor(value.clone()).await.map_err(|why| Invalid::Cbor { what: "value", why })?;
+        let checked = check_cbor(&self.cache.inner.pipeline.stages, value.clone());
+        let value = checked.await.map_err(|why| Invalid::Cbor { what: "value", why })?;
         self.permit.finish(ComputeOutcome::Value(value));
         Ok(())
     }

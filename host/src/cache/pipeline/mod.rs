@@ -18,9 +18,8 @@ use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
 use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind, limited};
 use crate::glob::Glob;
 use crate::names::{escape, escape_char, escape_last, is_tag, unescape};
-use crate::stage::builtin::run_large;
 use crate::stage::{
-    Compressor, Identity, MaybeReady, Registered, Serializer, Stages, in_operation, one_build, use_present_builds,
+    Compressor, Identity, MaybeReady, Registered, Serializer, Stages, in_operation, one_build, run_large, use_present_builds,
 };
 
 pub(super) mod format;
@@ -245,12 +244,12 @@ impl Pipeline {
 
     async fn encode_by_one_build(&self, value: Bytes) -> Result<EncodedValue, Error> {
         check_size(limited::VALUE, value.len(), self.limits.value_bytes)?;
-        let value = check_cbor(value).await.map_err(|why| Invalid::Cbor { what: "value", why })?;
+        let value = check_cbor(&self.stages, value).await.map_err(|why| Invalid::Cbor { what: "value", why })?;
         let serialized = match &self.serializer {
             None => cbor::unwrap_bytes(&value).ok_or(Invalid::NotByteString)?,
             Some(stage) => {
                 let failed = stage_error(stage, StageKind::Serializer, "serialize a value");
-                let serialized = stage.stage().serialize(value).await.map_err(failed)?;
+                let serialized = self.stages.charged(stage.stage().serialize(value)).await.map_err(failed)?;
                 check_output(serialized.len(), self.limits.value_bytes).map_err(failed)?;
                 serialized
             }
@@ -264,7 +263,7 @@ impl Pipeline {
             let bytes = self.compress_bare(stage.stage(), serialized).await.map_err(failed)?;
             return Ok(EncodedValue { bytes, compressed: false, formats: [None; 2] });
         }
-        let smaller = stage.stage().compress(serialized.clone()).await.map_err(failed)?;
+        let smaller = self.stages.charged(stage.stage().compress(serialized.clone())).await.map_err(failed)?;
         let smaller = smaller.filter(|compressed| compressed.len() < serialized.len());
         let compressed = smaller.is_some();
         let formats = [format, stage.stage().format().filter(|_| compressed)];
@@ -274,15 +273,17 @@ impl Pipeline {
     /// The payload of an entry that does not record whether it is compressed.
     async fn compress_bare(&self, stage: &dyn Compressor, bytes: Bytes) -> Result<Bytes, StageFault> {
         if self.layout.optional_compression {
-            if let Some(smaller) = stage.compress(bytes.clone()).await?.filter(|compressed| compressed.len() < bytes.len()) {
+            let compressed = self.stages.charged(stage.compress(bytes.clone())).await?;
+            if let Some(smaller) = compressed.filter(|compressed| compressed.len() < bytes.len()) {
                 return Ok(smaller);
             }
             // A reader would decompress a value that only looks compressed, so such a value is compressed after all.
-            if let Err(StageFault::Refused(_)) = stage.decompress(bytes.clone(), self.limits.value_bytes as u64).await {
+            let decompressed = self.stages.charged(stage.decompress(bytes.clone(), self.limits.value_bytes as u64));
+            if let Err(StageFault::Refused(_)) = decompressed.await {
                 return Ok(bytes);
             }
         }
-        stage.compress_always(bytes).await
+        self.stages.charged(stage.compress_always(bytes)).await
     }
 
     /// Puts the envelope around a value, if the cache has envelopes. `key` is the store's.
@@ -391,13 +392,13 @@ impl Pipeline {
     async fn decompress(&self, stage: &Registered<dyn Compressor>, bytes: Bytes) -> Result<Bytes, Error> {
         let max = self.limits.value_bytes;
         let failed = decompression_error(stage);
-        let bytes = stage.stage().decompress(bytes, max as u64).await.map_err(failed)?;
+        let bytes = self.stages.charged(stage.stage().decompress(bytes, max as u64)).await.map_err(failed)?;
         check_output(bytes.len(), max).map_err(failed)?;
         Ok(bytes)
     }
 
     fn deserialize<'a>(
-        &self,
+        &'a self,
         serializer: Option<&'a Registered<dyn Serializer>>,
         bytes: Bytes,
         origin: Origin<'a>,
@@ -406,9 +407,9 @@ impl Pipeline {
             return immediate(Err(why.into()));
         }
         let Some(stage) = serializer else { return immediate(Ok(cbor::wrap_bytes(&bytes).into())) };
-        match stage.stage().deserialize(bytes) {
-            MaybeReady::Done(Some(value)) => validate_value(stage, value, origin),
-            later => later.then(move |value| validate_value(stage, value, origin)).boxed().right_future(),
+        match self.stages.charged(stage.stage().deserialize(bytes)) {
+            MaybeReady::Done(Some(value)) => validate_value(&self.stages, stage, value, origin),
+            later => later.then(move |value| validate_value(&self.stages, stage, value, origin)).boxed().right_future(),
         }
     }
 }
@@ -430,6 +431,7 @@ fn check_format(key: &str, (kind, name): (StageKind, &str), wrote: Option<Digest
 
 /// Checks that a serializer's output is CBOR, unless both its input and the serializer can be trusted.
 fn validate_value<'a>(
+    stages: &Stages,
     stage: &'a Registered<dyn Serializer>,
     value: Result<Bytes, StageFault>,
     origin: Origin<'a>,
@@ -446,7 +448,7 @@ fn validate_value<'a>(
         Origin::Compressor(stage) if trusted => decompression_error(stage)(StageFault::NotCbor(why)),
         _ => failed(StageFault::NotCbor(why)),
     };
-    match check_cbor(value) {
+    match check_cbor(stages, value) {
         Either::Left(checked) => immediate(checked.into_inner().map_err(not_cbor)),
         Either::Right(checking) => checking.map(move |checked| checked.map_err(not_cbor)).boxed().right_future(),
     }
@@ -498,7 +500,7 @@ pub(super) fn immediate<'a, T, E>(result: Result<T, E>) -> ReadyOrLater<'a, T, E
 }
 
 /// Returns a value if it is CBOR. A value so large that the check can take over a millisecond is checked on another thread.
-pub(super) fn check_cbor(value: Bytes) -> ReadyOrLater<'static, Bytes, CborFault> {
+pub(super) fn check_cbor(stages: &Stages, value: Bytes) -> ReadyOrLater<'static, Bytes, CborFault> {
     const LARGE: usize = 256 * 1024;
     match Handle::try_current() {
         Ok(runtime) if value.len() > LARGE => {
@@ -508,7 +510,7 @@ pub(super) fn check_cbor(value: Bytes) -> ReadyOrLater<'static, Bytes, CborFault
                 // The job fails only if the runtime is shutting down.
                 checked.unwrap_or_else(|_| cbor::check(&value)).map(|()| value)
             };
-            result.boxed().right_future()
+            stages.charged_work(result.boxed()).right_future()
         }
         _ => immediate(cbor::check(&value).map(|()| value)),
     }

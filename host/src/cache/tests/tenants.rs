@@ -1,5 +1,7 @@
 //! Caches on a tenant's account.
 
+use std::pin::pin;
+
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -188,4 +190,50 @@ async fn near_copies_outlast_a_dropped_tenant_but_not_a_closed_one() {
             assert_eq!(cache.get::<u8>("k").await, Err(removed().into()));
         }
     }
+}
+
+/// Text that takes a while to compress.
+fn large_text() -> String {
+    (0..100_000_u32).flat_map(|n| n.wrapping_mul(2_654_435_761).to_string().into_bytes()).map(char::from).collect()
+}
+
+#[tokio::test]
+async fn tenant_pays_for_each_step_of_a_large_value() {
+    let (platform, text) = (platform().1, large_text());
+    // The first has only the check that a value is CBOR.
+    for (serializer, compressor) in [("cbor", "none"), ("cbor", "zlib"), ("cbor", "lz4"), ("json", "none"), ("postcard", "none")] {
+        let (account, caches) = tenant(&platform, "a");
+        let cache = caches.cache("c").serializer(serializer).compressor(compressor).open().unwrap();
+        cache.set("k", &text.replace('1', "one one one"), None).await.unwrap();
+        let written = account.usage().processor_time;
+        assert!(!written.is_zero(), "{serializer}, {compressor}");
+        cache.get::<String>("k").await.unwrap().unwrap();
+        let is_plain = (serializer, compressor) == ("cbor", "none");
+        assert!(is_plain || account.usage().processor_time > written, "{serializer}, {compressor}");
+    }
+}
+
+#[tokio::test]
+async fn tenant_without_processor_time_gets_no_large_value_compressed() {
+    let (_, caches) = limited(&platform().1, "a", TenantQuotas::default().processor_time(Duration::ZERO, HOUR));
+    let refusal = caches.open("c", None).unwrap().set("k", &large_text(), None).await;
+    assert!(matches!(&refusal, Err(Error::Limit(Limit::Quota(quota))) if quota.setting == "processor_time"), "{refusal:?}");
+}
+
+#[tokio::test]
+async fn tenant_with_many_large_values_does_not_delay_those_of_another() {
+    let (platform, text) = (platform().1, large_text());
+    let [(busy, flooding), (_, quiet)] = ["a", "b"].map(|id| tenant(&platform, id));
+    let (flooding, quiet) = (flooding.open("c", None).unwrap(), quiet.open("c", None).unwrap());
+    // This is too short for the check of CBOR to be a large job too.
+    let (text, count) = (&text[..200_000], 50 * crate::account::machine_cores());
+    let mut flood = pin!(join_all((0..count).map(|_| flooding.set("k", text, None))));
+    let mut own = pin!(quiet.set("k", text, None));
+    assert!(tokio::task::unconstrained(async { futures_util::poll!(&mut flood) }).await.is_pending());
+    tokio::select! {
+        biased;
+        written = &mut own => written.unwrap(),
+        _ = flood => panic!("the other tenant's values were all stored first"),
+    }
+    assert!(busy.usage().requests < count as u64 / 2, "{:?}", busy.usage());
 }

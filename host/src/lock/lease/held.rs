@@ -17,6 +17,7 @@ use crate::error::{Error, Invalid, LossReason, NotHeld, Unavailable, Unavailable
 use crate::fallback::Fallback;
 use crate::lock::background::PendingRelease;
 use crate::lock::class::EndNotice;
+use crate::lock::leftovers::LONG_LEASE;
 use crate::lock::owner::Owner;
 use crate::lock::quorum::{ConfirmTarget, ConfirmTime, Quorum, confirm, route};
 use crate::lock::wait_queue::TokenInUse;
@@ -57,6 +58,8 @@ struct State {
     tries_shared_path: bool,
     /// The token was released, or given to the background to be released.
     release_started: bool,
+    /// Whether it is among the long holds.
+    is_long: bool,
     /// Its entry in the watchdog's schedule.
     schedule_entry: Option<ScheduleEntry>,
     /// The classes to notify when the lock is lost.
@@ -105,13 +108,35 @@ impl HeldState {
                 renewal_failures: None,
                 tries_shared_path: false,
                 release_started: false,
+                is_long: false,
                 schedule_entry: None,
                 end_notices: Vec::new(),
                 in_use,
             }),
         });
-        held.schedule_renewal(&mut held.state(), now);
+        let mut state = held.state();
+        held.note_long_hold(&mut state, Duration::ZERO, now);
+        held.schedule_renewal(&mut state, now);
+        drop(state);
         held
+    }
+
+    /// Protects the lock from the deletion of its tenant's data, before this much time is added to it.
+    pub(in crate::lock) fn before_extension(self: &Arc<Self>, by: Duration) {
+        self.note_long_hold(&mut self.state(), by, Instant::now());
+    }
+
+    fn note_long_hold(self: &Arc<Self>, state: &mut State, more: Duration, now: Instant) {
+        // The store can have a little more time than is known here.
+        let is_long = |time: Duration| time.saturating_add(more) > LONG_LEASE / 2;
+        let will_be_long = || {
+            state.lease.length().is_none_or(|length| is_long(length.duration()))
+                || state.lease.ends().is_none_or(|end| is_long(end.saturating_duration_since(now)))
+        };
+        if self.owner.is_tenant() && !state.is_long && will_be_long() {
+            state.is_long = true;
+            self.shared.long_holds.insert(Arc::downgrade(self));
+        }
     }
 
     /// The lease, if the lock is not known to be lost.
@@ -262,6 +287,7 @@ impl HeldState {
             return Err(self.not_held(why));
         }
         state.renewal_failures = None;
+        self.note_long_hold(&mut state, Duration::ZERO, now);
         self.schedule_renewal(&mut state, now);
         self.changed.notify_waiters();
         Ok(())

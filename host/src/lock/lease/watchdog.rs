@@ -167,6 +167,7 @@ async fn renew_at(store: &dyn Store, mut due: DueRenewals) {
     let sent = Instant::now();
     let mut renewals = Vec::with_capacity(due.guards.len());
     due.guards.retain(|held| {
+        let _measured = held.owner.measure();
         let renewal = held.due_renewal(sent);
         let is_due = renewal.is_some();
         renewals.extend(renewal);
@@ -207,6 +208,7 @@ async fn record_answer(
         Ok(status) => held.confirm_with_replicas(store, status, sent, route).await,
         Err(error) => Err(error),
     };
+    let _measured = held.owner.measure();
     match confirmed {
         // A release takes another connection, and can overtake the renewal.
         Ok(LeaseStatus::No) | Err(_)

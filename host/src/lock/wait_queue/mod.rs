@@ -136,7 +136,7 @@ impl WaitQueues {
         ServedQueue::wake_waiter(woken);
         if needs_task {
             // Not under the mutex: a runtime that has shut down drops the task at once, and that locks the mutex.
-            runtime.spawn(run_queue(QueueTaskEnd::new(self.clone(), lock.clone()), owner.clone()));
+            runtime.spawn(owner.charged(run_queue(QueueTaskEnd::new(self.clone(), lock.clone()), owner.clone())));
         }
         WaiterHandle { queues: self.clone(), lock: lock.clone(), id, wakeup }
     }

@@ -26,7 +26,7 @@ const LINGER: Duration = Duration::from_secs(1);
 /// How long to wait before the next attempt to listen for grants.
 const LISTEN_RETRY: Duration = Duration::from_secs(1);
 
-/// Serves the queue of a lock until there have been no waiters for a while. Logs name the `owner` of the first one.
+/// Serves the queue of a lock until there have been no waiters for a while. The `owner` of the first one pays, and logs name it.
 pub(super) async fn run_queue(mut ending: QueueTaskEnd, owner: Owner) {
     let (queues, lock) = (ending.queues.clone(), ending.lock.clone());
     let Some(changed) = queues.with(&lock, |served| served.task.clone()) else { return };
@@ -73,7 +73,8 @@ pub(super) async fn run_queue(mut ending: QueueTaskEnd, owner: Owner) {
                 if let Notification::Granted { token, .. } = &notification
                     && Turn::of(token).is_none()
                 {
-                    tokio::spawn(release_unclaimed_grant(queues.clone(), lock.clone(), token.clone(), owner.clone()));
+                    let release = release_unclaimed_grant(queues.clone(), lock.clone(), token.clone(), owner.clone());
+                    tokio::spawn(owner.charged(release));
                 }
                 let woken = queues.with(&lock, |served| served.queue.on_notification(notification, Instant::now()));
                 if matches!(woken, Some((_, Wakeup::Granted { .. }))) {

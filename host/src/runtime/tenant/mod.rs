@@ -389,7 +389,8 @@ impl Tenant {
     /// Deletes the entries and tags of all its caches and buckets from the store, and returns the number of entries. Remove the tenant from
     /// all processes first, because entries that are written meanwhile may stay.
     ///
-    /// Locks are not broken. Their keys expire five minutes after their release.
+    /// After a removal, it also breaks the tenant's locks that have over five minutes left, such as those that were handed over. Guards
+    /// in this process keep theirs. The last keys of a lock expire five minutes after its end.
     ///
     /// # Errors
     /// [`Invalid::TenantSetting`] if it is unlisted, or its prefix is shared or belongs to another tenant by now.
@@ -401,6 +402,10 @@ impl Tenant {
             return Err(invalid_prefix(self.id(), why.to_owned()));
         }
         let _claim: Arc<PrefixClaim> = self.runtime.tenants.claim_of(&self.state)?;
+        // The guests of a tenant that is still served may hold locks in other processes.
+        if matches!(self.state.account.check_open(), Err(TenantClosed::Removed { .. })) {
+            self.runtime.locks.with_prefix(self.state.prefix.clone()).break_leftovers().await?;
+        }
         self.runtime.caches.with_prefix(self.state.prefix.clone()).clear_all().await
     }
 }

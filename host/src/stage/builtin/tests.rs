@@ -244,7 +244,7 @@ async fn large_jobs_at_once_are_at_most_as_many_as_cores() {
     };
     let running = join_all((0..50).map(|_| work(true, job))).await;
     let most = running.into_iter().map(Result::unwrap).max().unwrap();
-    assert!(most <= available_parallelism().unwrap().get(), "{most}");
+    assert!(most <= crate::account::machine_cores(), "{most}");
 }
 
 fn is_special(c: char) -> bool {
