@@ -108,7 +108,9 @@ impl Glob {
                     Token::Char(c) => token.takes(*c),
                     Token::One | Token::Set { .. } => *token == Token::One || token == next,
                 };
-                std::iter::once(false).chain(covered.iter().zip(&other.tokens).map(|(before, next)| *before && covers(next))).collect()
+                std::iter::once(false)
+                    .chain(covered.iter().zip(&other.tokens).map(|(before, next)| *before && covers(next)))
+                    .collect()
             };
         }
         covered.last() == Some(&true)

@@ -151,7 +151,8 @@ impl Account {
     pub(crate) fn set_quotas(&self, new: TenantQuotas) {
         let (mut quotas, now) = (self.quotas.write().unwrap_or_else(PoisonError::into_inner), Instant::now());
         let processor = new.processor_time.map(|Budget { amount, period }| Budget { amount: nanos(amount), period });
-        let budgets = [(&self.written_bytes, new.write_bytes), (&self.requests, new.requests), (&self.processor_nanos, processor)];
+        let budgets =
+            [(&self.written_bytes, new.write_bytes), (&self.requests, new.requests), (&self.processor_nanos, processor)];
         for (counter, budget) in budgets {
             counter.spending.set(budget, Spending::new, |spending, budget| spending.set_budget(budget, now));
         }

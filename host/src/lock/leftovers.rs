@@ -33,7 +33,9 @@ impl Locks {
             }
         }
         let breaks = stream::iter(leftovers).map(Ok);
-        breaks.try_for_each_concurrent(AT_ONCE, |(lock, holder)| async move { store.break_lock(&lock, &holder).await.map(drop) }).await
+        breaks
+            .try_for_each_concurrent(AT_ONCE, |(lock, holder)| async move { store.break_lock(&lock, &holder).await.map(drop) })
+            .await
     }
 }
 

@@ -27,9 +27,10 @@ impl SystemAccess {
     fn check(&self) -> Result<(), Denied> {
         let policy = self.policy.current();
         let is_lost = |had: &&Directory| !policy.grant.directories.iter().any(|granted| granted.covers(had));
-        let directory = self.directories.iter().find(is_lost).map(|Directory { guest, write, .. }| {
-            format!("{}the directory {guest:?}", if *write { "writing to " } else { "" })
-        });
+        let directory =
+            self.directories.iter().find(is_lost).map(|Directory { guest, write, .. }| {
+                format!("{}the directory {guest:?}", if *write { "writing to " } else { "" })
+            });
         let lost = directory.or_else(|| self.sockets.as_ref()?.withdrawn(&policy));
         lost.map_or(Ok(()), |what| Err(Denied::NotGranted { what }))
     }

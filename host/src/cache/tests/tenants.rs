@@ -201,7 +201,8 @@ fn large_text() -> String {
 async fn tenant_pays_for_each_step_of_a_large_value() {
     let (platform, text) = (platform().1, large_text());
     // The first has only the check that a value is CBOR.
-    for (serializer, compressor) in [("cbor", "none"), ("cbor", "zlib"), ("cbor", "lz4"), ("json", "none"), ("postcard", "none")] {
+    for (serializer, compressor) in [("cbor", "none"), ("cbor", "zlib"), ("cbor", "lz4"), ("json", "none"), ("postcard", "none")]
+    {
         let (account, caches) = tenant(&platform, "a");
         let cache = caches.cache("c").serializer(serializer).compressor(compressor).open().unwrap();
         cache.set("k", &text.replace('1', "one one one"), None).await.unwrap();

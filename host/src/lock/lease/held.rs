@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub(in crate::lock) struct HeldState {
     quorum: Option<Quorum>,
     acquired_at: Instant,
     renew: bool,
+    /// Whether it is among the long holds.
+    is_long: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -58,8 +61,6 @@ struct State {
     tries_shared_path: bool,
     /// The token was released, or given to the background to be released.
     release_started: bool,
-    /// Whether it is among the long holds.
-    is_long: bool,
     /// Its entry in the watchdog's schedule.
     schedule_entry: Option<ScheduleEntry>,
     /// The classes to notify when the lock is lost.
@@ -101,6 +102,7 @@ impl HeldState {
             quorum: lock.options.quorum,
             acquired_at: now,
             renew: lock.options.renew,
+            is_long: AtomicBool::new(false),
             state: Mutex::new(State {
                 lease,
                 lost: None,
@@ -108,14 +110,13 @@ impl HeldState {
                 renewal_failures: None,
                 tries_shared_path: false,
                 release_started: false,
-                is_long: false,
                 schedule_entry: None,
                 end_notices: Vec::new(),
                 in_use,
             }),
         });
         let mut state = held.state();
-        held.note_long_hold(&mut state, Duration::ZERO, now);
+        held.note_long_hold(&state, Duration::ZERO, now);
         held.schedule_renewal(&mut state, now);
         drop(state);
         held
@@ -123,18 +124,17 @@ impl HeldState {
 
     /// Protects the lock from the deletion of its tenant's data, before this much time is added to it.
     pub(in crate::lock) fn before_extension(self: &Arc<Self>, by: Duration) {
-        self.note_long_hold(&mut self.state(), by, Instant::now());
+        self.note_long_hold(&self.state(), by, Instant::now());
     }
 
-    fn note_long_hold(self: &Arc<Self>, state: &mut State, more: Duration, now: Instant) {
+    fn note_long_hold(self: &Arc<Self>, state: &State, more: Duration, now: Instant) {
         // The store can have a little more time than is known here.
         let is_long = |time: Duration| time.saturating_add(more) > LONG_LEASE / 2;
         let will_be_long = || {
             state.lease.length().is_none_or(|length| is_long(length.duration()))
                 || state.lease.ends().is_none_or(|end| is_long(end.saturating_duration_since(now)))
         };
-        if self.owner.is_tenant() && !state.is_long && will_be_long() {
-            state.is_long = true;
+        if self.owner.is_tenant() && will_be_long() && !self.is_long.swap(true, Relaxed) {
             self.shared.long_holds.insert(Arc::downgrade(self));
         }
     }
@@ -287,7 +287,7 @@ impl HeldState {
             return Err(self.not_held(why));
         }
         state.renewal_failures = None;
-        self.note_long_hold(&mut state, Duration::ZERO, now);
+        self.note_long_hold(&state, Duration::ZERO, now);
         self.schedule_renewal(&mut state, now);
         self.changed.notify_waiters();
         Ok(())

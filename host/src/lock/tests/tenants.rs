@@ -44,7 +44,12 @@ async fn tenant_leftovers_are_long_locks_without_a_guard() {
     let platform = setup().1;
     let under = |prefix| platform.with_prefix(crate::Prefix::new(prefix).unwrap());
     let locks = under("a:").with_account(&Account::new("a", TenantQuotas::default(), true, None));
-    let handed = [locks.lock("long").lease(DAY), locks.lock("endless").no_lease(), locks.lock("short"), under("b:").lock("long").lease(DAY)];
+    let handed = [
+        locks.lock("long").lease(DAY),
+        locks.lock("endless").no_lease(),
+        locks.lock("short"),
+        under("b:").lock("long").lease(DAY),
+    ];
     let mut ended = Vec::new();
     for lock in &handed {
         let guard = lock.acquire().await.unwrap();

@@ -14,7 +14,6 @@ use super::{GuestPolicy, GuestRun, Inner, Runtime};
 use crate::account::{Account, TenantQuotas, Usage};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid, TenantClosed};
-use crate::guest::PolicySource as _;
 use crate::lock::Locks;
 use crate::names::{COMPANION, Prefix, check_name, escape};
 
@@ -284,7 +283,8 @@ impl Tenant {
         }
         // The policy may be a copy of `Tenant::policy`, with the quotas of that time.
         if ![&TenantQuotas::default(), tenant_quotas, &self.policy.tenant_quotas].contains(&&policy.tenant_quotas) {
-            let why = "is the same for all its guests: leave it out of the guest's policy, and set it with the tenant's own handle";
+            let why =
+                "is the same for all its guests: leave it out of the guest's policy, and set it with the tenant's own handle";
             return Err(self.invalid("tenant_quotas", why));
         }
         let policy = policy.prefix(prefix).tenant_quotas(tenant_quotas.clone()).shared_prefix(*shared_prefix);
@@ -318,12 +318,6 @@ impl Tenant {
     #[must_use]
     pub fn current_policy(&self) -> Arc<GuestPolicy> {
         self.live_policy.current()
-    }
-
-    /// A number that rises with each change of [`Tenant::current_policy`]. A policy that is read afterwards is at least as new.
-    #[must_use]
-    pub fn policy_changes(&self) -> u64 {
-        self.live_policy.changes()
     }
 
     /// The policy that the instance of a run follows.

@@ -20,7 +20,8 @@ impl Change<'_> {
     /// The new policy of guests that were `given` one, and `have` another by now.
     pub(super) fn apply(&self, given: &GuestPolicy, have: &GuestPolicy) -> GuestPolicy {
         let all = [given, have, self.before, self.after];
-        let names = |of: fn(&Grant) -> &Names| Names::of_patterns(rights(&all.map(|one| of(&one.grant).patterns()), Glob::covers));
+        let names =
+            |of: fn(&Grant) -> &Names| Names::of_patterns(rights(&all.map(|one| of(&one.grant).patterns()), Glob::covers));
         let hosts = rights(&all.map(reach), |one, other| match (one, other) {
             (Some(one), Some(other)) => one.covers(other),
             (one, _) => one.is_none(),
@@ -136,7 +137,8 @@ mod tests {
 
     #[test]
     fn narrowing_leaves_what_the_change_does_not_concern() {
-        let given = caches(&["own".to_owned()]).allow("a.test:1".parse().unwrap()).call_limits(CallLimits::default().table(u64::MAX));
+        let given =
+            caches(&["own".to_owned()]).allow("a.test:1".parse().unwrap()).call_limits(CallLimits::default().table(u64::MAX));
         let before = GuestPolicy::default().grant(Grant { locks: Names::All, ..Grant::none() });
         let after = caches(&["other".to_owned()]).allow("b.test:1".parse().unwrap());
         assert_eq!(format!("{:?}", follow(&given, &[before, after])[0]), format!("{given:?}"));

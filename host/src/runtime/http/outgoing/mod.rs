@@ -139,7 +139,8 @@ impl Outgoing {
 
 /// Whether a policy has the host of a URI. That of a proxy does not count.
 fn allows(policy: &GuestPolicy, uri: &Uri) -> bool {
-    host_and_port(uri).is_some_and(|(host, port)| policy.grant.network || policy.hosts.iter().any(|allowed| allowed.is(host, port)))
+    host_and_port(uri)
+        .is_some_and(|(host, port)| policy.grant.network || policy.hosts.iter().any(|allowed| allowed.is(host, port)))
 }
 
 fn host_and_port(uri: &Uri) -> Option<(&str, u16)> {
