@@ -21,6 +21,9 @@ pub(crate) struct History {
     /// How many tenants were added, used and removed.
     #[serde(default)]
     pub(crate) removed_tenants: usize,
+    /// How often the policy and the builds of a tenant were changed.
+    #[serde(default)]
+    pub(crate) changed_tenants: usize,
     /// The host processes by their numbers. A process that replaces another one has a new number.
     pub(crate) hosts: BTreeMap<u32, Host>,
     /// What the servers held, at regular times.
@@ -29,7 +32,7 @@ pub(crate) struct History {
     pub(crate) idle_channels: Vec<String>,
     /// The keys after all hosts had exited, each with its time to live in ms if it has one.
     pub(crate) leftovers: Vec<(String, Option<u64>)>,
-    /// Why processes could not be started, asked or ended, and why tenants could not be added or removed.
+    /// Why processes could not be started, asked or ended, and why tenants could not be added, changed or removed.
     pub(crate) failures: Vec<String>,
 }
 

@@ -14,7 +14,7 @@ use crate::settings::{FILES, LARGEST, PAGES, PROFILES, SMALLEST, TAGS};
 type Scenario = fn(&mut Client);
 
 /// The scenarios, each with the mean pause after it in ms. The pauses leave most of a processor to others.
-const SCENARIOS: [(Scenario, u64); 8] = [
+const SCENARIOS: [(Scenario, u64); 9] = [
     (contended_lock, 300),
     (herd, 300),
     (invalidation, 700),
@@ -23,6 +23,7 @@ const SCENARIOS: [(Scenario, u64); 8] = [
     (large_value, 1_500),
     (long_work, 1_500),
     (short_lived_tenant, 400),
+    (changed_tenant, 500),
 ];
 
 /// Sends requests until `stop` is true.
@@ -126,6 +127,11 @@ fn short_lived_tenant(client: &mut Client) {
         Operation::Hold { name: LOCK.to_owned(), quorum: false, work_ms: 0, release: true },
     ];
     client.fleet.add_use_and_remove(client.first_place, TENANTS + client.round, &operations, LOCK);
+}
+
+/// A permanent tenant gets another policy and other builds, during the calls of the other scenarios.
+fn changed_tenant(client: &mut Client) {
+    client.fleet.change(client.first_place, client.round % TENANTS, client.number());
 }
 
 struct Client<'a> {

@@ -69,10 +69,11 @@ fn write_program(steps: &Steps, name: &str, to: &Path) -> Result<()> {
     };
     section(&mut manifest, "dependencies")?.insert("bellwether".into(), library.into());
     section(&mut manifest, "lib")?.insert("name".into(), "bellwether_soak_host".into());
-    // The default feature needs `Runtime::tenant`.
-    if !to.with_file_name("host").join("src/runtime/tenant").exists() {
-        section(&mut manifest, "features")?.remove("default");
-    }
+    // The default features need `Runtime::tenant` and `Tenant::set_policy`.
+    let needs = [("tenants", "src/runtime/tenant"), ("changes", "src/runtime/tenant/live_policy.rs")];
+    let available = needs.into_iter().filter(|(_, source)| to.with_file_name("host").join(source).exists());
+    section(&mut manifest, "features")?
+        .insert("default".into(), available.map(|(feature, _)| feature).collect::<Vec<_>>().into());
     // Without this section, the program has the name of the package, and does not overwrite the usual one.
     manifest.remove("bin");
     write(&to.join("Cargo.toml"), &toml::to_string(&manifest)?)?;

@@ -38,6 +38,10 @@ fn main() -> Result<()> {
             }
             Request::Add { tenant } => send_later(&tokio, id, async move { tenants.add(tenant).await }),
             Request::Remove { tenant, lock } => send_later(&tokio, id, async move { tenants.remove(tenant, &lock).await }),
+            #[cfg(feature = "changes")]
+            Request::Change { tenant, round } => send_later(&tokio, id, async move { tenants.change(tenant, round).await }),
+            #[cfg(not(feature = "changes"))]
+            Request::Change { .. } => send(id, Err(anyhow::anyhow!("this release cannot change tenants"))),
         }
     }
     tokio.block_on(tenants.shut_down())

@@ -20,6 +20,8 @@ pub enum Request {
     Add { tenant: usize },
     /// Lets a tenant take a lock, removes the tenant during that call, and deletes its data.
     Remove { tenant: usize, lock: String },
+    /// Gives a tenant the policy and the builds of this round, while its calls go on.
+    Change { tenant: usize, round: usize },
     /// Reports its counters and resources.
     Status,
 }

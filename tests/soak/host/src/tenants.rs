@@ -1,4 +1,4 @@
-//! Adds and removes tenants.
+//! Adds, changes and removes tenants.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -21,7 +21,7 @@ const OWN: &str = "own";
 pub(crate) struct Tenants {
     runtime: Runtime,
     loader: Plugins,
-    plugin: Wasm,
+    plugin: String,
     /// The same component as the runtime's serializer.
     serializer: Wasm,
     plugins: Mutex<BTreeMap<usize, Plugin>>,
@@ -46,13 +46,38 @@ impl Tenants {
         let tenant = self.runtime.tenant(number.to_string(), plugin::policy(number).tenant_quotas(quotas()))?;
         // The first tenant keeps the runtime's stage under test.
         if number > 0 {
-            let limits = StageLimits { deadline: PATIENCE, wait: PATIENCE, ..StageLimits::default() };
-            // An entry records the name of its stage, and another release may have no stages of tenants.
-            let options = StageOptions::default().limits(limits).by_default(std::env::var_os("SOAK_BESIDE").is_none());
-            tenant.add_stage(OWN, self.serializer.clone(), options).await?;
+            tenant.add_stage(OWN, self.serializer.clone(), stage_options()).await?;
         }
-        let plugin = tenant.load_plugin_with(&self.loader, self.plugin.clone()).await?;
+        let plugin = tenant.load_plugin_with(&self.loader, self.plugin.as_str()).await?;
         self.plugins().insert(number, plugin);
+        Ok(Answer::Done)
+    }
+
+    /// Raises or lowers what a tenant may use, and replaces its plugin and its serializer. The workload has room under both policies.
+    #[cfg(feature = "changes")]
+    pub(crate) async fn change(&self, number: usize, round: usize) -> Result<Answer> {
+        use bellwether::guest::{Grant, Names};
+        use bellwether::runtime::CallLimits;
+
+        /// An empty custom section, which makes a component another build.
+        const SECTION: [u8; 4] = [0, 2, 1, b'x'];
+
+        let tenant = self.runtime.find_tenant(&number.to_string())?;
+        let (mut policy, mut build) = (plugin::policy(number).tenant_quotas(quotas()), std::fs::read(&self.plugin)?);
+        if round.is_multiple_of(2) {
+            let more =
+                quotas().requests(6_000, Duration::from_secs(3)).requests_at_once(100).cores(2.0).memory(1 << 30).calls(64);
+            let grant = Grant { locks: Names::matching(["order-*", "report-*"])?, lock_classes: Names::None, ..Grant::all() };
+            policy = policy.grant(grant).tenant_quotas(more).call_limits(CallLimits::default().memory(128 << 20).lock_names(10));
+            build.extend(SECTION);
+        }
+        let before = tenant.usage();
+        tenant.set_policy(policy)?;
+        ensure!(tenant.usage().requests >= before.requests, "its usage was reset");
+        self.plugin(number)?.replace_async(build).await?;
+        if number > 0 {
+            tenant.replace_stage(OWN, self.serializer.clone(), stage_options()).await?;
+        }
         Ok(Answer::Done)
     }
 
@@ -91,6 +116,12 @@ impl Tenants {
     fn plugins(&self) -> MutexGuard<'_, BTreeMap<usize, Plugin>> {
         self.plugins.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn stage_options() -> StageOptions {
+    let limits = StageLimits { deadline: PATIENCE, wait: PATIENCE, ..StageLimits::default() };
+    // An entry records the name of its stage, and another release may have no stages of tenants.
+    StageOptions::default().limits(limits).by_default(std::env::var_os("SOAK_BESIDE").is_none())
 }
 
 /// The workload stays within these. So a refusal shows a period that did not renew, or a share that was not given back.

@@ -52,6 +52,7 @@ pub(crate) fn count(history: &History) -> Vec<Work> {
     );
     add("samples with connections for near copies", history.store.iter().filter(|usage| usage.tracking > 0).count(), seldom);
     add("tenants added, used and removed", history.removed_tenants, often);
+    add("changes of the policy and the builds of a tenant", history.changed_tenants, often);
     // These also show that the hosts' counters arrive, without which no fallback would be seen.
     add("stale values served", counted(history, "outcome=\"stale\""), seldom);
     add("invalidations of tags", counted(history, "bellwether_cache_tag_invalidations_total"), seldom);
