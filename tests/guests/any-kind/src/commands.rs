@@ -1,5 +1,6 @@
 //! The commands. A semicolon separates them, and spaces separate their words.
 
+use std::cell::RefCell;
 use std::error::Error;
 use std::hint::black_box;
 use std::io::Write as _;
@@ -7,11 +8,36 @@ use std::mem::forget;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use bellwether_guest::blocking::{Cache, CacheOptions, Lock, LockOptions};
+use bellwether_guest::blocking::{Cache, CacheOptions, Guard, Lock, LockOptions};
 use wasip2::http::outgoing_handler;
 use wasip2::http::types::{ErrorCode, Fields, OutgoingRequest, Scheme};
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
+
+thread_local! {
+    static KEPT: RefCell<Option<Kept>> = const { RefCell::new(None) };
+}
+
+/// Handles for later commands.
+struct Kept {
+    cache: Cache,
+    lock: Lock,
+    guard: Option<Guard>,
+}
+
+impl Kept {
+    fn perform(&mut self, command: &str) -> Result<(), Box<dyn Error>> {
+        match command {
+            "get" => drop(self.cache.get::<String>("key")?),
+            "set" => self.cache.set("key", "value")?,
+            "acquire" => self.guard = Some(self.lock.acquire()?),
+            "renew" => self.guard.as_ref().unwrap().renew()?,
+            "release" => self.guard.take().unwrap().release()?,
+            _ => panic!("there is no command {command:?} for kept handles"),
+        }
+        Ok(())
+    }
+}
 
 /// Returns the last answer or the first error.
 pub(crate) fn perform(commands: &str) -> String {
@@ -28,6 +54,10 @@ fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
         ["env"] => return Ok(format!("{:?}", wasip2::cli::environment::get_environment())),
         ["open", name] => forget(lock(name)?),
         ["hold", name] => forget(lock(name)?.acquire()?),
+        ["hold-as", class, name] => forget(Lock::open_as(class, name, None, LockOptions::default())?.acquire()?),
+        ["hand-over", name] => drop(lock(name)?.acquire()?.hand_over()?),
+        ["keep", cache, name] => KEPT.set(Some(Kept { cache: Cache::open(cache)?, lock: lock(name)?, guard: None })),
+        ["kept", command] => KEPT.with_borrow_mut(|kept| kept.as_mut().unwrap().perform(command))?,
         ["claim", key] => forget(Cache::open("pages")?.lookup::<String>(key, Duration::ZERO)?),
         ["keep-caches", count] => {
             for _ in 0..count.parse::<u32>()? {

@@ -1,11 +1,13 @@
 //! Tenants, and what holds for programs, plugins and HTTP handlers alike.
 
+mod changes;
 mod code;
 pub(crate) mod harness;
 mod host_memory;
 mod life_cycle;
 mod native;
 mod output;
+mod payers;
 mod policies;
 mod promises;
 mod quotas;

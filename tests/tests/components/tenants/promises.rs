@@ -54,7 +54,7 @@ async fn any_guest_sees_only_its_directories() {
 }
 
 /// Starts a server that answers each request with 204, and returns its address.
-async fn http_server() -> String {
+pub(super) async fn http_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
