@@ -74,6 +74,8 @@ enum Unsent {
     Refused(RequestError),
     /// There is no connection.
     Failed(RequestError),
+    /// The rest of their time was too short to connect. That says nothing about the server.
+    Late(RequestError),
 }
 
 impl Executor {
@@ -247,6 +249,12 @@ impl Executor {
             Err(Unsent::Failed(fault)) => {
                 return group.into_iter().for_each(|pending| self.settle(pending, Err(fault.clone()), &server, None));
             }
+            Err(Unsent::Late(fault)) => {
+                return group.into_iter().for_each(|pending| match &pending.repeated {
+                    Some(refusal @ RequestError::Answer(_)) => pending.answer = Some(Err(refusal.clone())),
+                    _ => self.settle(pending, Err(fault.clone()), &server, None),
+                });
+            }
         };
         for pending in group.extract_if(.., |pending| !can_serve(&live, &pending.request)) {
             pending.answer = Some(Err(proxy::apart()));
@@ -320,10 +328,10 @@ impl Executor {
             Ok(live) => return Ok(live),
             Err(fault) => self.topology.explained(fault, server),
         };
-        // That the rest of a request's time was too short says nothing about the server.
-        if time >= self.timeout / 2 || Instant::now() < deadline {
-            server.failed(&fault);
+        if time < self.timeout / 2 && Instant::now() >= deadline {
+            return Err(Unsent::Late(fault));
         }
+        server.failed(&fault);
         Err(Unsent::Failed(fault))
     }
 

@@ -121,3 +121,16 @@ async fn last_repetition_of_a_request_does_not_close_the_connection() {
     let age = clients.lines().find(|client| client.contains("cmd=get")).unwrap().split(" age=").nth(1).unwrap();
     assert!(age.split(' ').next().unwrap().parse::<u64>().unwrap() >= 3, "the connection is new: {clients}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refusal_of_a_replica_is_reported_if_no_time_is_left_to_connect_again() {
+    let nowhere = bellwether_tests::process::free_port().unwrap();
+    let replica = Server::start_with(ServerOptions { replica_of: Some(nowhere), ..ServerOptions::default() }).unwrap();
+    let link = Proxy::start(replica.port()).unwrap();
+    let options = StoreOptions { connect_timeout: 5 * LIMIT, response_timeout: 5 * LIMIT };
+    let store = store::open(&format!("redis://127.0.0.1:{}", link.port()), &options).await.unwrap();
+    // The refusal takes three fifths of the request's time, and a new connection would take as long.
+    link.delay(LIMIT * 3 / 2);
+    let why = outage(store.set(&entry("key"), None).await);
+    assert!(matches!(why, UnavailableReason::ReadOnly), "{why:?}");
+}
