@@ -4,7 +4,9 @@ use clap::builder::Resettable;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::settings::{Settings, VARIABLES};
-use crate::{bench, cache, check, compile, config, entry, held_locks, inspect, install, lock, new, run, serve, tokens, wit};
+use crate::{
+    bench, cache, check, compile, config, entry, held_locks, inspect, install, lock, new, push, run, serve, tokens, wit,
+};
 
 /// Distributed locks and caches for the shell, and a runner for WebAssembly guests that use them.
 ///
@@ -53,6 +55,7 @@ pub(crate) enum Command {
     Bench(bench::Options),
     New(new::Options),
     Compile(compile::Options),
+    Push(push::Options),
     Config(config::Options),
     Completions(install::Completions),
     Man(install::ManPages),
@@ -102,7 +105,7 @@ Exit statuses:
   2    invalid command line, name or value
   65   stored bytes cannot be decoded
   66   a file cannot be read
-  69   the store cannot be reached, did not answer in time, or refused;
+  69   the store or a registry cannot be reached, did not answer, or refused;
        for `lock` also if the command succeeded and only the release failed
   70   a stage failed
   71   the operating system refused a request

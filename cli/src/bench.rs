@@ -12,8 +12,9 @@ use serde_json::json;
 
 use crate::check::{StageInput, load_stage};
 use crate::failure::{Failure, status};
+use crate::output;
+use crate::settings::Settings;
 use crate::stage_times::{CallTime, document, measure};
-use crate::{output, stages};
 
 /// Measures a stage with values of several sizes, each call next to that of the built-in stage.
 ///
@@ -22,7 +23,7 @@ use crate::{output, stages};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  bellwether bench lz4.wasm\n  bellwether bench lz4.wasm --svg lz4.svg")]
 pub(crate) struct Options {
-    /// The stage: a .wasm file.
+    /// The stage: a .wasm file, or a reference (`oci://…`).
     file: PathBuf,
 
     /// Also draws the times into this file. Only an earlier drawing is replaced.
@@ -44,9 +45,9 @@ const SIZES: [usize; 5] = [64, 1 << 10, 16 << 10, 256 << 10, 1 << 20];
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Performs [`Options`].
-pub(crate) async fn bench(options: &Options) -> Result<u8, Failure> {
-    stages::check(&options.file)?;
-    if ComponentInfo::read(&options.file)?.kind() != ComponentKind::Stage {
+pub(crate) async fn bench(settings: &Settings, options: &Options) -> Result<u8, Failure> {
+    let fetched = settings.fetch(&options.file).await?;
+    if ComponentInfo::read(fetched.clone())?.kind() != ComponentKind::Stage {
         return Err(Failure::usage(format!("{} is no stage: `bellwether inspect` tells what it is", options.file.display())));
     }
     if let Some(file) = &options.svg {
@@ -54,7 +55,7 @@ pub(crate) async fn bench(options: &Options) -> Result<u8, Failure> {
         own_files::check(file, b"", Replace::Recognised(&is_drawing)).map_err(|why| not_drawn(&why))?;
     }
     let limits = StageLimits { deadline: DEADLINE, ..StageLimits::default() };
-    let (component, ..) = load_stage(&options.file, &options.input, limits).await?;
+    let (component, ..) = load_stage(&options.file, &fetched, &options.input, limits).await?;
     let mut times: Vec<CallTime> = Vec::new();
     let values = match options.input.values.as_slice() {
         [] => SIZES.map(document).to_vec(),

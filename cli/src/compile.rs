@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use bellwether::runtime::{Compiled, Compiler};
+use bellwether::runtime::Compiled;
 use clap::Args;
 
 use crate::failure::Failure;
@@ -12,7 +12,8 @@ use crate::{output, stages};
 /// Compiles guests and stages into the code cache, so that they start at once.
 ///
 /// Use it while an image is built, with the same configuration as later: `directory` under [code] says where the code is kept. It needs no store.
-/// The code is found again by the same version of this program on processors with the same instructions.
+/// The code is found again by the same version of this program on processors with the same instructions. Components from registries
+/// are kept there too, so that pinned ones start without their registry.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  bellwether compile app.wasm lz4.wasm\n  bellwether compile --config bellwether.toml     all its stages and guests"
@@ -26,31 +27,37 @@ pub(crate) struct Options {
 /// Performs [`Options`].
 pub(crate) async fn compile(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     options.files.iter().try_for_each(|file| stages::check(file))?;
-    let (builder, guests) = settings.components()?;
+    let (mut builder, guests) = settings.components()?;
     if options.files.is_empty() && guests.is_empty() && builder.stages().next().is_none() {
         return Err(Failure::usage("there is nothing to compile: name a component, or a configuration with stages or guests"));
     }
-    let files = options.files.clone();
+    let mut components = Vec::new();
+    let is_whole = options.files.is_empty();
+    if is_whole {
+        builder = builder.fetch_stages().await?;
+        for guest in guests {
+            components.push((
+                Some(format!("guest {:?}", guest.name())),
+                guest.component().to_owned(),
+                builder.fetch(guest.source()).await?,
+            ));
+        }
+    }
+    for file in &options.files {
+        components.push((None, file.clone(), builder.fetch(file).await?));
+    }
     let compiling = tokio::task::spawn_blocking(move || {
         let mut compiler = builder.compiler()?;
-        if files.is_empty() {
-            for (name, wasm, limits) in builder.stages() {
-                report(&format!("stage {name:?}"), compiler.compile_stage(name, wasm.clone(), limits.clone())?)?;
-            }
-            for guest in guests {
-                let wasm = guest.read()?;
-                report(&format!("guest {:?}", guest.name()), compiler.compile(wasm)?)?;
-            }
+        for (name, wasm, limits) in builder.stages().filter(|_| is_whole) {
+            report(&format!("stage {name:?}"), compiler.compile_stage(name, wasm.clone(), limits.clone())?)?;
         }
-        files.into_iter().try_for_each(|file| compile_file(&mut compiler, &file))
+        components.into_iter().try_for_each(|(title, file, component)| {
+            let done = compiler.compile(component)?;
+            report(&title.unwrap_or_else(|| format!("{} {}", done.kind, file.display())), done)
+        })
     });
     compiling.await.map_err(|why| Failure::system("cannot compile", &why))??;
     Ok(0)
-}
-
-fn compile_file(compiler: &mut Compiler, file: &PathBuf) -> Result<(), Failure> {
-    let done = compiler.compile(file)?;
-    report(&format!("{} {}", done.kind, file.display()), done)
 }
 
 fn report(what: &str, compiled: Compiled) -> Result<(), Failure> {

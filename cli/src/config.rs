@@ -46,7 +46,7 @@ pub(crate) async fn config(settings: &Settings, options: &Options) -> Result<u8,
             let Some(file) = file.as_ref().or(settings.config()) else {
                 return Err(Failure::usage("there is no configuration to check: name its file"));
             };
-            Settings::check(file.clone()).await?;
+            Box::pin(Settings::check(file.clone())).await?;
             output::line(&format!("{} is valid", file.display()))?;
         }
         Action::Sample => output::bytes(Config::sample().as_bytes())?,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use bellwether::error::{Error, Invalid};
+use bellwether::error::{Error, Invalid, RegistryFault};
 use bellwether::own_files::FileError;
 
 /// A command that failed.
@@ -73,7 +73,12 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let status = match &error {
             Error::Invalid(Invalid::Config { .. } | Invalid::TenantSetting { .. }) => status::CONFIG,
-            Error::Invalid(Invalid::Component { .. }) => status::UNUSABLE,
+            Error::Invalid(Invalid::Component { .. } | Invalid::WrongDigest(_)) => status::UNUSABLE,
+            Error::Invalid(Invalid::Registry(error)) => match error.why {
+                RegistryFault::Malformed(_) => status::USAGE,
+                RegistryFault::NotFound => status::NOT_FOUND,
+                _ => status::UNUSABLE,
+            },
             Error::Invalid(_) => status::USAGE,
             Error::Denied(_) => status::DENIED,
             Error::Limit(_) => status::LIMIT,

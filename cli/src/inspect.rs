@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use bellwether::runtime::{ComponentInfo, ComponentKind};
+use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind};
 use clap::Args;
 use serde_json::json;
 
 use crate::failure::{Failure, status};
+use crate::output;
 use crate::settings::Settings;
-use crate::{output, stages};
 
 /// Shows what a component is: its kind, what it needs, and whether this version accepts it.
 ///
@@ -17,7 +17,7 @@ use crate::{output, stages};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  bellwether inspect app.wasm\n  bellwether inspect app.wasm --json | jq .needs")]
 pub(crate) struct Options {
-    /// The component: a .wasm file.
+    /// The component: a .wasm file, or a reference (`oci://…`).
     file: PathBuf,
 
     /// Prints JSON.
@@ -26,19 +26,19 @@ pub(crate) struct Options {
 }
 
 /// Performs [`Options`].
-pub(crate) fn inspect(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    stages::check(&options.file)?;
-    let info = ComponentInfo::read(&options.file)?;
+pub(crate) async fn inspect(settings: &Settings, options: &Options) -> Result<u8, Failure> {
+    let component = settings.fetch(&options.file).await?;
+    let (digest, info) = (component.digest(), ComponentInfo::read(component)?);
     let refusal = settings.refusal(&info);
     if options.json {
-        print_json(&info, refusal.as_deref())?;
+        print_json(&info, digest, refusal.as_deref())?;
     } else {
-        print_text(&info, refusal.as_deref())?;
+        print_text(&info, digest, refusal.as_deref())?;
     }
     Ok(if refusal.is_some() { status::UNUSABLE } else { 0 })
 }
 
-fn print_text(info: &ComponentInfo, refusal: Option<&str>) -> Result<(), Failure> {
+fn print_text(info: &ComponentInfo, digest: ComponentDigest, refusal: Option<&str>) -> Result<(), Failure> {
     let row = |what: &str, text: String| [what.to_owned(), text];
     let mut rows = vec![row("kind", info.kind().to_string())];
     if info.kind() == ComponentKind::Stage {
@@ -46,6 +46,7 @@ fn print_text(info: &ComponentInfo, refusal: Option<&str>) -> Result<(), Failure
     }
     let accepted = if info.kind() == ComponentKind::Plugin { "by programs that call its exports" } else { "yes" };
     rows.push(row("accepted", refusal.map_or_else(|| accepted.to_owned(), |why| format!("no: it {why}"))));
+    rows.push(row("sha256", digest.to_string()));
     rows.push(row("needs", listed(&info.needs())));
     rows.push(row("built against", listed(&info.contracts())));
     rows.push(row("written in", info.language().map_or_else(|| "unknown".to_owned(), |language| language.to_string())));
@@ -60,7 +61,7 @@ fn listed<T: ToString>(items: &[T]) -> String {
     if texts.is_empty() { "none".to_owned() } else { texts.join(", ") }
 }
 
-fn print_json(info: &ComponentInfo, refusal: Option<&str>) -> Result<(), Failure> {
+fn print_json(info: &ComponentInfo, digest: ComponentDigest, refusal: Option<&str>) -> Result<(), Failure> {
     let (kind, asynchronous) = match info.kind() {
         ComponentKind::Guest { asynchronous } => ("guest", Some(asynchronous)),
         ComponentKind::HttpHandler { asynchronous } => ("http-handler", Some(asynchronous)),
@@ -76,6 +77,7 @@ fn print_json(info: &ComponentInfo, refusal: Option<&str>) -> Result<(), Failure
         "stages": info.stages().iter().map(ToString::to_string).collect::<Vec<_>>(),
         "accepted": refusal.is_none(),
         "refusal": refusal,
+        "sha256": digest.to_string(),
         "needs": info.needs().iter().map(ToString::to_string).collect::<Vec<_>>(),
         "contracts": info.contracts(),
         "language": info.language().map(|language| language.to_string()),

@@ -22,6 +22,8 @@ mod metrics;
 mod new;
 mod output;
 mod prompt;
+mod push;
+mod registries;
 mod rights;
 mod run;
 mod serve;
@@ -77,9 +79,10 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Extend(command) => tokens::extend(settings, command).await,
         Command::Release(command) => tokens::release(settings, command).await,
         Command::New(command) => new::new(command),
-        Command::Bench(command) => bench::bench(command).await,
+        Command::Bench(command) => bench::bench(settings, command).await,
         Command::Check(command) => check::check(settings, command).await,
-        Command::Inspect(command) => inspect::inspect(settings, command),
+        Command::Inspect(command) => inspect::inspect(settings, command).await,
+        Command::Push(command) => push::push(settings, command).await,
         Command::Compile(command) => compile::compile(settings, command).await,
         Command::Config(command) => config::config(settings, command).await,
         Command::Completions(command) => install::completions(command),

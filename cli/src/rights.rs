@@ -8,7 +8,7 @@ use clap::Args;
 use crate::failure::Failure;
 
 /// What a guest sees of the machine.
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct Rights {
     /// Lets the guest read a directory, under the same path or another.
     #[arg(long, value_name = "HOST[::GUEST]")]
@@ -33,6 +33,13 @@ pub(crate) struct Rights {
     /// Lets the guest use the whole network.
     #[arg(long)]
     network: bool,
+}
+
+/// Shows nothing, because the environment and the values for `wasi:config` can be secret.
+impl std::fmt::Debug for Rights {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Rights").finish_non_exhaustive()
+    }
 }
 
 impl Rights {

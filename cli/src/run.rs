@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bellwether::config::ConfiguredGuest;
-use bellwether::runtime::{Capture, GuestPolicy, Input, Output, Wasm};
+use bellwether::oci::Reference;
+use bellwether::runtime::{Capture, ComponentDigest, ComponentSource, GuestPolicy, Input, Output};
 use bellwether::{Guest, GuestError, GuestRun, Runtime};
 use clap::Args;
 use rustix::process::Signal;
@@ -34,8 +35,12 @@ use crate::{entry, output, time};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {
-    /// The component: a .wasm file, or the name of a guest in the configuration.
+    /// The component: a .wasm file, a reference (`oci://REGISTRY/NAME:TAG`), or the name of a guest in the configuration.
     component: PathBuf,
+
+    /// Refuses the component unless it has this digest, as `sha256sum` prints it.
+    #[arg(long, value_name = "DIGEST")]
+    sha256: Option<ComponentDigest>,
 
     #[command(flatten)]
     stages: Stages,
@@ -66,6 +71,7 @@ Examples:
   bellwether run app.wasm --dir ./data::/data --env LANG -- /data/report.json
   bellwether run app.wasm --allow api.example.com:443
   bellwether run app.wasm --serializer msgpack.wasm --compressor lz4.wasm
+  bellwether run oci://registry.example.com/shop/app:1.2
   bellwether run reports --config bellwether.toml     as [guests.reports] says
   bellwether run app.wasm --repeat 2     with a cold and a warm cache";
 
@@ -112,21 +118,30 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
 async fn load(settings: &Settings, runtime: &Runtime, options: &Options) -> Result<Guest, Failure> {
     let configured = settings.guest(&options.component)?;
     let component = configured.as_ref().map_or(&*options.component, ConfiguredGuest::component);
-    check_file(component)?;
+    let source = source(component, configured.as_ref(), options.sha256)?;
     let tenant = settings.tenant(runtime, component, configured.as_ref(), |policy| options.policy(policy))?;
-    Ok(tenant.load(read(component, configured.as_ref())?).await?)
+    Ok(tenant.load(source).await?)
 }
 
-/// The component in a file. That of a configured guest is checked against its digest.
-pub(crate) fn read(file: &Path, configured: Option<&ConfiguredGuest>) -> Result<Wasm, bellwether::Error> {
-    configured.map_or_else(|| Ok(file.into()), ConfiguredGuest::read)
-}
-
-/// Fails if there is no such file, which has another exit status than an invalid component.
-pub(crate) fn check_file(component: &Path) -> Result<(), Failure> {
-    match std::fs::File::open(component) {
-        Ok(_) => Ok(()),
-        Err(why) => Err(Failure::new(status::NOT_FOUND, format!("cannot read the component {}: {why}", component.display()))),
+/// A guest's component with its pin.
+///
+/// # Errors
+/// If there is no such file, which has another exit status than an invalid component, and for a pin beside that of the configuration.
+pub(crate) fn source(
+    component: &Path,
+    configured: Option<&ConfiguredGuest>,
+    pin: Option<ComponentDigest>,
+) -> Result<ComponentSource, Failure> {
+    if !Reference::is_meant_by(component)
+        && let Err(why) = std::fs::File::open(component)
+    {
+        return Err(Failure::new(status::NOT_FOUND, format!("cannot read the component {}: {why}", component.display())));
+    }
+    match (configured.and_then(ConfiguredGuest::sha256), pin) {
+        (Some(configured), Some(given)) if configured != given => {
+            Err(Failure::usage(format!("the configuration pins this guest to {configured}: leave --sha256 out, or change that")))
+        }
+        (configured, given) => Ok(ComponentSource::from(component).pin(configured.or(given))),
     }
 }
 

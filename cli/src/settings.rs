@@ -5,14 +5,16 @@ use std::path::{Path, PathBuf};
 use bellwether::config::{Config, ConfiguredGuest, HttpConfig};
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Grant;
-use bellwether::runtime::{CallLimits, ComponentInfo, GuestPolicy};
+use bellwether::oci::Reference;
+use bellwether::runtime::{CallLimits, ComponentInfo, FetchedComponent, GuestPolicy};
 use bellwether::store::StoreBuilder;
 use bellwether::store::address::{Address, Credentials, CredentialsProvider, password_of};
 use bellwether::{Runtime, RuntimeBuilder, Tenant};
 use clap::{ArgAction, Args};
 
 use crate::failure::{Failure, status};
-use crate::stages::Stages;
+use crate::registries;
+use crate::stages::{self, Stages};
 
 /// A name of a cache or lock, to try the settings with.
 pub(crate) const PROBE: &str = "probe";
@@ -150,10 +152,21 @@ impl Settings {
     /// # Errors
     /// For an invalid configuration.
     pub(crate) fn components(&self) -> Result<(RuntimeBuilder, Vec<ConfiguredGuest>), Failure> {
-        let Some(file) = &self.config else { return Ok((self.with_imports(Runtime::builder()), Vec::new())) };
+        let Some(file) = &self.config else { return Ok((self.with_options(Runtime::builder()), Vec::new())) };
         let config = load(file)?;
         let guests = config.guests().cloned().collect();
-        Ok((self.with_imports(config.with_store("memory:").into_builder()?), guests))
+        Ok((self.with_options(config.with_store("memory:").into_builder()?), guests))
+    }
+
+    /// The component in a file or a registry.
+    ///
+    /// # Errors
+    /// If it cannot be read or pulled.
+    pub(crate) async fn fetch(&self, component: &Path) -> Result<FetchedComponent, Failure> {
+        stages::check(component)?;
+        // A file needs nothing of the configuration, which may be invalid.
+        let builder = if Reference::is_meant_by(component) { self.components()?.0 } else { Runtime::builder() };
+        Ok(builder.fetch(component).await?)
     }
 
     /// Checks a configuration with its stages and guests, but without its store and its passwords.
@@ -167,8 +180,11 @@ impl Settings {
         if let Some(url) = config.store_url().filter(|url| !url.contains(['@', '?'])) {
             Address::parse(url).map_err(invalid)?;
         }
-        config.guests().try_for_each(|guest| guest.read().map(drop)).map_err(invalid)?;
-        let builder = config.with_store("memory:").into_builder()?;
+        let guests: Vec<_> = config.guests().map(ConfiguredGuest::source).collect();
+        let builder = registries::for_user(config.with_store("memory:").into_builder()?);
+        for guest in guests {
+            builder.fetch(guest).await.map_err(invalid)?;
+        }
         let settings =
             Self { store: None, password_file: None, prefix: None, config: Some(file), trap_unknown_imports: false, verbose: 0 };
         settings.build(builder, &Stages::default()).await.map(drop)
@@ -217,8 +233,9 @@ impl Settings {
             Invalid::Component { name, .. } => {
                 stages.files().any(|(known, path)| known == *name || path.display().to_string() == *name)
             }
+            Invalid::WrongDigest(wrong) => stages.files().any(|(_, path)| path.display().to_string() == wrong.name),
             Invalid::StoreUrl { .. } => self.store.is_some(),
-            Invalid::Config { .. } => true,
+            Invalid::Config { .. } | Invalid::Registry(_) => true,
             Invalid::CacheSettings { .. } | Invalid::TooShort { .. } | Invalid::TooLong { .. } => false,
             _ => self.prefix.is_some(),
         };
@@ -242,7 +259,7 @@ impl Settings {
         if let Some(prefix) = &self.prefix {
             builder = builder.prefix(prefix);
         }
-        Ok((stages.choose(self.with_imports(builder).proxies_from_env(true))?, store))
+        Ok((stages.choose(self.with_options(builder).proxies_from_env(true))?, store))
     }
 
     /// Why a component cannot be used; `None` if it can.
@@ -250,8 +267,9 @@ impl Settings {
         if self.trap_unknown_imports { info.refusal_with_traps() } else { info.refusal() }
     }
 
-    /// Applies `--trap-unknown-imports`.
-    pub(crate) fn with_imports(&self, builder: RuntimeBuilder) -> RuntimeBuilder {
+    /// Applies `--trap-unknown-imports`, and what this program knows about registries.
+    pub(crate) fn with_options(&self, builder: RuntimeBuilder) -> RuntimeBuilder {
+        let builder = registries::for_user(builder);
         if self.trap_unknown_imports { builder.trap_unknown_imports(true) } else { builder }
     }
 

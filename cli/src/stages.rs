@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use bellwether::cache::{CacheSettings, EnvelopeChoice, StageChoice};
 use bellwether::error::StageKind;
-use bellwether::runtime::StageOptions;
+use bellwether::oci::Reference;
+use bellwether::runtime::{ComponentDigest, ComponentSource, StageOptions};
 use bellwether::{Runtime, RuntimeBuilder};
 use clap::Args;
 
@@ -17,7 +18,7 @@ const KINDS: [StageKind; 3] = [StageKind::Identity, StageKind::Serializer, Stage
 /// The default stages of caches.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Stages {
-    /// Serializes values with this component, unless a cache chooses another. FILE can also be the name of a registered stage, or `none`. The
+    /// Serializes values with this component, unless a cache chooses another. FILE can also be a reference (`oci://…`), the name of a registered stage, or `none`. The
     /// stage has the file's name without `.wasm`.
     #[arg(long, value_name = "FILE", help_heading = "Stages")]
     serializer: Option<String>,
@@ -32,6 +33,10 @@ pub(crate) struct Stages {
 
     #[command(flatten)]
     settings: SettingOptions,
+
+    /// Refuses a stage unless it has this digest, as `sha256sum` prints it. NAME is that of the stage. Can be repeated.
+    #[arg(long = "stage-sha256", value_name = "NAME=DIGEST", value_parser = pin, help_heading = "Stages")]
+    pins: Vec<(String, ComponentDigest)>,
 
     /// Further components, which no cache uses by default.
     #[arg(skip)]
@@ -52,6 +57,11 @@ fn envelope(text: &str) -> Result<EnvelopeChoice, &'static str> {
         "none" => Ok(EnvelopeChoice::None),
         _ => Err("write standard or none"),
     }
+}
+
+fn pin(text: &str) -> Result<(String, ComponentDigest), String> {
+    let (name, digest) = text.rsplit_once('=').ok_or("write NAME=DIGEST")?;
+    Ok((name.to_owned(), digest.parse().map_err(|why: bellwether::Error| why.to_string())?))
 }
 
 impl Stages {
@@ -120,8 +130,15 @@ impl Stages {
         }
         let components = self.components()?;
         let settings = self.settings.of(&components.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>())?;
+        for (at, (name, _)) in self.pins.iter().enumerate() {
+            if !components.iter().any(|(known, _)| known == name) || self.pins[..at].iter().any(|(earlier, _)| earlier == name) {
+                let why = format!("--stage-sha256 cannot pin {name:?}: name each stage once, as its file without `.wasm`");
+                return Err(Failure::usage(why));
+            }
+        }
         for ((name, file), settings) in components.into_iter().zip(settings) {
-            builder = builder.stage_with(name, file.as_path(), StageOptions::default().settings(settings));
+            let pin = self.pins.iter().find(|(pinned, _)| *pinned == name).map(|(_, digest)| *digest);
+            builder = builder.stage_with(name, ComponentSource::from(file).pin(pin), StageOptions::default().settings(settings));
         }
         Ok(builder.cache_defaults(defaults))
     }
@@ -146,8 +163,11 @@ impl Stages {
     }
 }
 
-/// The name of the stages of a component that is given as a file.
+/// The name of the stages of a component that is given as a file or a reference.
 pub(crate) fn name_of(file: &Path) -> String {
+    if let Ok(reference) = file.to_string_lossy().parse::<Reference>() {
+        return reference.name().to_owned();
+    }
     file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
@@ -158,10 +178,12 @@ fn file(choice: &str) -> Option<(String, PathBuf)> {
     (is_path && path.file_stem().is_some()).then(|| (name_of(path), path.to_owned()))
 }
 
-/// Fails if the file cannot be read, so that this is not reported as an invalid component.
+/// Fails if the file cannot be read, so that this is not reported as an invalid component. A reference passes.
 pub(crate) fn check(file: &Path) -> Result<(), Failure> {
     match std::fs::File::open(file) {
-        Ok(_) => Ok(()),
-        Err(why) => Err(Failure::new(status::NO_INPUT, format!("cannot read {}: {why}", file.display()))),
+        Err(why) if !Reference::is_meant_by(file) => {
+            Err(Failure::new(status::NO_INPUT, format!("cannot read {}: {why}", file.display())))
+        }
+        _ => Ok(()),
     }
 }

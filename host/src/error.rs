@@ -12,6 +12,8 @@ mod corrupt;
 mod digest;
 mod invalid;
 pub(crate) mod limited;
+#[cfg(feature = "component")]
+mod registry;
 mod stage;
 mod tenant;
 
@@ -21,6 +23,8 @@ pub use corrupt::Corrupt;
 #[cfg(feature = "component")]
 pub use digest::WrongDigest;
 pub use invalid::{CborFault, Invalid};
+#[cfg(feature = "component")]
+pub use registry::{RegistryError, RegistryFault};
 pub use stage::{StageError, StageFault, StageKind};
 pub use tenant::{SpentQuota, TenantClosed};
 
@@ -118,6 +122,10 @@ pub enum Denied {
     /// A call of a tenant that is no longer served.
     #[error(transparent)]
     Closed(TenantClosed),
+    /// A registry that the platform does not list.
+    #[cfg(feature = "component")]
+    #[error(transparent)]
+    Registry(Box<RegistryError>),
 }
 
 /// A quota or a size that was exceeded.
@@ -153,6 +161,10 @@ pub enum Limit {
     /// A quota of a tenant is spent.
     #[error(transparent)]
     Quota(Box<SpentQuota>),
+    /// A component in a registry is too large.
+    #[cfg(feature = "component")]
+    #[error(transparent)]
+    Registry(Box<RegistryError>),
 }
 
 /// A guard that no longer holds its lock.
@@ -185,12 +197,21 @@ pub enum LossReason {
 
 /// A store that did not answer in time, or could not carry out a request.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
-#[error("the store {store} {why}")]
 pub struct Unavailable {
     /// The store, without its password.
     pub store: String,
     /// What happened.
     pub why: UnavailableReason,
+}
+
+impl std::fmt::Display for Unavailable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.why {
+            #[cfg(feature = "component")]
+            UnavailableReason::Registry(error) => write!(f, "{error}"),
+            why => write!(f, "the store {} {why}", self.store),
+        }
+    }
 }
 
 impl Unavailable {
@@ -243,6 +264,10 @@ pub enum UnavailableReason {
     /// The server answered with any other error. Retrying gives the same answer.
     #[error("answered with an error: {0}")]
     Failed(String),
+    /// The store is a registry, and a component could not be transferred.
+    #[cfg(feature = "component")]
+    #[error(transparent)]
+    Registry(Box<RegistryError>),
 }
 
 impl UnavailableReason {
@@ -258,6 +283,8 @@ impl UnavailableReason {
             | Self::NoValue(_)
             | Self::Passing(_) => true,
             Self::Unusable(_) | Self::Refused(_) | Self::Forbidden(_) | Self::Failed(_) => false,
+            #[cfg(feature = "component")]
+            Self::Registry(error) => error.why.is_transient(),
         }
     }
 }

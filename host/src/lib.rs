@@ -33,6 +33,7 @@
     feature = "component",
     doc = "- [`runtime`]: runs guests, which are components that import locks and caches. [`config`] reads its settings from a file.",
     doc = "- [`guest`]: the same for programs with their own wasmtime linker.",
+    doc = "- [`oci`]: components in registries.",
     doc = "- [`stage::component`]: stages that are sandboxed components."
 )]
 #![cfg_attr(feature = "http-cache", doc = "- [`http_cache`]: a shared cache in front of HTTP handlers, as a tower layer.")]
@@ -41,7 +42,7 @@
 //! # Features
 //! `redis` (stores on Redis) and `component` (guests and stages as WebAssembly components, run by wasmtime) are on by default. Without
 //! them this is a small library with a store in memory. `http` adds guests that handle or send HTTP requests. `http-cache` adds a
-//! shared cache for HTTP services (tower, axum, hyper).
+//! shared cache for HTTP services (tower, axum, hyper). `oci` adds components in OCI registries.
 
 #![cfg_attr(test, allow(deprecated, reason = "the tests of behaviour also cover the former ways"))]
 
@@ -53,6 +54,8 @@ struct Readme;
 #[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
 mod account;
 mod backoff;
+#[cfg(feature = "component")]
+mod blocking;
 pub mod cache;
 #[doc(hidden)]
 pub mod cbor;
@@ -78,6 +81,8 @@ mod long_wait;
 mod migrating_task;
 #[doc(hidden)]
 pub mod names;
+#[cfg(feature = "component")]
+pub mod oci;
 #[doc(hidden)]
 pub mod own_files;
 mod recorders;

@@ -299,10 +299,33 @@ impl OwnFolder {
 
     /// Deletes a file, unless a link leads from this folder to it.
     pub(crate) fn remove(&self, file: &Path) -> io::Result<()> {
+        self.check_within(file)?;
+        fs::remove_file(file)
+    }
+
+    /// Writes or replaces a file under the same rule. It gets its name when it is whole, so readers never find a part of it.
+    #[cfg(feature = "oci")]
+    pub(crate) fn write(&self, file: &Path, contents: &[u8]) -> Result<(), FileError> {
+        self.check_within(file).map_err(failed(file))?;
+        file.parent().map_or(Ok(()), create_folders)?;
+        let (draft, mut created) = (draft_of(file)?, Unfinished::default());
+        created.write(&draft, contents)?;
+        fs::rename(&draft, file).map_err(failed(file))?;
+        created.finish();
+        Ok(())
+    }
+
+    /// Records that a file was used, unless the folder is read-only.
+    #[cfg(feature = "oci")]
+    pub(crate) fn touch(&self, file: &Path) {
+        let _ = self.check_within(file).and_then(|()| File::open(file)?.set_modified(std::time::SystemTime::now()));
+    }
+
+    fn check_within(&self, file: &Path) -> io::Result<()> {
         let mut below = file.ancestors().take_while(|path| *path != self.0);
         if !file.starts_with(&self.0) || below.any(Path::is_symlink) {
             return Err(io::Error::other("it is not in a folder that bellwether has created"));
         }
-        fs::remove_file(file)
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The harness for tests across crates: real Redis servers, and components built from source.
+//! The harness for tests across crates: real Redis servers, a registry, and components built from source.
 //!
 //! Servers listen on free ports of 127.0.0.1, and keep their files in one temporary directory of the process. Dropping a server
 //! kills it. When the process ends, even by a signal, a separate shell kills the remaining servers. All calls block.
@@ -11,6 +11,7 @@ mod envoy;
 pub mod process;
 pub mod proxy;
 mod python;
+mod registry;
 pub mod sentinel;
 pub mod server;
 mod version;
@@ -21,6 +22,7 @@ pub use component::component;
 pub use envoy::Envoy;
 pub use proxy::Proxy;
 pub use python::python_with;
+pub use registry::OciRegistry;
 pub use sentinel::Sentinel;
 pub use server::{Server, ServerOptions};
 pub use wait::until;

@@ -260,7 +260,7 @@ impl Server {
 }
 
 /// Writes the certificate of an authority and one that it has signed for server and client, or a self-signed one.
-fn write_certificates(dir: &Path, kind: Certificate) -> Result<()> {
+pub(crate) fn write_certificates(dir: &Path, kind: Certificate) -> Result<()> {
     let root_key = rcgen::KeyPair::generate()?;
     let own_names = if kind == Certificate::OwnRoot { vec!["own.example.com".into()] } else { Vec::new() };
     let mut root = rcgen::CertificateParams::new(own_names)?;

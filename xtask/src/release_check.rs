@@ -8,14 +8,14 @@ use crate::background::Job;
 use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
 use crate::{
-    background, chaos, compatibility, components, dependencies, package, servers, soak, stages, system_packages, systems,
+    background, chaos, compatibility, components, conda, dependencies, package, servers, soak, stages, system_packages, systems,
     templates, test_programs, toolchain,
 };
 
 /// Runs the checks that `lint` and `test` leave out.
 ///
 /// They cover dependencies, templates, packages (also each alone), compatibility with releases, other features and systems, rustdoc, other versions of the
-/// server, and short runs of chaos and soak. A step whose tools are missing is skipped, and the table at the end names it.
+/// server, an exchange with oras, and short runs of chaos and soak. A step whose tools are missing is skipped, and the table at the end names it.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Fails if a step is skipped.
@@ -39,6 +39,7 @@ fn run_all(steps: &Steps) -> Result<()> {
             chaos::short(steps).map(|job| jobs.push(job)),
             soak::short(steps).map(|job| jobs.push(job)),
             split_components(steps).map(|job| jobs.push(job)),
+            exchange_with_oras(steps).map(|job| jobs.extend(job)),
         ])
     });
     let checked = background::run_beside(steps, jobs, |steps| {
@@ -72,13 +73,25 @@ fn split_components(steps: &Steps) -> Result<Job> {
     Ok(Job { title: "tests of components that are split".to_owned(), commands })
 }
 
+/// Another client has to read what `bellwether push` writes, and the other way round.
+fn exchange_with_oras(steps: &Steps) -> Result<Option<Job>> {
+    const TITLE: &str = "an exchange with oras";
+    let oras = if steps.works("oras", &["version"]) { Ok("oras".into()) } else { conda::program(steps, "oras", "1.2.3", "oras") };
+    let Ok(oras) = oras.inspect_err(|why| steps.skip(TITLE, &format!("oras is missing: {why}"))) else { return Ok(None) };
+    let mut commands: Vec<_> = test_programs::build(steps, &["--test", "cli"])?.iter().map(|it| it.command(steps)).collect();
+    for command in &mut commands {
+        command.env("BELLWETHER_TEST_ORAS", &oras).args(["--ignored", "registries::oras_"]);
+    }
+    Ok(Some(Job { title: TITLE.to_owned(), commands }))
+}
+
 /// In a workspace, one package turns on features of a dependency that another has forgotten to ask for. Users do not have that help.
 fn check_alone(steps: &Steps) -> Result<()> {
     let shell = steps.shell();
     for (package, _) in package::PUBLISHED {
         cmd!(shell, "cargo check --package {package}").run()?;
     }
-    for features in ["redis,http-cache", "redis", ""] {
+    for features in ["oci", "redis,http-cache", "redis", ""] {
         cmd!(shell, "cargo check --package bellwether --no-default-features --features {features}").run()?;
     }
     // The SDK has other dependencies in a guest.

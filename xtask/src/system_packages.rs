@@ -56,6 +56,13 @@ const FAKETIME: Program = Program {
     ],
 };
 
+const REGISTRY: Program = Program {
+    name: "docker-registry",
+    probe: &["docker-registry", "--version"],
+    why: "tests push and pull components with this OCI registry, the CNCF's Distribution",
+    packages: &[("apt-get", "docker-registry"), ("apk", "docker-registry")],
+};
+
 const WRK: Program = Program {
     name: "wrk",
     // It fails with `--version`.
@@ -76,7 +83,7 @@ pub(crate) fn ensure_redis(steps: &Steps) -> Result<()> {
 
 /// Installs everything that the tests need and that is missing.
 pub(crate) fn ensure_all(steps: &Steps) -> Result<()> {
-    [REDIS, VENV, FAKETIME].iter().try_for_each(|program| program.ensure(steps))
+    [REDIS, VENV, FAKETIME, REGISTRY].iter().try_for_each(|program| program.ensure(steps))
 }
 
 impl Program {

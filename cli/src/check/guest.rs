@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bellwether::guest::Grant;
 use bellwether::runtime::{
-    CallLimits, Capture, GuestError, GuestPolicy, GuestRun, Input, Output, Runtime, StoreChoice, Tenant, Wasm,
+    CallLimits, Capture, FetchedComponent, GuestError, GuestPolicy, GuestRun, Input, Output, Runtime, StoreChoice, Tenant, Wasm,
 };
 use bellwether::store::unreliable::{Fate, Request, UnreliableStore};
 use bytes::Bytes;
@@ -45,11 +45,16 @@ struct Run {
     requests: Vec<Request>,
 }
 
-pub(super) async fn check_program(settings: &Settings, options: &Options, report: &mut Report) -> Result<(), Failure> {
+pub(super) async fn check_program(
+    settings: &Settings,
+    options: &Options,
+    fetched: &FetchedComponent,
+    report: &mut Report,
+) -> Result<(), Failure> {
     let env = options.rights.env()?;
     let stdin = if io::stdin().is_terminal() { Vec::new() } else { read_stdin(u64::MAX).await? };
     let stdin = Input::Bytes(stdin.into());
-    check(settings, options, report, async |tenant: &Tenant, wasm: Wasm, stdout, stderr| {
+    check(settings, options, fetched, report, async |tenant: &Tenant, wasm: Wasm, stdout, stderr| {
         let guest = tenant.load(wasm).await?;
         let run = GuestRun { env: env.clone(), ..GuestRun::default() }.args(options.args.clone()).stdin(stdin.clone());
         let run = run.stdout(stdout).stderr(stderr);
@@ -62,8 +67,13 @@ pub(super) async fn check_program(settings: &Settings, options: &Options, report
     .await
 }
 
-pub(super) async fn check_handler(settings: &Settings, options: &Options, report: &mut Report) -> Result<(), Failure> {
-    check(settings, options, report, async |tenant: &Tenant, wasm: Wasm, stdout, stderr| {
+pub(super) async fn check_handler(
+    settings: &Settings,
+    options: &Options,
+    fetched: &FetchedComponent,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    check(settings, options, fetched, report, async |tenant: &Tenant, wasm: Wasm, stdout, stderr| {
         let guest = tenant.load_http(wasm).await?;
         let run = GuestRun { env: options.rights.env()?, ..GuestRun::default() };
         let guest = guest.with_settings(run.stdout(stdout).stderr(stderr));
@@ -89,11 +99,11 @@ pub(super) async fn check_handler(settings: &Settings, options: &Options, report
 async fn check(
     settings: &Settings,
     options: &Options,
+    fetched: &FetchedComponent,
     report: &mut Report,
     run: impl AsyncFn(&Tenant, Wasm, Output, Output) -> Result<End, Failure>,
 ) -> Result<(), Failure> {
-    let bytes = std::fs::read(&options.file).map_err(|why| Failure::system("cannot read the component", &why))?;
-    let wasm = Wasm::named(options.file.display().to_string(), bytes);
+    let wasm = Wasm::from(fetched.clone());
     let run = async |fate: Box<dyn Fn(u64, Request) -> Fate + Send + Sync>| {
         let seen: Arc<Mutex<Vec<Request>>> = Arc::default();
         let store = UnreliableStore::new({
@@ -105,7 +115,7 @@ async fn check(
         });
         let limits = CallLimits::default().deadline(DEADLINE);
         let policy = options.rights.extend(GuestPolicy::default().grant(Grant::all()).call_limits(limits));
-        let runtime = settings.with_imports(Runtime::builder()).store(StoreChoice::Opened(Arc::new(store))).build().await?;
+        let runtime = settings.with_options(Runtime::builder()).store(StoreChoice::Opened(Arc::new(store))).build().await?;
         let tenant = runtime.unlisted_tenant(&options.file.display().to_string(), policy)?;
         let (stdout, stderr) = (Capture::default(), Capture::default());
         let end = run(&tenant, wasm.clone(), Output::Capture(stdout.clone()), Output::Capture(stderr.clone())).await?;

@@ -7,9 +7,9 @@ use clap::Args;
 
 use self::report::Report;
 use crate::failure::{Failure, status};
+use crate::output;
 use crate::rights::Rights;
 use crate::settings::Settings;
-use crate::{output, stages};
 
 pub(crate) use self::stage::{StageInput, load as load_stage};
 
@@ -33,7 +33,7 @@ mod values;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {
-    /// The component: a .wasm file.
+    /// The component: a .wasm file, or a reference (`oci://…`).
     file: PathBuf,
 
     /// Prints JSON.
@@ -73,16 +73,16 @@ Examples:
 
 /// Performs [`Options`].
 pub(crate) async fn check(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    stages::check(&options.file)?;
-    let info = ComponentInfo::read(&options.file)?;
+    let fetched = settings.fetch(&options.file).await?;
+    let info = ComponentInfo::read(fetched.clone())?;
     if let Some(why) = settings.refusal(&info) {
         return Err(Failure::new(status::UNUSABLE, format!("{}: it {why}", options.file.display())));
     }
-    let mut report = Report::of(&options.file, &info)?;
+    let mut report = Report::of(&options.file, fetched.bytes().len() as u64, &info);
     match info.kind() {
-        ComponentKind::Stage => stage::check(options, &mut report).await?,
-        ComponentKind::Guest { .. } => guest::check_program(settings, options, &mut report).await?,
-        ComponentKind::HttpHandler { .. } => guest::check_handler(settings, options, &mut report).await?,
+        ComponentKind::Stage => stage::check(options, &fetched, &mut report).await?,
+        ComponentKind::Guest { .. } => guest::check_program(settings, options, &fetched, &mut report).await?,
+        ComponentKind::HttpHandler { .. } => guest::check_handler(settings, options, &fetched, &mut report).await?,
         // It has what a platform can call, and imports nothing that is not there.
         ComponentKind::Plugin => output::note("only its platform can call this plugin, so what it does is not tested"),
         kind => {

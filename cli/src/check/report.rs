@@ -46,11 +46,10 @@ pub(super) struct Problem {
 }
 
 impl Report {
-    pub(super) fn of(file: &Path, info: &ComponentInfo) -> Result<Self, Failure> {
-        let size = file.metadata().map_err(|why| Failure::system(&format!("cannot read {}", file.display()), &why))?.len();
+    pub(super) fn of(file: &Path, size: u64, info: &ComponentInfo) -> Self {
         let kinds: Vec<_> = info.stages().iter().map(ToString::to_string).collect();
         let kind = if kinds.is_empty() { info.kind().to_string() } else { kinds.join(", ") };
-        Ok(Self {
+        Self {
             file: file.display().to_string(),
             kind,
             size,
@@ -60,7 +59,7 @@ impl Report {
             tried: 0,
             calls: Vec::new(),
             problems: Vec::new(),
-        })
+        }
     }
 
     /// Adds a problem, unless there are enough examples of it.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use bellwether::runtime::FetchedComponent;
 use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptions, StageLimits};
 use ciborium::Value;
 use clap::Args;
@@ -28,8 +29,8 @@ fn json(text: &str) -> Result<Value, String> {
     value::from_json(text.into())
 }
 
-pub(super) async fn check(options: &Options, report: &mut Report) -> Result<(), Failure> {
-    let (component, fresh, load) = load(&options.file, &options.input, StageLimits::default()).await?;
+pub(super) async fn check(options: &Options, fetched: &FetchedComponent, report: &mut Report) -> Result<(), Failure> {
+    let (component, fresh, load) = load(&options.file, fetched, &options.input, StageLimits::default()).await?;
     report.load = Some(load);
     if let Some(stage) = component.serializer() {
         serializer::check(stage.as_ref(), &options.input.values, options.may_refuse, report).await;
@@ -49,10 +50,11 @@ pub(super) async fn check(options: &Options, report: &mut Report) -> Result<(), 
 /// Loads the stage twice, so that the second one has seen none of the calls of the first. The time is that with the code in the cache.
 pub(crate) async fn load(
     file: &Path,
+    fetched: &FetchedComponent,
     input: &StageInput,
     limits: StageLimits,
 ) -> Result<(StageComponent, StageComponent, Duration), Failure> {
-    let wasm = std::fs::read(file).map_err(|why| Failure::system("cannot read the component", &why))?;
+    let wasm = fetched.bytes().clone();
     let (name, settings) = (file.display().to_string(), input.settings.of_only(&stages::name_of(file))?);
     let loading = tokio::task::spawn_blocking(move || {
         let engine = StageEngine::new(&StageEngineOptions::default())?;

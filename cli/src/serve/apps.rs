@@ -10,7 +10,8 @@ use std::time::{Duration, SystemTime};
 use bellwether::Runtime;
 use bellwether::config::{ConfiguredGuest, HttpConfig, HttpRoute};
 use bellwether::http_cache::HttpCache;
-use bellwether::runtime::{CallLimits, Capture, GuestRun, HttpGuest, Output};
+use bellwether::oci::Reference;
+use bellwether::runtime::{CallLimits, Capture, ComponentSource, GuestRun, HttpGuest, Output};
 use futures_util::future::{join_all, select_all};
 use http::{Request, header};
 use tower_layer::Layer as _;
@@ -22,6 +23,9 @@ use crate::{output, run};
 
 /// How often `--watch` looks at a file.
 const WATCH: Duration = Duration::from_millis(300);
+
+/// How often it asks a registry.
+const WATCH_REGISTRY: Duration = Duration::from_secs(5);
 
 /// All guests with their routes.
 pub(super) struct Apps {
@@ -43,7 +47,7 @@ pub(super) struct App {
 struct Loaded {
     guest: HttpGuest,
     file: PathBuf,
-    configured: Option<ConfiguredGuest>,
+    source: ComponentSource,
     /// The file's version when it was read.
     read: Version,
 }
@@ -102,12 +106,12 @@ impl Apps {
         join_all(self.loaded.iter().map(|loaded| loaded.guest.wait_idle())).await;
     }
 
-    /// Replaces each guest whenever its file has changed, if `watches`.
-    pub(super) async fn watch(&self, watches: bool) -> Infallible {
+    /// Replaces each guest whenever its component has changed, if `watches`.
+    pub(super) async fn watch(&self, runtime: &Runtime, watches: bool) -> Infallible {
         if !watches {
             return std::future::pending().await;
         }
-        select_all(self.loaded.iter().map(|loaded| Box::pin(loaded.watch()))).await.0
+        select_all(self.loaded.iter().map(|loaded| Box::pin(loaded.watch(runtime)))).await.0
     }
 }
 
@@ -121,23 +125,55 @@ impl Loaded {
     ) -> Result<Self, Failure> {
         let configured = settings.guest(component)?;
         let file = configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned();
-        run::check_file(&file)?;
+        let source = run::source(&file, configured.as_ref(), options.sha256)?;
         let version = version(&file);
-        let wasm = run::read(&file, configured.as_ref())?;
         let tenant = settings.tenant(runtime, &file, configured.as_ref(), |policy| {
             let (limits, reuse) =
                 (with_http_limits(policy.get_call_limits(), config, options), options.reuse.unwrap_or(policy.reuse));
             options.rights.extend(policy).call_limits(limits).reuse(reuse)
         })?;
-        let guest = tenant.load_http(wasm).await?;
+        let guest = tenant.load_http(source.clone()).await?;
         let mark = configured.as_ref().map(|guest| format!("[{}] ", guest.name())).unwrap_or_default();
         let stderr = || Output::Capture(Capture::stderr_lines(&mark));
         let output = GuestRun { env: options.rights.env()?, ..GuestRun::default() }.stdout(stderr()).stderr(stderr());
         let guest = guest.with_settings(output).inline();
-        Ok(Self { guest, file, configured, read: version })
+        Ok(Self { guest, file, source, read: version })
     }
 
-    async fn watch(&self) -> Infallible {
+    async fn watch(&self, runtime: &Runtime) -> Infallible {
+        if Reference::is_meant_by(&self.file) { self.watch_registry(runtime).await } else { self.watch_file().await }
+    }
+
+    async fn watch_registry(&self, runtime: &Runtime) -> Infallible {
+        // A build that is refused, or an outage, is reported once.
+        let (mut seen, mut has_failed) = (None, false);
+        loop {
+            tokio::time::sleep(WATCH_REGISTRY).await;
+            let fetched = runtime.fetch(self.source.clone()).await;
+            let is_reported = std::mem::replace(&mut has_failed, fetched.is_err());
+            match fetched {
+                Ok(component) => {
+                    let digest = Some(component.digest());
+                    if std::mem::replace(&mut seen, digest) != digest
+                    /*DIGEST*/
+                    {
+                        self.report(self.guest.replace_async(component).await);
+                    }
+                }
+                Err(why) if !is_reported => self.report(Err(why)),
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn report(&self, replaced: Result<(), bellwether::Error>) {
+        match replaced {
+            Ok(()) => output::note(&format!("loaded {} again", self.file.display())),
+            Err(why) => output::note(&format!("the former build goes on: {why}")),
+        }
+    }
+
+    async fn watch_file(&self) -> Infallible {
         let file = &self.file;
         let mut seen = self.read;
         loop {
@@ -152,14 +188,7 @@ impl Loaded {
                 continue;
             }
             seen = now;
-            let replaced = match run::read(file, self.configured.as_ref()) {
-                Ok(wasm) => self.guest.replace_async(wasm).await,
-                Err(why) => Err(why),
-            };
-            match replaced {
-                Ok(()) => output::note(&format!("loaded {} again", file.display())),
-                Err(why) => output::note(&format!("the former build goes on: {why}")),
-            }
+            self.report(self.guest.replace_async(self.source.clone()).await);
         }
     }
 }

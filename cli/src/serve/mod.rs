@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bellwether::config::TrustedProxy;
+use bellwether::runtime::ComponentDigest;
 use clap::Args;
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
@@ -40,14 +41,18 @@ mod server;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {
-    /// The component: a .wasm file, or the name of a guest in the configuration.
+    /// The component: a .wasm file, a reference (`oci://REGISTRY/NAME:TAG`), or the name of a guest in the configuration.
     component: Option<PathBuf>,
+
+    /// Refuses the component unless it has this digest, as `sha256sum` prints it.
+    #[arg(long, value_name = "DIGEST", requires = "component")]
+    sha256: Option<ComponentDigest>,
 
     /// The address to listen on. By default 127.0.0.1:8080.
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     listen: Option<SocketAddr>,
 
-    /// Loads components again when their files change. Requests that have begun end with the old ones, and responses in the HTTP cache stay there
+    /// Loads components again when their files change, or their tags in a registry. Requests that have begun end with the old ones, and responses in the HTTP cache stay there
     /// until they expire.
     #[arg(long)]
     watch: bool,
@@ -144,7 +149,7 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     let graceful = GracefulShutdown::new();
     tokio::select! {
         never = server.accept(&listener, connections, &graceful) => match never {},
-        never = server.apps().watch(options.watch) => match never {},
+        never = server.apps().watch(&runtime, options.watch) => match never {},
         _ = signals.next() => {}
     }
     drop(listener);

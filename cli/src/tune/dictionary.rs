@@ -55,20 +55,19 @@ impl Dictionary {
     }
 
     /// Adds a compressor with this dictionary: the component, or else the native library.
-    pub(super) async fn register(&self, stages: Stages, component: Option<&Path>) -> Result<Stages, Failure> {
+    pub(super) async fn register(&self, stages: Stages, component: Option<(&Path, Bytes)>) -> Result<Stages, Failure> {
         // The cache has this dictionary already.
         if stages.names(StageKind::Compressor).contains(&self.name.as_str()) {
             return Ok(stages);
         }
         let compressor = match component {
-            Some(file) => self.load(file).await?,
+            Some((file, wasm)) => self.load(file, wasm).await?,
             None => Arc::new(Native::new(&self.bytes).map_err(|why| Failure::system("cannot use the dictionary", &why))?),
         };
         Ok(stages.with_compressor(&self.name, compressor)?)
     }
 
-    async fn load(&self, file: &Path) -> Result<Arc<dyn Compressor>, Failure> {
-        let wasm = std::fs::read(file).map_err(|why| Failure::system("cannot read the component", &why))?;
+    async fn load(&self, file: &Path, wasm: Bytes) -> Result<Arc<dyn Compressor>, Failure> {
         let (name, settings) = (file.display().to_string(), StageSettings::default().bytes("dictionary", self.bytes.clone()));
         let loading = tokio::task::spawn_blocking(move || {
             StageEngine::new(&StageEngineOptions::default())?.load_with_settings(&name, &wasm, StageLimits::default(), &settings)

@@ -14,7 +14,7 @@ use self::sample::Sample;
 use self::trial::{Candidate, Trial};
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
-use crate::stages::{self, Stages};
+use crate::stages::Stages;
 use crate::{entry, output};
 
 mod dictionary;
@@ -70,7 +70,10 @@ const MIN_ENTRIES: u32 = 100;
 
 /// Performs [`Options`].
 pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    options.zstd.iter().try_for_each(|file| stages::check(file))?;
+    let zstd = match &options.zstd {
+        Some(file) => Some((file.as_path(), settings.fetch(file).await?.bytes().clone())),
+        None => None,
+    };
     if !options.output.is_dir() {
         return Err(Failure::usage(format!("{} is not a folder: create it, or give another --output", options.output.display())));
     }
@@ -88,7 +91,7 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
     let mut registry = runtime.caches().stages().clone();
     let dictionary = match Dictionary::train(&registry, &cache, &sample.training).await? {
         Ok(dictionary) => {
-            registry = dictionary.register(registry, options.zstd.as_deref()).await?;
+            registry = dictionary.register(registry, zstd).await?;
             Some(dictionary)
         }
         Err(why) => {

@@ -2,7 +2,7 @@
 
 use crate::support::{bellwether, run};
 
-const COMMANDS: [&str; 17] = [
+const COMMANDS: [&str; 18] = [
     "run",
     "get",
     "set",
@@ -16,6 +16,7 @@ const COMMANDS: [&str; 17] = [
     "release",
     "inspect",
     "compile",
+    "push",
     "config",
     "completions",
     "man",

@@ -21,6 +21,7 @@ mod lock_waits;
 mod long_waits;
 mod metrics;
 mod protobuf;
+mod registries;
 mod run;
 mod serve;
 mod stage_settings;

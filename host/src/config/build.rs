@@ -10,12 +10,14 @@ use super::explain::most_similar;
 use super::file;
 use super::guests::{ConfiguredGuest, mark_shared_prefixes};
 use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
+use super::registries::{locate, registries};
 use super::secret::{Secret, Secrets};
 use super::units::{Size, Time};
 use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
 use crate::names::{Holder, Prefix};
+use crate::oci::Registries;
 use crate::runtime::{
     CallLimits, CodeCache, CompileLimits, ComponentDigest, ComponentSource, GuestPolicy, Runtime, StageLimits, StageOptions,
     StageSettings, TenantQuotas,
@@ -47,7 +49,9 @@ impl From<Error> for Refused {
 
 /// `resolve` makes paths of the file relative to the working directory.
 pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
-    let file::File { _version, store, lock, cache, caches, stages, guest, guests, http, code, metrics } = file;
+    let file::File { _version, store, lock, cache, caches, stages, guest, guests, http, code, registries: tables, metrics } =
+        file;
+    let mut registries = registries(tables, code.transfer_time, resolve)?;
     let mut runtime = Runtime::builder()
         .store(StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(&store)).lazy(store.lazy))
         .quorum(quorum(&lock))
@@ -82,17 +86,19 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
         if let Some(format) = stage.format {
             options = options.format(format);
         }
-        let source = ComponentSource::from(resolve(&stage.file)).pin(pin("stage.sha256", stage.sha256.as_deref())?);
+        let file = locate(&stage.file, &mut registries, resolve).map_err(|why| why.within("stage"))?;
+        let source = ComponentSource::from(file).pin(pin("stage.sha256", stage.sha256.as_deref())?);
         runtime = runtime.stage_with(stage.name, source, options);
     }
     let guests = guests.into_iter().map(|(name, guest)| {
-        let configured = configured_guest(&name, &guest, resolve).map_err(|why| why.within(format!("guests.{name}")))?;
+        let configured =
+            configured_guest(&name, &guest, &mut registries, resolve).map_err(|why| why.within(format!("guests.{name}")))?;
         Ok((name, configured))
     });
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     mark_shared_prefixes(guests.values_mut());
     let http = http_config(http, &guests)?;
-    Ok(Config { runtime, store_env: store.url_env, secrets, guest_policy, guests, http })
+    Ok(Config { runtime: runtime.registries(registries), store_env: store.url_env, secrets, guest_policy, guests, http })
 }
 
 fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> Result<HttpConfig, Refused> {
@@ -228,12 +234,17 @@ fn default_policy(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Re
     }
 }
 
-fn configured_guest(name: &str, guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<ConfiguredGuest, Refused> {
+fn configured_guest(
+    name: &str,
+    guest: &file::Guest,
+    registries: &mut Registries,
+    resolve: &dyn Fn(&Path) -> PathBuf,
+) -> Result<ConfiguredGuest, Refused> {
     let Some(component) = &guest.component else {
         return Err(Refused::Field("component", "is missing: name the .wasm file of the guest"));
     };
     let digest = pin("sha256", guest.sha256.as_deref())?;
-    Ok(ConfiguredGuest::new(name, resolve(component), digest, policy_of(guest, resolve)?))
+    Ok(ConfiguredGuest::new(name, locate(component, registries, resolve)?, digest, policy_of(guest, resolve)?))
 }
 
 fn pin(field: &'static str, text: Option<&str>) -> Result<Option<ComponentDigest>, Refused> {

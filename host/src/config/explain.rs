@@ -48,8 +48,12 @@ fn other_form(written: &str, header: &str, message: &str) -> Option<String> {
         return match name {
             "caches" => Some("write `[caches.NAME]` for one cache, or `[cache]` for all".to_owned()),
             "guests" => Some("write `[guests.NAME]` for one guest, or `[guest]` for all others".to_owned()),
+            "registries" => Some("write `[registries.\"HOST\"]`".to_owned()),
             _ => None,
         };
+    }
+    if message.starts_with("unknown field") && written == header && name.starts_with("registries.") && !name.contains('"') {
+        return Some(format!("put the host in quotes: `[registries.\"{}\"]`", name.trim_start_matches("registries.")));
     }
     if message.starts_with("unknown field `reuse`") && name.starts_with("http") {
         return Some("write `reuse` in `[guests.NAME]` for one guest, or in `[guest]` for all others".to_owned());

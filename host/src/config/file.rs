@@ -50,6 +50,10 @@ pub(super) struct File {
     /// How components are compiled, and where their code is kept.
     #[serde(default)]
     pub(super) code: Code,
+    /// The OCI registries from which components may be pulled, by `HOST` or `HOST:PORT`. Those that this file's components name need
+    /// no table.
+    #[serde(default)]
+    pub(super) registries: BTreeMap<String, Registry>,
     /// What appears in metrics.
     #[serde(default)]
     pub(super) metrics: Metrics,
@@ -247,7 +251,7 @@ pub(super) enum Envelope {
 pub(super) struct Stage {
     /// The name of its stages. It provides one for each kind that it exports.
     pub(super) name: String,
-    /// The file of the component.
+    /// The file of the component, or `oci://REGISTRY/NAME:TAG`.
     pub(super) file: PathBuf,
     /// The digest of the component, as `sha256sum` prints it. Another component is refused.
     pub(super) sha256: Option<String>,
@@ -292,11 +296,18 @@ impl std::fmt::Debug for Setting {
     }
 }
 
+/// Shows nothing, because its environment and its values for `wasi:config` can be secret.
+impl std::fmt::Debug for Guest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Guest").finish_non_exhaustive()
+    }
+}
+
 /// What a guest may do and use. A table of `[guests]` takes none of the values of `[guest]`.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub(super) struct Guest {
-    /// The file of the component.
+    /// The file of the component, or `oci://REGISTRY/NAME:TAG`.
     pub(super) component: Option<PathBuf>,
     /// The digest of the component, as `sha256sum` prints it. Another component is refused.
     pub(super) sha256: Option<String>,
@@ -464,9 +475,24 @@ pub(super) struct Code {
     pub(super) compile_time: Option<Time>,
     /// The memory that compiling one component can take.
     pub(super) compile_memory: Option<Size>,
+    /// How long one pull from a registry, or one push, can take.
+    pub(super) transfer_time: Option<Time>,
     /// Whether guests are loaded even if they import what this host does not have. They trap if they call it.
     #[serde(default)]
     pub(super) trap_unknown_imports: bool,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table")]
+pub(super) struct Registry {
+    /// Whether it is reached without TLS. By default that is so only on loopback.
+    pub(super) plain_http: Option<bool>,
+    /// The user. Without one, the program `bellwether` uses the credentials of `docker login`.
+    pub(super) user: Option<String>,
+    /// The environment variable with the user's password or access token.
+    pub(super) password_env: Option<String>,
+    /// The file with it, instead of `password_env`. It is read for each transfer, so the password can change.
+    pub(super) password_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]

@@ -26,10 +26,16 @@ impl ConfiguredGuest {
         &self.name
     }
 
-    /// The file of its component.
+    /// The file of its component, or its reference.
     #[must_use]
     pub fn component(&self) -> &Path {
         &self.component
+    }
+
+    /// The digest that its component must have.
+    #[must_use]
+    pub fn sha256(&self) -> Option<ComponentDigest> {
+        self.digest
     }
 
     /// What it may do and use.

@@ -17,6 +17,7 @@ mod explain;
 mod file;
 mod guests;
 mod http;
+mod registries;
 mod schema;
 mod secret;
 mod units;

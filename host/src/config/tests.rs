@@ -195,6 +195,11 @@ fn config_refuses_settings_with_their_line() {
         ("[store]\nurl = \"memory:\"\nurl_env = \"X\"", "line 4: `store.url_env` excludes"),
         ("[guest]\ncomponent = \"a.wasm\"", "line 3: `guest.component` is for a guest with a name"),
         ("[guests.a]\nnetwork = true", "line 2: `guests.a.component` is missing"),
+        ("[guests.a]\ncomponent = \"oci://a/B\"", "`[guests.a]`: a reference is malformed"),
+        ("[registries.\"https://a\"]", "write HOST or HOST:PORT"),
+        ("[registries.ghcr.io]", "put the host in quotes"),
+        ("[registries.\"a.example\"]\nuser = \"b\"", "line 3: `registries.a.example.user` needs one password"),
+        ("[code]\ntransfer_time = \"0s\"", "`code.transfer_time` is 0"),
         ("[[stage]]\nname = \"a\"\nfile = \"a\"\nsha256 = \"12\"", "line 5: `stage.sha256` is not a SHA-256 digest"),
         ("[guests.a]\ncomponent = \"a\"\nsha256 = \"12\"", "line 4: `guests.a.sha256` is not a SHA-256 digest"),
         (&format!("[guests.a]\ncomponent = \"a\"\nsha256 = \"{digest}0\""), "not a SHA-256 digest"),
@@ -399,6 +404,9 @@ fn config_sample_and_schema_have_the_same_settings() {
 
     let http_caches = &schema["properties"]["http"]["properties"]["caches"]["additionalProperties"];
     assert_same_settings("http.caches", &sample["http"]["caches"]["pages"], http_caches);
+
+    let registry = &schema["properties"]["registries"]["additionalProperties"];
+    assert_same_settings("registries", &sample["registries"]["registry.example.com"], registry);
 
     // The guest with a name shows only what `[guest]` cannot have.
     let mut named = sample["guests"]["reports"].as_table().unwrap().clone();

@@ -347,6 +347,10 @@ pub enum Invalid {
     #[cfg(feature = "component")]
     #[error(transparent)]
     WrongDigest(Box<super::WrongDigest>),
+    /// A reference that is malformed, or names no component.
+    #[cfg(feature = "component")]
+    #[error(transparent)]
+    Registry(Box<super::RegistryError>),
     /// An id that no tenant has.
     #[error("there is no tenant {tenant:?}: add it with `Runtime::tenant`")]
     UnknownTenant {

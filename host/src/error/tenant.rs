@@ -67,12 +67,18 @@ impl From<TenantClosed> for Error {
 impl Error {
     /// Adds the tenant to the error of a load.
     pub(crate) fn of_tenant(mut self, tenant: &str) -> Self {
-        use super::Invalid;
+        use super::{Invalid, Unavailable, UnavailableReason};
 
         match &mut self {
             Self::Invalid(Invalid::Component { why, .. }) => *why = format!("of the tenant {tenant:?} {why}"),
             Self::Invalid(Invalid::Config { what, .. }) => *what = format!("{what} of the tenant {tenant:?}"),
             Self::Invalid(Invalid::WrongDigest(wrong)) => wrong.tenant = Some(tenant.to_owned()),
+            Self::Invalid(Invalid::Registry(error))
+            | Self::Denied(Denied::Registry(error))
+            | Self::Limit(Limit::Registry(error))
+            | Self::Unavailable(Unavailable { why: UnavailableReason::Registry(error), .. }) => {
+                error.tenant = Some(tenant.to_owned());
+            }
             _ => {}
         }
         self

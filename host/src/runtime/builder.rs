@@ -6,15 +6,16 @@ use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
 use super::code::Code;
-use super::loading::Loader;
+use super::loading::{Loader, OwnTurns};
 use super::stages::{LoadedStages, Stage, StageOptions};
 use super::unknown_imports::UnknownImports;
-use super::{CodeCache, CompileLimits, ComponentSource, Inner, Runtime, StageLimits, Wasm};
+use super::{CodeCache, CompileLimits, ComponentSource, FetchedComponent, Inner, Runtime, StageLimits, Wasm};
 use crate::cache::{CacheSettings, Caches, NearLimits, StageChoice};
 use crate::compat::rights::FormerRights;
 use crate::error::Error;
 use crate::lock::{LockClass, Locks, Quorum};
 use crate::names::{Holder, Prefix};
+use crate::oci::Registries;
 use crate::stage::Stages;
 use crate::store::{Store, StoreBuilder};
 
@@ -45,6 +46,7 @@ pub struct RuntimeBuilder {
     pub(crate) former_rights: FormerRights,
     code_cache: CodeCache,
     compile_limits: CompileLimits,
+    registries: Registries,
     reserved_instances: u32,
     unknown_imports: UnknownImports,
     #[cfg(feature = "http")]
@@ -95,6 +97,7 @@ impl Default for RuntimeBuilder {
             former_rights: FormerRights::default(),
             code_cache: CodeCache::default(),
             compile_limits: CompileLimits::default(),
+            registries: Registries::default(),
             reserved_instances: 0,
             unknown_imports: UnknownImports::Refuse,
             #[cfg(feature = "http")]
@@ -136,7 +139,7 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Registers a component for all tenants, under this name for each kind of stage that it exports. `wasm` is a path or bytes.
+    /// Registers a component for all tenants, under this name for each kind of stage that it exports. `wasm` is a path, a reference or bytes.
     /// [`Tenant::add_stage`](super::Tenant::add_stage) registers one for a single tenant.
     pub fn stage_with(mut self, name: impl Into<String>, wasm: impl Into<ComponentSource>, options: StageOptions) -> Self {
         self.stages.push(Stage { name: name.into(), source: wasm.into(), options });
@@ -234,6 +237,40 @@ impl RuntimeBuilder {
         self
     }
 
+    /// Sets the registries from which components may be pulled. By default there are none.
+    pub fn registries(self, registries: Registries) -> Self {
+        Self { registries, ..self }
+    }
+
+    /// The registries so far, such as those of a configuration.
+    pub fn get_registries(&self) -> &Registries {
+        &self.registries
+    }
+
+    /// [`Runtime::fetch`] with these settings. It needs no store.
+    ///
+    /// # Errors
+    /// As [`Runtime::fetch`].
+    pub async fn fetch(&self, source: impl Into<ComponentSource>) -> Result<FetchedComponent, Error> {
+        self.loader().fetch(&OwnTurns::default(), source.into()).await
+    }
+
+    /// [Fetches](Runtime::fetch) the components of all stages now, so that [`RuntimeBuilder::stages`] has their bytes.
+    ///
+    /// # Errors
+    /// As [`Runtime::fetch`].
+    pub async fn fetch_stages(mut self) -> Result<Self, Error> {
+        let (loader, turns) = (self.loader(), OwnTurns::default());
+        for stage in &mut self.stages {
+            stage.source = loader.fetch(&turns, stage.source.clone()).await?.into();
+        }
+        Ok(self)
+    }
+
+    fn loader(&self) -> Loader {
+        Loader::new(&self.registries, &self.code_cache, &self.compile_limits)
+    }
+
     /// The registered components, with their names and limits.
     pub fn stages(&self) -> impl Iterator<Item = (&str, &Wasm, &StageLimits)> {
         self.stages.iter().map(|stage| (stage.name.as_str(), &stage.source.wasm, &stage.options.limits))
@@ -250,7 +287,7 @@ impl RuntimeBuilder {
     /// lock class or a setting that cannot be used.
     pub async fn build(self) -> Result<Runtime, Error> {
         let prefix = Prefix::new(&self.prefix)?;
-        let loader = Loader::new();
+        let loader = self.loader();
         let loaded_stages = LoadedStages::new(self.code_cache.clone(), self.compile_limits.clone());
         let (stages, defaults) = loaded_stages.load(&loader, self.native_stages, self.stages).await?;
         let with_stages = defaults

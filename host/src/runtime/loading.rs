@@ -6,12 +6,14 @@
 use std::sync::Arc;
 
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
-use tracing::{Instrument as _, Span};
+use tracing::Instrument as _;
 
-use super::Tenant;
 use super::source::{ComponentSource, FetchedComponent, Wasm};
+use super::{CodeCache, CompileLimits, Runtime, Tenant};
+use crate::blocking::blocking;
 use crate::component_info::ComponentDigest;
 use crate::error::Error;
+use crate::oci::Registries;
 use crate::weak_map::WeakMap;
 
 /// What the loads of all tenants share.
@@ -20,6 +22,8 @@ pub(super) struct Loader {
     /// Each turn can take the memory of the compiler's limits.
     compilers: Arc<Semaphore>,
     new_code: WeakMap<CodeKey, NewCode>,
+    #[cfg(feature = "oci")]
+    puller: crate::oci::Puller,
 }
 
 /// The share of one tenant.
@@ -28,6 +32,8 @@ pub(super) struct OwnTurns {
     /// For reading, linking and starting, which take a thread for a short time.
     thread: Arc<Mutex<()>>,
     compiler: Arc<Mutex<()>>,
+    #[cfg(feature = "oci")]
+    download: Mutex<()>,
 }
 
 /// Guests and stages have different engines, and so different code for the same bytes.
@@ -63,6 +69,18 @@ impl Drop for CompilerTurn {
     }
 }
 
+impl Runtime {
+    /// Reads a component or pulls it from its registry, and checks its pin. Nothing is compiled, so a platform can inspect the result
+    /// or verify its signature, and then load exactly these bytes.
+    ///
+    /// # Errors
+    /// [`Invalid::Component`](crate::error::Invalid::Component) for a file that cannot be read,
+    /// [`Invalid::WrongDigest`](crate::error::Invalid::WrongDigest), and those of [`Error::registry`].
+    pub async fn fetch(&self, source: impl Into<ComponentSource>) -> Result<FetchedComponent, Error> {
+        self.inner.loader.fetch(&OwnTurns::default(), source.into()).await
+    }
+}
+
 impl Tenant {
     /// Reads a guest, checks its pin, and gives its bytes to `load` on a thread that may block. `load` can compile it.
     pub(super) async fn loading<T: Send + 'static>(
@@ -71,7 +89,7 @@ impl Tenant {
         load: impl FnOnce(&Wasm) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let (loader, own) = (&self.runtime.loader, &*self.state.loading);
-        let loaded = self.while_loading(async {
+        let ended = self.while_loading(async {
             let component = loader.fetch(own, source).await?;
             let digest = component.digest;
             loader
@@ -79,7 +97,7 @@ impl Tenant {
                 .await
         });
         // The id of an unlisted tenant is often the component's own name.
-        loaded.await.map_err(|why| if self.is_listed() { why.of_tenant(self.id()) } else { why })
+        ended.await.map_err(|why| if self.is_listed() { why.of_tenant(self.id()) } else { why })
     }
 
     /// Waits for a load until the tenant is closed.
@@ -91,16 +109,31 @@ impl Tenant {
 }
 
 impl Loader {
-    pub(super) fn new() -> Self {
-        Self::with_turns(std::thread::available_parallelism().map_or(1, usize::from).max(4))
+    #[cfg_attr(not(feature = "oci"), allow(unused_variables, reason = "only pulls have settings"))]
+    pub(super) fn new(registries: &Registries, code_cache: &CodeCache, limits: &CompileLimits) -> Self {
+        Self {
+            compilers: Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(4))),
+            new_code: WeakMap::default(),
+            #[cfg(feature = "oci")]
+            puller: crate::oci::Puller::new(registries.clone(), code_cache.clone(), limits.clone()),
+        }
     }
 
-    fn with_turns(turns: usize) -> Self {
-        Self { compilers: Arc::new(Semaphore::new(turns)), new_code: WeakMap::default() }
-    }
-
-    /// Reads a component, and checks its pin.
+    /// Reads or pulls a component, and checks its pin.
+    #[cfg_attr(not(feature = "oci"), allow(clippy::unused_self, reason = "only pulls have shared state"))]
     pub(super) async fn fetch(&self, own: &OwnTurns, source: ComponentSource) -> Result<FetchedComponent, Error> {
+        #[cfg(feature = "oci")]
+        if let Some(reference) = source.wasm.reference()? {
+            let (name, pull) = (reference.to_string(), self.puller.prepare(reference, source.pin)?);
+            let cached = pull.clone();
+            let (bytes, digest) = if let Some(cached) = own.work(move || cached.find_in_cache()).await? {
+                cached
+            } else {
+                let _turn = own.download.lock().await;
+                Box::pin(pull.download()).await?
+            };
+            return Ok(FetchedComponent { name, bytes, digest });
+        }
         own.work(move || source.read()).await
     }
 
@@ -163,19 +196,6 @@ fn holding<H, T>(held: H, work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     }
 }
 
-/// Runs work on a thread where it does not block other tasks.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let span = Span::current();
-    match tokio::task::spawn_blocking(move || span.in_scope(work)).await {
-        Ok(done) => done,
-        Err(failed) => match failed.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The tokio runtime is shutting down, and this future ends with it.
-            Err(_) => std::future::pending().await,
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
@@ -190,6 +210,11 @@ mod tests {
         CodeKey::Guest(ComponentDigest::of(bytes))
     }
 
+    fn with_turns(turns: usize) -> Loader {
+        let loader = Loader::new(&Registries::default(), &CodeCache::Off, &CompileLimits::default());
+        Loader { compilers: Arc::new(Semaphore::new(turns)), ..loader }
+    }
+
     fn new() -> Option<()> {
         None
     }
@@ -200,7 +225,7 @@ mod tests {
 
     #[tokio::test]
     async fn load_of_code_in_use_needs_no_turn() {
-        let (loader, [ann, bob]) = (Loader::with_turns(1), tenants());
+        let (loader, [ann, bob]) = (with_turns(1), tenants());
         let _compiling = loader.turn(&ann, key(b"new"), new).await;
         for tenant in [&ann, &bob] {
             assert!(matches!(poll!(pin!(loader.turn(tenant, key(b"old"), || Some(())))), Poll::Ready(Turn::NotNeeded(()))));
@@ -209,7 +234,7 @@ mod tests {
 
     #[tokio::test]
     async fn loads_of_the_same_bytes_share_a_turn() {
-        let (loader, [ann, bob, cat], compiled) = (Loader::with_turns(2), tenants(), Cell::new(None));
+        let (loader, [ann, bob, cat], compiled) = (with_turns(2), tenants(), Cell::new(None));
         let first = loader.turn(&ann, key(b"same"), || compiled.get()).await;
         let mut second = pin!(loader.turn(&bob, key(b"same"), || compiled.get()));
         assert!(poll!(&mut second).is_pending());
@@ -221,7 +246,7 @@ mod tests {
 
     #[tokio::test]
     async fn load_compiles_if_the_first_with_its_bytes_has_left_no_code() {
-        let (loader, [ann, bob]) = (Loader::with_turns(2), tenants());
+        let (loader, [ann, bob]) = (with_turns(2), tenants());
         let first = loader.turn(&ann, key(b"same"), new).await;
         let mut second = pin!(loader.turn(&bob, key(b"same"), new));
         assert!(poll!(&mut second).is_pending());
@@ -231,7 +256,7 @@ mod tests {
 
     #[tokio::test]
     async fn load_does_not_wait_for_the_queue_of_another_tenant() {
-        let (loader, [ann, bob], compiled) = (Loader::with_turns(2), tenants(), Cell::new(None));
+        let (loader, [ann, bob], compiled) = (with_turns(2), tenants(), Cell::new(None));
         let _compiling = loader.turn(&ann, key(b"first"), new).await;
         let mut queued = pin!(loader.turn(&ann, key(b"second"), || compiled.get()));
         assert!(poll!(&mut queued).is_pending());

@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use crate::component_info::ComponentDigest;
 use crate::error::{Error, Invalid, WrongDigest};
+use crate::oci::Reference;
 
-/// A component: a file, or bytes with a name for errors.
+/// A component: a file, a [reference](Reference) to one in a registry, or bytes with a name for errors.
 #[derive(Clone)]
 pub enum Wasm {
-    /// The component in this file.
+    /// The component in this file, or in a registry if the path begins with `oci://`.
     File(PathBuf),
     /// A component in memory.
     Bytes {
@@ -35,7 +36,23 @@ impl Wasm {
         }
     }
 
+    /// `None` for a file and for bytes.
+    pub(super) fn reference(&self) -> Result<Option<Reference>, Error> {
+        match self {
+            Self::File(path) if Reference::is_meant_by(path) => path.to_string_lossy().parse().map(Some),
+            _ => Ok(None),
+        }
+    }
+
     pub(super) fn read(&self) -> Result<Bytes, Error> {
+        if self.reference()?.is_some() {
+            let why = if cfg!(feature = "oci") {
+                "is in a registry, and this call cannot wait for one: give it the result of `fetch`, or load it with a tenant"
+            } else {
+                "is in a registry: turn on the feature `oci` of bellwether"
+            };
+            return Err(Invalid::Component { name: self.name(), why: why.to_owned() }.into());
+        }
         match self {
             Self::File(path) => match std::fs::read(path) {
                 Ok(bytes) => Ok(bytes.into()),
@@ -82,6 +99,18 @@ impl From<&str> for Wasm {
 impl From<String> for Wasm {
     fn from(path: String) -> Self {
         Self::File(path.into())
+    }
+}
+
+impl From<&Reference> for Wasm {
+    fn from(reference: &Reference) -> Self {
+        reference.to_string().into()
+    }
+}
+
+impl From<Reference> for Wasm {
+    fn from(reference: Reference) -> Self {
+        Self::from(&reference)
     }
 }
 

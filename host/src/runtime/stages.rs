@@ -61,12 +61,12 @@ impl LoadedStages {
         stages: Stages,
         components: Vec<Stage>,
     ) -> Result<(Stages, Defaults), Error> {
-        let mut loaded = Vec::new();
+        let mut all = Vec::new();
         for stage in components {
-            loaded.push(Box::pin(self.load_one(loader, &self.0.turns, stage, None)).await?);
+            all.push(Box::pin(self.load_one(loader, &self.0.turns, stage, None)).await?);
         }
-        let registered = register(stages, &loaded);
-        *self.stages() = loaded;
+        let registered = register(stages, &all);
+        *self.stages() = all;
         registered
     }
 

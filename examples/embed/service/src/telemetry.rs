@@ -22,6 +22,9 @@ pub(crate) struct Telemetry {
 impl Telemetry {
     /// Sends everything from now on to the collector at this address, by OTLP over HTTP.
     pub(crate) fn start(collector: &str) -> anyhow::Result<Self> {
+        // With the feature `oci` of bellwether, the HTTP client of the exporters needs this. It fails if there is a default already.
+        #[allow(deprecated, reason = "the other provider compiles C for minutes")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
         let resource = Resource::builder().with_service_name(SERVICE).build();
 
         // The library reports its metrics to the recorder of the crate `metrics`.

@@ -12,7 +12,7 @@ use super::code_eviction;
 use crate::error::{Error, Invalid};
 use crate::own_files::{self, FileError, OwnFolder, Replace};
 
-/// Where compiled code is kept between starts.
+/// Where compiled code is kept between starts, and the components that were pulled from registries.
 ///
 /// The code is in a folder `bellwether-code` within the directory, and nothing else there is touched. Its size is
 /// [`CompileLimits::cache_size`](field@super::CompileLimits::cache_size).
@@ -127,8 +127,19 @@ impl OpenCodeCache {
         self.folder.path().join(code_eviction::CODE).join(code_eviction::MARKS).join(name)
     }
 
+    /// The file with this name for something that was pulled from a registry.
+    #[cfg(feature = "oci")]
+    pub(crate) fn pulled(&self, name: &str) -> PathBuf {
+        self.folder.path().join(code_eviction::CODE).join(code_eviction::PULLED).join(name)
+    }
+
+    #[cfg(feature = "oci")]
+    pub(crate) fn folder(&self) -> &OwnFolder {
+        &self.folder
+    }
+
     /// Deletes the code that was not used for the longest time, until the rest fits into this many bytes.
-    pub(super) fn shrink_to(&self, size: u64) {
+    pub(crate) fn shrink_to(&self, size: u64) {
         code_eviction::shrink(&self.folder, size);
     }
 }
