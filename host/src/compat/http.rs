@@ -12,7 +12,7 @@ impl Runtime {
     #[deprecated(since = "0.1.0", note = "use `load_http` of a `tenant` or an `unlisted_tenant`")]
     pub fn load_http(&self, wasm: impl Into<Wasm>) -> Result<HttpGuest, Error> {
         let wasm = wasm.into();
-        HttpGuest::load(own_tenant(&self.inner, &wasm)?, &wasm)
+        HttpGuest::load_on_this_thread(own_tenant(&self.inner, &wasm)?, &wasm)
     }
 }
 

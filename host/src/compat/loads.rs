@@ -16,13 +16,14 @@ impl Runtime {
     #[deprecated(since = "0.1.0", note = "use `load` of a `tenant` or an `unlisted_tenant`")]
     pub fn load(&self, wasm: impl Into<Wasm>) -> Result<Guest, Error> {
         let wasm = wasm.into();
-        Guest::load(own_tenant(&self.inner, &wasm)?, &wasm)
+        Guest::load_on_this_thread(own_tenant(&self.inner, &wasm)?, &wasm)
     }
 
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `load_plugin` of a `tenant` or an `unlisted_tenant`")]
     pub fn load_plugin<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
-        Plugins::without_imports(&self.inner).load(wasm)
+        let wasm = wasm.into();
+        Plugin::load_on_this_thread(own_tenant(&self.inner, &wasm)?, None, &wasm)
     }
 }
 
@@ -31,7 +32,7 @@ impl Plugins {
     #[deprecated(since = "0.1.0", note = "use `Tenant::load_plugin_with`")]
     pub fn load<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
         let wasm = wasm.into();
-        self.load_for(own_tenant(&self.runtime, &wasm)?, &wasm)
+        Plugin::load_on_this_thread(own_tenant(&self.runtime, &wasm)?, Some(Arc::clone(&self.linker)), &wasm)
     }
 }
 
@@ -40,7 +41,7 @@ impl ConfiguredGuest {
     #[deprecated(since = "0.1.0", note = "load the result of `read` with its `tenant`")]
     pub fn load(&self, runtime: &Runtime) -> Result<Guest, Error> {
         let wasm = self.read()?;
-        Guest::load(Tenant::unlisted(&runtime.inner, self.name(), &wasm.name(), self.policy().clone())?, &wasm)
+        Guest::load_on_this_thread(Tenant::unlisted(&runtime.inner, self.name(), &wasm.name(), self.policy().clone())?, &wasm)
     }
 }
 

@@ -28,6 +28,9 @@ pub struct CallLimits {
     /// How long it may run, including the time it waits. A guest that computes is stopped as promptly as one that waits. By default
     /// there is no limit.
     pub deadline: Option<Duration>,
+    /// How long it may compute, with the start of its instance and with the functions of the host that it calls. It can exceed this by
+    /// a few milliseconds. By default there is no limit.
+    pub processor_time: Option<Duration>,
     /// The most bytes that it can pass to one function of the host. With more it traps. 128 MiB by default.
     pub call_bytes: u64,
     /// Its open locks, guards, caches and vacancies together. A multi-lock and its guard each count once per name. 10,000 by default.
@@ -65,6 +68,7 @@ impl Default for CallLimits {
             memory: 256 << 20,
             table: 1_000_000,
             deadline: None,
+            processor_time: None,
             call_bytes: 128 << 20,
             resources: 10_000,
             calls: 10_000,
@@ -96,6 +100,11 @@ impl CallLimits {
     /// Sets [`deadline`](field@Self::deadline).
     pub fn deadline(self, deadline: impl Into<Option<Duration>>) -> Self {
         Self { deadline: deadline.into(), ..self }
+    }
+
+    /// Sets [`processor_time`](field@Self::processor_time).
+    pub fn processor_time(self, processor_time: impl Into<Option<Duration>>) -> Self {
+        Self { processor_time: processor_time.into(), ..self }
     }
 
     /// Sets [`call_bytes`](field@Self::call_bytes).

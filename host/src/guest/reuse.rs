@@ -16,25 +16,40 @@ use crate::lock::contract::{AnyGuard, AnyLock};
 impl BellwetherCtxView<'_> {
     /// Ends a call that has returned, and resets what is counted for each run. An error says why no further call may follow.
     pub(crate) fn end_call(&mut self) -> Result<(), &'static str> {
+        self.check_holds_nothing()?;
+        let (_, handles) = self.ctx.quota.in_use();
+        if handles > self.ctx.quota.max_resources() / 2 {
+            return Err("it has kept handles for half of its `resources`");
+        }
+        if handles > 0 {
+            let caches = self.table.iter_mut().filter_map(|resource| resource.downcast_ref::<Entry<Cache>>());
+            caches.for_each(|cache| cache.native().forget_claims());
+        }
+        self.ctx.lock_use.reset();
+        self.ctx.caches.reset_write_quota();
+        self.ctx.last_error = None;
+        Ok(())
+    }
+
+    /// Whether it has a lock or a claim, or is about to get one. Other calls may then wait for it.
+    pub(crate) fn holds_locks(&mut self) -> bool {
+        self.check_holds_nothing().is_err()
+    }
+
+    fn check_holds_nothing(&mut self) -> Result<(), &'static str> {
         let (calls, handles) = self.ctx.quota.in_use();
         if calls > 0 {
             return Err("a call of a lock or a cache is still running");
         }
         if handles > 0 {
             // Counted from the harmless side, so that a new type of resource is never overlooked.
-            if self.table.iter_mut().filter_map(|resource| keep(resource)).sum::<u64>() < handles {
+            if self.table.iter_mut().filter_map(|resource| harmless_share(resource)).sum::<u64>() < handles {
                 return Err("it still has a lock or a vacancy");
-            }
-            if handles > self.ctx.quota.max_resources() / 2 {
-                return Err("it has kept handles for half of its `resources`");
             }
             if self.ctx.lock_use.has_name_without_lease() {
                 return Err("it may have kept a lock that it opened without a lease");
             }
         }
-        self.ctx.lock_use.reset();
-        self.ctx.caches.reset_write_quota();
-        self.ctx.last_error = None;
         Ok(())
     }
 }
@@ -46,8 +61,8 @@ impl BellwetherCtx {
     }
 }
 
-/// Readies a resource for the next call, and returns its share of the quota. `None` if it must not outlive this call, or is WASI's.
-fn keep(resource: &dyn Any) -> Option<u64> {
+/// A resource's share of the quota. `None` if it must not outlive this call, or is WASI's.
+fn harmless_share(resource: &dyn Any) -> Option<u64> {
     fn share<N: 'static>(resource: &dyn Any, is_harmless: impl FnOnce(&N) -> bool) -> Option<u64> {
         resource.downcast_ref::<Entry<N>>().filter(|entry| is_harmless(entry.native())).map(Entry::share)
     }
@@ -55,11 +70,8 @@ fn keep(resource: &dyn Any) -> Option<u64> {
     let is_given_up = |loss: Option<LossReport>| {
         loss.is_some_and(|loss| matches!(loss.reason(), LossReason::Released | LossReason::HandedOver))
     };
-    if let Some(cache) = resource.downcast_ref::<Entry<Cache>>() {
-        cache.native().forget_claims();
-        return Some(cache.share());
-    }
-    share(resource, |_: &AnyLock| true)
+    share(resource, |_: &Cache| true)
+        .or_else(|| share(resource, |_: &AnyLock| true))
         .or_else(|| share(resource, |guard: &AnyGuard| is_given_up(guard.loss())))
         .or_else(|| share(resource, |_: &ReadWriteLock| true))
         .or_else(|| share(resource, |_: &Bucket| true))

@@ -7,6 +7,7 @@ use wasmtime::component::{InstancePre, Linker};
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig};
 
 use super::footprint::Footprint;
+use super::platform_imports::has_platform_resources;
 use super::slots::Slots;
 pub(super) use super::source::Wasm;
 use super::state::Host;
@@ -37,6 +38,7 @@ pub(super) struct Code {
 pub(super) struct GuestCode {
     pub(super) component: CompiledComponent,
     pub(super) footprint: Footprint,
+    pub(super) has_platform_resources: bool,
     digest: ComponentDigest,
 }
 
@@ -162,7 +164,7 @@ impl Code {
             let places = footprint.handle_tables.max(needs.tables.into()).div_ceil(PER_SLOT.into());
             footprint.extra_places = places.max(needs.memories.into()).saturating_sub(1);
         }
-        Ok(GuestCode { component, footprint, digest })
+        Ok(GuestCode { has_platform_resources: has_platform_resources(&component), component, footprint, digest })
     }
 }
 

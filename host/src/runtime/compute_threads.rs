@@ -10,12 +10,13 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument as _;
 
+use super::call::Call;
 use crate::account::processor_clock::thread_time;
 use crate::account::short_pauses;
 
@@ -143,7 +144,13 @@ impl<T: Send + 'static> Run<T> {
 
 impl<T: Send + 'static> Place<T> {
     fn on_threads(run: BoxFuture<'static, T>) -> Self {
-        let Some(threads) = &*THREADS else { return Self::Here(run) };
+        match &*THREADS {
+            Some(threads) => Self::on_task(threads.handle(), run),
+            None => Self::Here(run),
+        }
+    }
+
+    fn on_task(runtime: &Handle, run: BoxFuture<'static, T>) -> Self {
         let end = EndToken::default();
         // Dropped in this order.
         let parts = (run, Arc::clone(&end));
@@ -151,7 +158,7 @@ impl<T: Send + 'static> Place<T> {
             let (run, _end) = parts;
             run.await
         };
-        let task = threads.spawn(run.in_current_span());
+        let task = runtime.spawn(run.in_current_span());
         Self::There { task, end }
     }
 }
@@ -161,6 +168,12 @@ impl<T: Send + 'static> Future for Run<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         let this = &mut *self;
+        // Wasmtime cannot run a guest inside the event loop of another, and a chain of guests would share one stack.
+        if matches!(this.place, Place::Here(_)) && Call::is_running_here() {
+            let (place, computed) = (std::mem::replace(&mut this.place, Place::Moving), std::mem::take(&mut this.computed));
+            let apart = Self { place, computed, moves: Arc::clone(&this.moves), ending: this.ending.clone() };
+            this.place = Place::on_task(&Handle::current(), Box::pin(apart));
+        }
         if let Place::Here(run) = &mut this.place {
             let clock = this.computed.clock();
             let polled = run.as_mut().poll(cx);
@@ -208,13 +221,18 @@ struct Computed {
 
 /// Measures a poll.
 #[derive(Clone, Copy)]
-enum Clock {
+pub(super) enum Clock {
     Wall(Instant),
     Thread(Duration),
 }
 
 impl Clock {
-    fn elapsed(self) -> Duration {
+    /// Measures the processor's time, where the system tells it.
+    pub(super) fn of_thread() -> Self {
+        thread_time().map_or_else(|| Self::Wall(Instant::now()), Self::Thread)
+    }
+
+    pub(super) fn elapsed(self) -> Duration {
         match self {
             Self::Wall(began) => began.elapsed(),
             Self::Thread(began) => thread_time().unwrap_or(began).saturating_sub(began),
@@ -224,8 +242,7 @@ impl Clock {
 
 impl Computed {
     fn clock(&self) -> Clock {
-        let thread = if self.is_exact { thread_time() } else { None };
-        thread.map_or_else(|| Clock::Wall(Instant::now()), Clock::Thread)
+        if self.is_exact { Clock::of_thread() } else { Clock::Wall(Instant::now()) }
     }
 
     /// Adds the time of a poll that ended at `now`. True if the guest computes too much.
@@ -285,7 +302,7 @@ mod tests {
             let first = thread();
             for _ in 0..2 {
                 // The processor's time is what counts. On a busy machine, a thread gets only a part of the time that passes.
-                let clock = thread_time().map_or_else(|| Clock::Wall(Instant::now()), Clock::Thread);
+                let clock = Clock::of_thread();
                 while clock.elapsed() < 4 * BURST {
                     std::hint::spin_loop();
                 }

@@ -7,7 +7,7 @@ use thiserror::Error as ThisError;
 use wasmtime::{Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
-use crate::error::{SpentQuota, TenantClosed};
+use crate::error::{Denied, SpentQuota, TenantClosed};
 use crate::stage::component::out_of_hostcall_fuel;
 
 /// Why a guest did not end by itself. In all cases its locks are released in the background.
@@ -46,6 +46,22 @@ pub enum GuestError {
         guest: String,
         /// The time limit of the run.
         deadline: Duration,
+    },
+    /// The call has computed for longer than its own limit. That of its tenant is [`GuestError::Quota`].
+    #[error("the guest {guest:?} needs more than the {max:?} of processor time that its call may use (`processor_time`)")]
+    ProcessorTime {
+        /// The guest's name.
+        guest: String,
+        /// The limit of the call.
+        max: Duration,
+    },
+    /// The instance had a directory, or a connection to a host, that its tenant's policy no longer grants.
+    #[error("the guest {guest:?} was stopped: {why}")]
+    Withdrawn {
+        /// The guest's name.
+        guest: String,
+        /// The right that it has lost.
+        why: Denied,
     },
     /// The guest could not be started.
     #[error("the guest {guest:?} could not be started: {why}")]

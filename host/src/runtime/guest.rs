@@ -2,25 +2,28 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use wasmtime::Store;
+use wasmtime::component::Linker;
 use wasmtime_wasi::I32Exit;
 
-use super::Tenant;
+use super::builds::{Builds, Exports};
 use super::check::Command;
-use super::code::{Build, Wasm};
+use super::code::{Build, Code, Wasm};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::{ExitStatus, GuestRun};
-use super::source::ComponentSource;
-use super::state::GuestState;
-use super::tenant::held::Held;
+use super::state::{GuestState, Host};
+use super::{ComponentDigest, ComponentSource, Plugins, Tenant};
 use crate::error::Error;
 
 /// A compiled guest. Clones share the code.
 #[derive(Clone)]
 pub struct Guest {
     loaded: Loaded,
-    build: Arc<Held<Arc<Build<Command>>>>,
+    builds: Arc<Builds<Command>>,
 }
 
 impl Tenant {
@@ -29,19 +32,55 @@ impl Tenant {
     /// It is compiled on another thread, unless the code cache has it. Equal components share their compiled code, and each load can be
     /// replaced by itself.
     ///
+    /// The load starts the component once within the tenant's limits, and calls none of its exports.
+    ///
     /// # Errors
     /// [`Invalid::Component`](crate::error::Invalid::Component) if the bytes are not a component, or it cannot be run, or it imports what
-    /// the host does not provide. The text names the problem and the remedy. [`Error::Denied`] if the tenant was removed.
+    /// the host does not provide, or it does not start. The text names the problem and the remedy. [`Error::Limit`] if the tenant's
+    /// quotas have no room for that start, and [`Error::Denied`] if the tenant was removed.
     pub async fn load(&self, wasm: impl Into<ComponentSource>) -> Result<Guest, Error> {
-        let (tenant, wasm) = (self.clone(), wasm.into());
-        self.loading(wasm, move |wasm| Guest::load(tenant, wasm)).await
+        Builds::load(self, None, wasm.into()).await.map(Guest::new)
+    }
+
+    /// [`Tenant::load`] for a program that can import the functions of [`Runtime::plugins`](super::Runtime::plugins).
+    ///
+    /// # Errors
+    /// As [`Tenant::load`].
+    pub async fn load_with(&self, plugins: &Plugins, wasm: impl Into<ComponentSource>) -> Result<Guest, Error> {
+        Builds::load(self, Some(plugins.linker_for(self)?), wasm.into()).await.map(Guest::new)
+    }
+}
+
+impl Exports for Command {
+    const KIND: &'static str = "program";
+
+    fn compile(code: &Code, imports: Option<&Linker<Host>>, wasm: &Wasm) -> Result<Arc<Build<Self>>, Error> {
+        code.command(wasm, imports)
+    }
+
+    fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {
+        let started = match self {
+            Self::P3(command) => command.instantiate_async(store).map_ok(drop).boxed(),
+            Self::P2(command) => command.instantiate_async(store).map_ok(drop).boxed(),
+        };
+        // A program may exit at any time.
+        started.map(|end| end.or_else(|why| if why.is::<I32Exit>() { Ok(()) } else { Err(why) })).boxed()
     }
 }
 
 impl Guest {
-    pub(crate) fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
-        let loaded = Loaded::new(tenant, "program", &wasm.name());
-        Ok(Self { build: Held::new(loaded.account(), loaded.code().command(wasm, None)?), loaded })
+    fn new((loaded, builds): (Loaded, Arc<Builds<Command>>)) -> Self {
+        Self { loaded, builds }
+    }
+
+    pub(crate) fn load_on_this_thread(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
+        Builds::load_on_this_thread(tenant, None, wasm).map(Self::new)
+    }
+
+    /// The digest of the build that new runs get.
+    #[must_use]
+    pub fn digest(&self) -> ComponentDigest {
+        self.builds.digest()
     }
 
     /// Puts another build in the place of this guest, for all its clones. Runs that have begun end with the old one. The name and the
@@ -50,12 +89,11 @@ impl Guest {
     /// # Errors
     /// As [`Tenant::load`]. The guest is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<ComponentSource>) -> Result<(), Error> {
-        let (this, wasm) = (self.clone(), wasm.into());
-        Ok(self.build.put(self.loaded.tenant.loading(wasm, move |wasm| this.loaded.code().command(wasm, None)).await?)?)
+        self.builds.replace(&self.loaded, &GuestRun::default(), wasm.into()).await
     }
 
     pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
-        Ok(self.build.put(self.loaded.code().command(wasm, None)?)?)
+        self.builds.replace_on_this_thread(&self.loaded, wasm)
     }
 
     pub(crate) fn tenant(&self) -> &Tenant {
@@ -64,12 +102,12 @@ impl Guest {
 
     /// Both share the code, also after a replacement.
     pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
-        Self { loaded: self.loaded.in_tenant(tenant), build: Arc::clone(&self.build) }
+        Self { loaded: self.loaded.in_tenant(tenant), builds: Arc::clone(&self.builds) }
     }
 
-    /// The guest's policy.
+    /// The policy with which it was loaded. [`Tenant::current_policy`] has later changes.
     pub fn policy(&self) -> &GuestPolicy {
-        self.loaded.policy()
+        self.loaded.tenant.policy()
     }
 
     /// The name in errors: the path of its file, or the name that was given with its bytes.
@@ -86,14 +124,14 @@ impl Guest {
     /// # Errors
     /// [`GuestError`] if the guest trapped, exceeded a limit, or could not be started.
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
-        let (turn, deadline) = (self.loaded.admit().await?, self.loaded.deadline(&run));
-        let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
-        let prepared = self.loaded.prepare(run, build.code()).await?;
+        let turn = self.loaded.admit(&run).await?;
+        let build = self.builds.present(&self.loaded)?;
+        let mut prepared = self.loaded.prepare(run, build.code()).await?;
         let (loaded, outputs) = (self.loaded.clone(), prepared.outputs.clone());
         let running = async move {
-            let _ticking = loaded.code().ticker.keep_ticking();
+            let scope = prepared.begin_call(&loaded);
             // The store is dropped at the end of this call, so the guest's locks do not wait for readers of its output.
-            let end = start(&loaded, &build.exports, prepared).await;
+            let end = scope.run(start(&loaded, &build.exports, prepared)).await.flatten();
             for output in outputs.iter().flatten() {
                 if let Err(why) = output.written().await {
                     end.as_ref().map_err(Clone::clone)?;
@@ -102,7 +140,7 @@ impl Guest {
             }
             end
         };
-        let end = self.loaded.run(turn, deadline, Box::pin(running)).await;
+        let end = self.loaded.run(turn, Box::pin(running)).await;
         tracing::debug!(tenant = self.loaded.account().label(), guest = self.name(), ?end, "a guest ended");
         end
     }

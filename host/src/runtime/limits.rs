@@ -8,7 +8,7 @@ use wasmtime::{ResourceLimiter, Store};
 
 use super::error::MemoryRefusal;
 use super::footprint::Footprint;
-use super::reuse::Room;
+use super::pool::Room;
 use super::tenant::LivePolicy;
 use crate::account::{Account, MemoryShare};
 use crate::compat::limits::GuestLimits;
@@ -154,6 +154,11 @@ impl GuestMeter {
         let used = self.memory_used.saturating_add(self.resources);
         let for_resources = self.limits.host_memory().saturating_sub(self.resources);
         Room([memory_left, table_left, for_resources, self.tenant_memory.saturating_sub(used)])
+    }
+
+    /// The size of its memories together, in bytes.
+    pub(super) fn memory(&self) -> u64 {
+        self.memory_used
     }
 
     /// Forgets refusals that the guest has survived.

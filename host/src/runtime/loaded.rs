@@ -8,20 +8,23 @@ use tracing::{Instrument as _, Span};
 use wasmtime::Store;
 use wasmtime_wasi::I32Exit;
 
+use super::call::Call;
+use super::call_meter::CallMeter;
 use super::code::{Code, GuestCode};
 use super::compute_threads::{RecentMoves, Run};
 use super::error::GuestError;
 use super::limits::GuestMeter;
-use super::policy::GuestPolicy;
-use super::reuse::Wear;
+use super::pool::Wear;
 use super::run::GuestRun;
 use super::slots::Slot;
 use super::state::{GuestState, Host, Outputs};
 use super::std_stream::StdStream;
 use super::tenant::calls::{Charged, Turn};
+use super::withdrawal::{SystemAccess, unless_withdrawn};
 use super::{Tenant, metrics};
 use crate::account::{Account, MemoryShare};
 use crate::error::TenantClosed;
+use crate::guest::BellwetherView as _;
 
 /// The name and the tenant of a compiled component. Clones share them.
 #[derive(Clone)]
@@ -42,9 +45,56 @@ pub(super) struct Prepared {
     extra_places: u64,
     /// Those places, while it waits for a call.
     extra_slots: Option<Slot>,
+    /// That of its present call.
+    call_meter: Option<CallMeter>,
+}
+
+/// What guest code needs while it runs: see [`Prepared::begin_call`].
+pub(super) struct CallScope<'a> {
+    loaded: &'a Loaded,
+    system_access: Option<Arc<SystemAccess>>,
+}
+
+impl CallScope<'_> {
+    /// Awaits guest code, unless the instance loses a right that it has used.
+    pub(super) async fn run<R>(self, guest_code: impl Future<Output = R>) -> Result<R, GuestError> {
+        let _ticking = self.loaded.code().ticker.keep_ticking();
+        let end = unless_withdrawn(self.system_access, guest_code).await;
+        end.map_err(|why| GuestError::Withdrawn { guest: self.loaded.name.to_string(), why })
+    }
+}
+
+impl Drop for Prepared {
+    fn drop(&mut self) {
+        self.end_call();
+    }
 }
 
 impl Prepared {
+    /// Begins a start or a call. Call it within the work of [`Loaded::run`], and run the guest's code in the result.
+    pub(super) fn begin_call<'a>(&mut self, loaded: &'a Loaded) -> CallScope<'a> {
+        let host = self.store.data_mut();
+        GuestState::begin_call(host);
+        if let Some(call) = Call::current() {
+            self.outputs.iter().flatten().for_each(|output| output.begin_call(call.caller.call()));
+            host.bellwether().ctx.set_caller(call.caller.clone());
+            self.call_meter.clone_from(&call.meter);
+        }
+        CallScope { loaded, system_access: GuestState::of(host).system_access.clone() }
+    }
+
+    /// Reports the usage of a call.
+    pub(super) fn end_call(&mut self) {
+        if let Some(meter) = self.call_meter.take() {
+            meter.count_memory(GuestState::meter(self.store.data_mut()).memory());
+        }
+    }
+
+    /// Whether other calls may wait for it.
+    pub(super) fn holds_locks(&mut self) -> bool {
+        self.store.data_mut().bellwether().holds_locks()
+    }
+
     /// Lets it wait for another call. One with several memories fills more than its own place. It takes the others too for as long
     /// as it waits, so that a call which needs them makes it give way.
     pub(super) fn suspend(&mut self) -> Result<(), &'static str> {
@@ -81,25 +131,12 @@ impl Loaded {
         Self { moves, ..Self::new(tenant, self.kind, &self.name) }
     }
 
-    pub(super) fn policy(&self) -> &GuestPolicy {
-        self.tenant.policy()
-    }
-
     pub(super) fn account(&self) -> &Arc<Account> {
         &self.tenant.state.account
     }
 
     pub(super) fn code(&self) -> &Code {
         &self.tenant.runtime.code
-    }
-
-    pub(super) fn deadline(&self, run: &GuestRun) -> Option<Duration> {
-        run.former_deadline_or(self.policy().get_call_limits().deadline)
-    }
-
-    /// Waits until a call may begin.
-    pub(super) async fn admit(&self) -> Result<Turn, GuestError> {
-        self.tenant.admit(&self.name).await
     }
 
     /// Makes a store with the policy's limits, in which one instance can be started. Call it on the caller's tokio runtime: the
@@ -114,35 +151,34 @@ impl Loaded {
     }
 
     pub(super) fn prepare_in(&self, slot: Slot, mut run: GuestRun, code: &Arc<GuestCode>) -> Result<Prepared, GuestError> {
-        let policy = self.policy().of_run(&mut run);
+        let policy = self.tenant.current_policy().of_run(&mut run);
         let (tenant, guest) = (self.account().id(), &self.name);
         let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
-        let wear = Wear::new(self.tenant.state.stages.changes());
         let mut store = GuestState::new_store(&self.tenant, guest, run, &outputs, policy, code)?;
         GuestMeter::admit(&mut store, GuestState::meter, code.footprint).map_err(|refusal| {
             let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
             GuestError::of_trap(guest, &why, Some(refusal), "")
         })?;
-        Ok(Prepared { store, outputs, wear, slot, extra_places: code.footprint.extra_places, extra_slots: None })
+        let (wear, extra_places) = (Wear::default(), code.footprint.extra_places);
+        Ok(Prepared { store, outputs, wear, slot, extra_places, extra_slots: None, call_meter: None })
     }
 
     /// Runs guest code until it returns, or until its deadline. While it computes, it is kept away from the threads that serve everybody.
     pub(super) fn run<R: Send + 'static>(
         &self,
         turn: Turn,
-        deadline: Option<Duration>,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> impl Future<Output = Result<R, GuestError>> {
-        metrics::counted(self.run_uncounted(turn, deadline, work))
+        metrics::counted(self.run_uncounted(turn, work))
     }
 
     /// The same for what metrics do not count as a run, such as a start in advance.
     pub(super) fn run_uncounted<R: Send + 'static>(
         &self,
         turn: Turn,
-        deadline: Option<Duration>,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> impl Future<Output = Result<R, GuestError>> {
+        let deadline = turn.deadline;
         let work = Box::pin(Charged::new(&self.tenant, &self.name, turn, work).instrument(self.span()));
         let running = Run::new(work, Arc::clone(&self.moves), self.tenant.runtime.ending_guests.clone());
         until(&self.name, deadline, running)

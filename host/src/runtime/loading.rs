@@ -96,8 +96,12 @@ impl Tenant {
                 .compile(own, CodeKey::Guest(digest), || self.runtime.code.in_use(digest), move || load(&component.into()))
                 .await
         });
-        // The id of an unlisted tenant is often the component's own name.
-        ended.await.map_err(|why| if self.is_listed() { why.of_tenant(self.id()) } else { why })
+        ended.await.map_err(|why| self.named_in(why))
+    }
+
+    /// Adds its id to the error of a load. The id of an unlisted tenant is often the component's own name.
+    pub(super) fn named_in(&self, error: Error) -> Error {
+        if self.is_listed() { error.of_tenant(self.id()) } else { error }
     }
 
     /// Waits for a load until the tenant is closed.

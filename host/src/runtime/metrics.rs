@@ -60,11 +60,11 @@ impl Running {
             None => RETURNED,
             Some(GuestError::Trapped { .. }) => "trapped",
             Some(GuestError::Memory { .. }) => "memory",
-            Some(GuestError::Deadline { .. }) => "deadline",
+            Some(GuestError::Deadline { .. } | GuestError::ProcessorTime { .. }) => "deadline",
             Some(GuestError::Output { .. }) => "output",
             Some(GuestError::Start { .. } | GuestError::Directory { .. }) => "start",
             Some(GuestError::Quota { .. }) => "quota",
-            Some(GuestError::Closed { .. }) => "closed",
+            Some(GuestError::Closed { .. } | GuestError::Withdrawn { .. }) => "closed",
         };
     }
 }

@@ -186,6 +186,13 @@ pub(super) enum GuestOutput {
 }
 
 impl GuestOutput {
+    /// Marks the lines from now on as those of this call.
+    pub(super) fn begin_call(&self, call: u64) {
+        if let Self::Direct(DirectWriter::Lines(lines)) = self {
+            lines.begin_call(call);
+        }
+    }
+
     /// Delivers a last line without an end, so that the next call does not continue it.
     pub(super) fn end_line(&self) -> io::Result<()> {
         match self {

@@ -24,24 +24,24 @@
 //! for several calls, and [`GuestPolicy::reuse`](super::GuestPolicy::reuse) lets the runtime use instances again.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use wasmtime::Store;
 use wasmtime::component::{Accessor, InstancePre, Linker};
 
-use super::code::{Build, Wasm};
+use super::builds::{Builds, Exports};
+use super::code::{Build, Code, Wasm};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
-use super::reuse::{Reuse, Ticket};
+use super::pool::{Pool, Ticket};
 use super::run::GuestRun;
-use super::source::ComponentSource;
-use super::state::{GuestState, Host};
+use super::state::Host;
+use super::tenant::calls::Turn;
 use super::tenant::held::Held;
-use super::warm::Warm;
-use super::{Inner, Runtime, Tenant, check};
+use super::{ComponentDigest, ComponentSource, Plugins, Tenant, check};
 use crate::account::MemoryShare;
-use crate::error::{Error, Invalid};
+use crate::error::Error;
 
 /// A world of a platform, as `bindgen!` has generated it. [`plugin_world!`](crate::plugin_world) implements this.
 pub trait PluginWorld: Sized + Send + Sync + 'static {
@@ -85,63 +85,6 @@ macro_rules! plugin_world {
     };
 }
 
-/// The functions of the platform that plugins can import: see [`Runtime::plugins`]. Clones share the linker.
-#[derive(Clone)]
-pub struct Plugins {
-    pub(crate) runtime: Arc<Inner>,
-    linker: Arc<Linker<Host>>,
-}
-
-impl Runtime {
-    /// Prepares to load plugins that can import functions of the platform. `imports` adds them to the linker, with the `add_to_linker` that
-    /// `bindgen!` has generated. Each instance has a value of your own type for them, which
-    /// [`Host::own`] returns.
-    ///
-    /// ```
-    /// use bellwether::runtime::{GuestPolicy, Host, Runtime};
-    /// use bellwether::wasmtime::component::HasSelf;
-    ///
-    /// mod rules {
-    ///     bellwether::wasmtime::component::bindgen!({
-    ///         inline: "package example:rules; world rule { import price: func(of: string) -> u32; export total: func() -> u32; }",
-    ///         exports: { default: async },
-    ///     });
-    /// }
-    /// bellwether::plugin_world!(rules::Rule, rules::RulePre);
-    ///
-    /// #[derive(Default)]
-    /// struct Prices(std::collections::HashMap<String, u32>);
-    ///
-    /// impl rules::RuleImports for Prices {
-    ///     fn price(&mut self, of: String) -> u32 {
-    ///         self.0.get(&of).copied().unwrap_or_default()
-    ///     }
-    /// }
-    ///
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # tokio::runtime::Runtime::new()?.block_on(async {
-    /// let runtime = Runtime::builder().build().await?;
-    /// let rules = runtime.plugins(|linker| rules::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own))?;
-    /// let tenant = runtime.tenant("shop", GuestPolicy::default())?;
-    /// # let load = async {
-    /// let rule = tenant.load_plugin_with::<rules::Rule>(&rules, "rule.wasm").await?;
-    /// # Ok::<_, bellwether::Error>(rule) };
-    /// # assert!(load.await.is_err());
-    /// # Ok(()) }) }
-    /// ```
-    ///
-    /// # Errors
-    /// [`Invalid::Config`] if the linker already has one of the imports. Those of `wasi:config` and `wasi:logging` replace the runtime's.
-    pub fn plugins(&self, imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>) -> Result<Plugins, Error> {
-        let linker = self
-            .inner
-            .code
-            .linker_with(imports)
-            .map_err(|why| Invalid::Config { what: "the imports of plugins".to_owned(), why: format!("{why:#}") })?;
-        Ok(Plugins { runtime: Arc::clone(&self.inner), linker })
-    }
-}
-
 impl Tenant {
     /// Loads a component as a plugin with the exports of the world `W`, as [`Tenant::load`] loads a program.
     ///
@@ -159,10 +102,10 @@ impl Tenant {
     /// # Errors
     /// As [`Tenant::load`], and if an export of the world is missing or has another type.
     pub async fn load_plugin<W: PluginWorld>(&self, wasm: impl Into<ComponentSource>) -> Result<Plugin<W>, Error> {
-        self.load_plugin_with(&Plugins::without_imports(&self.runtime), wasm).await
+        Builds::load(self, None, wasm.into()).await.map(Plugin::new)
     }
 
-    /// [`Tenant::load_plugin`] for a plugin that can import the functions of [`Runtime::plugins`].
+    /// [`Tenant::load_plugin`] for a plugin that can import the functions of [`Runtime::plugins`](super::Runtime::plugins).
     ///
     /// # Errors
     /// As [`Tenant::load_plugin`].
@@ -171,53 +114,53 @@ impl Tenant {
         plugins: &Plugins,
         wasm: impl Into<ComponentSource>,
     ) -> Result<Plugin<W>, Error> {
-        if !Arc::ptr_eq(&plugins.runtime, &self.runtime) {
-            let why = "belong to another runtime: call `plugins` on the runtime of this tenant".to_owned();
-            return Err(Invalid::TenantSetting { tenant: self.id().to_owned(), setting: "plugins", why }.into());
-        }
-        let (plugins, tenant, wasm) = (plugins.clone(), self.clone(), wasm.into());
-        self.loading(wasm, move |wasm| plugins.load_for(tenant, wasm)).await
+        Builds::load(self, Some(plugins.linker_for(self)?), wasm.into()).await.map(Plugin::new)
     }
 }
 
-impl Plugins {
-    pub(crate) fn without_imports(runtime: &Arc<Inner>) -> Self {
-        Self { runtime: Arc::clone(runtime), linker: Arc::clone(runtime.code.linker()) }
-    }
+/// The exports of the world `W`.
+struct OfWorld<W: PluginWorld>(W::Pre);
 
-    pub(crate) fn load_for<W: PluginWorld>(&self, tenant: Tenant, wasm: &Wasm) -> Result<Plugin<W>, Error> {
-        let loaded = Loaded::new(tenant, "plugin", &wasm.name());
-        let build = Held::new(loaded.account(), self.compile::<W>(wasm)?);
-        Ok(Plugin { plugins: self.clone(), reuse: Reuse::new(&loaded), loaded, build, settings: GuestRun::default(), warm: None })
-    }
+impl<W: PluginWorld> Exports for OfWorld<W> {
+    const KIND: &'static str = "plugin";
 
-    fn compile<W: PluginWorld>(&self, wasm: &Wasm) -> Result<Arc<Build<W::Pre>>, Error> {
-        self.runtime.code.compile(wasm, |component| {
+    fn compile(code: &Code, imports: Option<&Linker<Host>>, wasm: &Wasm) -> Result<Arc<Build<Self>>, Error> {
+        code.compile(wasm, |component| {
             check::refuse_calls_that_trap(component)?;
-            W::check(check::linked(component, &self.linker)?)
-                .map_err(|why| format!("does not fit the world of the platform: {why:#}"))
+            let fitting = W::check(check::linked(component, imports.unwrap_or(code.linker()))?);
+            fitting.map(Self).map_err(|why| format!("does not fit the world of the platform: {why:#}"))
         })
+    }
+
+    fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {
+        W::start(&self.0, store).map_ok(drop).boxed()
     }
 }
 
 /// A component with exports of the platform's own. Clones share the code.
 pub struct Plugin<W: PluginWorld> {
-    plugins: Plugins,
     loaded: Loaded,
-    build: Arc<Held<Arc<Build<W::Pre>>>>,
+    builds: Arc<Builds<OfWorld<W>>>,
     settings: GuestRun,
-    warm: Option<Arc<WarmOf<W>>>,
-    reuse: Reuse<Live<W>>,
+    pool: Arc<Pool<Live<W>>>,
 }
 
 impl<W: PluginWorld> Plugin<W> {
+    fn new((loaded, builds): (Loaded, Arc<Builds<OfWorld<W>>>)) -> Self {
+        Self { pool: Pool::new(&loaded, &builds.replacements, 0), loaded, builds, settings: GuestRun::default() }
+    }
+
+    pub(crate) fn load_on_this_thread(tenant: Tenant, imports: Option<Arc<Linker<Host>>>, wasm: &Wasm) -> Result<Self, Error> {
+        Builds::load_on_this_thread(tenant, imports, wasm).map(Self::new)
+    }
+
     pub(crate) fn tenant(&self) -> &Tenant {
         &self.loaded.tenant
     }
 
     /// Both share the code, also after a replacement.
     pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
-        Self { loaded: self.loaded.in_tenant(tenant), ..self.clone() }.with_new_instances()
+        Self { loaded: self.loaded.in_tenant(tenant), ..self.clone() }.with_new_pool(self.pool.warm())
     }
 
     /// The same plugin, of which this many instances are started in advance, so that a call does not wait for that. An instance still serves one
@@ -227,34 +170,22 @@ impl<W: PluginWorld> Plugin<W> {
     /// They give way when a call needs their [reserved place](super::RuntimeBuilder::reserve_instances), or their tenant its memory.
     #[must_use]
     pub fn keep_warm(&self, instances: usize) -> Self {
-        let plugin = self.clone().with_new_warm(instances);
-        if tokio::runtime::Handle::try_current().is_ok()
-            && let Ok(build) = plugin.build.get()
-        {
-            plugin.start_missing(&build);
+        let plugin = self.clone().with_new_pool(instances);
+        if tokio::runtime::Handle::try_current().is_ok() {
+            plugin.start_missing();
         }
         plugin
     }
 
-    /// Instances have the policy and the settings with which they were started, so a changed plugin needs new ones.
-    fn with_new_instances(self) -> Self {
-        let wanted = self.warm.as_ref().map_or(0, |warm| warm.wanted());
-        Self { reuse: self.reuse.renewed(&self.loaded), ..self }.with_new_warm(wanted)
-    }
-
-    fn with_new_warm(self, instances: usize) -> Self {
-        let warm = (instances > 0).then(|| Arc::new(Warm::new(instances)));
-        if let Some(warm) = &warm {
-            self.loaded.account().hold(warm);
-            self.loaded.code().slots.add_spare(warm);
-        }
-        Self { warm, ..self }
+    /// Instances have the tenant and the settings with which they were started, so a changed plugin needs new ones.
+    fn with_new_pool(self, warm: usize) -> Self {
+        Self { pool: Pool::new(&self.loaded, &self.builds.replacements, warm), ..self }
     }
 
     /// The same plugin with these arguments, this environment and this input and output. By default it has none of them.
     #[must_use]
     pub fn with_settings(&self, settings: GuestRun) -> Self {
-        Self { settings, ..self.clone() }.with_new_instances()
+        Self { settings, ..self.clone() }.with_new_pool(self.pool.warm())
     }
 
     /// The name in errors: the path of its file, or the name that was given with its bytes.
@@ -263,24 +194,23 @@ impl<W: PluginWorld> Plugin<W> {
         &self.loaded.name
     }
 
+    /// The digest of the build that new calls get.
+    #[must_use]
+    pub fn digest(&self) -> ComponentDigest {
+        self.builds.digest()
+    }
+
     /// Puts another build in the place of this plugin, for all its clones. Calls that have begun end with the old one, and so do instances
     /// that [`Plugin::start`] has started. If the future is dropped, the former build stays.
     ///
     /// # Errors
     /// As [`Tenant::load_plugin`]. The plugin is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<ComponentSource>) -> Result<(), Error> {
-        let (this, wasm) = (self.clone(), wasm.into());
-        self.put_build(self.loaded.tenant.loading(wasm, move |wasm| this.plugins.compile::<W>(wasm)).await?)
+        self.builds.replace(&self.loaded, &self.settings, wasm.into()).await
     }
 
     pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
-        self.put_build(self.plugins.compile::<W>(wasm)?)
-    }
-
-    fn put_build(&self, build: Arc<Build<W::Pre>>) -> Result<(), Error> {
-        self.build.put(build)?;
-        self.reuse.replaced();
-        Ok(())
+        self.builds.replace_on_this_thread(&self.loaded, wasm)
     }
 
     /// Calls a function of a new instance, or with [reuse](super::GuestPolicy::reuse) of one that has served earlier calls. `call` gets the
@@ -296,9 +226,10 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let (turn, (start, ticket)) = (self.loaded.admit().await?, self.for_one_call().await?);
+        let turn = self.loaded.admit(&self.settings).await?;
+        let (start, ticket) = self.for_one_call(&turn).await?;
         let work = async move { start.await?.perform(call).await.map(|(live, answer)| live.end_call(ticket, answer)) };
-        self.loaded.run(turn, self.deadline(), Box::pin(work)).await
+        self.loaded.run(turn, Box::pin(work)).await
     }
 
     /// The same as [`Plugin::call`] for an `async func` of the world.
@@ -310,9 +241,10 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let (turn, (start, ticket)) = (self.loaded.admit().await?, self.for_one_call().await?);
+        let turn = self.loaded.admit(&self.settings).await?;
+        let (start, ticket) = self.for_one_call(&turn).await?;
         let work = async move { start.await?.perform_concurrent(call).await.map(|(live, answer)| live.end_call(ticket, answer)) };
-        self.loaded.run(turn, self.deadline(), Box::pin(work)).await
+        self.loaded.run(turn, Box::pin(work)).await
     }
 
     /// Starts an instance for several calls. They can leave data in it for the next ones, and hold locks between them.
@@ -320,21 +252,17 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Plugin::call`].
     pub async fn start(&self) -> Result<PluginInstance<W>, GuestError> {
-        let (turn, start) = (self.loaded.admit().await?, self.starting().await?);
+        let (turn, start) = (self.loaded.admit(&self.settings).await?, self.starting().await?);
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
-        let live = self.loaded.run(turn, self.deadline(), Box::pin(work)).await?;
-        Ok(PluginInstance { loaded: self.loaded.clone(), deadline: self.deadline(), live: Some(live) })
-    }
-
-    fn deadline(&self) -> Option<Duration> {
-        self.loaded.deadline(&self.settings)
+        let live = self.loaded.run(turn, Box::pin(work)).await?;
+        Ok(PluginInstance { loaded: self.loaded.clone(), settings: self.settings.clone(), live: Some(live) })
     }
 
     /// An instance that may have served other calls, once it is awaited.
-    async fn for_one_call(&self) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
-        let (idle, ticket) = self.reuse.begin_call(&self.loaded);
-        let start: Starting<W> = match idle {
+    async fn for_one_call(&self, turn: &Turn) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
+        let (used, ticket) = self.pool.begin_call(&self.loaded, turn.reuse);
+        let start: Starting<W> = match used {
             Some(live) => Box::pin(std::future::ready(Ok(live))),
             None => self.starting().await?,
         };
@@ -343,49 +271,53 @@ impl<W: PluginWorld> Plugin<W> {
 
     /// A new instance for one caller, once it is awaited.
     async fn starting(&self) -> Result<Starting<W>, GuestError> {
-        let build = self.build.get().map_err(|why| self.loaded.closed(why))?;
-        let start = match self.warm.as_ref().and_then(|warm| warm.take(&build)) {
-            Some(live) => Box::pin(std::future::ready(Ok(live))),
-            None => self.starting_new(Arc::clone(&build), self.loaded.prepare(self.settings.clone(), build.code()).await?),
+        let start: Starting<W> = if let Some(live) = self.pool.take_warm() {
+            Box::pin(std::future::ready(Ok(live)))
+        } else {
+            let build = self.builds.present(&self.loaded)?;
+            let prepared = self.loaded.prepare(self.settings.clone(), build.code()).await?;
+            self.starting_new(build, prepared)
         };
-        self.start_missing(&build);
+        self.start_missing();
         Ok(start)
     }
 
     /// Starts as many instances as are missing, if there are free slots. Has to be called inside a tokio runtime.
-    fn start_missing(&self, build: &Arc<Build<W::Pre>>) {
-        for place in self.warm.iter().flat_map(Warm::missing) {
-            let Some(slot) = self.loaded.code().slots.try_take() else { return };
-            let (plugin, build, turn) = (self.clone(), Arc::clone(build), self.loaded.tenant.background_turn());
+    fn start_missing(&self) {
+        for place in self.pool.missing(&self.loaded) {
+            let (Some(slot), Ok(build)) = (self.loaded.code().slots.try_take(), self.builds.present(&self.loaded)) else {
+                return;
+            };
+            let (plugin, turn) = (self.clone(), self.loaded.background_turn(&self.settings));
             tokio::spawn(async move {
                 // A call that finds no instance starts one itself, and reports why it cannot.
                 let Ok(mut prepared) = plugin.loaded.prepare_in(slot, plugin.settings.clone(), build.code()) else { return };
                 if let Some(share) = prepared.memory_share() {
                     share.defer();
                 }
-                let start = plugin.starting_new(Arc::clone(&build), prepared);
+                let start = plugin.starting_new(build, prepared);
                 let unwanted = place.unwanted.clone();
                 let work = async move {
                     let mut place = place;
                     if let Ok(mut started) = start.await
                         && started.0.prepared.memory_share().is_none_or(MemoryShare::settle)
                     {
-                        place.fill(build, started);
+                        place.fill(started);
                     }
                     Ok(())
                 };
-                let _ = unwanted.run_until_cancelled(plugin.loaded.run_uncounted(turn, plugin.deadline(), Box::pin(work))).await;
+                let _ = unwanted.run_until_cancelled(plugin.loaded.run_uncounted(turn, Box::pin(work))).await;
             });
         }
     }
 
-    fn starting_new(&self, build: Arc<Build<W::Pre>>, mut prepared: Prepared) -> Starting<W> {
+    fn starting_new(&self, build: Arc<Build<OfWorld<W>>>, mut prepared: Prepared) -> Starting<W> {
         let loaded = self.loaded.clone();
         Box::pin(async move {
-            let _ticking = loaded.code().ticker.keep_ticking();
-            match W::start(&build.exports, &mut prepared.store).await {
+            match prepared.begin_call(&loaded).run(W::start(&build.exports.0, &mut prepared.store)).await? {
                 Ok(world) => {
                     prepared.started();
+                    prepared.end_call();
                     Ok(Live(Box::new(Running { world, prepared, loaded })))
                 }
                 Err(why) => Err(loaded.error(prepared.store.data(), &why, false)),
@@ -396,28 +328,25 @@ impl<W: PluginWorld> Plugin<W> {
 
 impl<W: PluginWorld> Clone for Plugin<W> {
     fn clone(&self) -> Self {
-        Self {
-            plugins: self.plugins.clone(),
-            loaded: self.loaded.clone(),
-            build: Arc::clone(&self.build),
-            settings: self.settings.clone(),
-            warm: self.warm.clone(),
-            reuse: self.reuse.clone(),
-        }
+        let Self { loaded, builds, settings, pool } = self;
+        Self { loaded: loaded.clone(), builds: Arc::clone(builds), settings: settings.clone(), pool: Arc::clone(pool) }
     }
 }
 
 /// An instance of a plugin, for several calls. Dropping it releases the locks that it holds.
 pub struct PluginInstance<W> {
     loaded: Loaded,
-    deadline: Option<Duration>,
+    settings: GuestRun,
     /// `None` after a call that did not return.
     live: Option<Arc<Held<Live<W>>>>,
 }
 
 impl<W: PluginWorld> PluginInstance<W> {
     /// Calls a function, as [`Plugin::call`] does. The deadline is for each call. After an error, and after a call whose future was dropped, the
-    /// instance has ended. It stays if a quota refuses the call before it begins.
+    /// instance has ended.
+    ///
+    /// The quota `calls` never refuses an instance that holds a lock or a claim, because the other calls may wait for that. If
+    /// something else refuses it, it ends and releases them. An instance that holds nothing stays.
     ///
     /// # Errors
     /// As [`Plugin::call`]; [`GuestError::Start`] if the instance has ended.
@@ -451,7 +380,17 @@ impl<W: PluginWorld> PluginInstance<W> {
     where
         F: Future<Output = Result<(Live<W>, R), GuestError>> + Send + 'static,
     {
-        let turn = self.loaded.admit().await?;
+        let live = &self.live;
+        let is_holder = || live.as_ref().and_then(|held| held.with(|live| live.0.prepared.holds_locks())).unwrap_or(false);
+        let turn = match self.loaded.admit_instance(&self.settings, is_holder).await {
+            Ok(turn) => turn,
+            Err(why) => {
+                if is_holder() {
+                    self.live = None;
+                }
+                return Err(why);
+            }
+        };
         let held = self.live.take().ok_or_else(|| GuestError::Start {
             guest: self.loaded.name.to_string(),
             why: "this instance has ended in an earlier call: start another one".to_owned(),
@@ -461,13 +400,11 @@ impl<W: PluginWorld> PluginInstance<W> {
             let (live, answer) = call.await?;
             Ok((held.put(live).ok().map(|()| held), answer))
         };
-        let (live, answer) = self.loaded.run(turn, self.deadline, Box::pin(work)).await?;
+        let (live, answer) = self.loaded.run(turn, Box::pin(work)).await?;
         self.live = live;
         Ok(answer)
     }
 }
-
-type WarmOf<W> = Warm<Build<<W as PluginWorld>::Pre>, Live<W>>;
 
 type Starting<W> = BoxFuture<'static, Result<Live<W>, GuestError>>;
 
@@ -499,10 +436,9 @@ impl<W: PluginWorld> Live<W> {
     where
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>>,
     {
-        let Running { world, prepared: Prepared { store, .. }, loaded } = &mut *self.0;
-        GuestState::begin_call(store.data_mut());
-        let _ticking = loaded.code().ticker.keep_ticking();
-        let answer = call(world, store).await;
+        let Running { world, prepared, loaded } = &mut *self.0;
+        let (scope, store) = (prepared.begin_call(loaded), &mut prepared.store);
+        let answer = scope.run(call(world, store)).await?;
         self.end(answer)
     }
 
@@ -511,14 +447,14 @@ impl<W: PluginWorld> Live<W> {
         R: Send,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send,
     {
-        let Running { world, prepared: Prepared { store, .. }, loaded } = &mut *self.0;
-        GuestState::begin_call(store.data_mut());
-        let _ticking = loaded.code().ticker.keep_ticking();
-        let answer = store.run_concurrent(async |store| call(world, store).await).await.flatten();
+        let Running { world, prepared, loaded } = &mut *self.0;
+        let (scope, store) = (prepared.begin_call(loaded), &mut prepared.store);
+        let answer = scope.run(store.run_concurrent(async |store| call(world, store).await)).await?.flatten();
         self.end(answer)
     }
 
-    fn end<R>(self, answer: wasmtime::Result<R>) -> Result<(Self, R), GuestError> {
+    fn end<R>(mut self, answer: wasmtime::Result<R>) -> Result<(Self, R), GuestError> {
+        self.0.prepared.end_call();
         match answer {
             Ok(answer) => Ok((self, answer)),
             Err(why) => Err(self.0.loaded.error(self.0.prepared.store.data(), &why, true)),

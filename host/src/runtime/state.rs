@@ -101,7 +101,7 @@ impl GuestState {
             return Err("it still has a task, a stream or a future");
         }
         let host = store.data_mut();
-        bellwether_wasi::end_call(host)?;
+        bellwether_wasi::end_call(host, Self::of(host).code.has_platform_resources)?;
         host.bellwether().end_call()?;
         let state = Self::of(host);
         #[cfg(feature = "http")]

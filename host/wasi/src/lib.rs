@@ -36,8 +36,23 @@ pub struct Host {
     state: Box<dyn RuntimeState>,
     #[cfg(feature = "http")]
     http: WasiHttpCtx,
-    /// At most one value of each type.
-    own: Vec<Box<dyn Any + Send>>,
+    own: PlatformValues,
+    kept: PlatformValues,
+}
+
+/// At most one value of each type.
+#[derive(Default)]
+struct PlatformValues(Vec<Box<dyn Any + Send>>);
+
+impl PlatformValues {
+    #[allow(clippy::expect_used, reason = "the value that is found has this type")]
+    fn get<X: Default + Send + 'static>(&mut self) -> &mut X {
+        let at = self.0.iter().position(|value| value.is::<X>()).unwrap_or_else(|| {
+            self.0.push(Box::new(X::default()));
+            self.0.len() - 1
+        });
+        self.0.get_mut(at).and_then(|value| value.downcast_mut()).expect("it was found by its type")
+    }
 }
 
 /// What the runtime keeps in a [`Host`]. A type parameter would move the compilation of WASI back to the runtime's crate.
@@ -57,14 +72,17 @@ pub trait RuntimeState: Any + Send {
 impl Host {
     /// The platform's value of this type, for its own imports: pass this function to the `add_to_linker` that `bindgen!` generates.
     /// Each instance has a value of its own, which is the default at first. With reuse, each call has a new one.
-    #[allow(clippy::expect_used, clippy::missing_panics_doc, reason = "the value that is found has this type")]
+    ///
+    /// If the guest imports a resource of the platform, its handles may name objects in this value. So an instance that has used the
+    /// value serves no further call. [`Host::kept`] avoids that.
     pub fn own<X: Default + Send + 'static>(&mut self) -> &mut X {
-        let known = self.own.iter().position(|own| own.is::<X>());
-        let at = known.unwrap_or_else(|| {
-            self.own.push(Box::new(X::default()));
-            self.own.len() - 1
-        });
-        self.own.get_mut(at).and_then(|own| own.downcast_mut()).expect("it was found by its type")
+        self.own.get()
+    }
+
+    /// The same as [`Host::own`], but the value stays for all calls of the instance, as the guest's handles do. Keep the objects of your
+    /// resources here.
+    pub fn kept<X: Default + Send + 'static>(&mut self) -> &mut X {
+        self.kept.get()
     }
 
     #[inline]
@@ -97,7 +115,8 @@ pub fn new_host(table: ResourceTable, wasi: WasiCtx, has_descriptors: bool, stat
         state,
         #[cfg(feature = "http")]
         http: WasiHttpCtx::new(),
-        own: Vec::new(),
+        own: PlatformValues::default(),
+        kept: PlatformValues::default(),
     }
 }
 
@@ -118,10 +137,14 @@ pub fn split(host: &mut Host) -> (&mut dyn Any, WasiCtxView<'_>) {
 ///
 /// # Errors
 /// The reason why its resources do not allow that.
-pub fn end_call(host: &mut Host) -> Result<(), &'static str> {
+pub fn end_call(host: &mut Host, has_platform_resources: bool) -> Result<(), &'static str> {
     // Far below the limit, because each measurement looks at all of them.
     const KEPT_HANDLES: usize = 1_000;
-    host.own.clear();
+    // Wasmtime does not tell which handles a guest still has. In a new value, they would name the objects of another call.
+    if has_platform_resources && !host.own.0.is_empty() {
+        return Err("its handles may name objects in the value of `Host::own`, which ends with the call: use `Host::kept`");
+    }
+    host.own.0.clear();
     // What the last measurement saw may be gone, and must not count against the tenant while the instance waits.
     host.measure();
     if host.withdrawn.is_some() || host.table.iter_mut().nth(KEPT_HANDLES).is_some() {

@@ -18,7 +18,7 @@ use super::body::Progress;
 use crate::runtime::code::Build;
 use crate::runtime::error::GuestError;
 use crate::runtime::loaded::{Loaded, Prepared};
-use crate::runtime::reuse::{Ticket, log_end};
+use crate::runtime::pool::{Ticket, log_end};
 use crate::runtime::state::{GuestState, Host};
 
 /// Gets the beginning of a response.
@@ -53,14 +53,15 @@ impl Instance {
     ) -> Result<(), GuestError> {
         // Dropped before the store, however this ends.
         let breaking = BreakOnDrop(Some(&progress));
-        let _ticking = loaded.code().ticker.keep_ticking();
-        let has_responded = match self.handle(request, head).await {
+        let scope = self.prepared.begin_call(loaded);
+        let has_responded = match scope.run(self.handle(request, head)).await? {
             Ok(has_responded) => has_responded,
             // A program that ends like this has said everything.
             Err(why) if matches!(why.downcast_ref(), Some(I32Exit(0))) => false,
             Err(why) => return Err(self.error(&why, loaded)),
         };
         breaking.disarm();
+        self.prepared.end_call();
         match ticket.filter(|_| has_responded) {
             // The client's connection could not go on before the body is dropped.
             Some(_) if !progress.is_request_over() => log_end("it has kept the body of its request, or that was too large"),

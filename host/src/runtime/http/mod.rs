@@ -28,28 +28,29 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use http::uri::Scheme;
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body::Body;
 use http_body_util::Full;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::Instrument as _;
-use wasmtime::component::{Component, InstancePre};
+use wasmtime::Store;
+use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime_wasi_http::handler::ProxyPre;
 use wasmtime_wasi_http::{p2, p3};
 
+use super::builds::{Builds, Exports};
+use super::call_turns::{CallTurns, Permit, Rank};
 use super::code::{Build, Code, Wasm};
 use super::error::GuestError;
 use super::loaded::Loaded;
 use super::policy::GuestPolicy;
-use super::reuse::Reuse;
+use super::pool::Pool;
 use super::run::GuestRun;
-use super::source::ComponentSource;
 use super::state::Host;
-use super::tenant::held::Held;
-use super::{CallLimits, Tenant, accepted, check};
+use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant, accepted, check};
 use crate::clock::after;
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
@@ -77,11 +78,12 @@ pub struct HttpGuest(Arc<Shared>);
 #[derive(Clone)]
 struct Shared {
     loaded: Loaded,
-    build: Arc<Held<Arc<Build<ProxyPre<Host>>>>>,
+    builds: Arc<Builds<ProxyPre<Host>>>,
     settings: GuestRun,
-    limits: CallLimits,
-    turns: Arc<Semaphore>,
-    reuse: Reuse<Box<Instance>>,
+    /// Their `http_…` parts apply in place of those of the policy.
+    own_limits: Option<CallLimits>,
+    turns: Arc<CallTurns>,
+    pool: Arc<Pool<Box<Instance>>>,
     is_inline: bool,
 }
 
@@ -91,54 +93,93 @@ impl Tenant {
     /// # Errors
     /// As [`Tenant::load`], and if the component exports no handler.
     pub async fn load_http(&self, wasm: impl Into<ComponentSource>) -> Result<HttpGuest, Error> {
-        let (tenant, wasm) = (self.clone(), wasm.into());
-        self.loading(wasm, move |wasm| HttpGuest::load(tenant, wasm)).await
+        Builds::load(self, None, wasm.into()).await.map(HttpGuest::new)
+    }
+
+    /// [`Tenant::load_http`] for a handler that can import the functions of [`Runtime::plugins`](super::Runtime::plugins).
+    ///
+    /// # Errors
+    /// As [`Tenant::load_http`].
+    pub async fn load_http_with(&self, plugins: &Plugins, wasm: impl Into<ComponentSource>) -> Result<HttpGuest, Error> {
+        Builds::load(self, Some(plugins.linker_for(self)?), wasm.into()).await.map(HttpGuest::new)
+    }
+}
+
+impl Exports for ProxyPre<Host> {
+    const KIND: &'static str = "http";
+
+    fn compile(code: &Code, imports: Option<&Linker<Host>>, wasm: &Wasm) -> Result<Arc<Build<Self>>, Error> {
+        let wasm = Wasm::named(wasm.name(), wasm.read()?);
+        let refusal = accepted::unknown_imports(&ComponentInfo::read(wasm.clone())?, code.unknown_imports_with(imports));
+        refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
+        code.compile(&wasm, |component| handler(component, || code.link(component, imports)))
+    }
+
+    fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {
+        self.instantiate_async(store).map_ok(drop).boxed()
     }
 }
 
 impl HttpGuest {
-    pub(crate) fn load(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
-        let loaded = Loaded::new(tenant, "http", &wasm.name());
-        let build = Held::new(loaded.account(), compile(loaded.code(), wasm)?);
-        let (settings, limits) = (GuestRun::default(), loaded.policy().get_call_limits());
-        let (reuse, turns) = (Reuse::new(&loaded), turns(&limits));
-        Ok(Self(Arc::new(Shared { loaded, build, settings, limits, turns, reuse, is_inline: false })))
+    fn new((loaded, builds): (Loaded, Arc<Builds<ProxyPre<Host>>>)) -> Self {
+        let (pool, turns, settings) = (Pool::new(&loaded, &builds.replacements, 0), CallTurns::new(None), GuestRun::default());
+        Self(Arc::new(Shared { loaded, builds, settings, own_limits: None, turns, pool, is_inline: false }))
+    }
+
+    pub(crate) fn load_on_this_thread(tenant: Tenant, wasm: &Wasm) -> Result<Self, Error> {
+        Builds::load_on_this_thread(tenant, None, wasm).map(Self::new)
     }
 
     pub(crate) fn tenant(&self) -> &Tenant {
         &self.0.loaded.tenant
     }
 
-    /// Both share the code, also after a replacement, and the turns of their requests.
+    /// Both share the code, also after a replacement, and the limits and turns of their requests.
     pub(crate) fn in_tenant(&self, tenant: Tenant) -> Self {
-        let loaded = self.0.loaded.in_tenant(tenant);
-        Self(Arc::new(Shared { reuse: self.0.reuse.renewed(&loaded), loaded, ..Shared::clone(&self.0) }))
+        let (loaded, own_limits) = (self.0.loaded.in_tenant(tenant), Some(self.limits()));
+        Self(Arc::new(Shared {
+            pool: Pool::new(&loaded, &self.0.builds.replacements, 0),
+            loaded,
+            own_limits,
+            ..Shared::clone(&self.0)
+        }))
     }
 
     /// The same handler with the `http_…` parts of these limits, and with turns of its own.
     pub(crate) fn with_http_limits(&self, limits: &CallLimits) -> Self {
-        Self(Arc::new(Shared { limits: *limits, turns: turns(limits), ..Shared::clone(&self.0) }))
+        Self(Arc::new(Shared { own_limits: Some(*limits), turns: CallTurns::new(None), ..Shared::clone(&self.0) }))
     }
 
     /// The same handler with these arguments, this environment and this output. By default it has none of them.
     #[must_use]
     pub fn with_settings(&self, settings: GuestRun) -> Self {
-        Self(Arc::new(Shared { settings, reuse: self.0.reuse.renewed(&self.0.loaded), ..Shared::clone(&self.0) }))
+        let pool = Pool::new(&self.0.loaded, &self.0.builds.replacements, 0);
+        Self(Arc::new(Shared { settings, pool, ..Shared::clone(&self.0) }))
     }
 
     /// The same handler, run by the future of [`HttpGuest::handle`] until its response begins. That saves most requests a task of their
     /// own, and suits servers such as axum and hyper.
     ///
-    /// The handler stands still while that future is not polled. It fails if the future is polled inside a host function of another
-    /// component.
+    /// The handler stands still while that future is not polled. It fails if the future is polled inside a host function of a
+    /// wasmtime store that is not bellwether's.
     #[must_use]
     pub fn inline(&self) -> Self {
         Self(Arc::new(Shared { is_inline: true, ..Shared::clone(&self.0) }))
     }
 
-    /// The guest's policy.
+    /// The policy with which it was loaded. [`Tenant::current_policy`] has later changes.
     pub fn policy(&self) -> &GuestPolicy {
-        self.0.loaded.policy()
+        self.0.loaded.tenant.policy()
+    }
+
+    fn limits(&self) -> CallLimits {
+        self.0.own_limits.unwrap_or_else(|| self.0.loaded.tenant.current_policy().get_call_limits())
+    }
+
+    /// The digest of the build that new requests get.
+    #[must_use]
+    pub fn digest(&self) -> ComponentDigest {
+        self.0.builds.digest()
     }
 
     /// The name in errors: the path of its file, or the name that was given with its bytes.
@@ -153,18 +194,11 @@ impl HttpGuest {
     /// # Errors
     /// As [`Tenant::load_http`]. The handler is then unchanged.
     pub async fn replace_async(&self, wasm: impl Into<ComponentSource>) -> Result<(), Error> {
-        let (this, wasm) = (self.clone(), wasm.into());
-        self.put_build(self.0.loaded.tenant.loading(wasm, move |wasm| compile(this.0.loaded.code(), wasm)).await?)
+        self.0.builds.replace(&self.0.loaded, &self.0.settings, wasm.into()).await
     }
 
     pub(crate) fn replace_on_this_thread(&self, wasm: &Wasm) -> Result<(), Error> {
-        self.put_build(compile(self.0.loaded.code(), wasm)?)
-    }
-
-    fn put_build(&self, build: Arc<Build<ProxyPre<Host>>>) -> Result<(), Error> {
-        self.0.build.put(build)?;
-        self.0.reuse.replaced();
-        Ok(())
+        self.0.builds.replace_on_this_thread(&self.0.loaded, wasm)
     }
 
     /// Handles a request. Its URI or its `Host` says for which host it is. The scheme is that of an extension of the type [`Scheme`], or else
@@ -195,9 +229,7 @@ impl HttpGuest {
 
     /// Waits until no request is handled any more.
     pub async fn wait_idle(&self) {
-        let all = u32::try_from(self.0.limits.http_concurrency).unwrap_or(u32::MAX);
-        // The semaphore is never closed.
-        let _ = self.0.turns.acquire_many(all).await;
+        self.0.turns.ended().await;
     }
 
     async fn answer<B>(&self, request: Request<B>) -> Result<Response<ResponseBody>, Refusal>
@@ -205,17 +237,17 @@ impl HttpGuest {
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
         let request = with_host(request)?;
-        let max = self.0.limits.http_body;
+        let CallLimits { http_body: max, http_response, http_concurrency, http_wait, .. } = self.limits();
         if request.body().size_hint().lower() > max {
             return Err(too_large(max));
         }
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
-        let turn = self.turn().await?;
+        let turn = self.turn(http_concurrency, http_wait).await?;
         let (head, response) = oneshot::channel();
         let exchange = Exchange { request, head, progress: Arc::clone(&progress) };
-        let mut handler = self.start(exchange, turn).await.map_err(|why| failed(&why))?;
-        let response = match in_time(self.0.limits.http_response, &progress, handler.head(response)).await {
+        let mut handler = self.start(exchange, turn, http_response).await.map_err(|why| failed(&why))?;
+        let response = match in_time(http_response, &progress, handler.head(response)).await {
             // Whatever the handler made of a part of the body.
             Ok(_) if progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
             Ok(Ok(Ok(response))) => response,
@@ -232,11 +264,11 @@ impl HttpGuest {
                 });
             }
             Err(_) if progress.waits_for_client.load(Relaxed) => {
-                let why = format!("the client sent no part of its request for {:?}", self.0.limits.http_response);
+                let why = format!("the client sent no part of its request for {http_response:?}");
                 return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, why));
             }
             Err(_) => {
-                let why = format!("the handler did not respond within {:?}", self.0.limits.http_response);
+                let why = format!("the handler did not respond within {http_response:?}");
                 return Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, why));
             }
         };
@@ -246,23 +278,24 @@ impl HttpGuest {
         Ok(Response::from_parts(head, body))
     }
 
-    async fn turn(&self) -> Result<OwnedSemaphorePermit, Refusal> {
-        let Shared { turns, limits, .. } = &*self.0;
-        if let Ok(turn) = Arc::clone(turns).try_acquire_owned() {
-            return Ok(turn);
-        }
-        // Boxed, so that requests that need not wait stay small.
-        let turn = Box::pin(timeout(limits.http_wait, Arc::clone(turns).acquire_owned())).await;
+    async fn turn(&self, concurrency: usize, wait: Duration) -> Result<Permit, Refusal> {
+        self.0.turns.set_max(Some(concurrency));
+        let turn = match self.0.turns.take(Rank::Outer) {
+            Ok(turn) => return Ok(turn),
+            // Boxed, so that requests that need not wait stay small.
+            Err(place) => Box::pin(timeout(wait, place)).await,
+        };
         turn.ok().and_then(Result::ok).ok_or_else(|| {
-            let why = format!("{} requests are being handled, which is the limit", limits.http_concurrency);
+            let why = format!("{concurrency} requests are being handled, which is the limit");
             Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)
         })
     }
 
-    async fn start(&self, exchange: Exchange, turn: OwnedSemaphorePermit) -> Result<Handler, GuestError> {
-        let Shared { loaded, settings, limits, reuse, is_inline, .. } = &*self.0;
-        let (tenant_turn, deadline) = (loaded.admit().await?, loaded.deadline(settings));
-        let (instance, ticket) = match reuse.begin_call(loaded) {
+    /// `rest` is how long the handler can go on after its response.
+    async fn start(&self, exchange: Exchange, turn: Permit, rest: Duration) -> Result<Handler, GuestError> {
+        let Shared { loaded, settings, pool, is_inline, .. } = &*self.0;
+        let tenant_turn = loaded.admit(settings).await?;
+        let (instance, ticket) = match pool.begin_call(loaded, tenant_turn.reuse) {
             (Some(instance), ticket) => (instance, ticket),
             (None, ticket) => (Box::pin(self.new_instance()).await?, ticket),
         };
@@ -271,9 +304,9 @@ impl HttpGuest {
         let shared = Arc::clone(&self.0);
         let work = async move {
             let _turn = turn;
-            shared.loaded.run(tenant_turn, deadline, serving).await
+            shared.loaded.run(tenant_turn, serving).await
         };
-        let mut handler = Handler::inline(work, limits.http_response);
+        let mut handler = Handler::inline(work, rest);
         if !is_inline {
             handler.detach();
         }
@@ -281,14 +314,10 @@ impl HttpGuest {
     }
 
     async fn new_instance(&self) -> Result<Box<Instance>, GuestError> {
-        let Shared { loaded, build, settings, .. } = &*self.0;
-        let build = build.get().map_err(|why| loaded.closed(why))?;
+        let Shared { loaded, builds, settings, .. } = &*self.0;
+        let build = builds.present(loaded)?;
         Ok(Instance::new(loaded.prepare(settings.clone(), build.code()).await?, build))
     }
-}
-
-fn turns(limits: &CallLimits) -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(limits.http_concurrency.min(Semaphore::MAX_PERMITS)))
 }
 
 /// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for this time.
@@ -300,13 +329,6 @@ async fn in_time<T>(time: Duration, progress: &Progress, head: impl Future<Outpu
             (head, _) => return head,
         }
     }
-}
-
-fn compile(code: &Code, wasm: &Wasm) -> Result<Arc<Build<ProxyPre<Host>>>, Error> {
-    let wasm = Wasm::named(wasm.name(), wasm.read()?);
-    let refusal = accepted::unknown_imports(&ComponentInfo::read(wasm.clone())?, code.unknown_imports);
-    refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
-    code.compile(&wasm, |component| handler(component, || code.link(component, None)))
 }
 
 /// Finds the handler of a component. An error says why it has none.
@@ -353,7 +375,7 @@ fn too_large(max: u64) -> Refusal {
 
 fn failed(why: &GuestError) -> Refusal {
     let status = match why {
-        GuestError::Deadline { .. } => StatusCode::GATEWAY_TIMEOUT,
+        GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => StatusCode::GATEWAY_TIMEOUT,
         GuestError::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
         GuestError::Closed { .. } | GuestError::Start { .. } => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
@@ -414,6 +436,6 @@ where
 
 impl std::fmt::Debug for HttpGuest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("HttpGuest").field("name", &self.name()).field("limits", &self.0.limits).finish_non_exhaustive()
+        f.debug_struct("HttpGuest").field("name", &self.name()).field("limits", &self.limits()).finish_non_exhaustive()
     }
 }

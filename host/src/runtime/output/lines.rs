@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::runtime::std_stream::StdOutput;
@@ -18,6 +19,8 @@ pub struct OutputLine<'a> {
     pub tenant: &'a str,
     /// The guest's name.
     pub guest: &'a str,
+    /// The [number of the call](crate::runtime::Caller::call) in which the line ended.
+    pub call: u64,
     /// Whether it was printed to the standard error.
     pub is_stderr: bool,
     /// The line without its `\n` or `\r\n`, with `�` in place of invalid UTF-8. It can contain other control characters.
@@ -46,12 +49,17 @@ pub(super) enum Sink {
 #[derive(Debug)]
 pub(in crate::runtime) struct Lines {
     partial: Mutex<Vec<u8>>,
+    call: AtomicU64,
     sink: Sink,
 }
 
 impl Lines {
     pub(super) fn new(sink: Sink) -> Arc<Self> {
-        Arc::new(Self { partial: Mutex::default(), sink })
+        Arc::new(Self { partial: Mutex::default(), call: AtomicU64::new(0), sink })
+    }
+
+    pub(super) fn begin_call(&self, call: u64) {
+        self.call.store(call, Relaxed);
     }
 
     /// Whether the lines get a mark, and so cannot have colours.
@@ -66,7 +74,7 @@ impl Lines {
         let mut pending = std::mem::take(&mut *place);
         pending.extend_from_slice(bytes);
         let mut rest = pending.as_slice();
-        let delivered = self.sink.deliver(std::iter::from_fn(|| next_line(&mut rest)));
+        let delivered = self.sink.deliver(self.call.load(Relaxed), std::iter::from_fn(|| next_line(&mut rest)));
         *place = rest.to_vec();
         delivered
     }
@@ -86,12 +94,12 @@ impl Drop for Lines {
 }
 
 impl Sink {
-    fn deliver<'a>(&self, lines: impl Iterator<Item = &'a [u8]>) -> io::Result<()> {
+    fn deliver<'a>(&self, call: u64, lines: impl Iterator<Item = &'a [u8]>) -> io::Result<()> {
         let lines = lines.map(String::from_utf8_lossy);
         match self {
             Self::Platform { receiver, tenant, guest, is_stderr } => {
                 for text in lines {
-                    (*receiver.0)(&OutputLine { tenant, guest, is_stderr: *is_stderr, text: &text });
+                    (*receiver.0)(&OutputLine { tenant, guest, call, is_stderr: *is_stderr, text: &text });
                 }
                 Ok(())
             }

@@ -1,6 +1,5 @@
 //! A tenant's own stages, which are added, replaced and removed while it runs.
 
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{LoadedStage, StageOptions, position, register};
@@ -8,14 +7,15 @@ use crate::account::{Account, Holding};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid};
 use crate::names::check_name;
-use crate::runtime::{ComponentSource, Tenant};
+use crate::runtime::pool::Changes;
+use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
 
 /// The most stages of its own that a tenant can have.
 const MAX_STAGES: usize = 64;
 
 impl Tenant {
     /// Registers a component for this tenant only, under this name for each kind of stage that it exports. [`Tenant::caches`] and
-    /// instances of guests that start from now on have it. Equal components are compiled once for all tenants.
+    /// calls that begin from now on have it, except those of plugins that were [started](crate::runtime::Plugin::start) before. Equal components are compiled once for all tenants.
     ///
     /// A stage can have the name of the built-in `lz4`. It then takes its place for this tenant, except where that is pinned.
     ///
@@ -27,7 +27,7 @@ impl Tenant {
         let stages = &self.state.stages;
         stages.with_own(|own| stages.check_new(own, name))?;
         let new = self.load_stage(name, wasm.into(), options).await?;
-        stages.with_own(|own| {
+        stages.change(|own| {
             stages.check_new(own, name)?;
             *own = stages.own_of(own.stages.iter().cloned().chain([new]).collect())?;
             Ok(())
@@ -43,9 +43,10 @@ impl Tenant {
     /// [`Tenant::add_stage`]. Nothing changes then.
     pub async fn replace_stage(&self, name: &str, wasm: impl Into<ComponentSource>, options: StageOptions) -> Result<(), Error> {
         let stages = &self.state.stages;
+        let _in_order = stages.replacing.lock().await;
         stages.with_own(|own| position(&own.stages, name, "replaced").map(drop))?;
         let new = self.load_stage(name, wasm.into(), options).await?;
-        stages.with_own(|own| {
+        stages.change(|own| {
             let (at, mut all) = (position(&own.stages, name, "replaced")?, own.stages.clone());
             let mut stage = std::mem::replace(&mut all[at], new.clone());
             // A further kind of stage can be refused, which has to be known before open caches get the build.
@@ -64,13 +65,20 @@ impl Tenant {
     /// [`Invalid::Component`] if it has no such stage, and [`Error::Denied`] after the tenant's removal.
     pub fn remove_stage(&self, name: &str) -> Result<(), Error> {
         let stages = &self.state.stages;
-        stages.with_own(|own| {
+        stages.change(|own| {
             let mut rest = own.stages.clone();
             let removed = rest.remove(position(&own.stages, name, "removed")?);
             *own = stages.own_of(rest)?;
             removed.component.remove();
             Ok(())
         })
+    }
+
+    /// The digest of the present build of one of its own stages, or of a component that is a stage of the platform.
+    #[must_use]
+    pub fn stage_digest(&self, name: &str) -> Option<ComponentDigest> {
+        let own = lock(&self.state.stages.own).stages.iter().find(|stage| stage.component.name() == name).cloned();
+        own.map_or_else(|| self.runtime.stages.digest(name), |stage| stage.component.digest())
     }
 
     async fn load_stage(&self, name: &str, wasm: ComponentSource, options: StageOptions) -> Result<LoadedStage, Error> {
@@ -84,7 +92,9 @@ pub(in crate::runtime) struct TenantStages {
     /// With the platform's stages only.
     platform: Caches,
     own: Arc<Mutex<Own>>,
-    changes: AtomicU64,
+    changes: Arc<Changes>,
+    /// Loads can overtake each other, and replacements must not.
+    replacing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -95,19 +105,25 @@ struct Own {
 }
 
 impl TenantStages {
-    pub(in crate::runtime) fn new(platform: Caches, account: &Arc<Account>) -> Self {
+    pub(in crate::runtime) fn new(platform: Caches, account: &Arc<Account>, changes: &Arc<Changes>) -> Self {
         let own = Arc::<Mutex<Own>>::default();
         account.hold(&own);
-        Self { account: Arc::clone(account), platform, own, changes: AtomicU64::new(0) }
+        Self {
+            account: Arc::clone(account),
+            platform,
+            own,
+            changes: Arc::clone(changes),
+            replacing: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(in crate::runtime) fn caches(&self) -> Caches {
         lock(&self.own).caches.as_ref().unwrap_or(&self.platform).clone()
     }
 
-    /// A number that grows when [`TenantStages::caches`] changes.
-    pub(in crate::runtime) fn changes(&self) -> u64 {
-        self.changes.load(SeqCst)
+    /// Instances of guests have the caches with which they were started, so a change makes them out of date.
+    fn change(&self, work: impl FnOnce(&mut Own) -> Result<(), Error>) -> Result<(), Error> {
+        self.with_own(work).inspect(|()| self.changes.record())
     }
 
     fn with_own(&self, work: impl FnOnce(&mut Own) -> Result<(), Error>) -> Result<(), Error> {
@@ -134,8 +150,6 @@ impl TenantStages {
 
     fn own_of(&self, stages: Vec<LoadedStage>) -> Result<Own, Error> {
         let (all, defaults) = register(self.platform.stages().clone(), &stages)?;
-        // Under the lock, so that a caller that sees the new number gets the new caches.
-        self.changes.fetch_add(1, SeqCst);
         Ok(Own { caches: (!stages.is_empty()).then(|| self.platform.with_own_stages(all, &defaults)), stages })
     }
 }

@@ -4,78 +4,96 @@ use std::pin::Pin;
 use std::sync::atomic::{Ordering::SeqCst, fence};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::oneshot::Receiver;
 use tokio::time::timeout;
-use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Tenant;
-use crate::account::{Account, Holding, TenantQuotas, Turns};
-use crate::runtime::GuestError;
+use crate::account::{Account, Holding, TenantQuotas};
+use crate::guest::Caller;
+use crate::runtime::call::{Call, Loan};
+use crate::runtime::call_turns::{CallTurns, Permit, Rank};
+use crate::runtime::loaded::Loaded;
+use crate::runtime::{CallMeter, GuestError, GuestRun};
 
-/// The running calls of a tenant.
-pub(in crate::runtime) struct Calls {
-    turns: Turns,
-    running: TaskTracker,
-}
-
-/// A call counts as running until this is dropped.
+/// The right of guest code to run, and the parts of the policy that were read when it got that right.
 pub(in crate::runtime) struct Turn {
-    _permit: Option<OwnedSemaphorePermit>,
-    _token: TaskTrackerToken,
+    call: Arc<Call>,
+    pub(in crate::runtime) deadline: Option<Duration>,
+    pub(in crate::runtime) reuse: u32,
+    /// A call counts as running until this is dropped.
+    permit: Option<Permit>,
+    /// The turn of the call around it.
+    loan: Option<Loan>,
+    /// A start without a call has this in place of a permit.
+    cleanup: Option<TaskTrackerToken>,
 }
 
-impl Calls {
-    pub(super) fn new(quotas: &TenantQuotas) -> Self {
-        Self { turns: Turns::new(quotas.calls.unwrap_or(usize::MAX)), running: TaskTracker::new() }
+impl Loaded {
+    /// Waits until a call may begin.
+    pub(in crate::runtime) fn admit(&self, run: &GuestRun) -> impl Future<Output = Result<Turn, GuestError>> {
+        self.admit_instance(run, || false)
     }
 
-    pub(super) fn set_quotas(&self, quotas: &TenantQuotas) {
-        self.turns.resize(quotas.calls.unwrap_or(usize::MAX));
-    }
-
-    pub(super) fn running(&self) -> usize {
-        self.running.len()
-    }
-
-    pub(super) async fn ended(&self) {
-        // Not sooner: a closed tracker notifies after each call.
-        self.running.close();
-        self.running.wait().await;
-    }
-}
-
-impl Tenant {
-    /// Waits until a call of this guest may begin.
-    pub(in crate::runtime) async fn admit(&self, guest: &str) -> Result<Turn, GuestError> {
-        let account = &self.state.account;
-        let permit = match self.state.calls.turns.take().now_or_never() {
-            Some(permit) => permit,
+    /// The same for an instance that may hold a lock. `is_holder` is asked only if no turn is free.
+    pub(in crate::runtime) async fn admit_instance(
+        &self,
+        run: &GuestRun,
+        is_holder: impl FnOnce() -> bool,
+    ) -> Result<Turn, GuestError> {
+        let (account, turns, guest, outer) = (self.account(), &self.tenant.state.calls, &*self.name, Call::current());
+        let meter = CallMeter::current().or_else(|| outer.as_ref()?.meter.clone());
+        let mut taken = turns.take(if outer.is_some() { Rank::Inner } else { Rank::Outer });
+        if taken.is_err() && is_holder() {
+            taken = turns.take(Rank::Holder);
+        }
+        // Not before this call is in the queue, so that it gets the turn itself.
+        let loan = outer.map(Call::lend);
+        let permit = match taken {
+            Ok(permit) => permit,
             // Boxed, so that calls that need not wait stay small.
-            None => Some(Box::pin(wait_for_turn(account, &self.state.calls.turns, guest)).await?),
+            Err(place) => Box::pin(wait_for_turn(account, place, guest)).await?,
         };
-        let turn = Turn { _permit: permit, _token: self.state.calls.running.token() };
-        let open = account.check_open().and_then(|()| self.runtime.tenants.check_running(account.id()));
-        open.map_err(|why| GuestError::closed(guest, why))?;
+        // A shutdown lets running calls finish, and they need their inner calls for that.
+        let running = || if loan.is_some() { Ok(()) } else { self.tenant.runtime.tenants.check_running(account.id()) };
+        account.check_open().and_then(|()| running()).map_err(|why| GuestError::closed(guest, why))?;
         account.check_processor_time().map_err(|quota| GuestError::quota(guest, quota))?;
         account.count_call();
+        meter.as_ref().inspect(|meter| meter.count_call());
+        let mut turn = self.turn(run, Some(turns), meter);
+        (turn.permit, turn.loan) = (Some(permit), loan);
         Ok(turn)
     }
 
     /// The turn of a start in advance, which is no call.
-    pub(in crate::runtime) fn background_turn(&self) -> Turn {
-        Turn { _permit: None, _token: self.state.account.cleanup_token() }
+    pub(in crate::runtime) fn background_turn(&self, run: &GuestRun) -> Turn {
+        self.metered_background_turn(run, None)
+    }
+
+    /// The same with a further limit.
+    pub(in crate::runtime) fn metered_background_turn(&self, run: &GuestRun, meter: Option<CallMeter>) -> Turn {
+        let mut turn = self.turn(run, None, meter);
+        turn.cleanup = Some(self.account().cleanup_token());
+        turn
+    }
+
+    fn turn(&self, run: &GuestRun, turns: Option<&Arc<CallTurns>>, meter: Option<CallMeter>) -> Turn {
+        let policy = self.tenant.current_policy();
+        let limits = policy.get_call_limits();
+        let call = Call::new(Caller::new(self.account().id(), &self.name), turns, meter, limits.processor_time);
+        let deadline = run.former_deadline_or(limits.deadline);
+        Turn { call, deadline, reuse: policy.reuse, permit: None, loan: None, cleanup: None }
     }
 }
 
-async fn wait_for_turn(account: &Account, turns: &Turns, guest: &str) -> Result<OwnedSemaphorePermit, GuestError> {
+async fn wait_for_turn(account: &Account, place: Receiver<Permit>, guest: &str) -> Result<Permit, GuestError> {
     let TenantQuotas { calls, wait, .. } = account.quotas();
-    match account.while_open(timeout(wait, turns.take())).await {
-        Ok(Ok(Some(permit))) => Ok(permit),
+    match account.while_open(timeout(wait, place)).await {
+        Ok(Ok(Ok(permit))) => Ok(permit),
         Ok(_) => Err(GuestError::quota(guest, account.refusal("calls", format!("{} calls", calls.unwrap_or(0)), None))),
         Err(why) => Err(GuestError::closed(guest, why)),
     }
@@ -94,7 +112,7 @@ struct Work<R> {
     future: BoxFuture<'static, Result<R, GuestError>>,
     pause: Option<BoxFuture<'static, ()>>,
     /// Dropped after the instance, whose releases are then under way.
-    _turn: Turn,
+    turn: Turn,
 }
 
 /// Work that the account can end, even if its caller no longer polls it.
@@ -110,7 +128,7 @@ impl<R> Charged<R> {
         turn: Turn,
         future: BoxFuture<'static, Result<R, GuestError>>,
     ) -> Self {
-        let own = Some(Work { future, pause: None, _turn: turn });
+        let own = Some(Work { future, pause: None, turn });
         Self { account: Arc::clone(&tenant.state.account), guest: Arc::clone(guest), own, shared: None }
     }
 }
@@ -128,7 +146,7 @@ impl<R> Work<R> {
         }
         account.check_processor_time().map_err(|quota| GuestError::quota(guest, quota))?;
         let _measured = account.measure();
-        self.future.as_mut().poll(cx)
+        self.turn.call.compute(|| self.future.as_mut().poll(cx))?
     }
 }
 

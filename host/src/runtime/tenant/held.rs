@@ -40,6 +40,11 @@ impl<T: Send + 'static> Held<T> {
         self.lock().clone().ok_or_else(|| self.why_empty())
     }
 
+    /// Looks at the value, unless it is taken or gone.
+    pub(in crate::runtime) fn with<R>(&self, look: impl FnOnce(&mut T) -> R) -> Option<R> {
+        self.lock().as_mut().map(look)
+    }
+
     fn why_empty(&self) -> TenantClosed {
         self.account.check_open().err().unwrap_or_else(|| TenantClosed::Removed { tenant: self.account.id().to_string() })
     }

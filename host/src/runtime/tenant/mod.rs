@@ -6,9 +6,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use self::calls::Calls;
 use self::live_policy::Policies;
 use self::registry::PrefixClaim;
+use super::call_turns::CallTurns;
+use super::pool::Changes;
 use super::stages::TenantStages;
 use super::{GuestPolicy, GuestRun, Inner, Runtime};
 use crate::account::{Account, TenantQuotas, Usage};
@@ -65,7 +66,9 @@ pub(super) struct TenantState {
     policies: Policies,
     pub(super) locks: Locks,
     pub(super) stages: TenantStages,
-    pub(super) calls: Calls,
+    pub(super) calls: Arc<CallTurns>,
+    /// Those of its stages and its policies.
+    pub(super) changes: Arc<Changes>,
     #[cfg(feature = "http")]
     pub(super) connections: Arc<super::http::Connections>,
     /// Whether [`Runtime::tenant`] made it. Otherwise it lives as long as its handles and guests.
@@ -175,10 +178,16 @@ impl Tenant {
         prefix: Prefix,
         is_listed: bool,
     ) -> Self {
+        let changes = Arc::default();
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
-            stages: TenantStages::new(runtime.caches.with_prefix(prefix.clone()).with_account(name, &account), &account),
-            calls: Calls::new(&policy.tenant_quotas),
+            stages: TenantStages::new(
+                runtime.caches.with_prefix(prefix.clone()).with_account(name, &account),
+                &account,
+                &changes,
+            ),
+            calls: CallTurns::new(policy.tenant_quotas.calls),
+            changes,
             #[cfg(feature = "http")]
             connections: super::http::Connections::new(&account),
             policies: Policies::new(policy),
@@ -236,7 +245,7 @@ impl Tenant {
     /// [`Invalid::TenantSetting`] for a quota that cannot work, a new directory that does not exist, another prefix or
     /// `shared_prefix`, or the first quotas of an unlisted tenant. [`Error::Denied`] if it was removed. Nothing changes then.
     pub fn set_policy(&self, policy: GuestPolicy) -> Result<(), Error> {
-        let TenantState { account, calls, policies, .. } = &*self.state;
+        let TenantState { account, calls, policies, changes, .. } = &*self.state;
         account.check_open()?;
         self.check_new_directories(&policy)?;
         let policies = policies.lock();
@@ -245,12 +254,13 @@ impl Tenant {
             let quotas = policy.tenant_quotas.clone();
             policies.replace(&self.live_policy, policy);
             account.set_quotas(quotas.clone());
-            calls.set_quotas(&quotas);
+            calls.set_max(quotas.calls);
         } else {
             policies.replace(&self.live_policy, self.policy_of_some_guests(policy)?);
         }
         // Instances run the platform's code when they end, which may use this tenant.
         drop(policies);
+        changes.record();
         account.release_excess_memory();
         tracing::debug!(tenant = self.id(), "changed the policy of a tenant");
         Ok(())

@@ -78,6 +78,7 @@ fn limits(all: &[CallLimits; 4]) -> CallLimits {
         memory: number(|one| one.memory),
         table: number(|one| one.table),
         deadline: optional_limit(all.map(|one| one.deadline)),
+        processor_time: optional_limit(all.map(|one| one.processor_time)),
         call_bytes: number(|one| one.call_bytes),
         resources: number(|one| one.resources),
         calls: number(|one| one.calls),

@@ -12,6 +12,7 @@ use super::code::Code;
 use super::engine::Shared;
 use super::epoch_ticker::{EpochTicker, KeepTicking};
 use super::exports::{Answer, Functions};
+use super::idle::{Reusable, Revision};
 use super::kept::Ticket;
 use super::settings::LoadedSettings;
 use super::state::InstanceState;
@@ -38,7 +39,8 @@ pub(super) const MOVED: Duration = Duration::ZERO;
 /// Everything that is needed to start instances of one component. Its idle instances end with it.
 #[derive(Debug)]
 pub(super) struct Blueprint {
-    pub(super) id: u64,
+    /// No other blueprint has it.
+    pub(super) revision: Revision,
     /// The stage's name, for the log.
     pub(super) name: String,
     pub(super) code: Arc<Code>,
@@ -56,8 +58,8 @@ pub(super) struct Blueprint {
 
 /// One instance.
 pub(super) struct Instance {
-    /// The id of its blueprint.
-    pub(super) blueprint: u64,
+    /// That of its blueprint.
+    revision: Revision,
     store: Store<InstanceState>,
     functions: Functions,
     /// The size of its memory above which it is replaced.
@@ -105,10 +107,10 @@ impl Blueprint {
         settings: Option<LoadedSettings>,
         shared: &Arc<Shared>,
     ) -> Self {
-        static IDS: AtomicU64 = AtomicU64::new(0);
-        let (id, ticks) = (IDS.fetch_add(1, Relaxed), shared.ticker.ticks(limits.deadline));
+        static REVISIONS: AtomicU64 = AtomicU64::new(0);
+        let (revision, ticks) = (Revision(REVISIONS.fetch_add(1, Relaxed)), shared.ticker.ticks(limits.deadline));
         Self {
-            id,
+            revision,
             name: name.to_owned(),
             code,
             pooled,
@@ -136,7 +138,7 @@ impl Blueprint {
         // An instance with a low memory limit is replaced before it reaches the limit.
         let room = usize::try_from(self.limits.memory).unwrap_or(usize::MAX).saturating_sub(start);
         let replace_at = start.saturating_add(MAX_GROWTH.min(room / 2));
-        Ok(Box::new(Instance { blueprint: self.id, store, functions, replace_at, ticket: None }))
+        Ok(Box::new(Instance { revision: self.revision, store, functions, replace_at, ticket: None }))
     }
 
     fn instantiate(
@@ -234,7 +236,14 @@ impl Blueprint {
 
 impl Drop for Blueprint {
     fn drop(&mut self) {
-        self.shared.kept.release_all_of(self.id);
+        self.shared.kept.release_all_of(self.revision);
+    }
+}
+
+impl Reusable for Instance {
+    #[inline]
+    fn revision(&self) -> Revision {
+        self.revision
     }
 }
 

@@ -5,6 +5,7 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
+use super::idle::Revision;
 use super::instance::Blueprint;
 use super::pool::Pool;
 use crate::weak_set::WeakSet;
@@ -31,7 +32,7 @@ pub(super) struct Kept {
 #[derive(Debug)]
 struct Entry {
     pool: Weak<Pool>,
-    blueprint: u64,
+    revision: Revision,
     last_use: AtomicU64,
 }
 
@@ -45,8 +46,8 @@ pub(super) struct Ticket {
 
 impl Kept {
     /// Ends the idle instances of a blueprint.
-    pub(super) fn release_all_of(&self, blueprint: u64) {
-        self.entries.members().iter().filter(|entry| entry.blueprint == blueprint).for_each(Entry::release);
+    pub(super) fn release_all_of(&self, blueprint: Revision) {
+        self.entries.members().iter().filter(|entry| entry.revision == blueprint).for_each(Entry::release);
     }
 
     fn exceeds(&self, memories: usize, bytes: u64) -> bool {
@@ -74,7 +75,7 @@ impl Entry {
 impl Ticket {
     pub(super) fn new(blueprint: &Blueprint, pool: Weak<Pool>) -> Self {
         let (kept, memories) = (Arc::clone(&blueprint.shared.kept), blueprint.code.memories);
-        let entry = Arc::new(Entry { pool, blueprint: blueprint.id, last_use: AtomicU64::new(u64::MAX) });
+        let entry = Arc::new(Entry { pool, revision: blueprint.revision, last_use: AtomicU64::new(u64::MAX) });
         kept.entries.insert(Arc::downgrade(&entry));
         kept.arrivals.fetch_add(1, Relaxed);
         kept.memories.fetch_add(memories, Relaxed);

@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use super::idle::{IdleInstances, Reusable as _};
 use super::instance::{Blueprint, Instance};
 use super::kept::Ticket;
 use super::threads::{Slowness, Turns};
@@ -31,12 +32,10 @@ pub(super) struct Pool {
 
 #[derive(Default)]
 struct Slots {
-    /// Instances that are not in use, in the order of their last use.
-    #[allow(clippy::vec_box, reason = "an instance moves with every call, and moving a pointer is cheaper")]
-    idle: Vec<Box<Instance>>,
+    /// Boxed, because an instance moves with every call.
+    idle: IdleInstances<Box<Instance>>,
     /// The number of slots that are in use.
     busy: usize,
-    is_closed: bool,
     /// Waiting calls, in the order of their arrival. While there are any, all slots are in use.
     waiting: VecDeque<WaitingCall>,
 }
@@ -115,9 +114,7 @@ impl Pool {
                 let next = slots.waiting.pop_front();
                 if next.is_none() {
                     slots.busy -= 1;
-                    if let Some(instance) = instance.take_if(|_| !slots.is_closed) {
-                        slots.idle.push(instance);
-                    }
+                    instance = instance.and_then(|instance| slots.idle.put(instance));
                 }
                 next
             };
@@ -131,12 +128,12 @@ impl Pool {
     }
 
     pub(super) fn has_idle(&self) -> bool {
-        !lock(&self.slots).idle.is_empty()
+        lock(&self.slots).idle.len() > 0
     }
 
     /// Ends some of the idle instances.
     pub(super) fn release(&self, is_chosen: impl Fn(&Instance) -> bool) {
-        let ended: Vec<_> = lock(&self.slots).idle.extract_if(.., |instance| is_chosen(instance)).collect();
+        let ended = lock(&self.slots).idle.take_all(|instance| is_chosen(instance));
         // Instances can take a while to end, so this is done without the lock.
         drop(ended);
     }
@@ -144,7 +141,7 @@ impl Pool {
 
 impl Holding for Pool {
     fn close(&self) {
-        lock(&self.slots).is_closed = true;
+        lock(&self.slots).idle.close();
         self.release_idle();
     }
 
@@ -157,7 +154,7 @@ impl Slots {
     fn take(&mut self, max: usize) -> Option<Slot> {
         (self.busy < max).then(|| {
             self.busy += 1;
-            Slot { instance: self.idle.pop() }
+            Slot { instance: self.idle.take_latest() }
         })
     }
 }
@@ -172,7 +169,7 @@ impl<P: Deref<Target = Pool>> Lease<P> {
         may_move: bool,
         call: impl FnOnce(&mut Instance) -> (Result<T, StageFault>, bool),
     ) -> Result<T, StageFault> {
-        let mut instance = match self.instance.take().filter(|instance| instance.blueprint == blueprint.id) {
+        let mut instance = match self.instance.take().filter(|instance| instance.is_current(blueprint.revision)) {
             Some(instance) => instance,
             None => blueprint.start(self.pool.owner.as_ref(), may_move)?,
         };

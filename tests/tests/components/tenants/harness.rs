@@ -6,7 +6,8 @@ use std::time::Duration;
 use bellwether::guest::Grant;
 use bellwether::lock::LockOptions;
 use bellwether::runtime::{
-    Capture, GuestPolicy, HttpGuest, HttpLimits, Output, Plugin, PluginInstance, ResponseBody, TenantQuotas,
+    Capture, ComponentDigest, GuestPolicy, HttpGuest, HttpLimits, Output, Plugin, PluginInstance, Plugins, ResponseBody,
+    TenantQuotas,
 };
 use bellwether::{Error, Guest, GuestError, GuestLimits, GuestRun, Runtime, RuntimeBuilder, Tenant};
 use bytes::Bytes;
@@ -62,6 +63,15 @@ impl Kind {
             Self::Plugin => AnyGuest::Plugin(Box::new(tenant.load_plugin(wasm()).await?)),
             Self::Http => AnyGuest::patient(&tenant.load_http(wasm()).await?),
             Self::InlineHttp => AnyGuest::patient(&tenant.load_http(wasm()).await?.inline()),
+        })
+    }
+
+    pub(super) async fn load_with(self, tenant: &Tenant, plugins: &Plugins, wasm: Bytes) -> Result<AnyGuest, Error> {
+        Ok(match self {
+            Self::Program => AnyGuest::Program(tenant.load_with(plugins, wasm).await?),
+            Self::Plugin => AnyGuest::Plugin(Box::new(tenant.load_plugin_with(plugins, wasm).await?)),
+            Self::Http => AnyGuest::patient(&tenant.load_http_with(plugins, wasm).await?),
+            Self::InlineHttp => AnyGuest::patient(&tenant.load_http_with(plugins, wasm).await?.inline()),
         })
     }
 
@@ -139,6 +149,14 @@ impl AnyGuest {
                 assert_eq!(response.status(), 200, "{commands}");
                 Ok(String::from_utf8(response.collect().await.unwrap().to_bytes().into()).unwrap())
             }
+        }
+    }
+
+    pub(super) fn digest(&self) -> ComponentDigest {
+        match self {
+            Self::Program(program) => program.digest(),
+            Self::Plugin(plugin) => plugin.digest(),
+            Self::Http(handler) => handler.digest(),
         }
     }
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use bellwether::error::Limit;
 use bellwether::guest::{Directory, Grant};
 use bellwether::runtime::{GuestPolicy, Tenant, TenantQuotas, Wasm};
-use bellwether::{Guest, GuestError, GuestLimits, GuestRun, Runtime};
+use bellwether::{Error, Guest, GuestError, GuestLimits, GuestRun, Runtime};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
@@ -46,7 +47,7 @@ async fn is_limited(guest: &Guest, what: &str) {
 }
 
 /// A program that instantiates a component with this text `count` times.
-async fn composed(tenant: &Tenant, count: usize, part: &str) -> Guest {
+async fn composed(tenant: &Tenant, count: usize, part: &str) -> Result<Guest, Error> {
     let text = format!(
         r#"(component
             (component $part {part}) {}
@@ -57,7 +58,14 @@ async fn composed(tenant: &Tenant, count: usize, part: &str) -> Guest {
             (export "wasi:cli/run@0.2.0" (instance $cli)))"#,
         "(instance (instantiate $part))".repeat(count)
     );
-    tenant.load(Wasm::named("composed", wat::parse_str(text).unwrap())).await.unwrap()
+    tenant.load(Wasm::named("composed", wat::parse_str(text).unwrap())).await
+}
+
+/// Such a program reaches the limit while it starts, and so already in its load.
+async fn is_not_loaded(tenant: &Tenant, count: usize, part: &str, words: &str) -> Error {
+    let why = composed(tenant, count, part).await.expect_err(words);
+    assert!(why.to_string().contains(words), "{why}");
+    why
 }
 
 fn module(text: &str) -> String {
@@ -142,20 +150,20 @@ async fn http_request_ends_at_its_first_byte_and_between_bytes_timeouts() {
 #[tokio::test]
 async fn memories_of_a_guest_are_counted_even_if_they_are_empty() {
     let (_runtime, tenant) = tenant(policy()).await;
-    let with_memories = async |count: usize| composed(&tenant, 1, &module(&"(memory 0)".repeat(count))).await;
-    passes(&with_memories(12).await, "").await;
+    let with_memories = |count: usize| module(&"(memory 0)".repeat(count));
+    passes(&composed(&tenant, 1, &with_memories(12)).await.unwrap(), "").await;
     assert_eq!(tenant.usage().peak_memory, 12 << 16);
-    fails(&with_memories(65).await, "", "more than 64 memories").await;
+    is_not_loaded(&tenant, 1, &with_memories(65), "more than 64 memories").await;
 }
 
 #[tokio::test]
 async fn reserved_places_beyond_the_first_count_against_the_tenant() {
     let runtime = Runtime::builder().code_cache(code_cache()).reserve_instances(16).build().await.unwrap();
     let tenant = runtime.tenant("a", policy().tenant_quotas(TenantQuotas::default().memory(24 << 20))).unwrap();
-    passes(&composed(&tenant, 300, &module("")).await, "").await;
+    passes(&composed(&tenant, 300, &module("")).await.unwrap(), "").await;
     for part in [module("(memory 0)"), module("(table 0 funcref)") + &"(core instance (instantiate $m))".repeat(3)] {
-        passes(&composed(&tenant, 12, &part).await, "").await;
-        assert!(matches!(fails(&composed(&tenant, 16, &part).await, "", "`memory`").await, GuestError::Quota { .. }));
+        passes(&composed(&tenant, 12, &part).await.unwrap(), "").await;
+        assert!(matches!(is_not_loaded(&tenant, 16, &part, "`memory`").await, Error::Limit(Limit::Quota(_))));
     }
 }
 
@@ -163,9 +171,9 @@ async fn reserved_places_beyond_the_first_count_against_the_tenant() {
 async fn globals_count_once_for_each_instance() {
     let (_runtime, tenant) = tenant(policy()).await;
     let part = module(&"(global (mut i32) (i32.const 0))".repeat(2_000));
-    passes(&composed(&tenant, 50, &part).await, "").await;
+    passes(&composed(&tenant, 50, &part).await.unwrap(), "").await;
     assert!(tenant.usage().peak_memory > 50 * 2_000 * 16, "{:?}", tenant.usage());
-    assert!(matches!(fails(&composed(&tenant, 500, &part).await, "", "`memory`").await, GuestError::Memory { .. }));
+    is_not_loaded(&tenant, 500, &part, "bytes of memory (raise `memory`").await;
 }
 
 #[tokio::test]
@@ -185,8 +193,8 @@ async fn handles_that_were_dropped_count_once_for_each_component() {
                     (br_if 0 (i32.gt_u (local.tee $n (i32.sub (local.get $n) (i32.const 1))) (i32.const 10)))))
             (start $fill))
         (core instance (instantiate $m (with "" (instance (export "new" (func $new)) (export "drop" (func $drop))))))"#;
-    passes(&composed(&tenant, 12, part).await, "").await;
-    fails(&composed(&tenant, 40, part).await, "", "too many handles").await;
+    passes(&composed(&tenant, 12, part).await.unwrap(), "").await;
+    is_not_loaded(&tenant, 40, part, "too many handles").await;
 }
 
 #[tokio::test]

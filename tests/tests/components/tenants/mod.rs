@@ -1,5 +1,6 @@
 //! Tenants, and what holds for programs, plugins and HTTP handlers alike.
 
+mod calls;
 mod changes;
 mod code;
 pub(crate) mod harness;
@@ -8,6 +9,7 @@ mod life_cycle;
 mod native;
 mod output;
 mod payers;
+mod platform;
 mod policies;
 mod promises;
 mod quotas;

@@ -5,19 +5,13 @@
 pub(in crate::runtime) struct Room(pub(in crate::runtime) [u64; 4]);
 
 /// What an instance has been through.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::runtime) struct Wear {
-    /// How often its tenant's stages had changed before it started. It knows no later ones.
-    pub(super) stage_changes: u64,
     calls: u32,
     at_start: Option<Room>,
 }
 
 impl Wear {
-    pub(in crate::runtime) fn new(stage_changes: u64) -> Self {
-        Self { stage_changes, calls: 0, at_start: None }
-    }
-
     /// Notes the room that it has before its first call.
     pub(in crate::runtime) fn started(&mut self, room: Room) {
         self.at_start = Some(room);
@@ -43,14 +37,14 @@ mod tests {
 
     #[test]
     fn reuse_counts_the_first_call_too() {
-        let mut wear = Wear::new(0);
+        let mut wear = Wear::default();
         assert_eq!([(); 4].map(|()| wear.count_call(3)), [true, true, false, false]);
     }
 
     #[test]
     fn reuse_ends_before_equal_leaks_reach_a_limit() {
         for (room, leak) in (1..200).flat_map(|room| (1..=room).map(move |leak| (room, leak))) {
-            let mut wear = Wear::new(0);
+            let mut wear = Wear::default();
             wear.started(Room([u64::MAX, room, 0, 7]));
             let mut left = room - leak;
             while wear.check(Room([u64::MAX, left, 0, 7])).is_ok() {

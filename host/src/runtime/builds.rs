@@ -1,0 +1,164 @@
+//! Loads and replaces the builds of programs, plugins and HTTP handlers. A build has to start once before it serves.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use wasmtime::Store;
+use wasmtime::component::Linker;
+
+use super::code::{Build, Code, Wasm};
+use super::error::GuestError;
+use super::loaded::Loaded;
+use super::pool::Changes;
+use super::run::GuestRun;
+use super::state::Host;
+use super::tenant::held::Held;
+use super::{CallMeter, ComponentDigest, ComponentSource, Tenant};
+use crate::error::{Error, Invalid};
+
+/// How long a trial start can take if the policy has no deadline.
+const LONGEST_START: Duration = Duration::from_secs(30);
+
+/// How long it can take under a shorter deadline, which then limits its processor time. A busy machine must not refuse a good build.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The checked exports of one kind of guest.
+pub(super) trait Exports: Sized + Send + Sync + 'static {
+    /// The kind, for spans.
+    const KIND: &'static str;
+
+    /// Compiles a component, and finds the exports. `imports` has the functions of the platform. This blocks the thread.
+    fn compile(code: &Code, imports: Option<&Linker<Host>>, wasm: &Wasm) -> Result<Arc<Build<Self>>, Error>;
+
+    /// Starts an instance that gets no call.
+    fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>>;
+}
+
+/// The present build of one load.
+pub(super) struct Builds<E> {
+    imports: Option<Arc<Linker<Host>>>,
+    present: Arc<Held<Arc<Build<E>>>>,
+    /// It outlasts the build, which ends with its tenant.
+    digest: Mutex<ComponentDigest>,
+    pub(super) replacements: Arc<Changes>,
+    /// Loads can overtake each other, and replacements must not.
+    replacing: tokio::sync::Mutex<()>,
+}
+
+/// Why a trial start has failed.
+enum Failure {
+    /// It has not begun, so it says nothing about the build.
+    Untried(GuestError),
+    Tried(GuestError),
+}
+
+impl<E: Exports> Builds<E> {
+    pub(super) async fn load(
+        tenant: &Tenant,
+        imports: Option<Arc<Linker<Host>>>,
+        wasm: ComponentSource,
+    ) -> Result<(Loaded, Arc<Self>), Error> {
+        let (name, build) = compile::<E>(tenant, imports.clone(), wasm).await?;
+        let loaded = Loaded::new(tenant.clone(), E::KIND, &name);
+        match try_start(&loaded, GuestRun::default(), &build).await {
+            // No working build is at stake, and calls report the obstacle for as long as it lasts.
+            Ok(()) | Err(Failure::Untried(_)) => Ok(Self::new(loaded, imports, build)),
+            Err(Failure::Tried(why)) => Err(refusal(tenant, name, why)),
+        }
+    }
+
+    /// Without a trial start, which would need a tokio runtime.
+    pub(super) fn load_on_this_thread(
+        tenant: Tenant,
+        imports: Option<Arc<Linker<Host>>>,
+        wasm: &Wasm,
+    ) -> Result<(Loaded, Arc<Self>), Error> {
+        let build = E::compile(&tenant.runtime.code, imports.as_deref(), wasm)?;
+        Ok(Self::new(Loaded::new(tenant, E::KIND, &wasm.name()), imports, build))
+    }
+
+    fn new(loaded: Loaded, imports: Option<Arc<Linker<Host>>>, build: Arc<Build<E>>) -> (Loaded, Arc<Self>) {
+        let (digest, present) = (Mutex::new(build.digest()), Held::new(loaded.account(), build));
+        let (replacements, replacing) = Default::default();
+        (loaded, Arc::new(Self { imports, present, digest, replacements, replacing }))
+    }
+
+    pub(super) fn present(&self, loaded: &Loaded) -> Result<Arc<Build<E>>, GuestError> {
+        self.present.get().map_err(|why| loaded.closed(why))
+    }
+
+    pub(super) fn digest(&self) -> ComponentDigest {
+        *self.digest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The trial start has the arguments and the environment of `settings`, and none of their streams.
+    pub(super) async fn replace(&self, loaded: &Loaded, settings: &GuestRun, wasm: ComponentSource) -> Result<(), Error> {
+        let _in_order = self.replacing.lock().await;
+        let (name, build) = compile::<E>(&loaded.tenant, self.imports.clone(), wasm).await?;
+        let GuestRun { stdin, stdout, stderr, .. } = GuestRun::default();
+        match try_start(loaded, settings.clone().stdin(stdin).stdout(stdout).stderr(stderr), &build).await {
+            Ok(()) => self.put(build),
+            Err(Failure::Untried(why) | Failure::Tried(why)) => Err(refusal(&loaded.tenant, name, why)),
+        }
+    }
+
+    pub(super) fn replace_on_this_thread(&self, loaded: &Loaded, wasm: &Wasm) -> Result<(), Error> {
+        self.put(E::compile(loaded.code(), self.imports.as_deref(), wasm)?)
+    }
+
+    fn put(&self, build: Arc<Build<E>>) -> Result<(), Error> {
+        let (new, mut digest) = (build.digest(), self.digest.lock().unwrap_or_else(PoisonError::into_inner));
+        self.present.put(build)?;
+        *digest = new;
+        drop(digest);
+        self.replacements.record();
+        Ok(())
+    }
+}
+
+/// The name of the component in errors, and its build.
+async fn compile<E: Exports>(
+    tenant: &Tenant,
+    imports: Option<Arc<Linker<Host>>>,
+    wasm: ComponentSource,
+) -> Result<(String, Arc<Build<E>>), Error> {
+    let runtime = Arc::clone(&tenant.runtime);
+    tenant.loading(wasm, move |wasm| Ok((wasm.name(), E::compile(&runtime.code, imports.as_deref(), wasm)?))).await
+}
+
+/// Starts a build within the limits of its tenant, and ends it again. That is no call, so it needs no turn.
+async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build<E>>) -> Result<(), Failure> {
+    loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
+    let deadline = run.former_deadline_or(loaded.tenant.current_policy().get_call_limits().deadline);
+    let mut turn = loaded.metered_background_turn(&run, deadline.map(CallMeter::with_processor_time));
+    turn.deadline = Some(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE)));
+    let mut prepared = loaded.prepare(run, build.code()).await.map_err(|why| match why {
+        // No reserved place is free, or the grant is wrong.
+        GuestError::Start { .. } | GuestError::Directory { .. } => Failure::Untried(why),
+        why => Failure::Tried(why),
+    })?;
+    let (this, build) = (loaded.clone(), Arc::clone(build));
+    let start = async move {
+        let started = prepared.begin_call(&this).run(build.exports.try_start(&mut prepared.store)).await?;
+        started.map_err(|why| this.error(prepared.store.data(), &why, true))
+    };
+    loaded.run_uncounted(turn, Box::pin(start)).await.map_err(|why| match (why, deadline) {
+        (GuestError::ProcessorTime { guest, max }, Some(deadline)) if max == deadline => {
+            Failure::Tried(GuestError::Deadline { guest, deadline })
+        }
+        (why, _) => Failure::Tried(why),
+    })
+}
+
+fn refusal(tenant: &Tenant, name: String, why: GuestError) -> Error {
+    match why {
+        GuestError::Quota { quota, .. } => quota.into(),
+        GuestError::Closed { why, .. } => why.into(),
+        why => {
+            let frames = if why.backtrace().is_empty() { String::new() } else { format!("\n{}", why.backtrace()) };
+            let why = format!("does not start, so it was not loaded: {why}. Correct its start, or its limits{frames}");
+            tenant.named_in(Invalid::Component { name, why }.into())
+        }
+    }
+}

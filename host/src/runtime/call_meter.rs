@@ -1,0 +1,93 @@
+//! Measures and limits single calls of guests.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+tokio::task_local! {
+    static METER: CallMeter;
+}
+
+/// Tells what a call has used, and can give it a limit of its own. Clones share the count.
+///
+/// It works for all kinds of calls: runs of programs, calls of plugins, and HTTP requests. Calls inside a measured call count too.
+///
+/// ```no_run
+/// # async fn example(report: bellwether::Guest) -> Result<(), bellwether::GuestError> {
+/// use std::time::Duration;
+///
+/// use bellwether::runtime::{CallMeter, GuestRun};
+///
+/// let meter = CallMeter::with_processor_time(Duration::from_millis(50));
+/// let (status, usage) = meter.measure(report.run(GuestRun::default())).await;
+/// println!("{} after {:?}", status?, usage.processor_time);
+/// # Ok(()) }
+/// ```
+#[derive(Debug, Clone, Default)]
+pub struct CallMeter(Arc<Count>);
+
+#[derive(Debug, Default)]
+struct Count {
+    max: Option<Duration>,
+    calls: AtomicU64,
+    processor_nanos: AtomicU64,
+    peak_memory: AtomicU64,
+}
+
+/// What a [`CallMeter`] has counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct CallUsage {
+    /// The calls that began, including those inside other calls.
+    pub calls: u64,
+    /// The processor time of their instances, with their starts and with the functions of the host that they called. What locks,
+    /// caches and stages do on other tasks counts for the [tenant](super::Tenant::usage) only.
+    pub processor_time: Duration,
+    /// The memory of the largest of these instances, in bytes.
+    pub peak_memory: u64,
+}
+
+impl CallMeter {
+    /// A meter whose calls end with [`GuestError::ProcessorTime`](super::GuestError::ProcessorTime) when they have computed for this
+    /// long together. The limits of their policy apply as well.
+    #[must_use]
+    pub fn with_processor_time(max: Duration) -> Self {
+        Self(Arc::new(Count { max: Some(max), ..Count::default() }))
+    }
+
+    /// Awaits `call`, and counts the calls of guests that it makes. Returns its result and the [usage](CallMeter::usage), also if it
+    /// has failed.
+    pub async fn measure<F: Future>(&self, call: F) -> (F::Output, CallUsage) {
+        (METER.scope(self.clone(), call).await, self.usage())
+    }
+
+    /// What it has counted so far. An HTTP handler can go on after its response has begun.
+    #[must_use]
+    pub fn usage(&self) -> CallUsage {
+        let Count { calls, processor_nanos, peak_memory, .. } = &*self.0;
+        let processor_time = Duration::from_nanos(processor_nanos.load(Relaxed));
+        CallUsage { calls: calls.load(Relaxed), processor_time, peak_memory: peak_memory.load(Relaxed) }
+    }
+
+    /// The meter whose `measure` is being polled.
+    pub(super) fn current() -> Option<Self> {
+        METER.try_with(Self::clone).ok()
+    }
+
+    pub(super) fn count_call(&self) {
+        self.0.calls.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn count_processor_time(&self, time: Duration) {
+        self.0.processor_nanos.fetch_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX), Relaxed);
+    }
+
+    pub(super) fn count_memory(&self, bytes: u64) {
+        self.0.peak_memory.fetch_max(bytes, Relaxed);
+    }
+
+    /// Its limit, if that is reached.
+    pub(super) fn spent(&self) -> Option<Duration> {
+        self.0.max.filter(|max| self.usage().processor_time >= *max)
+    }
+}

@@ -1,0 +1,208 @@
+//! Calls that wait for each other, and what single calls use.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bellwether::runtime::{CallLimits, CallMeter, Caller, Plugin, StageOptions, TenantQuotas};
+use bellwether::{GuestError, Runtime, Tenant};
+use futures_util::future::join_all;
+use tokio::sync::Barrier;
+
+use super::harness::{DAY, KINDS, Script, call_instance, call_plugin, granted, is_held, runtime, until, wasm, with_quotas};
+
+#[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
+mod wit {
+    bellwether::wasmtime::component::bindgen!({
+        inline: "package test:relay; world relay { import ask: async func(n: u32) -> u32; export run: async func(n: u32) -> u32; }",
+    });
+}
+bellwether::plugin_world!(wit::Relay, wit::RelayPre);
+
+/// A plugin that passes its argument to an `async func` of the platform.
+const RELAY: &str = r#"(component
+    (import "ask" (func $ask async (param "n" u32) (result u32)))
+    (core func $lowered (canon lower (func $ask)))
+    (core module $m
+        (import "" "ask" (func $ask (param i32) (result i32)))
+        (func (export "run") (param i32) (result i32) (call $ask (local.get 0))))
+    (core instance $i (instantiate $m (with "" (instance (export "ask" (func $lowered))))))
+    (func (export "run") async (param "n" u32) (result u32) (canon lift (core func $i "run"))))"#;
+
+type Relay = Plugin<wit::Relay>;
+
+async fn relay<F>(runtime: &Runtime, tenant: &Tenant, ask: impl Fn(u32) -> F + Send + Sync + 'static) -> Relay
+where
+    F: Future<Output = Result<u32, GuestError>> + Send + 'static,
+{
+    let plugins = runtime.plugins(|linker| {
+        linker.root().func_wrap_concurrent("ask", move |_, (n,): (u32,)| {
+            let answer = ask(n);
+            Box::pin(async { Ok((answer.await?,)) })
+        })
+    });
+    tenant.load_plugin_with(&plugins.unwrap(), wat::parse_str(RELAY).unwrap()).await.unwrap()
+}
+
+async fn run(relay: &Relay, n: u32) -> Result<u32, GuestError> {
+    relay.call_concurrent(move |relay, store| Box::pin(relay.call_run(store, n))).await
+}
+
+/// A plugin for each tenant, which calls that of the next one until its number is 0. The first `together` calls wait for each other.
+async fn ring(runtime: &Runtime, tenants: &[Tenant], together: usize) -> Vec<Relay> {
+    let (all, start) = (Arc::new(OnceLock::<Vec<Relay>>::new()), Arc::new((Barrier::new(together), OnceLock::new())));
+    let mut relays = Vec::new();
+    for (at, tenant) in tenants.iter().enumerate() {
+        let (all, start) = (Arc::clone(&all), Arc::clone(&start));
+        let ask = move |n: u32| {
+            let (next, start) = (all.get().unwrap().iter().cycle().nth(at + 1).unwrap().clone(), Arc::clone(&start));
+            async move {
+                if start.1.get().is_none() {
+                    start.0.wait().await;
+                    start.1.get_or_init(|| ());
+                }
+                Ok(if n == 0 { 0 } else { 1 + run(&next, n - 1).await? })
+            }
+        };
+        relays.push(relay(runtime, tenant, ask).await);
+    }
+    all.get_or_init(|| relays).clone()
+}
+
+fn few_calls(runtime: &Runtime, id: &str, calls: usize, wait: Duration) -> Tenant {
+    runtime.tenant(id, with_quotas(|quotas| quotas.calls(calls).wait(wait))).unwrap()
+}
+
+#[tokio::test]
+async fn inner_call_reaches_any_guest_from_an_async_function_on_the_only_turn() {
+    let runtime = runtime().await;
+    let tenant = few_calls(&runtime, "shop", 1, Duration::ZERO);
+    for kind in KINDS {
+        let inner = kind.load(&tenant).await.unwrap();
+        let ask = move |n| {
+            let inner = inner.clone();
+            async move {
+                let outer = Caller::current();
+                let answer = inner.call("set pages key 7; get pages key").await?;
+                assert!(outer.is_some() && Caller::current() == outer);
+                Ok(n + answer.parse::<u32>().unwrap())
+            }
+        };
+        let outer = relay(&runtime, &tenant, ask).await;
+        assert_eq!(run(&outer, 1).await, Ok(8), "{kind:?}");
+        // A handler may go on after its response.
+        tenant.set_policy(with_quotas(|quotas| quotas.calls(1).wait(DAY))).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inner_calls_pass_when_outer_calls_have_all_turns_of_two_tenants() {
+    let runtime = runtime().await;
+    let tenants = ["a", "b"].map(|id| few_calls(&runtime, id, 4, Duration::from_mins(1)));
+    let relays = ring(&runtime, &tenants, 8).await;
+    let ends = join_all(relays.iter().cycle().take(1_000).map(|relay| run(relay, 3))).await;
+    assert!(ends.iter().all(|end| *end == Ok(3)), "{:?}", ends.iter().find(|end| end.is_err()));
+}
+
+#[tokio::test]
+async fn inner_calls_that_recur_are_refused_by_the_quota_and_give_their_turns_back() {
+    let runtime = runtime().await;
+    let relays = ring(&runtime, &[few_calls(&runtime, "shop", 1, Duration::ZERO)], 1).await;
+    for _ in 0..2 {
+        let why = run(&relays[0], 9).await.unwrap_err().to_string();
+        assert!(why.contains("`calls`"), "{why}");
+        let (end, usage) = CallMeter::default().measure(run(&relays[0], 8)).await;
+        assert_eq!((end, usage.calls), (Ok(8), 9));
+    }
+}
+
+#[tokio::test]
+async fn inner_call_ends_with_the_call_around_it() {
+    let runtime = runtime().await;
+    let tenant = runtime.tenant("shop", granted()).unwrap();
+    let inner = tenant.load_plugin::<Script>(wasm()).await.unwrap();
+    let ask = move |n| {
+        let inner = inner.clone();
+        async move { call_plugin(&inner, "hold job; sleep").await.map(|_| n) }
+    };
+    let outer = relay(&runtime, &tenant, ask).await;
+    tokio::select! {
+        end = run(&outer, 0) => panic!("{end:?}"),
+        () = until("the lock", async || is_held(&runtime, &tenant, "job").await) => {}
+    }
+    until("its release", async || !is_held(&runtime, &tenant, "job").await).await;
+}
+
+#[tokio::test]
+async fn holder_is_called_although_its_waiters_have_all_turns() {
+    let runtime = runtime().await;
+    for kind in KINDS {
+        let (tenant, guest) = kind.add(&runtime, "shop", with_quotas(|quotas| quotas.calls(2).wait(Duration::ZERO))).await;
+        let plugin = tenant.load_plugin::<Script>(wasm()).await.unwrap();
+        let (mut holder, mut other) = (plugin.start().await.unwrap(), plugin.start().await.unwrap());
+        assert_eq!(call_instance(&mut holder, "keep pages stock; kept acquire").await.as_deref(), Ok("ok"));
+        let waiters = [(); 2].map(|()| guest.spawn("pass stock"));
+        until("the waiters", async || tenant.usage().calls == 5).await;
+        assert!(matches!(call_instance(&mut other, "nothing").await, Err(GuestError::Quota { .. })));
+        assert_eq!(call_instance(&mut holder, "kept release").await.as_deref(), Ok("ok"));
+        for waiter in waiters {
+            assert_eq!(waiter.await.unwrap().as_deref(), Ok("ok"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn holder_that_can_no_longer_be_called_gives_up_its_locks() {
+    let runtime = runtime().await;
+    let tenant = runtime.tenant("shop", granted()).unwrap();
+    let plugin = tenant.load_plugin::<Script>(wasm()).await.unwrap();
+    let (mut holder, mut other) = (plugin.start().await.unwrap(), plugin.start().await.unwrap());
+    call_instance(&mut holder, "hold stock").await.unwrap();
+    tenant.set_policy(granted().tenant_quotas(TenantQuotas::default().processor_time(Duration::ZERO, DAY))).unwrap();
+    for instance in [&mut holder, &mut other] {
+        assert!(matches!(call_instance(instance, "nothing").await, Err(GuestError::Quota { .. })));
+    }
+    runtime.wait_idle().await;
+    assert!(holder.has_ended() && !other.has_ended() && !is_held(&runtime, &tenant, "stock").await);
+}
+
+#[tokio::test]
+async fn any_guest_ends_at_the_processor_time_of_its_call_and_tells_its_usage() {
+    let (runtime, max) = (runtime().await, Duration::from_millis(100));
+    let is_spent = |end: &_| matches!(end, Err(GuestError::ProcessorTime { max: spent, .. }) if *spent == max);
+    for kind in KINDS {
+        let (tenant, guest) = kind.add(&runtime, "shop", granted()).await;
+        let (end, usage) = CallMeter::with_processor_time(max).measure(guest.call("repeat nothing")).await;
+        assert!(is_spent(&end) && usage.calls == 1 && usage.processor_time >= max, "{kind:?}: {end:?}, {usage:?}");
+
+        let meter = CallMeter::default();
+        meter.measure(guest.answers("allocate 20", "ok")).await;
+        until("the memory of the call", async || (20 << 20..30 << 20).contains(&meter.usage().peak_memory)).await;
+
+        tenant.set_policy(granted().call_limits(CallLimits::default().processor_time(max))).unwrap();
+        let end = guest.call("repeat nothing").await;
+        assert!(is_spent(&end), "{kind:?}: {end:?}");
+    }
+}
+
+#[tokio::test]
+async fn warm_instances_end_with_a_change_of_their_build_their_stages_or_their_policy() {
+    let tenant = runtime().await.tenant("shop", granted()).unwrap();
+    let plugin = tenant.load_plugin::<Script>(wasm()).await.unwrap().keep_warm(1);
+    let is_warm = async || until("a warm instance", async || tenant.usage().memory > 0).await;
+
+    is_warm().await;
+    plugin.replace_async(wasm()).await.unwrap();
+    assert_eq!(tenant.usage().memory, 0);
+
+    call_plugin(&plugin, "nothing").await.unwrap();
+    is_warm().await;
+    tenant.set_policy(granted().env("NEW", "1")).unwrap();
+    assert!(call_plugin(&plugin, "env").await.unwrap().contains("NEW"));
+
+    is_warm().await;
+    let serializer = bellwether_tests::component("example-msgpack").unwrap();
+    tenant.add_stage("own", serializer, StageOptions::default().by_default(true)).await.unwrap();
+    call_plugin(&plugin, "set pages key value").await.unwrap();
+    let read = tenant.caches().cache("pages").open().unwrap().get::<String>("key").await;
+    assert_eq!(read.unwrap().as_deref(), Some("value"));
+}
