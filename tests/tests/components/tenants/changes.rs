@@ -1,8 +1,10 @@
 //! Changes of a tenant's policy while its guests run.
 
+use std::time::Duration;
+
 use bellwether::error::Denied;
 use bellwether::guest::{Directory, Grant, Names};
-use bellwether::{CallLimits, Error, GuestPolicy, GuestRun, Runtime, Tenant, TenantQuotas};
+use bellwether::{CallLimits, Error, GuestError, GuestPolicy, GuestRun, Runtime, Tenant, TenantQuotas};
 use tokio::net::TcpListener;
 
 use super::harness::{
@@ -143,6 +145,74 @@ async fn withdrawn_host_ends_an_open_request() {
         let _connection = silent.accept().await.unwrap();
         tenant.set_policy(granted()).unwrap();
         assert_has(&call.await.unwrap(), "HttpRequestDenied");
+    }
+}
+
+#[track_caller]
+fn assert_withdrawn(end: &End, right: &str) {
+    assert!(matches!(end, Err(GuestError::Withdrawn { why, .. }) if why.to_string().contains(right)), "{end:?} lacks {right:?}");
+}
+
+#[tokio::test]
+async fn withdrawn_host_ends_an_instance_that_has_connected_to_it() {
+    let (runtime, server) = (runtime().await, http_server().await);
+    let whole = granted().grant(Grant { network: true, ..Grant::all() });
+    for kind in KINDS {
+        for (id, policy, right) in
+            [("host", granted().allow(server.parse().unwrap()), &*server), ("all", whole.clone(), "network")]
+        {
+            let shop = kind.add(&runtime, id, policy.clone()).await;
+            assert_has(&around_change(&runtime, &shop, "nothing", granted(), "nothing").await, "ok");
+            shop.0.set_policy(policy).unwrap();
+            assert_withdrawn(&around_change(&runtime, &shop, &format!("connect {server}"), granted(), "nothing").await, right);
+        }
+    }
+}
+
+#[tokio::test]
+async fn withdrawn_directory_ends_the_instances_that_have_it() {
+    let (runtime, data) = (runtime().await, tempfile::tempdir().unwrap());
+    let policy = |write| {
+        let directories = vec![Directory { host: data.path().to_owned(), guest: "/data".to_owned(), write }];
+        granted().grant(Grant { directories, ..Grant::all() })
+    };
+    for kind in KINDS {
+        let shop = kind.add(&runtime, "shop", policy(true)).await;
+        let mut idle = shop.0.load_plugin::<Script>(wasm()).await.unwrap().start().await.unwrap();
+        assert_has(&around_change(&runtime, &shop, "nothing", policy(true), "write /data/file first").await, "ok");
+        assert_withdrawn(&around_change(&runtime, &shop, "nothing", policy(false), "write /data/file second").await, "/data");
+        assert_withdrawn(&call_instance(&mut idle, "write /data/file third").await, "/data");
+        shop.1.answers("read /data/file", "first").await;
+    }
+}
+
+#[tokio::test]
+async fn changed_quota_of_calls_lets_a_waiting_call_in() {
+    let (runtime, calls) = (runtime().await, |calls| with_quotas(|quotas| quotas.calls(calls).wait(DAY)));
+    for kind in KINDS {
+        let (tenant, guest) = kind.add(&runtime, "shop", calls(1)).await;
+        let first = guest.spawn("hold job; sleep");
+        until_held(&runtime, &tenant, "job").await;
+        let mut second = Box::pin(guest.call("nothing"));
+        assert!(futures_util::poll!(&mut second).is_pending());
+        tenant.set_policy(calls(2)).unwrap();
+        assert_has(&second.await, "ok");
+        assert!(!first.is_finished());
+        tenant.remove().await;
+    }
+}
+
+#[tokio::test]
+async fn changed_policy_reaches_the_next_call_of_a_guest_with_reuse() {
+    let runtime = runtime().await;
+    for kind in KINDS {
+        let (tenant, guest) = kind.add(&runtime, "shop", granted().reuse(100).env("PLAN", "free")).await;
+        assert_has(&guest.call("env").await, "free");
+        tenant.set_policy(granted().reuse(100).env("PLAN", "paid")).unwrap();
+        assert_has(&guest.call("env").await, "paid");
+        tenant.set_policy(granted().call_limits(CallLimits::default().deadline(Duration::from_millis(50)))).unwrap();
+        let end = guest.call("sleep").await;
+        assert!(matches!(end, Err(GuestError::Deadline { .. })), "{kind:?}: {end:?}");
     }
 }
 

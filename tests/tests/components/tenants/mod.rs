@@ -6,6 +6,7 @@ mod code;
 pub(crate) mod harness;
 mod host_memory;
 mod life_cycle;
+mod lock_classes;
 mod native;
 mod output;
 mod payers;
