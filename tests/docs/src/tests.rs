@@ -5,6 +5,7 @@ use std::path::Path;
 use std::{env, fs};
 
 use bellwether::config::{Config, VERSION};
+use bellwether::runtime::{CodeCache, GuestPolicy, Runtime};
 use bellwether_tests::component;
 use toml::Table;
 
@@ -21,6 +22,34 @@ fn docs_service_of_the_readme_runs_with_its_plugin_and_serializer() {
     let end = crate::blocks::readme_service::run();
     env::set_current_dir(root()).unwrap();
     end.unwrap();
+}
+
+#[tokio::test]
+async fn docs_optional_export_comes_and_goes_with_the_build() {
+    let build = |more: &str| {
+        let text = format!(
+            r#"(component
+                (core module $m (func (export "same") (param i32) (result i32) local.get 0) (func (export "7") (result i32) i32.const 7))
+                (core instance $i (instantiate $m))
+                (func (export "discount") (param "total" u32) (result u32) (canon lift (core func $i "same")))
+                {more})"#
+        );
+        wat::parse_str(text).unwrap()
+    };
+    let (old, new) = (build(""), build(r#"(func (export "most") (result u32) (canon lift (core func $i "7")))"#));
+    let runtime = Runtime::builder().code_cache(CodeCache::Off).build().await.unwrap();
+    let tenant = runtime.tenant("shop", GuestPolicy::default()).unwrap();
+    let plugin = tenant.load_plugin::<crate::blocks::optional_exports::Rules>(old.clone()).await.unwrap();
+    for (build, expected) in [(new, Some(7)), (old, None)] {
+        plugin.replace_async(build).await.unwrap();
+        let most = plugin.call(|rules, store| {
+            Box::pin(async move {
+                let Some(limited) = &rules.limited else { return Ok(None) };
+                limited.call_most(store).await.map(Some)
+            })
+        });
+        assert_eq!(most.await, Ok(expected));
+    }
 }
 
 #[test]

@@ -321,8 +321,7 @@ async fn interpreter_that_traps_at_its_start_keeps_its_backtrace() {
     let mut errors = Vec::new();
     for share in [true, false] {
         let tenant = runtime(CodeCache::Off, share).await.tenant("shop", GuestPolicy::default()).unwrap();
-        let error = tenant.load(wasm.clone()).await.unwrap().run(GuestRun::default()).await.unwrap_err();
-        errors.push(format!("{error}{}", error.backtrace()));
+        errors.push(tenant.load(wasm.clone()).await.unwrap_err().to_string());
     }
     assert!(errors[0].contains("snapshot!start") && errors[0] == errors[1], "{errors:?}");
 }

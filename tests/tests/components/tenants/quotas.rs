@@ -109,7 +109,9 @@ async fn tenant_quota_of_memory_counts_all_its_instances() {
         guest.answers("allocate 40", "ok").await;
         assert!((40 << 20..=64 << 20).contains(&tenant.usage().peak_memory), "{kind:?}: {:?}", tenant.usage());
 
-        let (tiny, guest) = kind.add(&runtime, "tiny", with_quotas(|quotas| quotas.memory(1_000))).await;
+        let (tiny, guest) = kind.add(&runtime, "tiny", with_quotas(|quotas| quotas)).await;
+        tiny.set_policy(with_quotas(|quotas| quotas.memory(1_000))).unwrap();
+        assert!(matches!(kind.load(&tiny).await, Err(Error::Limit(Limit::Quota(quota))) if quota.setting == "memory"));
         assert_spent(guest.call("nothing").await, &tiny, "memory");
     }
 }

@@ -13,6 +13,9 @@ async fn tenant_usage_counts_its_own_calls_only() {
     for kind in KINDS {
         let (tenant, guest) = kind.add(&runtime, "shop", granted()).await;
         let (idle, _guest) = kind.add(&runtime, "idle", granted()).await;
+        // Its load has started the guest once.
+        let mut of_load = Usage::default();
+        (of_load.processor_time, of_load.peak_memory) = (idle.usage().processor_time, idle.usage().peak_memory);
         guest.answers("allocate 8; fill 5000; set pages key value", "ok").await;
         guest.answers("get pages key", "value").await;
         until("the end of the instances", async || tenant.usage().memory == 0).await;
@@ -20,7 +23,7 @@ async fn tenant_usage_counts_its_own_calls_only() {
         assert_eq!((usage.calls, usage.requests), (2, 3), "{kind:?}");
         assert!((5_000..5_500).contains(&usage.written_bytes) && (5..200).contains(&usage.read_bytes), "{kind:?}: {usage:?}");
         assert!((8 << 20..16 << 20).contains(&usage.peak_memory) && !usage.processor_time.is_zero(), "{kind:?}: {usage:?}");
-        assert_eq!(idle.usage(), Usage::default());
+        assert_eq!(idle.usage(), of_load);
     }
 }
 
