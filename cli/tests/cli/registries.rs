@@ -111,6 +111,17 @@ fn private_registry_gets_the_credentials_of_docker_or_of_the_configuration() {
 }
 
 #[test]
+fn registry_on_loopback_is_reached_without_the_proxy() {
+    let (registry, user, guest) = (OciRegistry::start().unwrap(), User::new(), guest("i32.const 0"));
+    // It accepts nothing, so a push through it would fail.
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    for host in ["127.0.0.1", "localhost"] {
+        let mut push = user.command(&["push", guest.path().to_str().unwrap(), &registry.reference("app").replace("127.0.0.1", host)]);
+        finish(push.env("HTTP_PROXY", format!("http://{}", proxy.local_addr().unwrap())).spawn().unwrap()).ok();
+    }
+}
+
+#[test]
 fn stage_on_the_command_line_can_be_pinned() {
     let (guest, stage) = (guest("i32.const 0"), component("example-tenant").unwrap());
     let pinned = |name: &str, digest: &str| {

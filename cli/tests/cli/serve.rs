@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use bellwether_tests::component;
+use bellwether_tests::{OciRegistry, component};
 
 use crate::metrics::{free_port, scrape};
 use crate::support::{bellwether, finish, redis, run, until};
@@ -172,6 +172,24 @@ fn serve_loads_a_changed_component_again() {
     }
     terminate(&child);
     finish(child);
+}
+
+#[test]
+fn serve_follows_a_tag_in_a_registry() {
+    let (registry, next) = (OciRegistry::start().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let (first, tag) = (component::component("test-http").unwrap(), registry.reference("app:live"));
+    run(&["push", first.to_str().unwrap(), &tag]).ok();
+    let serving = Serving::of(&mut bellwether(&["serve", &tag, "--watch", "--listen", "127.0.0.1:0"]));
+    assert!(serving.get("/build", "").contains("build 1"));
+    let wasm = std::fs::read(first).unwrap();
+    let at = wasm.windows(7).position(|bytes| bytes == b"build 1").unwrap();
+    std::fs::write(&next, [&wasm[..at], b"build 2", &wasm[at + 7..]].concat()).unwrap();
+    run(&["push", next.path().to_str().unwrap(), &tag]).ok();
+    let began = Instant::now();
+    while !serving.get("/build", "").contains("build 2") {
+        assert!(began.elapsed().as_secs() < 180, "it is not loaded again");
+        std::thread::sleep(Duration::from_millis(100));
+    }
 }
 
 #[test]

@@ -221,6 +221,13 @@ async fn pull_ends_whatever_its_registry_answers() {
 }
 
 #[tokio::test]
+async fn push_fails_if_its_registry_names_a_malformed_location() {
+    let registry = Mock::start(|_| response("202 Accepted\r\nLocation: nowhere", b""));
+    let error = listing(&registry.host).push("app", program(1), &registry.app().parse().unwrap()).await.unwrap_err();
+    assert!(matches!(error.registry().unwrap().why, RegistryFault::Failed(_)), "{error}");
+}
+
+#[tokio::test]
 async fn pulls_of_a_roll_out_download_once_and_report_it() {
     let (registry, directory) = (Mock::with_blob(response("200 OK", &program(1))), tempfile::tempdir().unwrap());
     let (reports, reported) = std::sync::mpsc::channel();
