@@ -1,12 +1,14 @@
-//! Adds and removes the authors of rules, and asks all rules about an order.
+//! Adds, changes and removes the authors of rules, and asks all rules about an order.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use bellwether::guest::Grant;
-use bellwether::runtime::{CallLimits, GuestPolicy, Host, Plugin, Plugins, StageOptions, TenantQuotas, Usage};
+use bellwether::runtime::{
+    CallLimits, ComponentDigest, ComponentSource, GuestPolicy, Host, Plugin, Plugins, StageOptions, TenantQuotas, Usage,
+};
 use bellwether::wasmtime::component::HasSelf;
 use bellwether::{Error, Runtime};
 use futures_util::future::join_all;
@@ -56,7 +58,13 @@ impl Engine {
     }
 
     /// Adds an author with a rule, and a serializer for the rule's caches. The other rules keep answering while these compile.
-    pub(crate) async fn add(&self, author: &str, policy: GuestPolicy, rule: &Path, serializer: &Path) -> Result<(), Error> {
+    pub(crate) async fn add(
+        &self,
+        author: &str,
+        policy: GuestPolicy,
+        rule: impl Into<ComponentSource>,
+        serializer: impl Into<ComponentSource>,
+    ) -> Result<(), Error> {
         let tenant = self.runtime.tenant(author, policy)?;
         let load = async {
             tenant.add_stage("own", serializer, StageOptions::default().by_default(true)).await?;
@@ -70,6 +78,22 @@ impl Engine {
             tenant.remove().await;
         }
         loaded
+    }
+
+    /// Gives an author's rule another build, and returns its digest. One that does not fit or does not start is refused, and the
+    /// present build goes on.
+    pub(crate) async fn update(&self, author: &str, build: impl Into<ComponentSource>) -> anyhow::Result<ComponentDigest> {
+        let rule = self.rule(author).with_context(|| format!("{author} has no rule"))?;
+        rule.replace_async(build).await?;
+        Ok(rule.digest())
+    }
+
+    /// Lets an author's rule answer this many orders at once. Calls that are running go on.
+    pub(crate) fn allow_calls(&self, author: &str, calls: usize) -> Result<(), Error> {
+        let tenant = self.runtime.find_tenant(author)?;
+        let policy = GuestPolicy::clone(&tenant.current_policy());
+        let quotas = policy.tenant_quotas.clone().calls(calls);
+        tenant.set_policy(policy.tenant_quotas(quotas))
     }
 
     /// Ends an author's calls, and deletes its data. Returns what it has used.
@@ -90,6 +114,10 @@ impl Engine {
             (author, answer.map_err(|why| why.to_string()).flatten())
         });
         join_all(asked).await.into_iter().collect()
+    }
+
+    pub(crate) fn rule(&self, author: &str) -> Option<Plugin<world::Rule>> {
+        self.rules().get(author).cloned()
     }
 
     fn rules(&self) -> MutexGuard<'_, BTreeMap<String, Plugin<world::Rule>>> {

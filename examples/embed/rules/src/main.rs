@@ -1,4 +1,4 @@
-//! A rule engine whose rules are plugins by several authors, who join and leave while it serves orders.
+//! A rule engine whose rules are plugins by several authors, who join, change their rules and leave while it serves orders.
 //!
 //! Each rule looks at an order and gives a discount. The world in `wit/rule.wit` is all that the shop and its authors agree on.
 //! Each author is a tenant, with its own rule, serializer, quotas and part of the store. A rule that fails does not harm the others.
@@ -9,10 +9,14 @@
 //!     ada target/wasm32-wasip2/debug/example_{loyalty,msgpack}.wasm \
 //!     bob target/wasm32-wasip2/debug/example_{clearance,rmp}.wasm
 //! ```
+//!
+//! With `REGISTRY=localhost:5000`, rules and serializers can be references into that registry, such as
+//! `oci://localhost:5000/ada/rule:1`. `UPDATES` lists further builds for the first author's rule, with spaces between them.
 
 use std::time::Duration;
 
 use anyhow::bail;
+use bellwether::oci::{Registries, Registry};
 use bellwether::runtime::Usage;
 use bellwether::{Error, Runtime};
 use tokio::time::sleep;
@@ -26,6 +30,9 @@ mod tests;
 /// The time between two orders.
 const PAUSE: Duration = Duration::from_millis(300);
 
+/// The orders at once of an author with a larger plan.
+const MORE_CALLS: usize = 24;
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -33,7 +40,11 @@ async fn main() -> anyhow::Result<()> {
         bail!("give three arguments for each author: NAME RULE.wasm SERIALIZER.wasm");
     };
     let store = std::env::var("BELLWETHER_STORE").unwrap_or_else(|_| "memory:".to_owned());
-    let runtime = Runtime::builder().store(store).prefix("example-rules:").build().await?;
+    let registries = match std::env::var("REGISTRY") {
+        Ok(host) => Registries::default().with(Registry::new(&host)?),
+        Err(_) => Registries::default(),
+    };
+    let runtime = Runtime::builder().store(store).prefix("example-rules:").registries(registries).build().await?;
     let engine = Engine::new(&runtime)?;
     let outcome = tokio::select! {
         () = serve(&engine) => Ok(()),
@@ -62,10 +73,20 @@ async fn serve(engine: &Engine) {
 
 async fn join_and_leave(engine: &Engine, joining: &[[String; 3]], leaving: &str) -> Result<(), Error> {
     for [author, rule, serializer] in joining {
-        engine.add(author, policy(), rule.as_ref(), serializer.as_ref()).await?;
+        engine.add(author, policy(), rule.as_str(), serializer.as_str()).await?;
         println!("{author} joined");
         sleep(3 * PAUSE).await;
     }
+    for build in std::env::var("UPDATES").unwrap_or_default().split_whitespace() {
+        match engine.update(leaving, build).await {
+            Ok(digest) => println!("{leaving} has the build {digest}"),
+            Err(why) => println!("{leaving} keeps its build: {why}"),
+        }
+        sleep(3 * PAUSE).await;
+    }
+    engine.allow_calls(leaving, MORE_CALLS)?;
+    println!("{leaving} may answer {MORE_CALLS} orders at once");
+    sleep(3 * PAUSE).await;
     let usage = engine.remove(leaving).await?;
     println!("{leaving} left");
     print_usage(leaving, usage);

@@ -1,11 +1,18 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
+use bellwether::oci::{Registries, Registry};
+use bellwether::runtime::ComponentDigest;
 use bellwether::{Error, Runtime};
-use bellwether_tests::component;
+use bellwether_tests::{OciRegistry, component};
+use futures_util::future::join_all;
+use tokio::sync::Barrier;
 
+use crate::MORE_CALLS;
 use crate::engine::{Engine, Order, policy};
 
 /// A rule that never answers.
@@ -102,4 +109,66 @@ async fn author_whose_rule_cannot_be_loaded_can_try_again() {
     add(&engine, "bob", Path::new("missing.wasm")).await.unwrap_err();
     add(&engine, "bob", &component("example-clearance").unwrap()).await.unwrap();
     assert_eq!(engine.discounts(&order("pears")).await["bob"], Ok(200));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn author_is_pulled_updated_and_given_more_calls_under_load_without_a_failed_call() {
+    const CUSTOMERS: usize = 4;
+    const PATIENCE: Duration = Duration::from_mins(3);
+    let registry = OciRegistry::start().unwrap();
+    let registries = Registries::default().with(Registry::new(registry.host()).unwrap());
+    let [first, second] = ["example-loyalty", "example-clearance"].map(|name| std::fs::read(component(name).unwrap()).unwrap());
+    let broken =
+        wat::parse_str(STUCK.replace("(core module $m", "(core module $m (func $trap unreachable) (start $trap)")).unwrap();
+    for (name, build) in [("ada/rule:1", &first), ("ada/rule:broken", &broken), ("ada/rule:2", &second)] {
+        registries.push(name, build.clone(), &registry.reference(name).parse().unwrap()).await.unwrap();
+    }
+    let runtime = Runtime::builder().registries(registries).build().await.unwrap();
+    let engine = Engine::new(&runtime).unwrap();
+    add(&engine, "bob", &component("example-clearance").unwrap()).await.unwrap();
+
+    let (is_done, answers) = (AtomicBool::new(false), AtomicU64::new(0));
+    let load = join_all((0..CUSTOMERS).map(async |number| {
+        let order = Order { customer: number.to_string(), ..order("pears") };
+        while !is_done.load(SeqCst) {
+            let discounts = engine.discounts(&order).await;
+            assert!(discounts.values().all(Result::is_ok), "{discounts:?}");
+            answers.fetch_add(u64::from(discounts.contains_key("ada")), SeqCst);
+            tokio::task::yield_now().await;
+        }
+    }));
+    let more_answers = async || {
+        let wanted = answers.load(SeqCst) + 20;
+        while answers.load(SeqCst) < wanted {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let changes = async {
+        // A busy machine could miss the deadline and the wait. All instances at once have to fit the memory.
+        let quotas = policy().tenant_quotas.wait(PATIENCE).memory(256 << 20);
+        let patient = policy().call_limits(policy().get_call_limits().deadline(None)).tenant_quotas(quotas);
+        engine.add("ada", patient, registry.reference("ada/rule:1"), component("example-msgpack").unwrap()).await.unwrap();
+        more_answers().await;
+
+        let why = engine.update("ada", registry.reference("ada/rule:broken")).await.unwrap_err().to_string();
+        assert!(why.contains("\"ada\"") && why.contains("does not start"), "{why}");
+        let rule = engine.rule("ada").unwrap();
+        assert_eq!(rule.digest(), ComponentDigest::of(&first));
+        more_answers().await;
+
+        assert_eq!(engine.update("ada", registry.reference("ada/rule:2")).await.unwrap(), ComponentDigest::of(&second));
+        assert_eq!(engine.discounts(&order("pears")).await["ada"], Ok(200));
+
+        // These calls end only when all of them have begun, which the first quota does not allow.
+        let together = Arc::new(Barrier::new(MORE_CALLS - CUSTOMERS));
+        engine.allow_calls("ada", MORE_CALLS).unwrap();
+        let calls = (CUSTOMERS..MORE_CALLS).map(|_| {
+            let together = Arc::clone(&together);
+            rule.call(|_, _| Box::pin(async move { Ok(together.wait().await.is_leader()) }))
+        });
+        assert!(join_all(calls).await.iter().all(Result::is_ok));
+        more_answers().await;
+        is_done.store(true, SeqCst);
+    };
+    tokio::time::timeout(PATIENCE, async { tokio::join!(load, changes) }).await.unwrap();
 }
