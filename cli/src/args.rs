@@ -115,7 +115,7 @@ Exit statuses:
   77   the configuration forbids it
   78   invalid configuration
   79   the lock was lost while the command ran
-  124  the guest reached its deadline
+  124  the guest reached its deadline, or its own limit of processor time
   126  the component or command cannot be run
   127  the component or command was not found
   134  the guest trapped"

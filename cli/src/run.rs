@@ -184,7 +184,7 @@ impl From<GuestError> for Failure {
     fn from(error: GuestError) -> Self {
         let status = match &error {
             GuestError::Trapped { .. } | GuestError::Memory { .. } => status::TRAPPED,
-            GuestError::Deadline { .. } => status::DEADLINE,
+            GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => status::DEADLINE,
             GuestError::Directory { .. } => status::NO_INPUT,
             GuestError::Quota { .. } => status::LIMIT,
             GuestError::Closed { .. } => status::UNAVAILABLE,

@@ -154,9 +154,7 @@ impl Loaded {
             match fetched {
                 Ok(component) => {
                     let digest = Some(component.digest());
-                    if std::mem::replace(&mut seen, digest) != digest
-                    /*DIGEST*/
-                    {
+                    if std::mem::replace(&mut seen, digest) != digest && component.digest() != self.guest.digest() {
                         self.report(self.guest.replace_async(component).await);
                     }
                 }

@@ -116,7 +116,8 @@ fn registry_on_loopback_is_reached_without_the_proxy() {
     // It accepts nothing, so a push through it would fail.
     let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     for host in ["127.0.0.1", "localhost"] {
-        let mut push = user.command(&["push", guest.path().to_str().unwrap(), &registry.reference("app").replace("127.0.0.1", host)]);
+        let mut push =
+            user.command(&["push", guest.path().to_str().unwrap(), &registry.reference("app").replace("127.0.0.1", host)]);
         finish(push.env("HTTP_PROXY", format!("http://{}", proxy.local_addr().unwrap())).spawn().unwrap()).ok();
     }
 }

@@ -221,6 +221,14 @@ fn configured_guest_is_run_by_its_name() {
 }
 
 #[test]
+fn guest_ends_at_its_configured_processor_time() {
+    let config = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&config, "version = 1\n[guest]\nprocessor_time = '50ms'").unwrap();
+    let complaint = run_guest("(loop br 0) i32.const 0", &["--config", config.path().to_str().unwrap()]).failed(124);
+    assert!(complaint.contains("`processor_time`"), "{complaint}");
+}
+
+#[test]
 fn allowed_host_needs_a_port() {
     assert_eq!(run_guest("i32.const 0", &["--allow", "api.example.com:443", "--allow", "10.0.0.7:*"]).ok(), "");
     assert!(run_guest("i32.const 0", &["--allow", "api.example.com"]).failed(2).contains("write HOST:443"));

@@ -308,6 +308,7 @@ fn grant(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Gran
 
 fn call_limits(guest: &file::Guest) -> CallLimits {
     let mut limits = CallLimits::default().deadline(guest.deadline.map(|time| time.0));
+    limits.processor_time = guest.processor_time.map(|time| time.0);
     set_size(&mut limits.memory, guest.memory);
     set_size(&mut limits.call_bytes, guest.call_bytes);
     set_size(&mut limits.bytes, guest.bytes);

@@ -341,6 +341,8 @@ pub(super) struct Guest {
     pub(super) directories: Vec<Directory>,
     /// How long a guest can run. By default there is no limit.
     pub(super) deadline: Option<Time>,
+    /// How long one run or request can compute. By default there is no limit.
+    pub(super) processor_time: Option<Time>,
     /// The memory of a guest. What it reads from caches can take as much memory of the host again.
     pub(super) memory: Option<Size>,
     /// The number of elements in the tables of a guest.

@@ -22,6 +22,7 @@ fn config_sample_shows_the_defaults() {
     trimmed.remove("caches");
     trimmed.remove("stage");
     trimmed.remove("guests");
+    trimmed.remove("registries");
     let remove = |table: &mut toml::Table, section: &str, fields: &[&str]| {
         let section = table.get_mut(section).unwrap().as_table_mut().unwrap();
         for field in fields {
@@ -32,7 +33,7 @@ fn config_sample_shows_the_defaults() {
     remove(&mut trimmed, "http", &["route", "caches"]);
     let cache = ["herd", "expire", "stale_if_error", "failures", "identity", "serializer", "compressor", "near", "in_metrics"];
     remove(&mut trimmed, "cache", &cache);
-    remove(&mut trimmed, "guest", &["locks", "lock_classes", "caches", "deadline", "write_bytes", "directory"]);
+    remove(&mut trimmed, "guest", &["locks", "lock_classes", "caches", "deadline", "processor_time", "write_bytes", "directory"]);
     let guest = trimmed.get_mut("guest").unwrap().as_table_mut().unwrap();
     remove(guest, "quotas", &["write_bytes", "requests", "requests_at_once", "processor_time", "cores", "memory", "calls"]);
     remove(&mut trimmed, "code", &["directory"]);

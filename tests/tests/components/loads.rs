@@ -63,7 +63,9 @@ async fn pin_refuses_another_guest_before_it_is_compiled() {
         assert!(wrong.to_string().contains("of the tenant \"shop\""), "{wrong}");
         wrong_digest(tenant.load_http(pinned(other, &first)).await.unwrap_err());
     }
+    assert_eq!(guest.digest(), ComponentDigest::of(&first));
     guest.replace_async(pinned(&second, &second)).await.unwrap();
+    assert_eq!(guest.digest(), ComponentDigest::of(&second));
 }
 
 #[tokio::test]
@@ -79,7 +81,9 @@ async fn pin_refuses_another_stage_and_the_present_one_tells_its_digest() {
 
     let tenant = runtime.tenant("shop", GuestPolicy::default()).unwrap();
     let wrong = wrong_digest(tenant.add_stage("mine", pinned(&second, &first), StageOptions::default()).await.unwrap_err());
-    assert_eq!(wrong.tenant.as_deref(), Some("shop"));
+    assert_eq!((wrong.tenant.as_deref(), tenant.stage_digest("mine")), (Some("shop"), None));
+    tenant.add_stage("mine", pinned(&first, &first), StageOptions::default()).await.unwrap();
+    assert_eq!(tenant.stage_digest("mine"), Some(ComponentDigest::of(&first)));
 }
 
 #[tokio::test]
