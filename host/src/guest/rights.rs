@@ -125,6 +125,7 @@ impl Granted for AnyLock {
 
 impl Granted for AnyGuard {
     fn check(&self, grant: &Grant) -> Result<(), Denied> {
+        self.class().map_or(Ok(()), |class| grant.lock_class(class))?;
         self.names().try_for_each(|name| grant.lock(name))
     }
 }

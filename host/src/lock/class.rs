@@ -177,7 +177,8 @@ impl ClassMember {
     }
 
     /// Begins a hold. From here on, the class is notified when it ends.
-    pub(super) async fn begin(&self, guard: Guard) -> Result<Guard, Error> {
+    pub(super) async fn begin(&self, mut guard: Guard) -> Result<Guard, Error> {
+        guard.class = Some(Arc::clone(&self.name));
         let note = self.note.as_deref().map(str::to_owned);
         let hold = Arc::new(Hold { lock: guard.name().to_owned(), fence: guard.fence(), note, caller: self.caller.clone() });
         let owner = guard.held.owner.clone();

@@ -228,6 +228,11 @@ impl AnyGuard {
         };
         guards.iter().map(Guard::name)
     }
+
+    pub(crate) fn class(&self) -> Option<&str> {
+        let Self::OneName(guard) = self else { return None };
+        guard.class.as_deref()
+    }
 }
 
 fn needs_one_name(what: &'static str) -> Error {

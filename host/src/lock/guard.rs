@@ -26,11 +26,13 @@ use crate::store::{LeaseStatus, ReleaseOutcome, check_adoptable};
 #[must_use = "the lock is released when its guard is dropped"]
 pub struct Guard {
     pub(super) held: Arc<HeldState>,
+    /// The name of the class through which it was acquired.
+    pub(super) class: Option<Arc<str>>,
 }
 
 impl Guard {
     pub(super) fn new(held: Arc<HeldState>) -> Self {
-        Self { held }
+        Self { held, class: None }
     }
 
     /// A number strictly larger than that of every earlier holder of this lock. Send it along with what the lock protects, and

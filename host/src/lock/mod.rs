@@ -117,7 +117,7 @@ struct Shared {
     background: Background,
     watchdog: Watchdog,
     long_waits: MentionedNames,
-    /// The holds of tenants that [`Locks::break_leftovers`] could take for leftovers.
+    /// The holds that [`Locks::break_leftovers`] could take for leftovers.
     long_holds: WeakSet<HeldState>,
 }
 

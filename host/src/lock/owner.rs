@@ -47,10 +47,6 @@ impl Owner {
         self.0.as_ref().map_or(Ok(()), |account| Ok(account.charge_write(bytes as u64)?))
     }
 
-    pub(super) fn is_tenant(&self) -> bool {
-        self.0.is_some()
-    }
-
     /// See [`Account::measure`].
     pub(super) fn measure(&self) -> Option<Measurement<'_>> {
         self.0.as_deref().and_then(Account::measure)

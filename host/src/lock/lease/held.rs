@@ -122,7 +122,7 @@ impl HeldState {
         held
     }
 
-    /// Protects the lock from the deletion of its tenant's data, before this much time is added to it.
+    /// Protects the lock from the deletion of a tenant's data, before this much time is added to it.
     pub(in crate::lock) fn before_extension(self: &Arc<Self>, by: Duration) {
         self.note_long_hold(&self.state(), by, Instant::now());
     }
@@ -134,7 +134,7 @@ impl HeldState {
             state.lease.length().is_none_or(|length| is_long(length.duration()))
                 || state.lease.ends().is_none_or(|end| is_long(end.saturating_duration_since(now)))
         };
-        if self.owner.is_tenant() && will_be_long() && !self.is_long.swap(true, Relaxed) {
+        if will_be_long() && !self.is_long.swap(true, Relaxed) {
             self.shared.long_holds.insert(Arc::downgrade(self));
         }
     }

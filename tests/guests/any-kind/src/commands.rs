@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bellwether_guest::blocking::{Cache, CacheOptions, Guard, Lock, LockOptions};
 use wasip2::http::outgoing_handler;
-use wasip2::http::types::{ErrorCode, Fields, OutgoingRequest, Scheme};
+use wasip2::http::types::{ErrorCode, Fields, IncomingResponse, OutgoingRequest, Scheme};
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -57,6 +57,10 @@ fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
         ["hold-as", class, name] => forget(Lock::open_as(class, name, None, LockOptions::default())?.acquire()?),
         ["hand-over", name] => drop(lock(name)?.acquire()?.hand_over()?),
         ["keep", cache, name] => KEPT.set(Some(Kept { cache: Cache::open(cache)?, lock: lock(name)?, guard: None })),
+        ["keep-as", class, name] => {
+            let lock = Lock::open_as(class, name, None, LockOptions::default())?;
+            KEPT.set(Some(Kept { cache: Cache::open("pages")?, lock, guard: None }));
+        }
         ["kept", command] => KEPT.with_borrow_mut(|kept| kept.as_mut().unwrap().perform(command))?,
         ["claim", key] => forget(Cache::open("pages")?.lookup::<String>(key, Duration::ZERO)?),
         ["keep-caches", count] => {
@@ -81,7 +85,13 @@ fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
         ["read", path] => return Ok(std::fs::read_to_string(path)?),
         ["write", path, text] => std::fs::write(path, text)?,
         ["connect", address] => drop(std::net::TcpStream::connect(address)?),
-        ["fetch", address] => return Ok(fetch(address)?.to_string()),
+        ["fetch", address] => return Ok(fetch(address)?.status().to_string()),
+        ["download", address, begun] => {
+            let response = fetch(address)?;
+            let body = response.consume().unwrap();
+            forget(lock(begun)?.acquire()?);
+            body.stream().unwrap().blocking_read(1)?;
+        }
         ["allocate", mib] => forget(black_box(Vec::<u8>::with_capacity(mib.parse::<usize>()? << 20))),
         ["be-refused", mib] => assert!(black_box(&mut Vec::<u8>::new()).try_reserve(mib.parse::<usize>()? << 20).is_err()),
         ["keep-fields", count] => {
@@ -102,12 +112,12 @@ fn perform_one(command: &str) -> Result<String, Box<dyn Error>> {
     Ok("ok".to_owned())
 }
 
-fn fetch(address: &str) -> Result<u16, ErrorCode> {
+fn fetch(address: &str) -> Result<IncomingResponse, ErrorCode> {
     let request = OutgoingRequest::new(Fields::new());
     request.set_scheme(Some(&Scheme::Http)).unwrap();
     request.set_authority(Some(address)).unwrap();
     request.set_path_with_query(Some("/")).unwrap();
     let response = outgoing_handler::handle(request, None)?;
     response.subscribe().block();
-    Ok(response.get().unwrap().unwrap()?.status())
+    response.get().unwrap().unwrap()
 }

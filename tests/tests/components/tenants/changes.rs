@@ -5,6 +5,7 @@ use std::time::Duration;
 use bellwether::error::Denied;
 use bellwether::guest::{Directory, Grant, Names};
 use bellwether::{CallLimits, Error, GuestError, GuestPolicy, GuestRun, Runtime, Tenant, TenantQuotas};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use super::harness::{
@@ -145,6 +146,22 @@ async fn withdrawn_host_ends_an_open_request() {
         let _connection = silent.accept().await.unwrap();
         tenant.set_policy(granted()).unwrap();
         assert_has(&call.await.unwrap(), "HttpRequestDenied");
+    }
+}
+
+#[tokio::test]
+async fn withdrawn_host_ends_the_wait_for_a_body() {
+    let (runtime, server) = (runtime().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let address = server.local_addr().unwrap().to_string();
+    for kind in KINDS {
+        let (tenant, guest) = kind.add(&runtime, "shop", granted().allow(address.parse().unwrap())).await;
+        let call = guest.spawn(&format!("download {address} begun"));
+        let mut connection = server.accept().await.unwrap().0;
+        connection.read_u8().await.unwrap();
+        connection.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n").await.unwrap();
+        until_held(&runtime, &tenant, "begun").await;
+        tenant.set_policy(granted()).unwrap();
+        assert_has(&call.await.unwrap(), "LastOperationFailed");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use bellwether::guest::{Grant, Names};
 use bellwether::lock::{BoxFuture, Caller, Guard, Hold, LockClass, Request};
 use bellwether::{Error, Runtime};
 
@@ -56,4 +57,17 @@ async fn lock_class_knows_the_tenant_the_guest_and_the_call() {
 
     let _guard = tenant.locks().lock("native").class("noted", None).acquire().await.unwrap();
     assert_eq!(callers.take(), None);
+}
+
+#[tokio::test]
+async fn withdrawn_lock_class_ends_for_its_locks_and_guards() {
+    let runtime = build(Runtime::builder().lock_class("noted", Arc::new(Callers::default()))).await;
+    let tenant = runtime.tenant("shop", granted()).unwrap();
+    let mut instance = tenant.load_plugin::<Script>(wasm()).await.unwrap().start().await.unwrap();
+    assert_eq!(call_instance(&mut instance, "keep-as noted job; kept acquire").await.unwrap(), "ok");
+    tenant.set_policy(granted().grant(Grant { lock_classes: Names::None, ..Grant::all() })).unwrap();
+    for (command, answer) in [("kept renew", "the lock class"), ("kept release", "ok"), ("kept acquire", "the lock class")] {
+        let end = call_instance(&mut instance, command).await.unwrap();
+        assert!(end.contains(answer), "{command}: {end}");
+    }
 }

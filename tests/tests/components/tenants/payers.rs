@@ -36,9 +36,12 @@ async fn check_leftovers(url: &str, servers: &[&Server]) {
     assert!(is_held(&runtime, &tenant, "a").await, "the tenant is still served");
 
     let guard = tenant.locks().lock("native").lease(DAY).acquire().await.unwrap();
+    let of_platform =
+        runtime.locks().with_prefix(tenant.prefix().clone()).lock("offboarding").lease(DAY).acquire().await.unwrap();
     tenant.remove().await;
     tenant.delete_data().await.unwrap();
     guard.release().await.unwrap();
+    of_platform.release().await.unwrap();
     assert!(is_held(&runtime, &other, "a").await);
     for server in servers {
         for key in server.command::<Vec<String>>(&["KEYS", "*leaving*"]).unwrap() {

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -103,6 +104,8 @@ pub(super) struct ResponseBody {
     between_bytes: Option<Duration>,
     /// Runs until the first frame, and then while the reader waits for one.
     timer: Option<Pin<Box<Sleep>>>,
+    /// Ends the wait for a frame if the host is withdrawn.
+    withdrawn: Option<BoxFuture<'static, Error>>,
 }
 
 impl ResponseBody {
@@ -113,7 +116,8 @@ impl ResponseBody {
         first_byte: Option<Instant>,
         between_bytes: Option<Duration>,
     ) -> WasiBody {
-        WasiBody::new(Self { body, open: Some(open), between_bytes, timer: first_byte.map(|due| Box::pin(sleep_until(due))) })
+        let timer = first_byte.map(|due| Box::pin(sleep_until(due)));
+        WasiBody::new(Self { body, open: Some(open), between_bytes, timer, withdrawn: None })
     }
 }
 
@@ -126,9 +130,16 @@ impl Body for ResponseBody {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
             self.timer = None;
             if frame.is_none() {
-                self.open = None;
+                (self.open, self.withdrawn) = (None, None);
             }
             return Poll::Ready(frame.map(|frame| frame.map_err(|why| failure::code_of_body(&why))));
+        }
+        if let Some(open) = self.open.clone() {
+            let withdrawn = self.withdrawn.get_or_insert_with(|| Box::pin(async move { open.withdrawn().await }));
+            if let Poll::Ready(why) = withdrawn.as_mut().poll(cx) {
+                self.withdrawn = None;
+                return Poll::Ready(Some(Err(why)));
+            }
         }
         if self.timer.is_none() {
             self.timer = self.between_bytes.map(|time| Box::pin(sleep(time)));

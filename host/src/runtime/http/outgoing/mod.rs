@@ -14,7 +14,7 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 use self::bodies::{RequestBody, ResponseBody, Upload};
 use self::client::{Pool, Pools};
 use self::connect_timeout::with_attempts;
-use crate::account::MemoryShare;
+use crate::account::{MemoryShare, charged};
 use crate::clock::after;
 use crate::guest::PolicySource as _;
 use crate::runtime::tenant::LivePolicy;
@@ -241,14 +241,15 @@ impl WasiHttpHooks for Outgoing {
             // Fails only for a head with 32,768 headers.
             let _ = request.headers_mut().try_insert(PROXY_AUTHORIZATION, credentials);
         }
-        Box::new(async move {
+        // WASI 0.2 runs this on a task of its own, and it includes the handshake of TLS.
+        Box::new(charged(Some(Arc::clone(&self.connections.account)), async move {
             let done: Box<dyn Future<Output = Result<(), Error>> + Send> = Box::new(std::future::ready(Ok(())));
             tokio::select! {
                 biased;
                 why = open.withdrawn() => Err(why),
                 response = send(pools, request, options.unwrap_or_default(), Arc::clone(&open)) => Ok((response?, done)),
             }
-        })
+        }))
     }
 
     /// The client adds `Host` for HTTP/1. Servers refuse it beside the `:authority` of HTTP/2.
