@@ -34,6 +34,7 @@ fn run_all(steps: &Steps) -> Result<()> {
         toolchain::ensure_lints(steps)?;
         toolchain::ensure_wasm(steps)?;
         system_packages::ensure_all(steps)?;
+        system_packages::ensure_registry(steps)?;
         all([
             servers::oldest_and_newest(steps).map(|servers| jobs.extend(servers)),
             chaos::short(steps).map(|job| jobs.push(job)),

@@ -56,13 +56,6 @@ const FAKETIME: Program = Program {
     ],
 };
 
-const REGISTRY: Program = Program {
-    name: "docker-registry",
-    probe: &["docker-registry", "--version"],
-    why: "tests push and pull components with this OCI registry, the CNCF's Distribution",
-    packages: &[("apt-get", "docker-registry"), ("apk", "docker-registry")],
-};
-
 const WRK: Program = Program {
     name: "wrk",
     // It fails with `--version`.
@@ -83,7 +76,31 @@ pub(crate) fn ensure_redis(steps: &Steps) -> Result<()> {
 
 /// Installs everything that the tests need and that is missing.
 pub(crate) fn ensure_all(steps: &Steps) -> Result<()> {
-    [REDIS, VENV, FAKETIME, REGISTRY].iter().try_for_each(|program| program.ensure(steps))
+    [REDIS, VENV, FAKETIME].iter().try_for_each(|program| program.ensure(steps))
+}
+
+/// Unpacks Debian's `docker-registry` below the target directory, where the tests look for it. An installation would start a
+/// service that listens on all addresses.
+pub(crate) fn ensure_registry(steps: &Steps) -> Result<()> {
+    let (shell, folder) = (steps.shell(), steps.target().join("docker-registry"));
+    if steps.works("docker-registry", &["--version"]) || folder.join("usr/bin/docker-registry").exists() {
+        return Ok(());
+    }
+    let Some(install) = Install::with(steps, "apt-get", "docker-registry") else {
+        Steps::note("the tests of registries will fail: put the CNCF's Distribution on the PATH as `docker-registry`");
+        return Ok(());
+    };
+    shell.remove_path(&folder)?;
+    let _there = shell.push_dir(shell.create_dir(&folder)?);
+    let download = || cmd!(shell, "apt-get download docker-registry").run();
+    if download().is_err() {
+        if install.allowed {
+            Install { update: None, command: vec!["apt-get", "update"], ..install }.run(steps)?;
+        }
+        download().context("could not download docker-registry: run `sudo apt-get update`")?;
+    }
+    let packages = shell.read_dir(&folder)?;
+    Ok(cmd!(shell, "dpkg --extract {packages...} .").run()?)
 }
 
 impl Program {
