@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bellwether::own_files::{self, FileError, Replace};
-use bellwether::runtime::{ComponentInfo, ComponentKind};
+use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind};
 use bellwether::stage::component::StageLimits;
 use clap::Args;
 use serde_json::json;
@@ -25,6 +25,10 @@ use crate::stage_times::{CallTime, document, measure};
 pub(crate) struct Options {
     /// The stage: a .wasm file, or a reference (`oci://…`).
     file: PathBuf,
+
+    /// Refuses the component unless it has this digest, as `sha256sum` prints it.
+    #[arg(long, value_name = "DIGEST")]
+    sha256: Option<ComponentDigest>,
 
     /// Also draws the times into this file. Only an earlier drawing is replaced.
     #[arg(long, value_name = "FILE")]
@@ -46,7 +50,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Performs [`Options`].
 pub(crate) async fn bench(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    let fetched = settings.fetch(&options.file).await?;
+    let fetched = settings.fetch(&options.file, options.sha256).await?;
     if ComponentInfo::read(fetched.clone())?.kind() != ComponentKind::Stage {
         return Err(Failure::usage(format!("{} is no stage: `bellwether inspect` tells what it is", options.file.display())));
     }

@@ -32,7 +32,7 @@ enum Action {
 
 /// Checks a configuration, its stages, and the components of its guests.
 ///
-/// It does not connect to the store, and needs no passwords. The exit status is 78 if the configuration cannot be used.
+/// It needs neither the store nor its password, but pulls components from their registries. The exit status is 78 if the configuration cannot be used.
 #[derive(Debug, Args)]
 struct Check {
     /// The configuration. By default the one of --config.

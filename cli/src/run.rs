@@ -120,7 +120,8 @@ async fn load(settings: &Settings, runtime: &Runtime, options: &Options) -> Resu
     let component = configured.as_ref().map_or(&*options.component, ConfiguredGuest::component);
     let source = source(component, configured.as_ref(), options.sha256)?;
     let tenant = settings.tenant(runtime, component, configured.as_ref(), |policy| options.policy(policy))?;
-    Ok(tenant.load(source).await?)
+    // The run starts it at once, and has an exit status for each way in which a start can fail.
+    Ok(tenant.load(source.without_trial_start()).await?)
 }
 
 /// A guest's component with its pin.

@@ -6,7 +6,7 @@ use bellwether::config::{Config, ConfiguredGuest, HttpConfig};
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Grant;
 use bellwether::oci::Reference;
-use bellwether::runtime::{CallLimits, ComponentInfo, FetchedComponent, GuestPolicy};
+use bellwether::runtime::{CallLimits, ComponentDigest, ComponentInfo, ComponentSource, FetchedComponent, GuestPolicy};
 use bellwether::store::StoreBuilder;
 use bellwether::store::address::{Address, Credentials, CredentialsProvider, password_of};
 use bellwether::{Runtime, RuntimeBuilder, Tenant};
@@ -161,12 +161,12 @@ impl Settings {
     /// The component in a file or a registry.
     ///
     /// # Errors
-    /// If it cannot be read or pulled.
-    pub(crate) async fn fetch(&self, component: &Path) -> Result<FetchedComponent, Failure> {
+    /// If it cannot be read or pulled, or has another digest than `pin`.
+    pub(crate) async fn fetch(&self, component: &Path, pin: Option<ComponentDigest>) -> Result<FetchedComponent, Failure> {
         stages::check(component)?;
         // A file needs nothing of the configuration, which may be invalid.
         let builder = if Reference::is_meant_by(component) { self.components()?.0 } else { Runtime::builder() };
-        Ok(builder.fetch(component).await?)
+        Ok(builder.fetch(ComponentSource::from(component).pin(pin)).await?)
     }
 
     /// Checks a configuration with its stages and guests, but without its store and its passwords.
@@ -183,7 +183,10 @@ impl Settings {
         let guests: Vec<_> = config.guests().map(ConfiguredGuest::source).collect();
         let builder = registries::for_user(config.with_store("memory:").into_builder()?);
         for guest in guests {
-            builder.fetch(guest).await.map_err(invalid)?;
+            builder
+                .fetch(guest)
+                .await
+                .map_err(|why| if matches!(why, Error::Unavailable(_)) { why.into() } else { invalid(why) })?;
         }
         let settings =
             Self { store: None, password_file: None, prefix: None, config: Some(file), trap_unknown_imports: false, verbose: 0 };

@@ -4,8 +4,9 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::component::target;
 use crate::process::{Process, directory, free_port};
 use crate::server::{Certificate, write_certificates};
 use crate::until;
@@ -31,7 +32,7 @@ impl OciRegistry {
     /// # Errors
     /// If it is not installed, or does not start.
     pub fn start() -> Result<Self> {
-        Self::start_with(false)
+        Self::start_with(None)
     }
 
     /// Starts one with TLS and a password.
@@ -39,10 +40,18 @@ impl OciRegistry {
     /// # Errors
     /// As [`OciRegistry::start`].
     pub fn start_private() -> Result<Self> {
-        Self::start_with(true)
+        Self::start_with(Some(json!({ "htpasswd": { "realm": "tests", "path": "users" } })))
     }
 
-    fn start_with(is_private: bool) -> Result<Self> {
+    /// Starts one with TLS, which sends its clients to this URL for a token.
+    ///
+    /// # Errors
+    /// As [`OciRegistry::start`].
+    pub fn start_with_tokens_from(url: &str) -> Result<Self> {
+        Self::start_with(Some(json!({ "silly": { "realm": url, "service": "tests" } })))
+    }
+
+    fn start_with(auth: Option<Value>) -> Result<Self> {
         let (dir, host) = (directory()?, format!("127.0.0.1:{}", free_port()?));
         let mut config = json!({
             "version": "0.1",
@@ -50,15 +59,17 @@ impl OciRegistry {
             "storage": { "filesystem": { "rootdirectory": dir.join("data") } },
             "http": { "addr": host },
         });
-        if is_private {
+        if let Some(auth) = auth {
             write_certificates(&dir, Certificate::Good)?;
             std::fs::write(dir.join("users"), format!("{}:{}\n", Self::USER, Self::HASH))?;
             config["http"]["tls"] = json!({ "certificate": "cert.pem", "key": "key.pem" });
-            config["auth"] = json!({ "htpasswd": { "realm": "tests", "path": "users" } });
+            config["auth"] = auth;
         }
         // JSON is YAML.
         std::fs::write(dir.join("config.yml"), config.to_string())?;
-        let mut process = Process::start("docker-registry", &["serve".to_owned(), "config.yml".to_owned()], &dir)?;
+        let unpacked = target()?.join("docker-registry/usr/bin/docker-registry");
+        let program = unpacked.to_str().filter(|_| unpacked.exists()).unwrap_or("docker-registry");
+        let mut process = Process::start(program, &["serve".to_owned(), "config.yml".to_owned()], &dir)?;
         until("the registry's port", || process.check(&dir).map(|()| TcpStream::connect(&host).ok()))?;
         Ok(Self { process: Some(process), dir, host })
     }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use bellwether::guest::Grant;
 use bellwether::runtime::{
-    CallLimits, Capture, FetchedComponent, GuestError, GuestPolicy, GuestRun, Input, Output, Runtime, StoreChoice, Tenant, Wasm,
+    CallLimits, Capture, ComponentSource, FetchedComponent, GuestError, GuestPolicy, GuestRun, Input, Output, Runtime,
+    StoreChoice, Tenant,
 };
 use bellwether::store::unreliable::{Fate, Request, UnreliableStore};
 use bytes::Bytes;
@@ -54,7 +55,7 @@ pub(super) async fn check_program(
     let env = options.rights.env()?;
     let stdin = if io::stdin().is_terminal() { Vec::new() } else { read_stdin(u64::MAX).await? };
     let stdin = Input::Bytes(stdin.into());
-    check(settings, options, fetched, report, async |tenant: &Tenant, wasm: Wasm, stdout, stderr| {
+    check(settings, options, fetched, report, async |tenant: &Tenant, wasm: ComponentSource, stdout, stderr| {
         let guest = tenant.load(wasm).await?;
         let run = GuestRun { env: env.clone(), ..GuestRun::default() }.args(options.args.clone()).stdin(stdin.clone());
         let run = run.stdout(stdout).stderr(stderr);
@@ -73,7 +74,7 @@ pub(super) async fn check_handler(
     fetched: &FetchedComponent,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    check(settings, options, fetched, report, async |tenant: &Tenant, wasm: Wasm, stdout, stderr| {
+    check(settings, options, fetched, report, async |tenant: &Tenant, wasm: ComponentSource, stdout, stderr| {
         let guest = tenant.load_http(wasm).await?;
         let run = GuestRun { env: options.rights.env()?, ..GuestRun::default() };
         let guest = guest.with_settings(run.stdout(stdout).stderr(stderr));
@@ -101,9 +102,10 @@ async fn check(
     options: &Options,
     fetched: &FetchedComponent,
     report: &mut Report,
-    run: impl AsyncFn(&Tenant, Wasm, Output, Output) -> Result<End, Failure>,
+    run: impl AsyncFn(&Tenant, ComponentSource, Output, Output) -> Result<End, Failure>,
 ) -> Result<(), Failure> {
-    let wasm = Wasm::from(fetched.clone());
+    // A start that fails belongs in the report.
+    let wasm = ComponentSource::from(fetched.clone()).without_trial_start();
     let run = async |fate: Box<dyn Fn(u64, Request) -> Fate + Send + Sync>| {
         let seen: Arc<Mutex<Vec<Request>>> = Arc::default();
         let store = UnreliableStore::new({

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use bellwether::runtime::{ComponentInfo, ComponentKind};
+use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind};
 use clap::Args;
 
 use self::report::Report;
@@ -35,6 +35,10 @@ mod values;
 pub(crate) struct Options {
     /// The component: a .wasm file, or a reference (`oci://…`).
     file: PathBuf,
+
+    /// Refuses the component unless it has this digest, as `sha256sum` prints it.
+    #[arg(long, value_name = "DIGEST")]
+    sha256: Option<ComponentDigest>,
 
     /// Prints JSON.
     #[arg(long)]
@@ -73,7 +77,7 @@ Examples:
 
 /// Performs [`Options`].
 pub(crate) async fn check(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    let fetched = settings.fetch(&options.file).await?;
+    let fetched = settings.fetch(&options.file, options.sha256).await?;
     let info = ComponentInfo::read(fetched.clone())?;
     if let Some(why) = settings.refusal(&info) {
         return Err(Failure::new(status::UNUSABLE, format!("{}: it {why}", options.file.display())));

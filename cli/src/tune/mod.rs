@@ -71,7 +71,7 @@ const MIN_ENTRIES: u32 = 100;
 /// Performs [`Options`].
 pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     let zstd = match &options.zstd {
-        Some(file) => Some((file.as_path(), settings.fetch(file).await?.bytes().clone())),
+        Some(file) => Some((file.as_path(), settings.fetch(file, None).await?.bytes().clone())),
         None => None,
     };
     if !options.output.is_dir() {

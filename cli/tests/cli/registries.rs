@@ -53,6 +53,9 @@ fn pushed_guest_runs_by_its_reference_and_by_digest_without_the_registry() {
     assert_eq!(user.run(&["run", &tag]).ok(), "");
     assert_eq!(serde_json::from_str::<Value>(&user.run(&["inspect", "--json", &tag]).ok()).unwrap()["sha256"], digest);
     user.run(&["check", &tag]).ok();
+    user.run(&["check", "--sha256", &"0".repeat(64), &tag]).failed(126);
+    // The cache has the manifest too, which is no component.
+    assert!(user.run(&["run", "--sha256", pinned.rsplit_once(':').unwrap().1, &tag]).failed(126).contains(&digest));
     assert!(user.run(&["run", "--sha256", &"0".repeat(64), &tag]).failed(126).contains(&digest));
     assert!(user.run(&["run", &registry.reference("shop/app:2")]).failed(127).contains("is not in its registry"));
     assert!(user.run(&["run", "oci://app"]).failed(2).contains("write oci://REGISTRY/NAME:TAG"));
@@ -108,6 +111,19 @@ fn private_registry_gets_the_credentials_of_docker_or_of_the_configuration() {
     assert!(!trusting(&["run", "-vvv", &tag]).failed(69).contains("mistaken"));
     user.write("password", &format!("{}\n", OciRegistry::PASSWORD));
     assert_eq!(trusting(&["run", &tag]).ok(), "");
+}
+
+#[test]
+fn registry_with_tls_cannot_refer_to_plain_http() {
+    let tokens = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let registry = OciRegistry::start_with_tokens_from(&format!("http://{}/token", tokens.local_addr().unwrap())).unwrap();
+    let user = User::new();
+    user.write("bellwether.toml", &format!("version = 1\n[registries.'{}']\nplain_http = false", registry.host()));
+    let mut pull = user.command(&["inspect", "--config=bellwether.toml", &registry.reference("app")]);
+    let complaint = finish(pull.env("SSL_CERT_FILE", registry.authority()).spawn().unwrap()).failed(69);
+    assert!(complaint.contains("refers to a host with plain HTTP"), "{complaint}");
+    tokens.set_nonblocking(true).unwrap();
+    tokens.accept().unwrap_err();
 }
 
 #[test]

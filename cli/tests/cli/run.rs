@@ -38,6 +38,13 @@ fn exit_status_is_that_of_the_guest() {
 }
 
 #[test]
+fn start_that_fails_has_the_status_of_a_run_that_fails() {
+    let starting_with = |code: &str| format!("i32.const 0) (start $start) (func $start {code}");
+    run_guest(&starting_with("unreachable"), &[]).failed(134);
+    run_guest(&starting_with("(loop br 0)"), &["--timeout", "200ms"]).failed(124);
+}
+
+#[test]
 fn trap_is_reported_with_guest_and_backtrace() {
     let complaint = run_guest("unreachable", &[]).failed(134);
     assert!(complaint.starts_with("bellwether: the guest \""), "{complaint}");

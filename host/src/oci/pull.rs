@@ -6,13 +6,13 @@ use bytes::Bytes;
 use oci_client::RegistryOperation;
 use tokio::sync::OnceCell;
 
-use super::cache::RepositoryCache;
+use super::cache::{Kind, RepositoryCache};
 use super::layout::{Layer, MAX_MANIFEST};
 use super::session::Session;
 use super::{Reference, Registries, Registry};
 use crate::blocking::blocking;
-use crate::component_info::ComponentDigest;
-use crate::error::{Error, RegistryFault, WrongDigest};
+use crate::component_info::{ComponentDigest, ComponentInfo};
+use crate::error::{Error, Invalid, RegistryFault, WrongDigest};
 use crate::stage::component::{CodeCache, CompileLimits, OpenCodeCache};
 use crate::weak_map::WeakMap;
 
@@ -58,10 +58,12 @@ impl Pull {
     pub(crate) fn find_in_cache(&self) -> Result<Option<(Bytes, ComponentDigest)>, Error> {
         let Some(cache) = self.cache()? else { return Ok(None) };
         let digest = match self.reference.manifest {
-            Some(manifest) => cache.get(manifest, MAX_MANIFEST).map(|found| self.layer(&found)).transpose()?.map(|it| it.digest),
+            Some(manifest) => {
+                cache.get(Kind::Manifest, manifest, MAX_MANIFEST).map(|found| self.layer(&found)).transpose()?.map(|it| it.digest)
+            }
             None => self.pin,
         };
-        Ok(digest.and_then(|digest| Some((cache.get(digest, self.shared.limits.size)?, digest))))
+        Ok(digest.and_then(|digest| Some((cache.get(Kind::Component, digest, self.shared.limits.size)?, digest))))
     }
 
     /// Asks the registry.
@@ -75,25 +77,29 @@ impl Pull {
         let Self { shared, registry, reference, .. } = self;
         let session = Session::open(registry, reference, RegistryOperation::Pull).await.map_err(|why| reference.error(why))?;
         let manifest = session.get_manifest().await.map_err(|why| reference.error(why))?;
-        let accept = move |this: &Self| {
-            let layer = this.layer(&manifest)?;
-            this.keep(ComponentDigest::of(&manifest), &manifest).map(|()| layer)
-        };
-        let layer = self.on_thread(accept).await?;
+        let parsed = manifest.clone();
+        let layer = self.on_thread(move |this| this.layer(&parsed)).await?;
         let download = shared.downloads.join((reference.registry().to_owned(), reference.repository().to_owned(), layer));
         let bytes = download.get_or_try_init(|| self.component(&session, layer)).await?;
+        self.on_thread(move |this| this.keep(Kind::Manifest, ComponentDigest::of(&manifest), &manifest)).await?;
         Ok((bytes.clone(), layer.digest))
     }
 
     async fn component(&self, session: &Session, layer: Layer) -> Result<Bytes, Error> {
-        let cached = self.on_thread(move |this| Ok(this.cache()?.and_then(|cache| cache.get(layer.digest, layer.size))));
+        let cached =
+            self.on_thread(move |this| Ok(this.cache()?.and_then(|cache| cache.get(Kind::Component, layer.digest, layer.size))));
         if let Some(bytes) = cached.await? {
             return Ok(bytes);
         }
         let progress = self.shared.registries.progress(&self.reference, layer.size);
         let bytes = session.get_blob(layer, progress).await.map_err(|why| self.reference.error(why))?;
         tracing::info!(reference = %self.reference, sha256 = %layer.digest, bytes = bytes.len(), "downloaded a component");
-        self.on_thread(move |this| this.keep(layer.digest, &bytes).map(|()| bytes)).await
+        let accept = move |this: &Self| {
+            let refusal = ComponentInfo::parse(&bytes).map_or_else(Some, |info| info.is_no_component());
+            refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: this.reference.to_string(), why }))?;
+            this.keep(Kind::Component, layer.digest, &bytes).map(|()| bytes)
+        };
+        self.on_thread(accept).await
     }
 
     /// The component of a manifest, if it has the pin and fits the limit.
@@ -106,9 +112,9 @@ impl Pull {
         Ok(layer)
     }
 
-    fn keep(&self, digest: ComponentDigest, bytes: &[u8]) -> Result<(), Error> {
-        if let Some(cache) = self.cache()?.filter(|cache| cache.get(digest, bytes.len() as u64).is_none()) {
-            cache.put(digest, bytes);
+    fn keep(&self, kind: Kind, digest: ComponentDigest, bytes: &[u8]) -> Result<(), Error> {
+        if let Some(cache) = self.cache()?.filter(|cache| cache.get(kind, digest, bytes.len() as u64).is_none()) {
+            cache.put(kind, digest, bytes);
         }
         Ok(())
     }

@@ -119,8 +119,10 @@ impl FromStr for Reference {
     fn from_str(text: &str) -> Result<Self, Error> {
         Self::parse(text).map_err(|why| {
             // An `@` that no digest follows can end a password.
-            let after_login =
-                text.rmatch_indices('@').filter_map(|(at, _)| text.get(at..)).find(|rest| !rest.starts_with("@sha"));
+            let after_login = text
+                .rmatch_indices('@')
+                .filter_map(|(at, _)| text.get(at..))
+                .find(|rest| !rest.starts_with("@sha256:") || rest.contains('/'));
             let shown = after_login.map_or_else(|| text.to_owned(), |rest| format!("{SCHEME}…{rest}"));
             RegistryFault::Malformed(why).of("", shown)
         })
@@ -191,7 +193,16 @@ mod tests {
     fn reference_that_is_malformed_is_refused_without_its_password() {
         let rests =
             ["", "h", "h/", "/a", "h:/a", "h:0/a", "h:65536/a", "h?/a", "h/A", "h/a//b", "h/../b", "h/a..b", "h/a?b", "h/é"];
-        let more = ["h/a:", "h/a:.b", "h/a:b/c", "h/a@", "h/a@sha256:12", "h/a@sha512:12", "me:secret@h/a", "me:secret/@h/a"];
+        let more = [
+            "h/a:",
+            "h/a:.b",
+            "h/a:b/c",
+            "h/a@",
+            "h/a@sha256:12",
+            "h/a@sha512:12",
+            "me:secret@shared.example/a",
+            "me:secret/@h/a",
+        ];
         for rest in rests.into_iter().chain(more) {
             let why = format!("oci://{rest}").parse::<Reference>().unwrap_err();
             assert!(matches!(why.registry().map(|error| &error.why), Some(RegistryFault::Malformed(_))), "{rest}");

@@ -134,7 +134,7 @@ impl fmt::Debug for Registries {
 #[must_use = "a registry is not contacted until `Registries` list it"]
 pub struct Registry {
     host: Host,
-    plain_http: Option<bool>,
+    pub(super) plain_http: Option<bool>,
     pub(super) uses_proxies: bool,
     logins: Option<Logins>,
 }

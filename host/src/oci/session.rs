@@ -24,6 +24,9 @@ use crate::error::RegistryFault;
 
 const CONNECT_TIME: Duration = Duration::from_secs(10);
 
+/// The client refuses a proxy with this scheme before it opens a socket. If it is built with SOCKS, the name does not resolve.
+const UNUSABLE_SCHEME: &str = "socks5h";
+
 /// The most characters of a registry's own text in an error.
 const MAX_TEXT: usize = 300;
 
@@ -100,16 +103,29 @@ fn client(registry: &Registry) -> Result<Client, RegistryFault> {
         user_agent: concat!("bellwether/", env!("CARGO_PKG_VERSION")),
         ..ClientConfig::default()
     };
-    if !registry.uses_proxies {
-        // The client ignores the environment only if it has a proxy of its own. No request uses this one.
-        config.http_proxy = Some("http://unused.invalid".to_owned());
-        config.no_proxy = Some("*,0.0.0.0/0,::/0".to_owned());
-    }
+    choose_proxies(&mut config, registry);
     match catch_unwind(AssertUnwindSafe(|| Client::try_from(config))) {
         Ok(Ok(client)) => Ok(client),
         Ok(Err(why)) => Err(RegistryFault::Failed(root_cause(&why))),
         Err(_) => Err(RegistryFault::Failed("TLS cannot be set up".to_owned())),
     }
+}
+
+/// Keeps a registry from referring to plain HTTP, by which its password would travel unencrypted. The client has no setting for
+/// that, so it gets a proxy for plain HTTP that it cannot use. With any proxy of its own, it ignores those of the environment.
+fn choose_proxies(config: &mut ClientConfig, registry: &Registry) {
+    let variable = |names: &[&str]| names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
+    config.no_proxy = match (registry.plain_http, registry.is_plain()) {
+        (Some(true), _) if registry.uses_proxies => return,
+        (Some(true), _) => Some("*,0.0.0.0/0,::/0".to_owned()),
+        (_, true) => Some("localhost,127.0.0.0/8,::1".to_owned()),
+        (_, false) => {
+            config.https_proxy =
+                variable(&["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"]).filter(|_| registry.uses_proxies);
+            config.https_proxy.as_ref().and_then(|_| variable(&["NO_PROXY", "no_proxy"]))
+        }
+    };
+    config.http_proxy = Some(format!("{UNUSABLE_SCHEME}://unused.invalid"));
 }
 
 fn auth(registry: &Registry) -> Result<RegistryAuth, RegistryFault> {
@@ -132,7 +148,8 @@ fn fault(error: OciDistributionError) -> RegistryFault {
         Oci::DigestError(_) => RegistryFault::Damaged,
         Oci::UnauthorizedError { .. } => of_status(401),
         Oci::ServerError { code, .. } => of_status(code),
-        Oci::AuthenticationFailure(_) => RegistryFault::Refused("it gives no token".to_owned()),
+        // The client does not tell the status.
+        Oci::AuthenticationFailure(_) => RegistryFault::Refused("its host for tokens denies one, or is overloaded".to_owned()),
         Oci::RegistryError { envelope, .. } => {
             match envelope.errors.first().map(|error| (&error.code, shortened(&error.message))) {
                 Some((Code::ManifestUnknown | Code::NameUnknown | Code::BlobUnknown | Code::NotFound, _)) => {
@@ -142,6 +159,9 @@ fn fault(error: OciDistributionError) -> RegistryFault {
                 Some((Code::Toomanyrequests, text)) => RegistryFault::Unreachable(text),
                 other => RegistryFault::Failed(other.map_or_else(|| "it gives no reason".to_owned(), |(_, text)| text)),
             }
+        }
+        Oci::RequestError(why) if why.is_connect() && root_cause(&why).contains(UNUSABLE_SCHEME) => {
+            RegistryFault::Failed("it refers to a host with plain HTTP".to_owned())
         }
         Oci::RequestError(why) => {
             let why = why.without_url();

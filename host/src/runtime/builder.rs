@@ -271,7 +271,7 @@ impl RuntimeBuilder {
         Loader::new(&self.registries, &self.code_cache, &self.compile_limits)
     }
 
-    /// The registered components, with their names and limits.
+    /// The registered components, with their names and limits. [`RuntimeBuilder::fetch_stages`] checks their pins.
     pub fn stages(&self) -> impl Iterator<Item = (&str, &Wasm, &StageLimits)> {
         self.stages.iter().map(|stage| (stage.name.as_str(), &stage.source.wasm, &stage.options.limits))
     }

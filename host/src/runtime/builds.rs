@@ -59,8 +59,12 @@ impl<E: Exports> Builds<E> {
         imports: Option<Arc<Linker<Host>>>,
         wasm: ComponentSource,
     ) -> Result<(Loaded, Arc<Self>), Error> {
+        let has_trial_start = wasm.has_trial_start;
         let (name, build) = compile::<E>(tenant, imports.clone(), wasm).await?;
         let loaded = Loaded::new(tenant.clone(), E::KIND, &name);
+        if !has_trial_start {
+            return Ok(Self::new(loaded, imports, build));
+        }
         match try_start(&loaded, GuestRun::default(), &build).await {
             // No working build is at stake, and calls report the obstacle for as long as it lasts.
             Ok(()) | Err(Failure::Untried(_)) => Ok(Self::new(loaded, imports, build)),
@@ -95,7 +99,11 @@ impl<E: Exports> Builds<E> {
     /// The trial start has the arguments and the environment of `settings`, and none of their streams.
     pub(super) async fn replace(&self, loaded: &Loaded, settings: &GuestRun, wasm: ComponentSource) -> Result<(), Error> {
         let _in_order = self.replacing.lock().await;
+        let has_trial_start = wasm.has_trial_start;
         let (name, build) = compile::<E>(&loaded.tenant, self.imports.clone(), wasm).await?;
+        if !has_trial_start {
+            return self.put(build);
+        }
         let GuestRun { stdin, stdout, stderr, .. } = GuestRun::default();
         match try_start(loaded, settings.clone().stdin(stdin).stdout(stdout).stderr(stderr), &build).await {
             Ok(()) => self.put(build),

@@ -3,9 +3,10 @@
 //! Only code that is new to the process needs a turn of the compiler. A tenant has one such turn at a time, and tenants get them in
 //! the order of their arrival. Loads of the same new bytes share one turn. The platform's own stages count as one more tenant.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use tokio::sync::{Mutex, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+use bytes::Bytes;
+use tokio::sync::{Mutex, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tracing::Instrument as _;
 
 use super::source::{ComponentSource, FetchedComponent, Wasm};
@@ -16,12 +17,21 @@ use crate::error::Error;
 use crate::oci::Registries;
 use crate::weak_map::WeakMap;
 
+/// How many files are read at once. Until its digest is known, each has a copy of its own.
+const READERS: usize = 16;
+
+/// How many loads of one tenant can have read their component at once.
+const PLACES: usize = 8;
+
 /// What the loads of all tenants share.
 #[derive(Debug)]
 pub(super) struct Loader {
     /// Each turn can take the memory of the compiler's limits.
     compilers: Arc<Semaphore>,
     new_code: WeakMap<CodeKey, NewCode>,
+    readers: Semaphore,
+    /// The loads of a roll-out wait for the compiler with one copy of the component.
+    fetched: WeakMap<ComponentDigest, OnceLock<Bytes>>,
     #[cfg(feature = "oci")]
     puller: crate::oci::Puller,
 }
@@ -34,6 +44,24 @@ pub(super) struct OwnTurns {
     compiler: Arc<Mutex<()>>,
     #[cfg(feature = "oci")]
     download: Mutex<()>,
+    places: Places,
+}
+
+#[derive(Debug)]
+struct Places(Semaphore);
+
+impl Default for Places {
+    fn default() -> Self {
+        Self(Semaphore::new(PLACES))
+    }
+}
+
+struct SharedBytes(Arc<OnceLock<Bytes>>);
+
+impl AsRef<[u8]> for SharedBytes {
+    fn as_ref(&self) -> &[u8] {
+        self.0.get().map_or(&[], |bytes| bytes)
+    }
 }
 
 /// Guests and stages have different engines, and so different code for the same bytes.
@@ -82,6 +110,15 @@ impl Runtime {
 }
 
 impl Tenant {
+    /// [`Runtime::fetch`] within this tenant's share: it has one download at a time. Errors name the tenant.
+    ///
+    /// # Errors
+    /// As [`Runtime::fetch`], and [`Error::Denied`] if the tenant was removed.
+    pub async fn fetch(&self, source: impl Into<ComponentSource>) -> Result<FetchedComponent, Error> {
+        let fetch = self.runtime.loader.fetch(&self.state.loading, source.into());
+        self.while_loading(fetch).await.map_err(|why| self.named_in(why))
+    }
+
     /// Reads a guest, checks its pin, and gives its bytes to `load` on a thread that may block. `load` can compile it.
     pub(super) async fn loading<T: Send + 'static>(
         &self,
@@ -90,6 +127,7 @@ impl Tenant {
     ) -> Result<T, Error> {
         let (loader, own) = (&self.runtime.loader, &*self.state.loading);
         let ended = self.while_loading(async {
+            let _place = own.place_for(&source).await;
             let component = loader.fetch(own, source).await?;
             let digest = component.digest;
             loader
@@ -118,27 +156,48 @@ impl Loader {
         Self {
             compilers: Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(4))),
             new_code: WeakMap::default(),
+            readers: Semaphore::new(READERS),
+            fetched: WeakMap::default(),
             #[cfg(feature = "oci")]
             puller: crate::oci::Puller::new(registries.clone(), code_cache.clone(), limits.clone()),
         }
     }
 
     /// Reads or pulls a component, and checks its pin.
-    #[cfg_attr(not(feature = "oci"), allow(clippy::unused_self, reason = "only pulls have shared state"))]
     pub(super) async fn fetch(&self, own: &OwnTurns, source: ComponentSource) -> Result<FetchedComponent, Error> {
+        if source.is_in_memory() {
+            return own.work(move || source.read()).await;
+        }
         #[cfg(feature = "oci")]
         if let Some(reference) = source.wasm.reference()? {
             let (name, pull) = (reference.to_string(), self.puller.prepare(reference, source.pin)?);
             let cached = pull.clone();
-            let (bytes, digest) = if let Some(cached) = own.work(move || cached.find_in_cache()).await? {
+            let (bytes, digest) = if let Some(cached) = self.read(own, move || cached.find_in_cache()).await? {
                 cached
             } else {
                 let _turn = own.download.lock().await;
                 Box::pin(pull.download()).await?
             };
-            return Ok(FetchedComponent { name, bytes, digest });
+            return Ok(self.shared(FetchedComponent { name, bytes, digest }));
         }
-        own.work(move || source.read()).await
+        self.read(own, move || source.read()).await.map(|component| self.shared(component))
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        own: &OwnTurns,
+        read: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let thread = Arc::clone(&own.thread).lock_owned().await;
+        let _reader = self.readers.acquire().await;
+        blocking(holding(thread, read)).await
+    }
+
+    /// Exchanges its bytes for those that other loads hold already.
+    fn shared(&self, component: FetchedComponent) -> FetchedComponent {
+        let shared = self.fetched.join(component.digest);
+        shared.get_or_init(|| component.bytes);
+        FetchedComponent { name: component.name, bytes: Bytes::from_owner(SharedBytes(shared)), digest: component.digest }
     }
 
     /// Runs `work`, which compiles a component unless `in_use` finds its code.
@@ -183,6 +242,11 @@ impl Loader {
 }
 
 impl OwnTurns {
+    /// Waits until a load may read its component, and hold it for as long as the result. Bytes in memory take no further room.
+    pub(super) async fn place_for(&self, source: &ComponentSource) -> Option<SemaphorePermit<'_>> {
+        if source.is_in_memory() { None } else { self.places.0.acquire().await.ok() }
+    }
+
     /// Runs work that compiles nothing. A tenant has one thread for that, so its loads cannot crowd out those of others.
     pub(super) async fn work<T: Send + 'static>(
         &self,
@@ -225,6 +289,23 @@ mod tests {
 
     fn tenants<const N: usize>() -> [OwnTurns; N] {
         std::array::from_fn(|_| OwnTurns::default())
+    }
+
+    #[tokio::test]
+    async fn loads_of_one_file_hold_one_copy() -> Result<(), Error> {
+        let (loader, [ann, bob]) = (with_turns(1), tenants());
+        let file = || concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml").into();
+        let (one, other) = (loader.fetch(&ann, file()).await?, loader.fetch(&bob, file()).await?);
+        assert_eq!((one.bytes.as_ptr(), ComponentDigest::of(&other.bytes)), (other.bytes.as_ptr(), one.digest));
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn loads_of_one_tenant_read_a_limited_number_of_files() {
+        let ([ann, bob], file, bytes) = (tenants(), "a.wasm".into(), vec![0].into());
+        let _held = futures_util::future::join_all((0..PLACES).map(|_| ann.place_for(&file))).await;
+        assert!(poll!(pin!(ann.place_for(&file))).is_pending());
+        assert!(poll!(pin!(ann.place_for(&bytes))).is_ready() && poll!(pin!(bob.place_for(&file))).is_ready());
     }
 
     #[tokio::test]

@@ -146,6 +146,7 @@ impl From<Bytes> for Wasm {
 pub struct ComponentSource {
     pub(super) wasm: Wasm,
     pub(super) pin: Option<ComponentDigest>,
+    pub(super) has_trial_start: bool,
 }
 
 impl ComponentSource {
@@ -153,6 +154,17 @@ impl ComponentSource {
     #[must_use]
     pub fn pin(self, digest: impl Into<Option<ComponentDigest>>) -> Self {
         Self { pin: digest.into(), ..self }
+    }
+
+    /// Loads or replaces a guest without starting it once. This is for a program that is run at once: it starts only once then, and
+    /// its run reports a start that fails. A stage is always started.
+    #[must_use]
+    pub fn without_trial_start(self) -> Self {
+        Self { has_trial_start: false, ..self }
+    }
+
+    pub(super) fn is_in_memory(&self) -> bool {
+        matches!(self.wasm, Wasm::Bytes { .. })
     }
 
     /// This blocks the thread.
@@ -166,7 +178,7 @@ impl ComponentSource {
 
 impl<T: Into<Wasm>> From<T> for ComponentSource {
     fn from(wasm: T) -> Self {
-        Self { wasm: wasm.into(), pin: None }
+        Self { wasm: wasm.into(), pin: None, has_trial_start: true }
     }
 }
 

@@ -95,6 +95,7 @@ impl LoadedStages {
         let (settings, engine) = turns.work(prepare).await?;
         // A later build gets the same bytes, even if a file has changed.
         options.settings = settings.clone().into();
+        let _place = turns.place_for(&source).await;
         let fetched = loader.fetch(turns, source).await?;
         let compile = {
             let (engine, owner, name, limits) = (engine.clone(), owner.clone(), name.clone(), options.limits.clone());

@@ -96,6 +96,8 @@ async fn pulled_files_are_checked_and_stay_within_the_size_of_the_cache() {
     for number in 1..4 {
         builder.fetch(push(&registry, "app", program(number)).await).await.unwrap();
     }
+    // The compiled code has a size of its own.
+    shop(builder).await.load(program(4)).await.unwrap();
     assert_eq!((files().count(), folder.join("notes.txt").exists()), (5, true));
 }
 

@@ -31,7 +31,8 @@ struct Entry {
     used: SystemTime,
 }
 
-/// Deletes the entries that were not used for the longest time, until the rest fits into `size`.
+/// Deletes the entries that were not used for the longest time, until the rest fits into `size`. Pulled files have that
+/// size once more: code can be compiled again, and must not push out what starts without its registry.
 pub(super) fn shrink(folder: &OwnFolder, size: u64) {
     let mut entries = HashMap::<PathBuf, Entry>::new();
     let mut drafts = Vec::new();
@@ -47,7 +48,9 @@ pub(super) fn shrink(folder: &OwnFolder, size: u64) {
             drafts.push(path);
         }
     }
-    for file in excess(entries.into_values().collect(), size).into_iter().chain(drafts) {
+    let is_pulled = |entry: &Entry| entry.files.iter().any(|file| file.parent().is_some_and(|folder| folder.ends_with(PULLED)));
+    let (pulled, code) = entries.into_values().partition(is_pulled);
+    for file in [excess(code, size), excess(pulled, size), drafts].concat() {
         if let Err(why) = folder.remove(&file) {
             tracing::debug!(file = %file.display(), "compiled code is not deleted: {why}");
         }

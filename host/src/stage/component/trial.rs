@@ -49,7 +49,7 @@ pub struct CompileLimits {
     /// The memory of the compiler, in bytes. 4 GiB by default.
     pub memory: u64,
     /// The size of the [code cache](CodeCache), in bytes. 512 MiB by default. Whenever code is added, that which was not used for the
-    /// longest time is deleted until the rest fits.
+    /// longest time is deleted until the rest fits. Components that were pulled from registries can take as much again.
     pub cache_size: u64,
     /// Whether components with an equal interpreter, such as that of Python, share its code. True by default. The
     /// [`Component`](wasmtime::component::Component) then imports some of its own modules.
