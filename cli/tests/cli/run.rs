@@ -40,7 +40,8 @@ fn exit_status_is_that_of_the_guest() {
 #[test]
 fn start_that_fails_has_the_status_of_a_run_that_fails() {
     let starting_with = |code: &str| format!("i32.const 0) (start $start) (func $start {code}");
-    run_guest(&starting_with("unreachable"), &[]).failed(134);
+    assert!(run_guest(&starting_with("unreachable"), &[]).failed(126).contains("could not be started"));
+    run_guest("i32.const 0) (memory 10000", &[]).failed(134);
     run_guest(&starting_with("(loop br 0)"), &["--timeout", "200ms"]).failed(124);
 }
 
