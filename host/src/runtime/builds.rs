@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use wasmtime::Store;
 use wasmtime::component::Linker;
 
+use super::call::Call;
 use super::code::{Build, Code, Wasm};
 use super::error::GuestError;
 use super::loaded::Loaded;
@@ -137,9 +138,11 @@ async fn compile<E: Exports>(
 
 /// Starts a build within the limits of its tenant, and ends it again. That is no call, so it needs no turn.
 async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build<E>>) -> Result<(), Failure> {
+    // One at a time, so that a tenant's uploads cannot take all reserved places. A load inside a call may be inside such a start.
+    let _one = if Call::is_running_here() { None } else { Some(loaded.tenant.state.loading.trial_start.lock().await) };
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
     let deadline = run.former_deadline_or(loaded.tenant.current_policy().get_call_limits().deadline);
-    let mut turn = loaded.metered_background_turn(&run, deadline.map(CallMeter::with_processor_time));
+    let mut turn = loaded.background_turn(&run, deadline.map(CallMeter::with_processor_time).as_ref());
     turn.deadline = Some(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE)));
     let mut prepared = loaded.prepare(run, build.code()).await.map_err(|why| match why {
         // No reserved place is free, or the grant is wrong.

@@ -1,15 +1,17 @@
 //! The call that this thread works for. Functions of the platform learn their caller from it, and the calls that they make are
 //! inner calls of it.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
 
-use super::call_meter::CallMeter;
-use super::call_turns::CallTurns;
+use super::call_meter::Meters;
+use super::call_turns::{CallTurns, Permit};
 use super::compute_threads::Clock;
 use super::error::GuestError;
+use super::loaded::Loaded;
 use crate::guest::Caller;
+
+/// How many calls around it a call can have, and still borrow a turn. So each turn stands for a bounded number of instances.
+const LOAN_DEPTH: usize = 8;
 
 tokio::task_local! {
     static CALL: Arc<Call>;
@@ -28,27 +30,21 @@ impl Caller {
 /// One run of a program, call of a plugin, HTTP request, or start without a call.
 pub(super) struct Call {
     pub(super) caller: Caller,
-    /// That of the platform, which inner calls get too.
-    pub(super) meter: Option<CallMeter>,
-    /// That of the policy's `processor_time`.
-    own_meter: Option<CallMeter>,
-    /// Where it has its turn. A start without a call has none.
-    turns: Option<Arc<CallTurns>>,
-    inner_calls: AtomicUsize,
+    /// Its own, and those of the calls around it.
+    pub(super) meters: Meters,
+    /// Those of its tenant.
+    turns: Arc<CallTurns>,
+    /// Its turn as a loan to inner calls.
+    loan: OnceLock<Arc<CallTurns>>,
+    /// The turn is taken until its inner calls have ended too. A start without a call has none.
+    _permit: Option<Permit>,
+    outer: Option<Arc<Self>>,
 }
 
-/// A call's turn is lent to inner calls until all its loans are dropped.
-pub(super) struct Loan(Arc<Call>);
-
 impl Call {
-    pub(super) fn new(
-        caller: Caller,
-        turns: Option<&Arc<CallTurns>>,
-        meter: Option<CallMeter>,
-        processor_time: Option<Duration>,
-    ) -> Arc<Self> {
-        let own_meter = processor_time.map(CallMeter::with_processor_time);
-        Arc::new(Self { caller, meter, own_meter, turns: turns.cloned(), inner_calls: AtomicUsize::new(0) })
+    pub(super) fn new(loaded: &Loaded, outer: Option<Arc<Self>>, permit: Option<Permit>, meters: Meters) -> Arc<Self> {
+        let (caller, turns) = (Caller::new(loaded.account().id(), &loaded.name), Arc::clone(&loaded.tenant.state.calls));
+        Arc::new(Self { caller, meters, turns, loan: OnceLock::new(), _permit: permit, outer })
     }
 
     /// The call whose guest is being polled on this thread.
@@ -60,33 +56,43 @@ impl Call {
         CALL.try_with(|_| ()).is_ok()
     }
 
-    pub(super) fn lend(self: Arc<Self>) -> Loan {
-        if let Some(turns) = &self.turns {
-            turns.lend(&self.inner_calls);
-        }
-        Loan(self)
+    pub(super) fn is_inner(&self) -> bool {
+        self.outer.is_some()
+    }
+
+    /// This call and those around it, from the inside out.
+    fn chain(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |call| call.outer.as_deref())
+    }
+
+    /// How many calls are around an inner call of this one.
+    pub(super) fn depth(&self) -> usize {
+        self.chain().count()
+    }
+
+    /// The turns that this call and those around it occupy.
+    pub(super) fn occupied_turns(&self) -> impl Iterator<Item = &Arc<CallTurns>> {
+        self.chain().map(|call| &call.turns)
+    }
+
+    /// What an inner call of this one can borrow in place of one of `turns`: the turn of the nearest call of the same tenant. No other
+    /// call can take that, so the holder of a lock never waits for those that wait for it.
+    pub(super) fn loan_in(&self, turns: &Arc<CallTurns>) -> Option<&Arc<CallTurns>> {
+        let lender = self.chain().find(|call| Arc::ptr_eq(&call.turns, turns)).filter(|_| self.depth() <= LOAN_DEPTH)?;
+        Some(lender.loan.get_or_init(|| CallTurns::new(Some(1))))
     }
 
     /// Lets its guest compute, unless its processor time is spent.
     pub(super) fn compute<T>(self: &Arc<Self>, poll: impl FnOnce() -> T) -> Result<T, GuestError> {
-        let meters = || self.meter.iter().chain(&self.own_meter);
-        if let Some(max) = meters().find_map(CallMeter::spent) {
+        if let Some(max) = self.meters.spent() {
             return Err(GuestError::ProcessorTime { guest: self.caller.guest().to_owned(), max });
         }
         // The clock needs system calls, which most calls can do without.
-        let clock = meters().next().map(|_| Clock::of_thread());
+        let clock = (!self.meters.is_empty()).then(Clock::of_thread);
         let polled = CALL.sync_scope(Arc::clone(self), poll);
-        if let Some(time) = clock.map(Clock::elapsed) {
-            meters().for_each(|meter| meter.count_processor_time(time));
+        if let Some(clock) = clock {
+            self.meters.count_processor_time(clock.elapsed());
         }
         Ok(polled)
-    }
-}
-
-impl Drop for Loan {
-    fn drop(&mut self) {
-        if let Some(turns) = &self.0.turns {
-            turns.take_back(&self.0.inner_calls);
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 tokio::task_local! {
-    static METER: CallMeter;
+    static MEASURING: Meters;
 }
 
 /// Tells what a call has used, and can give it a limit of its own. Clones share the count.
@@ -58,7 +58,7 @@ impl CallMeter {
     /// Awaits `call`, and counts the calls of guests that it makes. Returns its result and the [usage](CallMeter::usage), also if it
     /// has failed.
     pub async fn measure<F: Future>(&self, call: F) -> (F::Output, CallUsage) {
-        (METER.scope(self.clone(), call).await, self.usage())
+        (MEASURING.scope(Meters::current().and([self]), call).await, self.usage())
     }
 
     /// What it has counted so far. An HTTP handler can go on after its response has begun.
@@ -68,26 +68,56 @@ impl CallMeter {
         let processor_time = Duration::from_nanos(processor_nanos.load(Relaxed));
         CallUsage { calls: calls.load(Relaxed), processor_time, peak_memory: peak_memory.load(Relaxed) }
     }
+}
 
-    /// The meter whose `measure` is being polled.
-    pub(super) fn current() -> Option<Self> {
-        METER.try_with(Self::clone).ok()
+/// The meters that count one call. Most calls have none.
+#[derive(Clone, Default)]
+pub(super) struct Meters(Vec<CallMeter>);
+
+impl Meters {
+    /// Those whose `measure` is being polled.
+    pub(super) fn current() -> Self {
+        MEASURING.try_with(Self::clone).unwrap_or_default()
+    }
+
+    /// Adds those that it does not have yet.
+    pub(super) fn and<'a>(mut self, more: impl IntoIterator<Item = &'a CallMeter>) -> Self {
+        for meter in more {
+            if self.0.iter().all(|known| !Arc::ptr_eq(&known.0, &meter.0)) {
+                self.0.push(meter.clone());
+            }
+        }
+        self
+    }
+
+    pub(super) fn all(&self) -> &[CallMeter] {
+        &self.0
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(super) fn count_call(&self) {
-        self.0.calls.fetch_add(1, Relaxed);
+        for meter in &self.0 {
+            meter.0.calls.fetch_add(1, Relaxed);
+        }
     }
 
     pub(super) fn count_processor_time(&self, time: Duration) {
-        self.0.processor_nanos.fetch_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX), Relaxed);
+        for meter in &self.0 {
+            meter.0.processor_nanos.fetch_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX), Relaxed);
+        }
     }
 
     pub(super) fn count_memory(&self, bytes: u64) {
-        self.0.peak_memory.fetch_max(bytes, Relaxed);
+        for meter in &self.0 {
+            meter.0.peak_memory.fetch_max(bytes, Relaxed);
+        }
     }
 
-    /// Its limit, if that is reached.
+    /// A limit that is reached.
     pub(super) fn spent(&self) -> Option<Duration> {
-        self.0.max.filter(|max| self.usage().processor_time >= *max)
+        self.0.iter().find_map(|meter| meter.0.max.filter(|max| meter.usage().processor_time >= *max))
     }
 }

@@ -1,20 +1,16 @@
 //! Limits how many calls run at once, without letting calls wait for each other for ever.
 //!
-//! A call that waits keeps its turn, so the limit also bounds the instances. Two kinds of calls are needed by those that wait, and
-//! get past them: the call of an instance that holds a lock, and a call inside another call. A semaphore could not count these.
+//! A call that waits keeps its turn, so the limit also bounds the instances. The calls that it may wait for can get past the limit,
+//! which a semaphore could not count.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot::{self, Receiver, Sender};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// How many inner calls can run on the loan of each turn. It ends a recursion that would otherwise escape the limit.
-const LOANS_PER_TURN: usize = 8;
-
-/// The turns of a tenant's calls, or of a handler's requests.
+/// The turns of a tenant's calls, of a handler's requests, or of the inner calls that borrow one turn.
 #[derive(Debug)]
 pub(super) struct CallTurns {
     state: Mutex<State>,
@@ -26,19 +22,21 @@ pub(super) struct CallTurns {
 pub(super) enum Rank {
     /// A free one.
     Outer,
-    /// Also one that is lent, because another call waits for this one.
+    /// A call of another tenant waits for it. It also gets a turn for each call that is [blocked](CallTurns::blocked).
     Inner,
-    /// One more, because the others may wait for its lock. The platform decides how many such instances there are.
-    Holder,
+    /// One more, because the others may wait for it. The caller bounds how many there are.
+    Needed,
 }
 
 /// A call counts as running until this is dropped.
 #[derive(Debug)]
 pub(super) struct Permit {
     turns: Arc<CallTurns>,
-    rank: Rank,
     _token: TaskTrackerToken,
 }
+
+/// See [`CallTurns::blocked`].
+pub(super) struct Blocked(Arc<CallTurns>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -50,37 +48,26 @@ struct State {
 #[derive(Debug, Default)]
 struct Count {
     max: Option<usize>,
-    outer: usize,
-    inner: usize,
-    /// How many calls wait for inner calls, here or in another tenant.
-    lent: usize,
+    running: usize,
+    blocked: usize,
 }
 
 impl Count {
     fn admits(&self, rank: Rank) -> bool {
-        let Some(max) = self.max else { return true };
-        let lent = self.lent.min(max.saturating_mul(LOANS_PER_TURN));
-        let has_free_turn = self.outer + self.inner.saturating_sub(lent) < max;
-        match rank {
-            Rank::Outer => has_free_turn,
-            Rank::Inner => has_free_turn || self.inner < lent,
-            Rank::Holder => true,
-        }
-    }
-
-    fn of(&mut self, rank: Rank) -> &mut usize {
-        if rank == Rank::Inner { &mut self.inner } else { &mut self.outer }
+        self.max.is_none_or(|max| match rank {
+            Rank::Outer => self.running < max,
+            Rank::Inner => self.running < max.saturating_add(self.blocked.min(max)),
+            Rank::Needed => true,
+        })
     }
 }
 
 impl State {
-    /// The next call that waits and can have a turn now. The latest inner call comes first, because earlier ones may wait for it.
-    fn next(&mut self) -> Option<(Sender<Permit>, Rank)> {
-        let Self { count, outer, inner } = self;
-        let waits = |waiter: &Sender<Permit>| !waiter.is_closed();
-        let inner = count.admits(Rank::Inner).then(|| std::iter::from_fn(|| inner.pop_back()).find(waits));
-        let mut outer = || count.admits(Rank::Outer).then(|| std::iter::from_fn(|| outer.pop_front()).find(waits));
-        inner.flatten().map(|waiter| (waiter, Rank::Inner)).or_else(|| Some((outer()??, Rank::Outer)))
+    /// The next call that waits and can have a turn now. Inner calls come first, because other calls wait for them.
+    fn next(&mut self) -> Option<Sender<Permit>> {
+        let queues = [(Rank::Inner, &mut self.inner), (Rank::Outer, &mut self.outer)];
+        let mut admitted = queues.into_iter().filter(|(rank, queue)| !queue.is_empty() && self.count.admits(*rank));
+        admitted.find_map(|(_, queue)| std::iter::from_fn(|| queue.pop_front()).find(|waiter| !waiter.is_closed()))
     }
 }
 
@@ -99,7 +86,7 @@ impl CallTurns {
     pub(super) fn take(self: &Arc<Self>, rank: Rank) -> Result<Permit, Receiver<Permit>> {
         let mut state = self.lock();
         if state.count.admits(rank) {
-            return Ok(self.grant(&mut state, rank));
+            return Ok(self.grant(&mut state));
         }
         let queue = if rank == Rank::Inner { &mut state.inner } else { &mut state.outer };
         if queue.len() == queue.capacity() {
@@ -112,14 +99,16 @@ impl CallTurns {
         Err(place)
     }
 
-    /// Counts one more of the inner calls of a running call. The first one gets its turn lent.
-    pub(super) fn lend(self: &Arc<Self>, inner_calls: &AtomicUsize) {
-        self.change(|count| count.lent += usize::from(inner_calls.fetch_add(1, Relaxed) == 0));
+    /// Notes that a running call waits for a turn of another tenant, until the result is dropped. The calls of that tenant may in turn
+    /// wait for these turns.
+    pub(super) fn blocked(self: &Arc<Self>) -> Blocked {
+        self.change(|count| count.blocked += 1);
+        Blocked(Arc::clone(self))
     }
 
-    /// Undoes [`CallTurns::lend`].
-    pub(super) fn take_back(self: &Arc<Self>, inner_calls: &AtomicUsize) {
-        self.change(|count| count.lent -= usize::from(inner_calls.fetch_sub(1, Relaxed) == 1));
+    /// Counts a call that runs on a borrowed turn as running.
+    pub(super) fn token(&self) -> TaskTrackerToken {
+        self.running.token()
     }
 
     pub(super) fn running(&self) -> usize {
@@ -137,8 +126,8 @@ impl CallTurns {
     fn change(self: &Arc<Self>, change: impl FnOnce(&mut Count)) {
         let (mut state, mut granted) = (self.lock(), Vec::new());
         change(&mut state.count);
-        while let Some((waiter, rank)) = state.next() {
-            granted.push((waiter, self.grant(&mut state, rank)));
+        while let Some(waiter) = state.next() {
+            granted.push((waiter, self.grant(&mut state)));
         }
         // The turn of a call that leaves just now is dropped, which needs the lock.
         drop(state);
@@ -147,9 +136,9 @@ impl CallTurns {
         }
     }
 
-    fn grant(self: &Arc<Self>, state: &mut State, rank: Rank) -> Permit {
-        *state.count.of(rank) += 1;
-        Permit { turns: Arc::clone(self), rank, _token: self.running.token() }
+    fn grant(self: &Arc<Self>, state: &mut State) -> Permit {
+        state.count.running += 1;
+        Permit { turns: Arc::clone(self), _token: self.token() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -159,7 +148,13 @@ impl CallTurns {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.turns.change(|count| *count.of(self.rank) -= 1);
+        self.turns.change(|count| count.running -= 1);
+    }
+}
+
+impl Drop for Blocked {
+    fn drop(&mut self) {
+        self.0.change(|count| count.blocked -= 1);
     }
 }
 
@@ -190,39 +185,23 @@ mod tests {
     }
 
     #[test]
-    fn turn_of_a_holder_is_beyond_the_limit_and_frees_none() {
+    fn turn_that_others_need_is_beyond_the_limit_and_frees_none() {
         let turns = CallTurns::new(Some(1));
         let (_running, mut waiter) = (turns.take(Rank::Outer).unwrap(), queue(&turns, Rank::Outer));
-        drop(turns.take(Rank::Holder).unwrap());
+        drop(turns.take(Rank::Needed).unwrap());
         assert!(waiter.try_recv().is_err());
     }
 
     #[test]
-    fn turn_is_lent_once_and_only_to_the_latest_inner_call() {
-        let (turns, inner_calls) = (CallTurns::new(Some(1)), AtomicUsize::new(0));
+    fn turns_of_blocked_calls_go_to_inner_calls_only_and_at_most_double_the_limit() {
+        let turns = CallTurns::new(Some(1));
         let (_running, mut outer) = (turns.take(Rank::Outer).unwrap(), queue(&turns, Rank::Outer));
-        let [mut earlier, mut later] = [(); 2].map(|()| queue(&turns, Rank::Inner));
-        turns.lend(&inner_calls);
-        turns.lend(&inner_calls);
-        let later = later.try_recv().unwrap();
-        assert!(earlier.try_recv().is_err());
-        drop(later);
-        turns.take_back(&inner_calls);
-        assert!(earlier.try_recv().is_ok() && outer.try_recv().is_err());
-        turns.take_back(&inner_calls);
-        assert!(turns.take(Rank::Inner).is_err());
-    }
-
-    #[test]
-    fn turns_that_are_lent_end_a_recursion() {
-        let turns = CallTurns::new(Some(2));
-        let _running = turns.take(Rank::Outer).unwrap();
-        let deeper = || {
-            turns.lend(&AtomicUsize::new(0));
-            turns.take(Rank::Inner).ok()
-        };
-        let inner: Vec<_> = std::iter::from_fn(deeper).take(1_000).collect();
-        assert_eq!(inner.len(), 2 * LOANS_PER_TURN + 1);
+        let [mut first, mut second] = [(); 2].map(|()| queue(&turns, Rank::Inner));
+        let blocked = [turns.blocked(), turns.blocked()];
+        let first = first.try_recv().unwrap();
+        assert!(second.try_recv().is_err());
+        drop((blocked, first));
+        assert!(second.try_recv().is_err() && outer.try_recv().is_err());
     }
 
     #[test]

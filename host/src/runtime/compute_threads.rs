@@ -46,6 +46,23 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     threads.build().inspect_err(|why| tracing::warn!("no threads for guests that compute: {why}")).ok()
 });
 
+tokio::task_local! {
+    /// The tokio runtime from which a guest has moved to the threads.
+    static HOME: Option<Handle>;
+}
+
+/// The runtime of the outermost caller, which serves everybody. `None` outside of tokio.
+fn home() -> Option<Handle> {
+    HOME.try_with(Clone::clone).unwrap_or_else(|_| Handle::try_current().ok())
+}
+
+/// Does work on that runtime's behalf. The locks and caches of an inner call would otherwise wait behind all guests that compute.
+pub(super) fn at_home<T>(work: impl FnOnce() -> T) -> T {
+    let home = HOME.try_with(Clone::clone).ok().flatten();
+    let _entered = home.as_ref().map(Handle::enter);
+    work()
+}
+
 /// Threads have a priority of their own on Linux only.
 fn lower_priority() {
     #[cfg(target_os = "linux")]
@@ -145,7 +162,7 @@ impl<T: Send + 'static> Run<T> {
 impl<T: Send + 'static> Place<T> {
     fn on_threads(run: BoxFuture<'static, T>) -> Self {
         match &*THREADS {
-            Some(threads) => Self::on_task(threads.handle(), run),
+            Some(threads) => Self::on_task(threads.handle(), Box::pin(HOME.scope(home(), run))),
             None => Self::Here(run),
         }
     }
@@ -169,10 +186,13 @@ impl<T: Send + 'static> Future for Run<T> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         let this = &mut *self;
         // Wasmtime cannot run a guest inside the event loop of another, and a chain of guests would share one stack.
-        if matches!(this.place, Place::Here(_)) && Call::is_running_here() {
+        if matches!(this.place, Place::Here(_))
+            && Call::is_running_here()
+            && let Some(home) = home()
+        {
             let (place, computed) = (std::mem::replace(&mut this.place, Place::Moving), std::mem::take(&mut this.computed));
             let apart = Self { place, computed, moves: Arc::clone(&this.moves), ending: this.ending.clone() };
-            this.place = Place::on_task(&Handle::current(), Box::pin(apart));
+            this.place = Place::on_task(&home, Box::pin(apart));
         }
         if let Place::Here(run) = &mut this.place {
             let clock = this.computed.clock();

@@ -55,6 +55,14 @@ pub enum GuestError {
         /// The limit of the call.
         max: Duration,
     },
+    /// Guests have called each other through functions of the platform, and this call would be inside too many others.
+    #[error("the guest {guest:?} was called inside more than {max} other calls: end the recursion of the guests")]
+    TooDeep {
+        /// The guest's name.
+        guest: String,
+        /// The most calls around a call.
+        max: usize,
+    },
     /// The instance had a directory, or a connection to a host, that its tenant's policy no longer grants.
     #[error("the guest {guest:?} was stopped: {why}")]
     Withdrawn {

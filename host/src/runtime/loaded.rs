@@ -9,9 +9,9 @@ use wasmtime::Store;
 use wasmtime_wasi::I32Exit;
 
 use super::call::Call;
-use super::call_meter::CallMeter;
+use super::call_meter::Meters;
 use super::code::{Code, GuestCode};
-use super::compute_threads::{RecentMoves, Run};
+use super::compute_threads::{RecentMoves, Run, at_home};
 use super::error::GuestError;
 use super::limits::GuestMeter;
 use super::pool::Wear;
@@ -45,8 +45,8 @@ pub(super) struct Prepared {
     extra_places: u64,
     /// Those places, while it waits for a call.
     extra_slots: Option<Slot>,
-    /// That of its present call.
-    call_meter: Option<CallMeter>,
+    /// Those of its present call.
+    call_meters: Meters,
 }
 
 /// What guest code needs while it runs: see [`Prepared::begin_call`].
@@ -78,15 +78,15 @@ impl Prepared {
         if let Some(call) = Call::current() {
             self.outputs.iter().flatten().for_each(|output| output.begin_call(call.caller.call()));
             host.bellwether().ctx.set_caller(call.caller.clone());
-            self.call_meter.clone_from(&call.meter);
+            self.call_meters.clone_from(&call.meters);
         }
         CallScope { loaded, system_access: GuestState::of(host).system_access.clone() }
     }
 
     /// Reports the usage of a call.
     pub(super) fn end_call(&mut self) {
-        if let Some(meter) = self.call_meter.take() {
-            meter.count_memory(GuestState::meter(self.store.data_mut()).memory());
+        if !self.call_meters.is_empty() {
+            std::mem::take(&mut self.call_meters).count_memory(GuestState::meter(self.store.data_mut()).memory());
         }
     }
 
@@ -107,7 +107,7 @@ impl Prepared {
     /// Readies an instance that has waited. Call it on the caller's tokio runtime.
     pub(super) fn resume(&mut self) {
         self.extra_slots = None;
-        GuestState::resume(&mut self.store);
+        at_home(|| GuestState::resume(&mut self.store));
     }
 
     /// Call it between the start of the instance and its first call, if it may be used again.
@@ -154,13 +154,13 @@ impl Loaded {
         let policy = self.tenant.current_policy().of_run(&mut run);
         let (tenant, guest) = (self.account().id(), &self.name);
         let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
-        let mut store = GuestState::new_store(&self.tenant, guest, run, &outputs, policy, code)?;
+        let mut store = at_home(|| GuestState::new_store(&self.tenant, guest, run, &outputs, policy, code))?;
         GuestMeter::admit(&mut store, GuestState::meter, code.footprint).map_err(|refusal| {
             let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
             GuestError::of_trap(guest, &why, Some(refusal), "")
         })?;
         let (wear, extra_places) = (Wear::default(), code.footprint.extra_places);
-        Ok(Prepared { store, outputs, wear, slot, extra_places, extra_slots: None, call_meter: None })
+        Ok(Prepared { store, outputs, wear, slot, extra_places, extra_slots: None, call_meters: Meters::default() })
     }
 
     /// Runs guest code until it returns, or until its deadline. While it computes, it is kept away from the threads that serve everybody.
@@ -178,8 +178,15 @@ impl Loaded {
         turn: Turn,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> impl Future<Output = Result<R, GuestError>> {
-        let deadline = turn.deadline;
-        let work = Box::pin(Charged::new(&self.tenant, &self.name, turn, work).instrument(self.span()));
+        let (mut deadline, is_inner) = (turn.deadline, turn.call.is_inner());
+        let work = Charged::new(&self.tenant, &self.name, turn, work).instrument(self.span());
+        let work: BoxFuture<'static, _> = if is_inner {
+            // It runs on a task of its own, also while the guest around it is not polled. So that task has to keep the deadline.
+            let (name, deadline) = (Arc::clone(&self.name), deadline.take());
+            Box::pin(async move { until(&name, deadline, work).await })
+        } else {
+            Box::pin(work)
+        };
         let running = Run::new(work, Arc::clone(&self.moves), self.tenant.runtime.ending_guests.clone());
         until(&self.name, deadline, running)
     }
@@ -221,10 +228,10 @@ impl Loaded {
 }
 
 /// Waits until guest code ends, or until its deadline.
-pub(super) async fn until<R: Send + 'static>(
+pub(super) async fn until<R>(
     guest: &str,
     deadline: Option<Duration>,
-    running: Run<Result<R, GuestError>>,
+    running: impl Future<Output = Result<R, GuestError>>,
 ) -> Result<R, GuestError> {
     match deadline {
         None => running.await,

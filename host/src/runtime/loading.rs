@@ -42,6 +42,7 @@ pub(super) struct OwnTurns {
     /// For reading, linking and starting, which take a thread for a short time.
     thread: Arc<Mutex<()>>,
     compiler: Arc<Mutex<()>>,
+    pub(super) trial_start: Mutex<()>,
     #[cfg(feature = "oci")]
     download: Mutex<()>,
     places: Places,

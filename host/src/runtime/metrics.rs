@@ -63,7 +63,7 @@ impl Running {
             Some(GuestError::Deadline { .. } | GuestError::ProcessorTime { .. }) => "deadline",
             Some(GuestError::Output { .. }) => "output",
             Some(GuestError::Start { .. } | GuestError::Directory { .. }) => "start",
-            Some(GuestError::Quota { .. }) => "quota",
+            Some(GuestError::Quota { .. } | GuestError::TooDeep { .. }) => "quota",
             Some(GuestError::Closed { .. } | GuestError::Withdrawn { .. }) => "closed",
         };
     }

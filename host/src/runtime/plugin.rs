@@ -36,9 +36,10 @@ use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::pool::{Pool, Ticket};
 use super::run::GuestRun;
-use super::state::Host;
+use super::state::{GuestState, Host};
 use super::tenant::calls::Turn;
 use super::tenant::held::Held;
+use super::withdrawal::IdleWatch;
 use super::{ComponentDigest, ComponentSource, Plugins, Tenant, check};
 use crate::account::MemoryShare;
 use crate::error::Error;
@@ -256,7 +257,9 @@ impl<W: PluginWorld> Plugin<W> {
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
         let live = self.loaded.run(turn, Box::pin(work)).await?;
-        Ok(PluginInstance { loaded: self.loaded.clone(), settings: self.settings.clone(), live: Some(live) })
+        let access = live.with(|live| GuestState::of(live.0.prepared.store.data()).system_access.clone()).flatten();
+        let watch = access.map(|access| IdleWatch::new(&self.loaded.tenant, access, &live));
+        Ok(PluginInstance { loaded: self.loaded.clone(), settings: self.settings.clone(), live: Some(live), watch })
     }
 
     /// An instance that may have served other calls, once it is awaited.
@@ -288,7 +291,7 @@ impl<W: PluginWorld> Plugin<W> {
             let (Some(slot), Ok(build)) = (self.loaded.code().slots.try_take(), self.builds.present(&self.loaded)) else {
                 return;
             };
-            let (plugin, turn) = (self.clone(), self.loaded.background_turn(&self.settings));
+            let (plugin, turn) = (self.clone(), self.loaded.background_turn(&self.settings, None));
             tokio::spawn(async move {
                 // A call that finds no instance starts one itself, and reports why it cannot.
                 let Ok(mut prepared) = plugin.loaded.prepare_in(slot, plugin.settings.clone(), build.code()) else { return };
@@ -339,6 +342,8 @@ pub struct PluginInstance<W> {
     settings: GuestRun,
     /// `None` after a call that did not return.
     live: Option<Arc<Held<Live<W>>>>,
+    /// `None` if it can have neither files nor sockets.
+    watch: Option<Arc<IdleWatch<Live<W>>>>,
 }
 
 impl<W: PluginWorld> PluginInstance<W> {
@@ -373,7 +378,12 @@ impl<W: PluginWorld> PluginInstance<W> {
     /// Whether it has ended: another call would fail.
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        self.live.is_none() || self.loaded.account().check_open().is_err()
+        self.live.is_none() || self.check_rights().is_err() || self.loaded.account().check_open().is_err()
+    }
+
+    fn check_rights(&self) -> Result<(), GuestError> {
+        let withdrawn = self.watch.as_ref().and_then(|watch| watch.withdrawn());
+        withdrawn.map_or(Ok(()), |why| Err(GuestError::Withdrawn { guest: self.loaded.name.to_string(), why }))
     }
 
     async fn run<R: Send + 'static, F>(&mut self, perform: impl FnOnce(Live<W>) -> F) -> Result<R, GuestError>
@@ -395,7 +405,9 @@ impl<W: PluginWorld> PluginInstance<W> {
             guest: self.loaded.name.to_string(),
             why: "this instance has ended in an earlier call: start another one".to_owned(),
         })?;
-        let call = perform(held.take().map_err(|why| self.loaded.closed(why))?);
+        let live = held.take();
+        self.check_rights()?;
+        let call = perform(live.map_err(|why| self.loaded.closed(why))?);
         let work = async move {
             let (live, answer) = call.await?;
             Ok((held.put(live).ok().map(|()| held), answer))

@@ -1,11 +1,14 @@
 //! Ends an instance whose directory or host is withdrawn. WASI cannot take open files and sockets away from it.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
+use super::Tenant;
 use super::network::{NetworkAccess, Sockets};
 use super::policy::GuestPolicy;
+use super::pool::Follower;
 use super::tenant::LivePolicy;
+use super::tenant::held::Held;
 use crate::error::Denied;
 use crate::guest::{Directory, PolicySource as _};
 
@@ -42,6 +45,37 @@ impl SystemAccess {
                 return why;
             }
             changed.await;
+        }
+    }
+}
+
+/// Ends a started instance between its calls. It could never be called again, and would keep its locks and sockets.
+pub(super) struct IdleWatch<I> {
+    access: Arc<SystemAccess>,
+    instance: Weak<Held<I>>,
+    withdrawn: OnceLock<Denied>,
+}
+
+impl<I: Send + 'static> IdleWatch<I> {
+    pub(super) fn new(tenant: &Tenant, access: Arc<SystemAccess>, instance: &Arc<Held<I>>) -> Arc<Self> {
+        let watch = Arc::new(Self { access, instance: Arc::downgrade(instance), withdrawn: OnceLock::new() });
+        tenant.state.changes.add_follower(&watch);
+        // The policy may have changed since the start.
+        watch.end_outdated();
+        watch
+    }
+
+    /// The right whose withdrawal has ended the instance.
+    pub(super) fn withdrawn(&self) -> Option<Denied> {
+        self.withdrawn.get().cloned()
+    }
+}
+
+impl<I: Send + 'static> Follower for IdleWatch<I> {
+    fn end_outdated(&self) {
+        if let Err(why) = self.access.check() {
+            self.withdrawn.get_or_init(|| why);
+            drop(self.instance.upgrade().map(|instance| instance.take()));
         }
     }
 }

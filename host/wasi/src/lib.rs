@@ -80,7 +80,7 @@ impl Host {
     }
 
     /// The same as [`Host::own`], but the value stays for all calls of the instance, as the guest's handles do. Keep the objects of your
-    /// resources here.
+    /// resources here. The value can end while the runtime holds a lock, so its `Drop` must neither block nor use the runtime.
     pub fn kept<X: Default + Send + 'static>(&mut self) -> &mut X {
         self.kept.get()
     }

@@ -42,6 +42,7 @@ use wasmtime_wasi_http::handler::ProxyPre;
 use wasmtime_wasi_http::{p2, p3};
 
 use super::builds::{Builds, Exports};
+use super::call::Call;
 use super::call_turns::{CallTurns, Permit, Rank};
 use super::code::{Build, Code, Wasm};
 use super::error::GuestError;
@@ -280,7 +281,8 @@ impl HttpGuest {
 
     async fn turn(&self, concurrency: usize, wait: Duration) -> Result<Permit, Refusal> {
         self.0.turns.set_max(Some(concurrency));
-        let turn = match self.0.turns.take(Rank::Outer) {
+        // The requests that have the turns may wait for the call around this one. The tenant's quotas bound such calls.
+        let turn = match self.0.turns.take(if Call::is_running_here() { Rank::Needed } else { Rank::Outer }) {
             Ok(turn) => return Ok(turn),
             // Boxed, so that requests that need not wait stay small.
             Err(place) => Box::pin(timeout(wait, place)).await,

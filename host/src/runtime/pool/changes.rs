@@ -13,7 +13,7 @@ pub(in crate::runtime) struct Changes {
 }
 
 /// Has instances that a change makes out of date.
-pub(super) trait Follower: Send + Sync {
+pub(in crate::runtime) trait Follower: Send + Sync {
     fn end_outdated(&self);
 }
 
@@ -29,7 +29,7 @@ impl Changes {
         self.count.load(SeqCst)
     }
 
-    pub(super) fn add_follower<F: Follower + 'static>(&self, follower: &Arc<F>) {
+    pub(in crate::runtime) fn add_follower<F: Follower + 'static>(&self, follower: &Arc<F>) {
         self.followers.insert(Arc::downgrade(follower) as Weak<dyn Follower>);
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Once};
 
-pub(super) use self::changes::Changes;
+pub(super) use self::changes::{Changes, Follower};
 use self::waiting::{Place, Waiting};
 pub(super) use self::wear::{Room, Wear};
 use super::loaded::{Loaded, Prepared};

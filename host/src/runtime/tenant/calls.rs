@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select_all};
 use futures_util::task::AtomicWaker;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::timeout;
@@ -14,23 +14,22 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Tenant;
 use crate::account::{Account, Holding, TenantQuotas};
-use crate::guest::Caller;
-use crate::runtime::call::{Call, Loan};
+use crate::runtime::call::Call;
+use crate::runtime::call_meter::Meters;
 use crate::runtime::call_turns::{CallTurns, Permit, Rank};
 use crate::runtime::loaded::Loaded;
 use crate::runtime::{CallMeter, GuestError, GuestRun};
 
+/// The most calls around a call. It ends a recursion also in a tenant without quotas.
+const MAX_DEPTH: usize = 64;
+
 /// The right of guest code to run, and the parts of the policy that were read when it got that right.
 pub(in crate::runtime) struct Turn {
-    call: Arc<Call>,
+    pub(in crate::runtime) call: Arc<Call>,
     pub(in crate::runtime) deadline: Option<Duration>,
     pub(in crate::runtime) reuse: u32,
-    /// A call counts as running until this is dropped.
-    permit: Option<Permit>,
-    /// The turn of the call around it.
-    loan: Option<Loan>,
-    /// A start without a call has this in place of a permit.
-    cleanup: Option<TaskTrackerToken>,
+    /// Lets a removal wait for code that may have no turn of its own.
+    _token: Option<TaskTrackerToken>,
 }
 
 impl Loaded {
@@ -46,57 +45,63 @@ impl Loaded {
         is_holder: impl FnOnce() -> bool,
     ) -> Result<Turn, GuestError> {
         let (account, turns, guest, outer) = (self.account(), &self.tenant.state.calls, &*self.name, Call::current());
-        let meter = CallMeter::current().or_else(|| outer.as_ref()?.meter.clone());
-        let mut taken = turns.take(if outer.is_some() { Rank::Inner } else { Rank::Outer });
-        if taken.is_err() && is_holder() {
-            taken = turns.take(Rank::Holder);
+        if outer.as_ref().is_some_and(|outer| outer.depth() > MAX_DEPTH) {
+            return Err(GuestError::TooDeep { guest: guest.to_owned(), max: MAX_DEPTH });
         }
-        // Not before this call is in the queue, so that it gets the turn itself.
-        let loan = outer.map(Call::lend);
-        let permit = match taken {
+        let permit = match take_turn(turns, outer.as_deref(), is_holder) {
             Ok(permit) => permit,
             // Boxed, so that calls that need not wait stay small.
-            Err(place) => Box::pin(wait_for_turn(account, place, guest)).await?,
+            Err(places) => Box::pin(self.wait_for_turn(places, outer.as_deref())).await?,
         };
+        let token = outer.as_ref().map(|_| turns.token());
         // A shutdown lets running calls finish, and they need their inner calls for that.
-        let running = || if loan.is_some() { Ok(()) } else { self.tenant.runtime.tenants.check_running(account.id()) };
+        let running = || if outer.is_some() { Ok(()) } else { self.tenant.runtime.tenants.check_running(account.id()) };
         account.check_open().and_then(|()| running()).map_err(|why| GuestError::closed(guest, why))?;
         account.check_processor_time().map_err(|quota| GuestError::quota(guest, quota))?;
         account.count_call();
-        meter.as_ref().inspect(|meter| meter.count_call());
-        let mut turn = self.turn(run, Some(turns), meter);
-        (turn.permit, turn.loan) = (Some(permit), loan);
-        Ok(turn)
+        let meters = Meters::current().and(outer.iter().flat_map(|outer| outer.meters.all()));
+        meters.count_call();
+        Ok(Turn { _token: token, ..self.turn(run, outer, Some(permit), meters) })
     }
 
-    /// The turn of a start in advance, which is no call.
-    pub(in crate::runtime) fn background_turn(&self, run: &GuestRun) -> Turn {
-        self.metered_background_turn(run, None)
+    /// The turn of a start without a call. `meter` is a further limit.
+    pub(in crate::runtime) fn background_turn(&self, run: &GuestRun, meter: Option<&CallMeter>) -> Turn {
+        Turn { _token: Some(self.account().cleanup_token()), ..self.turn(run, None, None, Meters::default().and(meter)) }
     }
 
-    /// The same with a further limit.
-    pub(in crate::runtime) fn metered_background_turn(&self, run: &GuestRun, meter: Option<CallMeter>) -> Turn {
-        let mut turn = self.turn(run, None, meter);
-        turn.cleanup = Some(self.account().cleanup_token());
-        turn
-    }
-
-    fn turn(&self, run: &GuestRun, turns: Option<&Arc<CallTurns>>, meter: Option<CallMeter>) -> Turn {
+    fn turn(&self, run: &GuestRun, outer: Option<Arc<Call>>, permit: Option<Permit>, meters: Meters) -> Turn {
         let policy = self.tenant.current_policy();
         let limits = policy.get_call_limits();
-        let call = Call::new(Caller::new(self.account().id(), &self.name), turns, meter, limits.processor_time);
-        let deadline = run.former_deadline_or(limits.deadline);
-        Turn { call, deadline, reuse: policy.reuse, permit: None, loan: None, cleanup: None }
+        let call = Call::new(self, outer, permit, meters.and(&limits.processor_time.map(CallMeter::with_processor_time)));
+        Turn { call, deadline: run.former_deadline_or(limits.deadline), reuse: policy.reuse, _token: None }
+    }
+
+    async fn wait_for_turn(&self, places: Vec<Receiver<Permit>>, outer: Option<&Call>) -> Result<Permit, GuestError> {
+        let (account, guest, turns) = (self.account(), &*self.name, &self.tenant.state.calls);
+        let of_others = outer.into_iter().flat_map(Call::occupied_turns).filter(|other| !Arc::ptr_eq(other, turns));
+        let _blocked: Vec<_> = of_others.map(CallTurns::blocked).collect();
+        let TenantQuotas { calls, wait, .. } = account.quotas();
+        match account.while_open(timeout(wait, select_all(places))).await {
+            Ok(Ok((Ok(permit), ..))) => Ok(permit),
+            Ok(_) => Err(GuestError::quota(guest, account.refusal("calls", format!("{} calls", calls.unwrap_or(0)), None))),
+            Err(why) => Err(GuestError::closed(guest, why)),
+        }
     }
 }
 
-async fn wait_for_turn(account: &Account, place: Receiver<Permit>, guest: &str) -> Result<Permit, GuestError> {
-    let TenantQuotas { calls, wait, .. } = account.quotas();
-    match account.while_open(timeout(wait, place)).await {
-        Ok(Ok(Ok(permit))) => Ok(permit),
-        Ok(_) => Err(GuestError::quota(guest, account.refusal("calls", format!("{} calls", calls.unwrap_or(0)), None))),
-        Err(why) => Err(GuestError::closed(guest, why)),
-    }
+/// A turn, or the places in the queues from which the call can get one. There is at least one place.
+fn take_turn(
+    turns: &Arc<CallTurns>,
+    outer: Option<&Call>,
+    is_holder: impl FnOnce() -> bool,
+) -> Result<Permit, Vec<Receiver<Permit>>> {
+    let borrowed = match outer.and_then(|outer| outer.loan_in(turns)).map(|loan| loan.take(Rank::Outer)) {
+        Some(Ok(permit)) => return Ok(permit),
+        borrowed => borrowed.and_then(Result::err),
+    };
+    let own = turns.take(if outer.is_some() { Rank::Inner } else { Rank::Outer });
+    let own = own.or_else(|place| if is_holder() { turns.take(Rank::Needed) } else { Err(place) });
+    own.map_err(|place| borrowed.into_iter().chain([place]).collect())
 }
 
 /// Guest code that runs on a tenant's account.

@@ -3,12 +3,15 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bellwether::guest::{Directory, Grant};
 use bellwether::runtime::{CallLimits, CallMeter, Caller, Plugin, StageOptions, TenantQuotas};
 use bellwether::{GuestError, Runtime, Tenant};
 use futures_util::future::join_all;
 use tokio::sync::Barrier;
 
-use super::harness::{DAY, KINDS, Script, call_instance, call_plugin, granted, is_held, runtime, until, wasm, with_quotas};
+use super::harness::{
+    DAY, KINDS, PATIENCE, Script, call_instance, call_plugin, granted, is_held, runtime, until, wasm, with_quotas,
+};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -116,6 +119,83 @@ async fn inner_calls_that_recur_are_refused_by_the_quota_and_give_their_turns_ba
 }
 
 #[tokio::test]
+async fn inner_calls_that_recur_end_without_quotas_too() {
+    let runtime = runtime().await;
+    let relays = ring(&runtime, &[runtime.tenant("shop", granted()).unwrap()], 1).await;
+    assert_eq!(run(&relays[0], 64).await, Ok(64));
+    let why = run(&relays[0], u32::MAX).await.unwrap_err().to_string();
+    assert!(why.contains("inside more than 64 other calls"), "{why}");
+}
+
+#[tokio::test]
+async fn inner_calls_of_a_holder_pass_although_those_of_others_wait_for_its_lock() {
+    let runtime = runtime().await;
+    let tenant = few_calls(&runtime, "shop", 2, DAY);
+    let (inner, shop) = (tenant.load_plugin::<Script>(wasm()).await.unwrap(), tenant.clone());
+    let ask = move |n| {
+        let (inner, shop) = (inner.clone(), shop.clone());
+        async move {
+            if n == 0 {
+                let guard = shop.locks().lock("stock").acquire().await.unwrap();
+                // Until the other call and its first inner one have begun.
+                while shop.usage().calls < 3 {
+                    tokio::time::sleep(Duration::from_millis(2)).await;
+                }
+                for _ in 0..3 {
+                    call_plugin(&inner, "nothing").await?;
+                }
+                guard.release().await.unwrap();
+            }
+            join_all((0..n).map(|_| call_plugin(&inner, "pass stock")))
+                .await
+                .into_iter()
+                .try_fold(0, |sum, end| end.map(|_| sum + 1))
+        }
+    };
+    let outer = relay(&runtime, &tenant, ask).await;
+    let waiter = async {
+        until("the lock", async || is_held(&runtime, &tenant, "stock").await).await;
+        run(&outer, 3).await
+    };
+    let ends = tokio::time::timeout(PATIENCE, async { tokio::join!(run(&outer, 0), waiter) }).await;
+    assert_eq!(ends.unwrap(), (Ok(0), Ok(3)));
+}
+
+#[tokio::test]
+async fn inner_calls_of_another_tenant_stay_within_its_quota() {
+    let runtime = runtime().await;
+    let (shop, library) = (runtime.tenant("shop", granted()).unwrap(), few_calls(&runtime, "library", 1, Duration::ZERO));
+    let inner = library.load_plugin::<Script>(wasm()).await.unwrap();
+    let ask = move |n| {
+        let inner = inner.clone();
+        async move { call_plugin(&inner, "hold job; sleep").await.map(|_| n) }
+    };
+    let outer = relay(&runtime, &shop, ask).await;
+    let second = async {
+        until("the lock", async || is_held(&runtime, &library, "job").await).await;
+        run(&outer, 0).await.unwrap_err().to_string()
+    };
+    tokio::select! {
+        end = run(&outer, 0) => panic!("{end:?}"),
+        why = second => assert!(why.contains("library") && why.contains("`calls`"), "{why}"),
+    }
+}
+
+#[tokio::test]
+async fn inner_call_counts_for_the_processor_time_of_the_call_around_it() {
+    let runtime = runtime().await;
+    let shop = runtime.tenant("shop", granted().call_limits(CallLimits::default().processor_time(Duration::from_millis(100))));
+    let inner = runtime.tenant("library", granted()).unwrap().load_plugin::<Script>(wasm()).await.unwrap();
+    let ask = move |n| {
+        let inner = inner.clone();
+        async move { CallMeter::default().measure(call_plugin(&inner, "repeat nothing")).await.0.map(|_| n) }
+    };
+    let outer = relay(&runtime, &shop.unwrap(), ask).await;
+    let (end, usage) = tokio::time::timeout(PATIENCE, CallMeter::default().measure(run(&outer, 0))).await.unwrap();
+    assert!(matches!(end, Err(GuestError::ProcessorTime { .. })) && usage.calls == 2, "{end:?}, {usage:?}");
+}
+
+#[tokio::test]
 async fn inner_call_ends_with_the_call_around_it() {
     let runtime = runtime().await;
     let tenant = runtime.tenant("shop", granted()).unwrap();
@@ -163,6 +243,19 @@ async fn holder_that_can_no_longer_be_called_gives_up_its_locks() {
     }
     runtime.wait_idle().await;
     assert!(holder.has_ended() && !other.has_ended() && !is_held(&runtime, &tenant, "stock").await);
+}
+
+#[tokio::test]
+async fn holder_whose_directory_is_withdrawn_gives_up_its_locks_between_its_calls() {
+    let (runtime, directory) = (runtime().await, tempfile::tempdir().unwrap());
+    let directories = vec![Directory { host: directory.path().to_owned(), guest: "/data".to_owned(), write: false }];
+    let tenant = runtime.tenant("shop", granted().grant(Grant { directories, ..Grant::all() })).unwrap();
+    let mut holder = tenant.load_plugin::<Script>(wasm()).await.unwrap().start().await.unwrap();
+    call_instance(&mut holder, "hold stock").await.unwrap();
+    tenant.set_policy(granted()).unwrap();
+    runtime.wait_idle().await;
+    assert!(holder.has_ended() && !is_held(&runtime, &tenant, "stock").await);
+    assert!(matches!(call_instance(&mut holder, "nothing").await, Err(GuestError::Withdrawn { .. })));
 }
 
 #[tokio::test]
