@@ -79,23 +79,31 @@ impl RuntimeBuilder {
 
 impl Runtime {
     #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use `Tenant::policy`, or `Config::guest_policy`")]
+    #[deprecated(since = "0.1.0", note = "use `Tenant::current_policy`, or `Config::guest_policy`")]
     pub fn guest_policy(&self) -> &GuestPolicy {
         &self.inner.former_rights.policy
     }
 
     #[must_use]
     #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use the `grant` of `Tenant::policy`")]
+    #[deprecated(since = "0.1.0", note = "use the `grant` of `Tenant::current_policy`")]
     pub fn grant(&self) -> &Grant {
         &self.guest_policy().grant
     }
 
     #[must_use]
     #[doc(hidden)]
-    #[deprecated(since = "0.1.0", note = "use `get_call_limits` of `Tenant::policy`")]
+    #[deprecated(since = "0.1.0", note = "use `get_call_limits` of `Tenant::current_policy`")]
     pub fn guest_limits(&self) -> &GuestLimits {
         &self.guest_policy().limits
+    }
+}
+
+impl Tenant {
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.0", note = "this lacks the changes since the handle was made: use `current_policy`")]
+    pub fn policy(&self) -> &GuestPolicy {
+        &self.policy
     }
 }
 

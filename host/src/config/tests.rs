@@ -322,7 +322,10 @@ async fn config_guests_keep_their_prefixes_as_tenants_and_share_only_those_that_
         let runtime = crate::Runtime::builder().build().await.unwrap();
         for (guest, expected) in config.guests().zip(prefixes) {
             let tenant = guest.tenant(&runtime).unwrap();
-            assert_eq!((tenant.id(), (tenant.prefix().as_str(), tenant.policy().shared_prefix)), (guest.name(), *expected));
+            assert_eq!(
+                (tenant.id(), (tenant.prefix().as_str(), tenant.current_policy().shared_prefix)),
+                (guest.name(), *expected)
+            );
         }
     }
 }

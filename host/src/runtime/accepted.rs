@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::code::Wasm;
+use super::source::Wasm;
 use super::unknown_imports::UnknownImports;
 use super::{wasi_config, wasi_logging};
 use crate::component_info::{ComponentInfo, ComponentKind, Import, Language, is_stage};

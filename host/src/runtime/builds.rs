@@ -8,11 +8,12 @@ use wasmtime::Store;
 use wasmtime::component::Linker;
 
 use super::call::Call;
-use super::code::{Build, Code, Wasm};
+use super::code::{Build, Code};
 use super::error::GuestError;
 use super::loaded::Loaded;
 use super::pool::Changes;
 use super::run::GuestRun;
+use super::source::Wasm;
 use super::state::Host;
 use super::tenant::held::Held;
 use super::{CallMeter, ComponentDigest, ComponentSource, Tenant};

@@ -9,7 +9,7 @@ use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig};
 use super::footprint::Footprint;
 use super::platform_imports::has_platform_resources;
 use super::slots::Slots;
-pub(super) use super::source::Wasm;
+use super::source::Wasm;
 use super::state::Host;
 use super::unknown_imports::{UnknownImports, define_as_traps};
 use super::{accepted, check, wasi_config, wasi_logging};

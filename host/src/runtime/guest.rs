@@ -10,11 +10,12 @@ use wasmtime_wasi::I32Exit;
 
 use super::builds::{Builds, Exports};
 use super::check::Command;
-use super::code::{Build, Code, Wasm};
+use super::code::{Build, Code};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::{ExitStatus, GuestRun};
+use super::source::Wasm;
 use super::state::{GuestState, Host};
 use super::{ComponentDigest, ComponentSource, Plugins, Tenant};
 use crate::error::Error;
@@ -107,7 +108,7 @@ impl Guest {
 
     /// The policy with which it was loaded. [`Tenant::current_policy`] has later changes.
     pub fn policy(&self) -> &GuestPolicy {
-        self.loaded.tenant.policy()
+        &self.loaded.tenant.policy
     }
 
     /// The name in errors: the path of its file, or the name that was given with its bytes.

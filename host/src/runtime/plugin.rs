@@ -31,11 +31,12 @@ use wasmtime::Store;
 use wasmtime::component::{Accessor, InstancePre, Linker};
 
 use super::builds::{Builds, Exports};
-use super::code::{Build, Code, Wasm};
+use super::code::{Build, Code};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::pool::{Pool, Ticket};
 use super::run::GuestRun;
+use super::source::Wasm;
 use super::state::{GuestState, Host};
 use super::tenant::calls::Turn;
 use super::tenant::held::Held;

@@ -44,12 +44,13 @@ use wasmtime_wasi_http::{p2, p3};
 use super::builds::{Builds, Exports};
 use super::call::Call;
 use super::call_turns::{CallTurns, Permit, Rank};
-use super::code::{Build, Code, Wasm};
+use super::code::{Build, Code};
 use super::error::GuestError;
 use super::loaded::Loaded;
 use super::policy::GuestPolicy;
 use super::pool::Pool;
 use super::run::GuestRun;
+use super::source::Wasm;
 use super::state::Host;
 use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant, accepted, check};
 use crate::clock::after;
@@ -170,7 +171,7 @@ impl HttpGuest {
 
     /// The policy with which it was loaded. [`Tenant::current_policy`] has later changes.
     pub fn policy(&self) -> &GuestPolicy {
-        self.0.loaded.tenant.policy()
+        &self.0.loaded.tenant.policy
     }
 
     fn limits(&self) -> CallLimits {

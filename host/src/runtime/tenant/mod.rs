@@ -57,7 +57,7 @@ pub struct Tenant {
     /// That of the guests which this handle loads.
     live_policy: Arc<LivePolicy>,
     /// What that was when the handle was made.
-    policy: Arc<GuestPolicy>,
+    pub(crate) policy: Arc<GuestPolicy>,
 }
 
 /// The runtime lists this part, so it must not keep the runtime alive.
@@ -319,11 +319,6 @@ impl Tenant {
         self.state.account.id()
     }
 
-    /// The policy that its guests had when this handle was made. [`Tenant::current_policy`] has the changes since.
-    pub fn policy(&self) -> &GuestPolicy {
-        &self.policy
-    }
-
     /// The policy that the guests of this handle have now.
     #[must_use]
     pub fn current_policy(&self) -> Arc<GuestPolicy> {
@@ -401,7 +396,7 @@ impl Tenant {
     /// [`Error::Unavailable`], after which
     /// the call can be repeated.
     pub async fn delete_data(&self) -> Result<u64, Error> {
-        if self.policy().shared_prefix || !self.is_listed() {
+        if self.policy.shared_prefix || !self.is_listed() {
             let why = "is shared, so the data may belong to others too: clear its caches one by one";
             return Err(invalid_prefix(self.id(), why.to_owned()));
         }
