@@ -143,7 +143,7 @@ async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build
     let _one = if Call::is_running_here() { None } else { Some(loaded.tenant.state.loading.trial_start.lock().await) };
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
     let deadline = run.former_deadline_or(loaded.tenant.current_policy().get_call_limits().deadline);
-    let mut turn = loaded.background_turn(&run, deadline.map(CallMeter::with_processor_time).as_ref());
+    let mut turn = loaded.trial_turn(&run, deadline.map(CallMeter::with_processor_time).as_ref()).map_err(Failure::Tried)?;
     turn.deadline = Some(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE)));
     let mut prepared = loaded.prepare(run, build.code()).await.map_err(|why| match why {
         // No reserved place is free, or the grant is wrong.

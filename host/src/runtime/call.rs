@@ -1,17 +1,14 @@
 //! The call that this thread works for. Functions of the platform learn their caller from it, and the calls that they make are
 //! inner calls of it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use super::call_meter::Meters;
-use super::call_turns::{CallTurns, Permit};
+use super::call_turns::{CHAIN, CallTurns, Permit};
 use super::compute_threads::Clock;
 use super::error::GuestError;
 use super::loaded::Loaded;
 use crate::guest::Caller;
-
-/// How many calls around it a call can have, and still borrow a turn. So each turn stands for a bounded number of instances.
-const LOAN_DEPTH: usize = 8;
 
 tokio::task_local! {
     static CALL: Arc<Call>;
@@ -36,15 +33,29 @@ pub(super) struct Call {
     turns: Arc<CallTurns>,
     /// Its turn as a loan to inner calls.
     loan: OnceLock<Arc<CallTurns>>,
-    /// The turn is taken until its inner calls have ended too. A start without a call has none.
-    _permit: Option<Permit>,
+    occupied: Weak<OccupiedTurn>,
     outer: Option<Arc<Self>>,
 }
 
+/// A turn is taken until its call has ended, and the inner calls of the same tenant too.
+pub(super) struct OccupiedTurn {
+    _permit: Permit,
+    _of_lender: Option<Arc<Self>>,
+}
+
 impl Call {
-    pub(super) fn new(loaded: &Loaded, outer: Option<Arc<Self>>, permit: Option<Permit>, meters: Meters) -> Arc<Self> {
+    /// A start without a call has no permit.
+    pub(super) fn begin(
+        loaded: &Loaded,
+        outer: Option<Arc<Self>>,
+        permit: Option<Permit>,
+        meters: Meters,
+    ) -> (Arc<Self>, Option<Arc<OccupiedTurn>>) {
         let (caller, turns) = (Caller::new(loaded.account().id(), &loaded.name), Arc::clone(&loaded.tenant.state.calls));
-        Arc::new(Self { caller, meters, turns, loan: OnceLock::new(), _permit: permit, outer })
+        let of_lender = outer.as_ref().and_then(|outer| outer.nearest_in(&turns)?.occupied.upgrade());
+        let turn = permit.map(|permit| Arc::new(OccupiedTurn { _permit: permit, _of_lender: of_lender }));
+        let occupied = turn.as_ref().map_or_else(Weak::new, Arc::downgrade);
+        (Arc::new(Self { caller, meters, turns, loan: OnceLock::new(), occupied, outer }), turn)
     }
 
     /// The call whose guest is being polled on this thread.
@@ -65,6 +76,10 @@ impl Call {
         std::iter::successors(Some(self), |call| call.outer.as_deref())
     }
 
+    fn nearest_in(&self, turns: &Arc<CallTurns>) -> Option<&Self> {
+        self.chain().find(|call| Arc::ptr_eq(&call.turns, turns))
+    }
+
     /// How many calls are around an inner call of this one.
     pub(super) fn depth(&self) -> usize {
         self.chain().count()
@@ -78,7 +93,7 @@ impl Call {
     /// What an inner call of this one can borrow in place of one of `turns`: the turn of the nearest call of the same tenant. No other
     /// call can take that, so the holder of a lock never waits for those that wait for it.
     pub(super) fn loan_in(&self, turns: &Arc<CallTurns>) -> Option<&Arc<CallTurns>> {
-        let lender = self.chain().find(|call| Arc::ptr_eq(&call.turns, turns)).filter(|_| self.depth() <= LOAN_DEPTH)?;
+        let lender = self.nearest_in(turns).filter(|_| self.depth() <= CHAIN)?;
         Some(lender.loan.get_or_init(|| CallTurns::new(Some(1))))
     }
 

@@ -10,6 +10,9 @@ use tokio::sync::oneshot::{self, Receiver, Sender};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+/// How many inner calls one turn can stand for. That bounds the instances of a tenant whose guests call each other.
+pub(super) const CHAIN: usize = 8;
+
 /// The turns of a tenant's calls, of a handler's requests, or of the inner calls that borrow one turn.
 #[derive(Debug)]
 pub(super) struct CallTurns {
@@ -56,7 +59,7 @@ impl Count {
     fn admits(&self, rank: Rank) -> bool {
         self.max.is_none_or(|max| match rank {
             Rank::Outer => self.running < max,
-            Rank::Inner => self.running < max.saturating_add(self.blocked.min(max)),
+            Rank::Inner => self.running < max.saturating_add(self.blocked.min(max.saturating_mul(CHAIN))),
             Rank::Needed => true,
         })
     }
@@ -193,15 +196,15 @@ mod tests {
     }
 
     #[test]
-    fn turns_of_blocked_calls_go_to_inner_calls_only_and_at_most_double_the_limit() {
+    fn turns_of_blocked_calls_go_to_a_bounded_number_of_inner_calls() {
         let turns = CallTurns::new(Some(1));
         let (_running, mut outer) = (turns.take(Rank::Outer).unwrap(), queue(&turns, Rank::Outer));
-        let [mut first, mut second] = [(); 2].map(|()| queue(&turns, Rank::Inner));
-        let blocked = [turns.blocked(), turns.blocked()];
-        let first = first.try_recv().unwrap();
-        assert!(second.try_recv().is_err());
-        drop((blocked, first));
-        assert!(second.try_recv().is_err() && outer.try_recv().is_err());
+        let mut inner = [(); 20].map(|()| queue(&turns, Rank::Inner));
+        let blocked = [(); 20].map(|()| turns.blocked());
+        let granted: Vec<_> = inner.iter_mut().map_while(|place| place.try_recv().ok()).collect();
+        assert_eq!(granted.len(), CHAIN);
+        drop((blocked, granted));
+        assert!(inner[CHAIN].try_recv().is_err() && outer.try_recv().is_err());
     }
 
     #[test]

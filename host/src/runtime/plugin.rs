@@ -292,7 +292,7 @@ impl<W: PluginWorld> Plugin<W> {
             let (Some(slot), Ok(build)) = (self.loaded.code().slots.try_take(), self.builds.present(&self.loaded)) else {
                 return;
             };
-            let (plugin, turn) = (self.clone(), self.loaded.background_turn(&self.settings, None));
+            let (plugin, turn) = (self.clone(), self.loaded.background_turn(&self.settings));
             tokio::spawn(async move {
                 // A call that finds no instance starts one itself, and reports why it cannot.
                 let Ok(mut prepared) = plugin.loaded.prepare_in(slot, plugin.settings.clone(), build.code()) else { return };
@@ -414,7 +414,8 @@ impl<W: PluginWorld> PluginInstance<W> {
             Ok((held.put(live).ok().map(|()| held), answer))
         };
         let (live, answer) = self.loaded.run(turn, Box::pin(work)).await?;
-        self.live = live;
+        // A withdrawal at the end of the call has found the place of the instance empty.
+        self.live = live.filter(|_| self.check_rights().is_ok());
         Ok(answer)
     }
 }

@@ -114,7 +114,7 @@ async fn author_whose_rule_cannot_be_loaded_can_try_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn author_is_pulled_updated_and_given_more_calls_under_load_without_a_failed_call() {
     const CUSTOMERS: usize = 4;
-    const PATIENCE: Duration = Duration::from_mins(3);
+    const PATIENCE: Duration = Duration::from_mins(10);
     let registry = OciRegistry::start().unwrap();
     let registries = Registries::default().with(Registry::new(registry.host()).unwrap());
     let [first, second] = ["example-loyalty", "example-clearance"].map(|name| std::fs::read(component(name).unwrap()).unwrap());

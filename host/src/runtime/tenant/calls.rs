@@ -8,26 +8,32 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select_all};
 use futures_util::task::AtomicWaker;
-use tokio::sync::oneshot::Receiver;
-use tokio::time::timeout;
+use tokio::sync::oneshot::{self, Receiver};
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Tenant;
-use crate::account::{Account, Holding, TenantQuotas};
-use crate::runtime::call::Call;
+use crate::account::{Account, Holding};
+use crate::runtime::call::{Call, OccupiedTurn};
 use crate::runtime::call_meter::Meters;
 use crate::runtime::call_turns::{CallTurns, Permit, Rank};
+use crate::runtime::compute_threads::at_home;
 use crate::runtime::loaded::Loaded;
 use crate::runtime::{CallMeter, GuestError, GuestRun};
 
 /// The most calls around a call. It ends a recursion also in a tenant without quotas.
 const MAX_DEPTH: usize = 64;
 
+/// How long a turn is kept for an inner call whose caller is not polled.
+const COLLECTING: Duration = Duration::from_secs(1);
+
 /// The right of guest code to run, and the parts of the policy that were read when it got that right.
 pub(in crate::runtime) struct Turn {
     pub(in crate::runtime) call: Arc<Call>,
     pub(in crate::runtime) deadline: Option<Duration>,
     pub(in crate::runtime) reuse: u32,
+    _occupied: Option<Arc<OccupiedTurn>>,
     /// Lets a removal wait for code that may have no turn of its own.
     _token: Option<TaskTrackerToken>,
 }
@@ -45,13 +51,12 @@ impl Loaded {
         is_holder: impl FnOnce() -> bool,
     ) -> Result<Turn, GuestError> {
         let (account, turns, guest, outer) = (self.account(), &self.tenant.state.calls, &*self.name, Call::current());
-        if outer.as_ref().is_some_and(|outer| outer.depth() > MAX_DEPTH) {
-            return Err(GuestError::TooDeep { guest: guest.to_owned(), max: MAX_DEPTH });
-        }
-        let permit = match take_turn(turns, outer.as_deref(), is_holder) {
-            Ok(permit) => permit,
+        self.check_depth(outer.as_deref())?;
+        let permit = match (take_turn(turns, outer.as_deref(), is_holder), &outer) {
+            (Ok(permit), _) => permit,
             // Boxed, so that calls that need not wait stay small.
-            Err(places) => Box::pin(self.wait_for_turn(places, outer.as_deref())).await?,
+            (Err(places), None) => Box::pin(self.wait_for_turn(places, None)).await?,
+            (Err(places), Some(outer)) => Box::pin(self.wait_on_task(places, outer)).await?,
         };
         let token = outer.as_ref().map(|_| turns.token());
         // A shutdown lets running calls finish, and they need their inner calls for that.
@@ -59,31 +64,68 @@ impl Loaded {
         account.check_open().and_then(|()| running()).map_err(|why| GuestError::closed(guest, why))?;
         account.check_processor_time().map_err(|quota| GuestError::quota(guest, quota))?;
         account.count_call();
-        let meters = Meters::current().and(outer.iter().flat_map(|outer| outer.meters.all()));
-        meters.count_call();
-        Ok(Turn { _token: token, ..self.turn(run, outer, Some(permit), meters) })
+        let turn = Turn { _token: token, ..self.turn(run, outer, Some(permit), Meters::current()) };
+        turn.call.meters.count_call();
+        Ok(turn)
     }
 
-    /// The turn of a start without a call. `meter` is a further limit.
-    pub(in crate::runtime) fn background_turn(&self, run: &GuestRun, meter: Option<&CallMeter>) -> Turn {
-        Turn { _token: Some(self.account().cleanup_token()), ..self.turn(run, None, None, Meters::default().and(meter)) }
+    /// The turn of a start in advance, which is no call.
+    pub(in crate::runtime) fn background_turn(&self, run: &GuestRun) -> Turn {
+        Turn { _token: Some(self.account().cleanup_token()), ..self.turn(run, None, None, Meters::default()) }
+    }
+
+    /// The turn of the start that a load tries, which is no call either. `meter` is a further limit.
+    pub(in crate::runtime) fn trial_turn(&self, run: &GuestRun, meter: Option<&CallMeter>) -> Result<Turn, GuestError> {
+        let outer = Call::current();
+        self.check_depth(outer.as_deref())?;
+        Ok(Turn { _token: Some(self.account().cleanup_token()), ..self.turn(run, outer, None, Meters::default().and(meter)) })
+    }
+
+    fn check_depth(&self, outer: Option<&Call>) -> Result<(), GuestError> {
+        if outer.is_some_and(|outer| outer.depth() > MAX_DEPTH) {
+            return Err(GuestError::TooDeep { guest: self.name.to_string(), max: MAX_DEPTH });
+        }
+        Ok(())
     }
 
     fn turn(&self, run: &GuestRun, outer: Option<Arc<Call>>, permit: Option<Permit>, meters: Meters) -> Turn {
         let policy = self.tenant.current_policy();
         let limits = policy.get_call_limits();
-        let call = Call::new(self, outer, permit, meters.and(&limits.processor_time.map(CallMeter::with_processor_time)));
-        Turn { call, deadline: run.former_deadline_or(limits.deadline), reuse: policy.reuse, _token: None }
+        let own = limits.processor_time.map(CallMeter::with_processor_time);
+        let meters = meters.and(outer.iter().flat_map(|outer| outer.meters.all())).and(&own);
+        let (call, occupied) = Call::begin(self, outer, permit, meters);
+        Turn { call, deadline: run.former_deadline_or(limits.deadline), reuse: policy.reuse, _occupied: occupied, _token: None }
+    }
+
+    /// A guest's imports are not polled while it computes or pauses. Their places in the queue would then keep the turns that they get.
+    async fn wait_on_task(&self, places: Vec<Receiver<Permit>>, outer: &Arc<Call>) -> Result<Permit, GuestError> {
+        let (answer, (answered, is_answered)) = (Arc::new(Mutex::new(None)), oneshot::channel());
+        let (this, outer, theirs) = (self.clone(), Arc::clone(outer), Arc::clone(&answer));
+        let waiting = async move {
+            let turn = this.wait_for_turn(places, Some(&outer)).await;
+            *theirs.lock().unwrap_or_else(PoisonError::into_inner) = Some(turn);
+            let _ = answered.send(());
+            sleep(COLLECTING).await;
+            theirs.lock().unwrap_or_else(PoisonError::into_inner).take_if(|turn| turn.is_ok());
+        };
+        let _task = AbortOnDropHandle::new(at_home(|| tokio::spawn(waiting)));
+        let _ = is_answered.await;
+        let answer = answer.lock().unwrap_or_else(PoisonError::into_inner).take();
+        answer.unwrap_or_else(|| Err(self.without_turn()))
+    }
+
+    fn without_turn(&self) -> GuestError {
+        let calls = self.account().quotas().calls.unwrap_or(0);
+        GuestError::quota(&self.name, self.account().refusal("calls", format!("{calls} calls"), None))
     }
 
     async fn wait_for_turn(&self, places: Vec<Receiver<Permit>>, outer: Option<&Call>) -> Result<Permit, GuestError> {
         let (account, guest, turns) = (self.account(), &*self.name, &self.tenant.state.calls);
         let of_others = outer.into_iter().flat_map(Call::occupied_turns).filter(|other| !Arc::ptr_eq(other, turns));
         let _blocked: Vec<_> = of_others.map(CallTurns::blocked).collect();
-        let TenantQuotas { calls, wait, .. } = account.quotas();
-        match account.while_open(timeout(wait, select_all(places))).await {
+        match account.while_open(timeout(account.quotas().wait, select_all(places))).await {
             Ok(Ok((Ok(permit), ..))) => Ok(permit),
-            Ok(_) => Err(GuestError::quota(guest, account.refusal("calls", format!("{} calls", calls.unwrap_or(0)), None))),
+            Ok(_) => Err(self.without_turn()),
             Err(why) => Err(GuestError::closed(guest, why)),
         }
     }

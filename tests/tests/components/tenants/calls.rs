@@ -100,10 +100,41 @@ async fn inner_call_reaches_any_guest_from_an_async_function_on_the_only_turn() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inner_calls_pass_when_outer_calls_have_all_turns_of_two_tenants() {
     let runtime = runtime().await;
-    let tenants = ["a", "b"].map(|id| few_calls(&runtime, id, 4, Duration::from_mins(1)));
+    let tenants = ["a", "b"].map(|id| few_calls(&runtime, id, 4, PATIENCE));
     let relays = ring(&runtime, &tenants, 8).await;
     let ends = join_all(relays.iter().cycle().take(1_000).map(|relay| run(relay, 3))).await;
     assert!(ends.iter().all(|end| *end == Ok(3)), "{:?}", ends.iter().find(|end| end.is_err()));
+}
+
+#[tokio::test]
+async fn inner_calls_pass_in_a_ring_of_three_tenants_with_one_turn_each() {
+    let runtime = runtime().await;
+    let relays = ring(&runtime, &["a", "b", "c"].map(|id| few_calls(&runtime, id, 1, PATIENCE)), 3).await;
+    assert_eq!(join_all(relays.iter().map(|relay| run(relay, 2))).await, [Ok(2), Ok(2), Ok(2)]);
+}
+
+#[tokio::test]
+async fn inner_call_that_nobody_polls_keeps_no_turn_of_another_tenant() {
+    let runtime = runtime().await;
+    let (shop, library) = (runtime.tenant("shop", granted()).unwrap(), few_calls(&runtime, "library", 1, DAY));
+    let inner = library.load_plugin::<Script>(wasm()).await.unwrap();
+    let mut busy = Box::pin(call_plugin(&inner, "sleep"));
+    assert!(futures_util::poll!(busy.as_mut()).is_pending());
+    let (theirs, (queued, mut is_queued)) = (inner.clone(), tokio::sync::mpsc::unbounded_channel());
+    let ask = move |n| {
+        let (inner, queued) = (theirs.clone(), queued.clone());
+        async move {
+            let mut forgotten = Box::pin(async move { call_plugin(&inner, "nothing").await });
+            assert!(futures_util::poll!(forgotten.as_mut()).is_pending());
+            queued.send(forgotten).unwrap();
+            Ok(n)
+        }
+    };
+    assert_eq!(run(&relay(&runtime, &shop, ask).await, 0).await, Ok(0));
+    let forgotten = is_queued.recv().await.unwrap();
+    drop(busy);
+    assert_eq!(tokio::time::timeout(PATIENCE, call_plugin(&inner, "nothing")).await.unwrap().as_deref(), Ok("ok"));
+    assert!(matches!(forgotten.await, Err(GuestError::Quota { .. })));
 }
 
 #[tokio::test]
