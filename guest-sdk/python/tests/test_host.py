@@ -85,6 +85,8 @@ def component(tmp_path_factory, request):
     folder = tmp_path_factory.mktemp("component")
     shutil.copytree(ROOT / CONTRACTS[request.param], folder / "wit/deps/sync")
     (folder / "wit/world.wit").write_text(read(GUEST / "world.wit"))
+    for template in ("config.wit", "http.wit"):
+        (folder / "wit" / template).write_text(read(ROOT / "cli/templates/wit/http" / template))
     for template in ("guest/program.wit", "http/handler.wit"):
         text = read(ROOT / "cli/templates/wit" / template)
         # Its packages of WASI become a part of this one.

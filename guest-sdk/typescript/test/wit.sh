@@ -7,7 +7,8 @@ project() {
     rm -rf "build/$1"
     mkdir -p "build/$1/wit/deps"
     cp -R "$root/$2" "build/$1/wit/deps"
-    sed "s/{{wasi}}/0.2.10/g; s/imports@1.0.0/imports@$1/" $root/cli/templates/wit/http/handler.wit > "build/$1/wit/handler.wit"
+    cat $root/cli/templates/wit/http/handler.wit $root/cli/templates/wit/http/config.wit $root/cli/templates/wit/http/http.wit |
+        sed "s/{{wasi}}/0.2.10/g; s/imports@1.0.0/imports@$1/" > "build/$1/wit/handler.wit"
     jco guest-types "build/$1/wit" --quiet --world-name handler --out-dir "build/$1/types"
 }
 
