@@ -20,8 +20,8 @@ const SHORT: [&str; 4] = ["--seed", "122", "--seconds", "68"];
 /// Uses locks and caches from many processes while servers, network and clients are made to fail, and checks what happened.
 ///
 /// Prints a table for each topology: what was acquired, how often two held at once, which writes came with an old fence, how long
-/// anybody waited. Fails if a promise was broken; docs/locks.md says which kind of lock promises what. The seed is printed, and
-/// `--seed` brings the same faults again. Clocks are only stepped where libfaketime is installed.
+/// anybody waited. Fails if a promise was broken; docs/reference/locks.md says which kind of lock promises what. The seed is
+/// printed, and `--seed` brings the same faults again. Clocks are only stepped where libfaketime is installed.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// How long faults go on, all topologies together.

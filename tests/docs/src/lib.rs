@@ -1,10 +1,11 @@
-//! Tests of the code blocks in `README.md` and `docs/`. `docs/testing.md` says how to write one.
+//! Tests of the code blocks and links in `README.md` and `docs/`. `docs/testing.md` says how to write a block.
 //!
 //! `build.rs` puts all Rust blocks into this one test program, because each further program would link wasmtime again.
 #![cfg(test)]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod context;
+mod links;
 mod markdown;
 mod tests;
 

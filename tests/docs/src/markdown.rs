@@ -1,8 +1,8 @@
 //! Finds the code blocks of the pages, for `build.rs` and for the tests.
 
 use std::error::Error;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// A fenced code block.
 #[derive(Debug)]
@@ -26,18 +26,29 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The blocks in this language of `README.md` and of all pages in `docs/`.
-pub(crate) fn blocks(language: &str) -> Result<Vec<Block>, Box<dyn Error>> {
+/// `README.md` and all pages of the manual, relative to the workspace.
+pub(crate) fn pages() -> io::Result<Vec<String>> {
     let mut pages = vec!["README.md".to_owned()];
-    for file in fs::read_dir(root().join("docs"))? {
-        let file = file?;
-        if file.path().extension().is_some_and(|extension| extension == "md") {
-            pages.push(format!("docs/{}", file.file_name().display()));
+    let mut folders = vec!["docs".to_owned()];
+    while let Some(folder) = folders.pop() {
+        for file in fs::read_dir(root().join(&folder))? {
+            let file = file?;
+            let path = format!("{folder}/{}", file.file_name().display());
+            if file.file_type()?.is_dir() {
+                folders.push(path);
+            } else if file.path().extension().is_some_and(|extension| extension == "md") {
+                pages.push(path);
+            }
         }
     }
     pages.sort();
+    Ok(pages)
+}
+
+/// The blocks in this language of all [`pages`].
+pub(crate) fn blocks(language: &str) -> Result<Vec<Block>, Box<dyn Error>> {
     let mut blocks = Vec::new();
-    for page in pages {
+    for page in pages()? {
         blocks.extend(parse(&page, &fs::read_to_string(root().join(&page))?)?);
     }
     blocks.retain(|block| block.language == language);

@@ -2,7 +2,7 @@
 //!
 //! Every other task may overtake a waiter twice: once because the server decides who came first, and once because
 //! waiters may have to queue again. If a server or a client stalls for longer than places are kept, all waiters, or all
-//! of that client, queue again in any order (docs/locks.md).
+//! of that client, queue again in any order (docs/reference/locks.md).
 //!
 //! Such a stall is not recorded, and the history does not show it either: while one client stalls, others acquire the
 //! lock, and while one holder keeps the lock, nobody does. Waits are therefore not split at stalls. That would leave

@@ -3,7 +3,8 @@
 //! Each kind has to end in its typed error, within bounded time and with default limits (and a deadline, which has no default). Beside it, a
 //! neighbour that behaves is served all the time, and keeps its lock and its entries. At the end, the process uses as much memory as before.
 //!
-//! `docs/security.md` refers to these tests. They print a table: `cargo test --workspace --test components hostile:: -- --nocapture`.
+//! `docs/reference/security.md` refers to these tests. They print a table:
+//! `cargo test --workspace --test components hostile:: -- --nocapture`.
 //!
 //! To add a kind, add a command to `tests/guests/hostile` and a line to the table in [`guests`], [`files`] or [`stages`].
 
@@ -36,7 +37,7 @@ fn security_page_names_a_test_for_each_promise() {
     for directory in ["host/src", "cli/tests", "tests/tests"] {
         read_sources(&root.join(directory), &mut sources);
     }
-    let page = std::fs::read_to_string(root.join("docs/security.md")).unwrap();
+    let page = std::fs::read_to_string(root.join("docs/reference/security.md")).unwrap();
     let (_, promises) = page.split_once("## What is guaranteed").unwrap();
     let (promises, _) = promises.split_once("\n## ").unwrap();
     let rows =

@@ -1,4 +1,4 @@
-//! What `docs/security.md` promises about guests, for each kind of guest.
+//! What `docs/reference/security.md` promises about guests, for each kind of guest.
 
 use std::time::Duration;
 
