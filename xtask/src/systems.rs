@@ -13,7 +13,7 @@ use crate::toolchain;
 const SYSTEMS: [(&str, &str); 2] = [("macOS", "aarch64-apple-darwin"), ("Windows", "x86_64-pc-windows-gnu")];
 
 /// The links that the library and the SDK do not need for a build. Others are refused, because most runs check only some features.
-const ALLOWED_LINKS: [&str; 4] = ["LICENSE-APACHE", "LICENSE-MIT", "guest-sdk/wit", "cli/wit"];
+const ALLOWED_LINKS: [&str; 5] = ["LICENSE-APACHE", "LICENSE-MIT", "guest-sdk/wit", "cli/wit", "cli/templates"];
 
 /// Checks the types of the library and the SDK for macOS and Windows, in a copy without symbolic links.
 ///
@@ -54,7 +54,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
 fn copy_without_links(from: &Path, to: &Path) -> Result<()> {
     let metadata = from.symlink_metadata()?;
     if metadata.is_symlink() {
-        let allowed = ALLOWED_LINKS.iter().any(|link| from.ends_with(link));
+        let allowed = from.ancestors().any(|path| ALLOWED_LINKS.iter().any(|link| path.ends_with(link)));
         ensure!(allowed, "{} is a symbolic link, which a checkout on Windows may lack: use a file", from.display());
     } else if metadata.is_file() {
         fs::copy(from, to)?;
