@@ -5,7 +5,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::settings::{Settings, VARIABLES};
 use crate::{
-    bench, cache, check, compile, config, entry, held_locks, inspect, install, lock, new, push, run, serve, tokens, wit,
+    bench, cache, check, compile, config, entry, held_locks, inspect, install, lock, new, push, run, serve, tokens, top, wit,
 };
 
 /// Distributed locks and caches for the shell, and a runner for WebAssembly guests that use them.
@@ -47,6 +47,7 @@ pub(crate) enum Command {
     Cache(cache::Options),
     Lock(lock::Options),
     Locks(held_locks::Options),
+    Top(top::Options),
     Acquire(tokens::Acquire),
     Extend(tokens::Extend),
     Release(tokens::Release),

@@ -1,5 +1,7 @@
 //! `bellwether locks`: lists the locks that are held, and breaks one.
 
+use std::time::Duration;
+
 use bellwether::clock::millis;
 use bellwether::lock::{BreakOutcome, HeldLock, Holder, HolderAccess, HolderInfo, LockType, Locks};
 use clap::{Args, Subcommand, ValueEnum};
@@ -121,14 +123,20 @@ async fn list(settings: &Settings, as_json: bool) -> Result<u8, Failure> {
             output::note("no lock is held");
         }
     } else {
-        let titles = ["LOCK", "TYPE", "HELD BY", "HOLDS", "FENCE", "LEASE LEFT", "WAITERS", "HELD FOR"].map(str::to_owned);
-        output::table(&std::iter::once(titles).chain(held.iter().flat_map(rows)).collect::<Vec<_>>())?;
+        let rows = held.iter().flat_map(|lock| rows(lock, usize::MAX, time::show));
+        output::table(&std::iter::once(TITLES.map(str::to_owned)).chain(rows).collect::<Vec<_>>())?;
     }
     Ok(0)
 }
 
-/// A row for each holder.
-fn rows(lock: &HeldLock) -> Vec<[String; 8]> {
+/// The titles of the columns of a [`Row`].
+pub(crate) const TITLES: [&str; 8] = ["LOCK", "TYPE", "HELD BY", "HOLDS", "FENCE", "LEASE LEFT", "WAITERS", "HELD FOR"];
+
+/// A holder of a lock, in a table.
+pub(crate) type Row = [String; TITLES.len()];
+
+/// A row for each of the first holders, and one for the number of the others.
+pub(crate) fn rows(lock: &HeldLock, most_holders: usize, show_time: fn(Duration) -> String) -> Vec<Row> {
     let row = |holder: String, holds: &str, fence: String, left: String, held: String| {
         let (name, lock_type) = (lock.name().to_owned(), lock.lock_type().as_str().to_owned());
         [name, lock_type, holder, holds.to_owned(), fence, left, lock.waiters().to_string(), held]
@@ -136,10 +144,10 @@ fn rows(lock: &HeldLock) -> Vec<[String; 8]> {
     let dash = || "-".to_owned();
     let of = |holder: &HolderInfo| {
         let fence = holder.fence.map_or_else(dash, |fence| fence.to_string());
-        let left = holder.lease_left.map_or_else(|| "none".to_owned(), time::show);
-        row(title(holder), holder.part.as_str(), fence, left, lock.held_for(holder).map_or_else(dash, time::show))
+        let left = holder.lease_left.map_or_else(|| "none".to_owned(), show_time);
+        row(title(holder), holder.part.as_str(), fence, left, lock.held_for(holder).map_or_else(dash, show_time))
     };
-    let mut rows: Vec<_> = lock.holders().iter().map(of).collect();
+    let mut rows: Vec<_> = lock.holders().iter().take(most_holders).map(of).collect();
     let unlisted = lock.count().saturating_sub(rows.len() as u64);
     if unlisted > 0 {
         rows.push(row(format!("{unlisted} more"), "-", dash(), dash(), dash()));

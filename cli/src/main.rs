@@ -34,6 +34,7 @@ mod stage_times;
 mod stages;
 mod time;
 mod tokens;
+mod top;
 mod tune;
 mod value;
 mod wit;
@@ -75,6 +76,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Cache(command) => cache::cache(settings, command).await,
         Command::Lock(command) => lock::lock(settings, command).await,
         Command::Locks(command) => held_locks::locks(settings, command).await,
+        Command::Top(command) => top::top(settings, command).await,
         Command::Acquire(command) => tokens::acquire(settings, command).await,
         Command::Extend(command) => tokens::extend(settings, command).await,
         Command::Release(command) => tokens::release(settings, command).await,

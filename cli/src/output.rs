@@ -36,7 +36,7 @@ pub(crate) fn line(text: &str) -> Result<(), Failure> {
 /// # Errors
 /// As [`bytes`].
 pub(crate) fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> Result<(), Failure> {
-    let rows: Vec<_> = rows.iter().map(|row| row.each_ref().map(|cell| printable(cell).replace('\n', "\\n"))).collect();
+    let rows: Vec<_> = rows.iter().map(|row| row.each_ref().map(|text| cell(text))).collect();
     let mut widths = [0; COLUMNS];
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
@@ -50,6 +50,11 @@ pub(crate) fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> Result<
         text.push('\n');
     }
     bytes(text.as_bytes())
+}
+
+/// A text for one line of a terminal, with its control characters escaped.
+pub(crate) fn cell(text: &str) -> String {
+    printable(text).replace('\n', "\\n")
 }
 
 /// Prints JSON to stdout: on one line, or indented on a terminal.
@@ -103,6 +108,8 @@ pub(crate) fn init_logging(verbose: u8, command: &Command) -> WorkerGuard {
     };
     let chosen = std::env::var("BELLWETHER_LOG").ok().filter(|chosen| !chosen.is_empty());
     let filter = chosen.and_then(|chosen| EnvFilter::try_new(chosen).ok()).unwrap_or_else(|| EnvFilter::new(default));
+    // The lines would be written across the screen of `top`.
+    let filter = if matches!(command, Command::Top(_)) && is_terminal() { EnvFilter::new("off") } else { filter };
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(stderr.clone())
@@ -129,7 +136,9 @@ fn print(text: &str) {
 fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        if c.is_control() && c != '\n' { shown.extend(c.escape_default()) } else { shown.push(c) }
+        // These reverse the rest of a line. The name of a lock can have them.
+        let sets_direction = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if (c.is_control() && c != '\n') || sets_direction { shown.extend(c.escape_default()) } else { shown.push(c) }
     }
     shown
 }

@@ -2,7 +2,7 @@
 
 use crate::support::{bellwether, run};
 
-const COMMANDS: [&str; 18] = [
+const COMMANDS: [&str; 19] = [
     "run",
     "get",
     "set",
@@ -11,6 +11,7 @@ const COMMANDS: [&str; 18] = [
     "cache",
     "lock",
     "locks",
+    "top",
     "acquire",
     "extend",
     "release",

@@ -27,5 +27,6 @@ mod serve;
 mod stage_settings;
 mod support;
 mod tokens;
+mod top;
 mod tune;
 mod user_files;

@@ -1,6 +1,7 @@
 //! Runs the program and checks the outcome.
 
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
+use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
@@ -113,6 +114,18 @@ pub(crate) fn start(store: &str, args: &[&str]) -> Child {
 /// Waits for the program's end.
 pub(crate) fn finish(child: Child) -> Ended {
     Ended::of(child.wait_with_output().expect("the program ends"))
+}
+
+/// Sends a request of HTTP 1.0, whose response ends with the connection.
+pub(crate) fn http_request(address: &str, path: &str) -> io::Result<TcpStream> {
+    let mut stream = TcpStream::connect(address)?;
+    write!(stream, "GET {path} HTTP/1.0\r\nHost: example.com\r\n\r\n")?;
+    Ok(stream)
+}
+
+/// The response to such a request, with its head.
+pub(crate) fn http_get(address: &str, path: &str) -> io::Result<String> {
+    io::read_to_string(http_request(address, path)?)
 }
 
 /// Waits until a condition holds.
