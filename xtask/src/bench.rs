@@ -56,7 +56,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     // What locks and herds need is built without wasmtime, in a fraction of the time.
     let components = what.is_empty() || what.iter().any(|what| !matches!(what, What::Lock | What::Herd));
     if locks {
-        system_packages::ensure_all(steps)?;
+        system_packages::ensure_for_stores(steps)?;
     } else {
         system_packages::ensure_redis(steps)?;
     }

@@ -18,6 +18,14 @@ pub(crate) fn installer(steps: &Steps) -> Option<&'static str> {
     INSTALLERS.into_iter().find(|program| steps.works(program, &["--version"]))
 }
 
+/// A program from the `PATH`, or else from the package of the same name. `None` if there is neither it nor an installer.
+pub(crate) fn tool(steps: &Steps, name: &str, version: &str) -> Result<Option<PathBuf>> {
+    if steps.works(name, &["--version"]) {
+        return Ok(Some(name.into()));
+    }
+    installer(steps).map(|_| program(steps, name, version, name)).transpose()
+}
+
 /// The path of a program in a package of this version. Installs the package if need be.
 pub(crate) fn program(steps: &Steps, package: &str, version: &str, program: &str) -> Result<PathBuf> {
     let packages = steps.target().join("conda");

@@ -21,11 +21,7 @@ pub(crate) fn check(steps: &Steps) -> Result<()> {
         }
         Ok(())
     };
-    let program = if steps.works("cargo-deny", &["--version"]) {
-        "cargo-deny".into()
-    } else if conda::installer(steps).is_some() {
-        conda::program(steps, "cargo-deny", VERSION, "cargo-deny")?
-    } else {
+    let Some(program) = conda::tool(steps, "cargo-deny", VERSION)? else {
         let why = format!("cargo-deny is missing: run `cargo install cargo-deny`, or {}", conda::NO_INSTALLER);
         return skip(&[LICENCES, ADVISORIES], &why);
     };

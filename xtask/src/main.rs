@@ -13,6 +13,7 @@ mod components;
 mod conda;
 mod demo;
 mod dependencies;
+mod deploy;
 mod fuzz;
 mod linked_workspace;
 mod lint;
@@ -73,8 +74,10 @@ enum Chore {
     Chaos(chaos::Options),
     Soak(soak::Options),
     Fuzz(fuzz::Options),
-    /// Packs the crates as for a registry, and runs a guest with what was packed.
+    /// Packs the crates and the SDKs as for their registries, and builds and runs guests with what was packed.
     Package,
+    /// Checks the alert rules, the systemd unit, the Dockerfile and the workflows. Compiles nothing.
+    Deploy,
     /// Builds the example guests and stages as WebAssembly components.
     Components,
     /// Builds the stages that come with the project: Zstandard, Protobuf, and the identity for aredis.
@@ -101,7 +104,8 @@ fn main() -> anyhow::Result<()> {
         Chore::Soak(options) => soak::run(&steps, &options),
         Chore::Fuzz(options) => fuzz::run(&steps, &options),
         Chore::Redis(options) => redis::run(&steps, &options),
-        Chore::Package => package::run(&steps),
+        Chore::Package => steps.finish(package::run(&steps), false),
+        Chore::Deploy => steps.finish(deploy::check_files(&steps), false),
         Chore::Templates(options) => steps.finish(templates::run(&steps, &options), false),
         Chore::Stages => stages::run(&steps),
         Chore::Wit => Ok(xshell::cmd!(steps.shell(), "cargo run --quiet --package xtask-generate").run()?),

@@ -8,14 +8,15 @@ use crate::background::Job;
 use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
 use crate::{
-    background, chaos, compatibility, components, conda, dependencies, package, servers, soak, stages, system_packages, systems,
-    templates, test_programs, toolchain,
+    background, chaos, compatibility, components, conda, dependencies, deploy, package, servers, soak, stages, system_packages,
+    systems, templates, test_programs, toolchain,
 };
 
 /// Runs the checks that `lint` and `test` leave out.
 ///
 /// They cover dependencies, templates, packages (also each alone), compatibility with releases, other features and systems, rustdoc, other versions of the
-/// server, an exchange with oras, and short runs of chaos and soak. A step whose tools are missing is skipped, and the table at the end names it.
+/// server, an exchange with oras, the files to deploy with, the workflows, and short runs of chaos and soak.
+/// A step whose tools are missing is skipped, and the table at the end names it.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Fails if a step is skipped.
@@ -34,13 +35,13 @@ fn run_all(steps: &Steps) -> Result<()> {
         toolchain::ensure_lints(steps)?;
         toolchain::ensure_wasm(steps)?;
         system_packages::ensure_all(steps)?;
-        system_packages::ensure_registry(steps)?;
         all([
             servers::oldest_and_newest(steps).map(|servers| jobs.extend(servers)),
             chaos::short(steps).map(|job| jobs.push(job)),
             soak::short(steps).map(|job| jobs.push(job)),
             split_components(steps).map(|job| jobs.push(job)),
             exchange_with_oras(steps).map(|job| jobs.extend(job)),
+            deploy::dashboard(steps).map(|job| jobs.extend(job)),
         ])
     });
     let checked = background::run_beside(steps, jobs, |steps| {
@@ -49,6 +50,7 @@ fn run_all(steps: &Steps) -> Result<()> {
         let peers = cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
         all([
             dependencies::check(steps),
+            deploy::check_files(steps),
             steps.step("rustdoc", || Ok(rustdoc.run()?)),
             steps.step("each published package alone", || check_alone(steps)),
             steps.step("the bench with its peers", || Ok(peers.args(["--", "--deny", "warnings"]).run()?)),

@@ -1,5 +1,7 @@
 //! Programs of the system that the tests drive, installed by the system's package manager where that is allowed.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, bail};
 use xshell::cmd;
 
@@ -64,6 +66,32 @@ const WRK: Program = Program {
     packages: &[("apt-get", "wrk"), ("apk", "wrk"), ("brew", "wrk"), ("zypper", "wrk")],
 };
 
+const TMUX: Program = Program {
+    name: "tmux",
+    probe: &["tmux", "-V"],
+    why: "`bellwether top` is tested in it",
+    packages: &[("apt-get", "tmux"), ("dnf", "tmux"), ("apk", "tmux"), ("brew", "tmux"), ("pacman", "tmux"), ("zypper", "tmux")],
+};
+
+/// A program whose package would start a service that listens on all addresses. So Debian's package is only unpacked, in the folder of
+/// the target directory that has the program's name.
+pub(crate) struct Unpacked {
+    pub(crate) name: &'static str,
+    version_option: &'static str,
+    /// Its folder within the package.
+    folder: &'static str,
+    /// The packages that can have it. That differs between releases of Debian.
+    packages: &'static [&'static str],
+}
+
+const REGISTRY: Unpacked =
+    Unpacked { name: "docker-registry", version_option: "--version", folder: "usr/bin", packages: &["docker-registry"] };
+const NGINX: Unpacked = Unpacked { name: "nginx", version_option: "-v", folder: "usr/sbin", packages: &["nginx", "nginx-light"] };
+pub(crate) const PROMETHEUS: Unpacked =
+    Unpacked { name: "prometheus", version_option: "--version", folder: "usr/bin", packages: &["prometheus"] };
+pub(crate) const PROMTOOL: Unpacked =
+    Unpacked { name: "promtool", version_option: "--version", folder: "usr/bin", packages: &["prometheus", "promtool"] };
+
 /// Installs wrk if it is missing.
 pub(crate) fn ensure_wrk(steps: &Steps) -> Result<()> {
     WRK.ensure(steps)
@@ -74,33 +102,53 @@ pub(crate) fn ensure_redis(steps: &Steps) -> Result<()> {
     REDIS.ensure(steps)
 }
 
-/// Installs everything that the tests need and that is missing.
-pub(crate) fn ensure_all(steps: &Steps) -> Result<()> {
+/// Installs what the tests of stores need and what is missing.
+pub(crate) fn ensure_for_stores(steps: &Steps) -> Result<()> {
     [REDIS, VENV, FAKETIME].iter().try_for_each(|program| program.ensure(steps))
 }
 
-/// Unpacks Debian's `docker-registry` below the target directory, where the tests look for it. An installation would start a
-/// service that listens on all addresses.
-pub(crate) fn ensure_registry(steps: &Steps) -> Result<()> {
-    let (shell, folder) = (steps.shell(), steps.target().join("docker-registry"));
-    if steps.works("docker-registry", &["--version"]) || folder.join("usr/bin/docker-registry").exists() {
-        return Ok(());
-    }
-    let Some(install) = Install::with(steps, "apt-get", "docker-registry") else {
-        Steps::note("the tests of registries will fail: put the CNCF's Distribution on the PATH as `docker-registry`");
-        return Ok(());
-    };
-    shell.remove_path(&folder)?;
-    let _there = shell.push_dir(shell.create_dir(&folder)?);
-    let download = || cmd!(shell, "apt-get download docker-registry").run();
-    if download().is_err() {
-        if install.allowed {
-            Install { update: None, command: vec!["apt-get", "update"], ..install }.run(steps)?;
+/// Installs or unpacks everything that the tests need and that is missing.
+pub(crate) fn ensure_all(steps: &Steps) -> Result<()> {
+    ensure_for_stores(steps)?;
+    [TMUX, WRK].iter().try_for_each(|program| program.ensure(steps))?;
+    for program in [REGISTRY, NGINX] {
+        if program.get(steps)?.is_none() {
+            Steps::note(&format!("the tests that need {} will fail: put it on the PATH", program.name));
         }
-        download().context("could not download docker-registry: run `sudo apt-get update`")?;
     }
-    let packages = shell.read_dir(&folder)?;
-    Ok(cmd!(shell, "dpkg --extract {packages...} .").run()?)
+    Ok(())
+}
+
+impl Unpacked {
+    /// The program, from the `PATH` or unpacked. `None` if it is missing on a system without Debian's packages.
+    pub(crate) fn get(&self, steps: &Steps) -> Result<Option<PathBuf>> {
+        let (shell, folder) = (steps.shell(), steps.target().join(self.name));
+        let unpacked = folder.join(self.folder).join(self.name);
+        if steps.works(self.name, &[self.version_option]) {
+            return Ok(Some(self.name.into()));
+        }
+        if unpacked.exists() {
+            return Ok(Some(unpacked));
+        }
+        for &package in self.packages {
+            let Some(install) = Install::with(steps, "apt-get", package) else { return Ok(None) };
+            shell.remove_path(&folder)?;
+            let _there = shell.push_dir(shell.create_dir(&folder)?);
+            let download = || cmd!(shell, "apt-get download {package}").run();
+            if download().is_err() {
+                if install.allowed {
+                    Install { update: None, command: vec!["apt-get", "update"], ..install }.run(steps)?;
+                }
+                download().with_context(|| format!("could not download {package}: run `sudo apt-get update`"))?;
+            }
+            let downloaded = shell.read_dir(&folder)?;
+            cmd!(shell, "dpkg --extract {downloaded...} .").run()?;
+            if unpacked.exists() {
+                return Ok(Some(unpacked));
+            }
+        }
+        bail!("{} is not in the package {}: put it on the PATH", self.name, self.packages.join(" or "))
+    }
 }
 
 impl Program {

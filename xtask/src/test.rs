@@ -16,9 +16,9 @@ const SUITES: [(&str, &str); 3] =
 ///
 /// A suite that fails does not stop the others. The run ends with a table of its steps. `lint` and `release-check` have the other checks.
 ///
-/// What is missing is added first: the wasm target by rustup; redis-server, python3's venv and libfaketime by the
-/// system's package manager, if this user is root or sudo asks for no password. If not, the one command to run is printed.
-/// Debian's docker-registry is unpacked below `target/`.
+/// What is missing is added first: the wasm target by rustup; redis-server, python3's venv, libfaketime, tmux and wrk by
+/// the system's package manager, if this user is root or sudo asks for no password. If not, the one command to run is printed.
+/// Debian's docker-registry and nginx are unpacked below `target/`, so that no service starts.
 ///
 /// With a name, only the tests that have it in theirs run, and none of the other steps. All tests are built for that.
 ///
@@ -42,7 +42,7 @@ pub(crate) struct Options {
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let name = options.name.as_deref();
     let result = if options.servers {
-        system_packages::ensure_all(steps).and_then(|()| servers::test_all(steps, name))
+        system_packages::ensure_for_stores(steps).and_then(|()| servers::test_all(steps, name))
     } else if let Some(name) = name {
         steps.step(&format!("tests named {name}"), || run_named(steps, &["--workspace", "--tests"], name))
     } else {
@@ -70,8 +70,7 @@ pub(crate) fn names(steps: &Steps, targets: &[&str], args: &[&str]) -> Result<Ve
 fn run_all(steps: &Steps) -> Result<()> {
     steps.step("looking for what is needed", || {
         toolchain::ensure_wasm(steps)?;
-        system_packages::ensure_all(steps)?;
-        system_packages::ensure_registry(steps)
+        system_packages::ensure_all(steps)
     })?;
     steps.step("building the components", || components::build_for_tests(steps))?;
     let mut programs = steps.step("building the tests", || test_programs::build(steps, &[]))?;

@@ -1,0 +1,56 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  # New advisories appear without a commit.
+  schedule:
+    - cron: "17 4 * * 1"
+  # For the release.
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    name: .ci/run --strict
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The check of compatibility compiles the programs of earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Make room for the target directory
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Install the toolchain of rust-toolchain.toml
+        run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+      # The chores install everything else themselves.
+      - name: Install the tools without which steps are skipped
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends clang lld wasi-libc libclang-rt-dev-wasm32
+          cargo install --locked cargo-semver-checks
+      - run: .ci/run --strict
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs
+          path: target/logs

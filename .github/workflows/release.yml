@@ -1,0 +1,72 @@
+# Builds what a tag releases, and attaches it to a draft. RELEASING.md has the whole procedure.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+  # A rehearsal, which creates no draft.
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+
+  binaries:
+    strategy:
+      matrix:
+        # The binaries need a C library at least as new as that of these systems.
+        include:
+          - { runner: ubuntu-22.04, target: x86_64-unknown-linux-gnu }
+          - { runner: ubuntu-22.04-arm, target: aarch64-unknown-linux-gnu }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: cargo build --locked --profile dist --package bellwether-cli
+      - name: Check that the tag names this version
+        if: github.ref_type == 'tag'
+        run: test "$(target/dist/bellwether --version)" = "bellwether ${GITHUB_REF_NAME#v}"
+      - run: .ci/archive target/dist/bellwether ${{ matrix.target }} target/archives
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-${{ matrix.target }}
+          path: target/archives
+          if-no-files-found: error
+
+  image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: docker build --file deploy/Dockerfile --build-arg PROFILE=release --tag bellwether .
+      - run: docker run --rm bellwether --version
+
+  draft:
+    if: github.event_name == 'push'
+    needs: [ci, binaries, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: release-*
+          merge-multiple: true
+      - run: sha256sum -- *.tar.gz > SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "$GITHUB_REF_NAME" --notes "" -- *.tar.gz SHA256SUMS
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
