@@ -3,8 +3,8 @@
 import { host } from "#host";
 
 import { cacheHandle } from "./cache-handles";
-import { call, milliseconds, optionalMilliseconds, unwrap } from "./calls";
-import { decode, encode, encodeContent } from "./cbor";
+import { call, checkText, checkTexts, milliseconds, optionalMilliseconds, unwrap } from "./calls";
+import { decode, encode } from "./cbor";
 import { DecodeError } from "./errors";
 import type * as wit from "./host";
 import { type ComputedEntry, type Request, getOrCompute } from "./lookup";
@@ -31,7 +31,10 @@ export interface CacheOptions<T = unknown> {
   compressor?: string | null;
   /** A version with entries of its own, in place of the platform's. An empty text is no version. */
   version?: string | number;
-  /** Checks a stored value, and throws if it has another type. It has to accept what it returns. */
+  /**
+   * Checks a stored or computed value, and throws if it has another type. It has to accept what it returns. With it, an instance of a
+   * class is stored as its properties, from which it can make an instance again.
+   */
   parse?: (value: unknown) => T;
 }
 
@@ -67,7 +70,10 @@ export class Cache<T = unknown> {
     this.name = name;
     this.#options = { ...options };
     this.#id = JSON.stringify([name, given], (_, part: unknown) => (typeof part === "bigint" ? String(part) : part));
-    this.#open = () => host.Cache.open(name, given);
+    this.#open = () => {
+      checkText(given.version ?? "", "version");
+      return host.Cache.open(checkText(name, "name of a cache"), given);
+    };
   }
 
   /** The same cache in another version. `invalidateTag`, `deletePattern` and `clear` reach all versions. */
@@ -77,14 +83,14 @@ export class Cache<T = unknown> {
 
   /**
    * The value of an entry. If there is none, one caller among all processes computes it, and the others wait as long as that takes. An
-   * entry that cannot be read counts as missing. A value that cannot be stored is returned all the same, also during an outage.
+   * entry that cannot be read counts as missing. A value that cannot be stored is returned all the same, with a warning.
    */
   async getOrCompute<V extends T = T>(
     key: string,
     compute: (entry: ComputedEntry) => V | PromiseLike<V>,
     options: ComputeOptions = {},
   ): Promise<V> {
-    const values = await getOrCompute(this.#request<V>(options), [key], async (_, entry) => [await compute(entry)]);
+    const values = await getOrCompute(this.#request<V>(options), checkKeys([key]), async (_, entry) => [await compute(entry)]);
     return values[0] as V;
   }
 
@@ -94,7 +100,7 @@ export class Cache<T = unknown> {
     compute: (missing: string[], entry: ComputedEntry) => readonly V[] | PromiseLike<readonly V[]>,
     options: ComputeOptions = {},
   ): Promise<V[]> {
-    return getOrCompute(this.#request<V>(options), keys, compute);
+    return getOrCompute(this.#request<V>(options), checkKeys(keys), compute);
   }
 
   /** The value of an entry; `undefined` if there is none, or if it is stale and this caller has to recompute and `set` it. */
@@ -104,7 +110,7 @@ export class Cache<T = unknown> {
 
   /** The values of many entries, in the order of the keys. */
   async getMany<V extends T = T>(keys: readonly string[], options?: EntryOptions): Promise<(V | undefined)[]> {
-    return this.#get<V>([...keys], options);
+    return this.#get<V>(keys, options);
   }
 
   async set(key: string, value: T, options: WriteOptions = {}): Promise<void> {
@@ -131,12 +137,12 @@ export class Cache<T = unknown> {
 
   /** Deletes many entries, and returns how many existed. */
   async deleteMany(keys: readonly string[], options?: EntryOptions): Promise<number> {
-    return this.#delete([...keys], options);
+    return this.#delete(keys, options);
   }
 
   /** Deletes the entries whose key matches a pattern with `*`, `?` and `[a-z]`, and returns how many there were. */
   async deletePattern(pattern: string): Promise<number> {
-    return Number(this.#call((cache) => cache.deletePattern(pattern)));
+    return Number(this.#call((cache) => cache.deletePattern(checkText(pattern, "pattern"))));
   }
 
   /** Deletes all entries, and returns how many there were. */
@@ -146,32 +152,36 @@ export class Cache<T = unknown> {
 
   /** Removes all entries with the tag, also those that are still being computed. Returns false if no entry can have it. */
   async invalidateTag(tag: string): Promise<boolean> {
-    return this.#call((cache) => cache.invalidateTag(tag));
+    return this.#call((cache) => cache.invalidateTag(checkText(tag, "tag")));
   }
 
-  #get<V>(keys: string[], options: EntryOptions | undefined): (V | undefined)[] {
-    const results = this.#call((cache) => cache.get(keys, { content: contentOf(options), joined: false }));
+  #get<V>(keys: readonly string[], options: EntryOptions | undefined): (V | undefined)[] {
+    const results = this.#call((cache) => cache.get(checkKeys(keys), { content: contentOf(options), joined: false }));
     return Array.from(results, unwrap).map((reading) => (reading.tag === "hit" ? (this.#read(reading.val) as V) : undefined));
   }
 
   #set(entries: Iterable<readonly [string, T]>, options: WriteOptions): void {
-    const encoded = Array.from(entries, ([key, value]): [string, Uint8Array] => [key, encode(value)]);
-    const given = { content: contentOf(options), expire: expireOf(options), tags: [...(options.tags ?? [])] };
+    const encoded = Array.from(entries, ([key, value]): [string, Uint8Array] => [checkText(key, "key"), this.#write(value)]);
+    const given = { content: contentOf(options), expire: expireOf(options), tags: checkTexts(options.tags, "tag") };
     this.#call((cache) => cache.set(encoded, given));
   }
 
   #ttl(key: string, options: EntryOptions | undefined): Ttl {
-    const [ttl] = this.#call((cache) => cache.ttl([key], { content: contentOf(options) }));
+    const [ttl] = this.#call((cache) => cache.ttl(checkKeys([key]), { content: contentOf(options) }));
     if (ttl?.tag === "remaining") return Number(ttl.val);
     return ttl?.tag === "persistent" ? Infinity : undefined;
   }
 
-  #delete(keys: string[], options: EntryOptions | undefined): number {
-    return Number(this.#call((cache) => cache.delete(keys, { content: contentOf(options) })));
+  #delete(keys: readonly string[], options: EntryOptions | undefined): number {
+    return Number(this.#call((cache) => cache.delete(checkKeys(keys), { content: contentOf(options) })));
   }
 
   #call<R>(perform: (cache: wit.Cache) => R): R {
     return call(() => perform(cacheHandle(this.#id, this.#open)));
+  }
+
+  #write(value: unknown): Uint8Array {
+    return encode(value, this.#options.parse === undefined ? "value" : "parsed");
   }
 
   #read(cbor: Uint8Array): unknown {
@@ -192,17 +202,22 @@ export class Cache<T = unknown> {
       cache: this.name,
       scope: () => JSON.stringify([this.name, version?.toString(), stage(identity), content?.join()]),
       content,
-      tags: [...(options.tags ?? [])],
+      tags: checkTexts(options.tags, "tag"),
       expire: options.expire,
       failures: options.failures === undefined ? undefined : milliseconds(options.failures, "failures") || 1n,
       call: (perform) => this.#call(perform),
+      write: (value) => this.#write(value),
       read: (cbor) => this.#read(cbor) as V,
     };
   }
 }
 
+function checkKeys(keys: readonly string[]): string[] {
+  return checkTexts(keys, "key");
+}
+
 function contentOf(options: EntryOptions | undefined): Uint8Array | undefined {
-  return options?.content === undefined ? undefined : encodeContent(options.content);
+  return options?.content === undefined ? undefined : encode(options.content, "content");
 }
 
 function expireOf(options: WriteOptions): bigint | undefined {

@@ -2,6 +2,7 @@
 
 import { CorruptError, DeniedError, InvalidError, LimitError, NotHeldError, StageError, UnavailableError } from "./errors";
 import type { Expiry, Failure, Result, Wait } from "./host";
+import { isWellFormed } from "./text";
 
 /** The longest duration. */
 export const ENDLESS = 2n ** 64n - 1n;
@@ -62,6 +63,17 @@ export function callOnce<H extends Disposable, T>(open: () => H, perform: (handl
 /** An `InvalidError` in the form of those of the host. */
 export function invalid(text: string): InvalidError {
   return new InvalidError(`invalid: ${text}`);
+}
+
+/** A key or a name for the host. Other values and halves of surrogate pairs have no bytes of their own, so two could be the same key. */
+export function checkText(text: string, what: string): string {
+  if (typeof text !== "string") throw invalid(`the ${what} has the type ${typeof text}: give a string`);
+  if (!isWellFormed(text)) throw invalid(`the ${what} ${JSON.stringify(text)} has half of a surrogate pair: cut texts between characters`);
+  return text;
+}
+
+export function checkTexts(texts: Iterable<string> | undefined, what: string): string[] {
+  return Array.from(texts ?? [], (text) => checkText(text, what));
 }
 
 /** A duration for the host. The bindings would turn a negative one into a very long one. */

@@ -3,7 +3,7 @@
 import { host } from "#host";
 
 import { type Target, acquire, tryAcquire } from "./acquire";
-import { callOnce, invalid, milliseconds } from "./calls";
+import { callOnce, checkTexts, invalid, milliseconds } from "./calls";
 import { Guard } from "./guard";
 import type * as wit from "./host";
 
@@ -158,7 +158,11 @@ export class RwLock {
 
 function targetOf(target: wit.Target, ids: string[], options: wit.LockOptions): Target {
   const isAlwaysFair = target.tag !== "one" && target.tag !== "all";
-  return { ids, fair: options.fair || isAlwaysFair, open: () => host.Lock.open(target, options) };
+  const open = () => {
+    checkTexts(target.tag === "all" ? target.val : [target.tag === "permit" ? target.val.name : target.val], "name of a lock");
+    return host.Lock.open(target, options);
+  };
+  return { ids, fair: options.fair || isAlwaysFair, open };
 }
 
 function available(target: Target): number {

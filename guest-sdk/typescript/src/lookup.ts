@@ -2,8 +2,7 @@
 
 import { host } from "#host";
 
-import { call, invalid, optionalMilliseconds, waitFor } from "./calls";
-import { encode } from "./cbor";
+import { attempt, call, checkTexts, invalid, optionalMilliseconds, waitFor } from "./calls";
 import { crc32 } from "./crc32";
 import { BellwetherError, ComputationFailedError, CorruptError, DeniedError, InvalidError } from "./errors";
 import type * as wit from "./host";
@@ -34,6 +33,8 @@ export interface Request<T> {
   readonly expire: number | undefined;
   readonly failures: bigint | undefined;
   call<R>(perform: (cache: wit.Cache) => R): R;
+  /** Throws if the value would not come back as it is. */
+  write(value: T): Uint8Array;
   /** Throws if the value has another type. */
   read(cbor: Uint8Array): T;
 }
@@ -205,8 +206,8 @@ async function computeBatch<T>(
     if (count !== batch.length) {
       throw invalid(`the computation got ${batch.length} keys and returned ${count} values: return one value for each key, in their order`);
     }
-    store(flights, values, entry);
-    return batch.map(({ key }, at) => [key, values[at] as T]);
+    const stored = store(request, flights, values, entry);
+    return batch.map(({ key }, at) => [key, stored[at] as T]);
   } finally {
     for (const { key, flight } of batch) {
       takeVacancy(flight)?.[Symbol.dispose]();
@@ -216,20 +217,33 @@ async function computeBatch<T>(
   }
 }
 
-function store(flights: Flight[], values: readonly unknown[], { expire, tags }: ComputedEntry): void {
-  const options = { expire: optionalMilliseconds(expire, "expire"), tags };
-  const fills = flights.flatMap((flight, at) => {
-    flight.shared = orUndefined(() => encode(values[at]));
-    // The host counts and logs what it cannot store. That includes no bytes, for a value that cannot be encoded.
-    return flight.vacancy === undefined ? [] : [{ flight, vacancy: flight.vacancy, cbor: flight.shared ?? new Uint8Array() }];
+/** Stores the values that have a vacancy, and returns all in the form that a hit will have. */
+function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[], { expire, tags }: ComputedEntry): T[] {
+  const options = { expire: optionalMilliseconds(expire, "expire"), tags: checkTexts(tags, "tag") };
+  let refusal: string | undefined;
+  const values = flights.map((flight, at) => {
+    try {
+      const cbor = request.write(computed[at] as T);
+      const value = request.read(cbor);
+      flight.shared = cbor;
+      return value;
+    } catch (error) {
+      refusal ??= textOf(error);
+      return computed[at] as T;
+    }
   });
-  if (fills.length === 0) return;
-  const pairs = fills.map(({ vacancy, cbor }): [wit.Vacancy, Uint8Array] => [vacancy, cbor]);
-  const results = orUndefined(() => host.Vacancy.fill(pairs, options));
+  const fills = flights.flatMap((flight) => (flight.vacancy === undefined ? [] : [{ flight, vacancy: flight.vacancy }]));
+  // The host counts what it cannot store. That includes no bytes, for a value that was refused here.
+  const pairs = fills.map(({ flight, vacancy }): [wit.Vacancy, Uint8Array] => [vacancy, flight.shared ?? new Uint8Array()]);
+  const outcome = pairs.length === 0 ? undefined : attempt(() => host.Vacancy.fill(pairs, options));
   for (const [at, { flight }] of fills.entries()) {
+    const result = outcome?.tag === "ok" ? outcome.val[at] : outcome;
     // The entry was changed during the computation, so the waiters must not get the value.
-    if (results?.[at]?.val === "outdated") flight.shared = undefined;
+    if (result?.val === "outdated") flight.shared = undefined;
+    if (result?.tag === "err" && !result.val.transient) refusal ??= result.val.message;
   }
+  if (refusal !== undefined) console.warn(`the cache ${JSON.stringify(request.cache)} cannot store a value, so each call computes it: ${refusal}`);
+  return values;
 }
 
 /** Reports a failed computation. Returns the old value, if the platform serves it in place of the error. */

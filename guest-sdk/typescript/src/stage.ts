@@ -1,12 +1,12 @@
 // For stages. They may import nothing from the host, so this is a module of its own.
 
-import { decode, encode, ownBytes } from "./cbor";
+import { decodeItem, encode, ownBytes } from "./cbor";
 import { withErrorText } from "./exports";
 
 export { Float, Tagged } from "./cbor";
 export { withErrorText };
 
-/** A format of cache entries. Its values are those of a cache, except that a whole float is a `Float`. */
+/** A format of cache entries. Its values are the items of CBOR: every tag is a `Tagged`, and every whole float a `Float`. */
 export interface Format {
   serialize(value: unknown): Uint8Array;
   deserialize(bytes: Uint8Array): unknown;
@@ -21,7 +21,7 @@ export interface Serializer {
 /** Makes a serializer of two functions. The host gets the text of what they throw. */
 export function defineSerializer(format: Format): Serializer {
   return {
-    serialize: withErrorText((cbor: Uint8Array) => format.serialize(decode(cbor, true))),
-    deserialize: withErrorText((bytes: Uint8Array) => encode(format.deserialize(ownBytes(bytes)))),
+    serialize: withErrorText((cbor: Uint8Array) => format.serialize(decodeItem(cbor))),
+    deserialize: withErrorText((bytes: Uint8Array) => encode(format.deserialize(ownBytes(bytes)), "item")),
   };
 }

@@ -4,3 +4,19 @@ export function textOf(thrown: unknown): string {
   const message = (thrown as { message?: unknown } | null | undefined)?.message;
   return typeof message === "string" && message !== "" ? message : String(thrown);
 }
+
+/** What was thrown, for the log: an error has its type, its stack and its causes. */
+export function reportOf(thrown: unknown, causes = 4): string {
+  const { name, message, stack, cause } = Object(thrown) as Partial<Error>;
+  if (typeof stack !== "string") return textOf(thrown);
+  const head = `${name}: ${message}`;
+  // Only under Node.js does a stack begin with the message.
+  const report = stack.includes("\n    at ") ? stack.trimEnd() : `${head}\n${stack}`.trimEnd();
+  return cause === undefined || causes === 0 ? report : `${report}\ncaused by ${reportOf(cause, causes - 1)}`;
+}
+
+/** Whether UTF-8 can hold the text. Encoders give all halves of surrogate pairs the same bytes. */
+export function isWellFormed(text: string): boolean {
+  // Projects check this file against the types of ES2022.
+  return (text as unknown as { isWellFormed(): boolean }).isWellFormed();
+}

@@ -11,6 +11,7 @@ export async function rejects(promise: Promise<unknown>, type: abstract new (...
 
 function describe(value: unknown): string {
   if (typeof value !== "object" || value === null) return `${typeof value} ${Object.is(value, -0) ? "-0" : String(value)}`;
+  if (value instanceof Date) return `Date(${value.getTime()})`;
   const parts = Symbol.iterator in value ? [...(value as Iterable<unknown>)] : Object.entries(value);
   return `${value.constructor.name}(${parts.map(describe).join(", ")})`;
 }

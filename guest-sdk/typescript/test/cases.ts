@@ -8,6 +8,7 @@ import { equal, rejects } from "./assert";
 export type Case = (name: string, pass: (milliseconds: number) => Promise<void>) => Promise<void>;
 
 export const sleep = (time: number) => new Promise<void>((resolve) => setTimeout(resolve, time));
+export const startInterval = () => setInterval(() => undefined, 60_000);
 const times = <T>(count: number, run: (at: number) => Promise<T>) => Promise.all(Array.from({ length: count }, (_, at) => run(at)));
 const unexpected = () => Promise.reject(new Error("this was not to be called"));
 
@@ -35,9 +36,38 @@ export const CASES: Record<string, Case> = {
     await cache.set("value", value);
     await cache.set("null", null);
     await cache.set("holes", { gone: undefined, list: [undefined] });
-    equal(await cache.getMany(["value", "null", "missing", "holes"]), [value, null, undefined, { list: [null] }]);
+    equal(await cache.getMany(["value", "null", "missing", "holes"]), [value, null, undefined, { list: [undefined] }]);
     equal(await cache.getOrCompute("null", unexpected), null);
-    for (const bad of [undefined, new Date(), 2n ** 64n]) await rejects(cache.set("bad", bad), sdk.EncodeError);
+    for (const bad of [undefined, new Date(NaN), new URL("https://example.com"), "\ud83d"]) await rejects(cache.set("bad", bad), sdk.EncodeError);
+  },
+
+  async "hit and miss have the types of the computed value"(name) {
+    const value = { when: new Date(1), stock: new Map([["apple", 3n]]), tags: new Set(["a"]), huge: -(2n ** 80n), samples: Float32Array.of(NaN) };
+    const cache = new Cache(name);
+    equal([await cache.getOrCompute("key", () => value), await cache.getOrCompute("key", unexpected)], [value, value]);
+  },
+
+  async "contents of different types have entries of their own"(name) {
+    const contents = [{ a: 1 }, new Map([["a", 1]]), [null], [undefined], new Set([null]), Uint8Array.of(1), Int8Array.of(1)];
+    equal(await times(7, (at) => new Cache(name).getOrCompute("key", () => at, { content: contents[at] })), [0, 1, 2, 3, 4, 5, 6]);
+  },
+
+  async "key or name without bytes of its own is refused"(name) {
+    const cache = new Cache(name);
+    for (const bad of ["\ud83d", 7 as unknown as string]) {
+      const reads = [cache.get(bad), cache.getOrCompute(bad, unexpected), cache.exists(bad), new Cache(bad).get("key")];
+      const writes = [cache.set(bad, 1), cache.set("key", 1, { tags: [bad] }), cache.delete(bad), cache.invalidateTag(bad)];
+      await Promise.all([...reads, ...writes, new Lock(bad).acquire()].map((call) => rejects(call, sdk.InvalidError, /surrogate|a string/)));
+    }
+  },
+
+  async "serializer refuses what its format lacks"(name) {
+    const [json, bytes] = [new Cache(name, { serializer: "json" }), new Cache(name, { serializer: null })];
+    for (const bad of [new Date(0), 1n, NaN, [undefined], Uint8Array.of(1)]) await rejects(json.set("key", { bad }), sdk.StageError);
+    await rejects(bytes.set("key", "text"), sdk.InvalidError);
+    await json.set("json", { list: [1.5, null], note: undefined });
+    await bytes.set("bytes", Uint8Array.of(1));
+    equal([await json.get("json"), await bytes.get("bytes")], [{ list: [1.5, null] }, Uint8Array.of(1)]);
   },
 
   async "entries expire and are deleted"(name, pass) {
@@ -134,10 +164,16 @@ export const CASES: Record<string, Case> = {
     equal(await cache.getOrCompute("a", () => cache.getOrCompute("a", () => 1, { content: 0 })), 1);
   },
 
-  async "computation whose value cannot be stored returns it"(name) {
-    const cache = new Cache(name);
-    equal(await times(2, () => cache.getOrCompute("key", () => sleep(1).then(() => new Set([1])))), [new Set([1]), new Set([1])]);
-    equal(await cache.exists("key"), false);
+  async "computation whose value cannot be stored returns it, with a warning"(name) {
+    const [cache, { warn }, warnings] = [new Cache(name), console, [] as string[]];
+    console.warn = (warning: string) => warnings.push(warning);
+    try {
+      equal(await times(2, () => cache.getOrCompute("key", () => sleep(1).then(() => /a/))), [/a/, /a/]);
+      equal(await new Cache(name, { serializer: "json" }).getOrCompute("key", () => new Set([1])), new Set([1]));
+    } finally {
+      console.warn = warn;
+    }
+    equal([await cache.exists("key"), warnings.map((warning) => /RegExp|json/.exec(warning)?.[0])], [false, ["RegExp", "RegExp", "json"]]);
   },
 
   async "computation from before a deletion is not shared"(name) {

@@ -3,10 +3,11 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { VALUES } from "../../../tests/languages/typescript/component";
-import { decode, encode, encodeContent } from "../src/cbor";
+import { decode, encode } from "../src/cbor";
 import { crc32 } from "../src/crc32";
-import { Float, defineSerializer, withErrorText } from "../src/stage";
+import { Float, Tagged, defineSerializer, withErrorText } from "../src/stage";
 
+const encodeContent = (content: unknown) => encode(content, "content");
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
 const lines = readFileSync("../../../tests/languages/values.tsv", "utf8").trim().split("\n");
 const TABLE = Object.fromEntries(lines.map((line) => line.split("\t")));
@@ -21,7 +22,7 @@ test("values agree with the table of all SDKs", () => {
 });
 
 test("values cannot change a prototype", () => {
-  const value = decode(encode(new Map([["__proto__", { isAdmin: true }]]))) as { isAdmin?: boolean };
+  const value = decode(encode(JSON.parse('{ "__proto__": { "isAdmin": true } }'))) as { isAdmin?: boolean };
   assert.deepEqual([Object.keys(value), value.isAdmin], [["__proto__"], undefined]);
 });
 
@@ -39,6 +40,16 @@ test("serializer gets and returns values, and keeps whole floats", () => {
   const cbor = "8301f93c00f93800";
   assert.equal(hex(serializer.deserialize(serializer.serialize(Buffer.from(cbor, "hex")))), cbor);
   assert.deepEqual(kept, [1, new Float(1), 0.5]);
+});
+
+test("serializer gets tags as they are, and returns maps, integers and bytes without tags", () => {
+  let kept: unknown;
+  const { serialize, deserialize } = defineSerializer({
+    serialize: (value) => ((kept = value), new Uint8Array()),
+    deserialize: () => [new Map([["a", 1n]]), Buffer.of(1), new ArrayBuffer(0), kept],
+  });
+  assert.equal(hex(deserialize(serialize(encode([new Set(), undefined])))), "84a161610141014082d9010280f7");
+  assert.deepEqual(kept, [new Tagged(258, []), undefined]);
 });
 
 test("exports throw the text of an error", async () => {

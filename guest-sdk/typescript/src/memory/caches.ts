@@ -1,6 +1,7 @@
-// Caches in memory. They have no stages.
+// Caches in memory. They have no stages, but refuse the values that the serializer `json` or no serializer would.
 
 import { attempt, fail, failure, timeOf } from "../calls";
+import { Float, Tagged, decodeItem } from "../cbor";
 import { crc32 } from "../crc32";
 import type * as wit from "../host";
 import { type Entry, checkAvailable, checkName, checkSize, checkTime, refuse, store } from "./store";
@@ -22,12 +23,14 @@ export const caches: Pick<wit.Contract, "Cache" | "Vacancy"> = {
 class Cache implements wit.Cache {
   readonly #name: string;
   readonly #version: string;
+  readonly #serializer: wit.Stage;
   readonly #expire: bigint | undefined;
   readonly #herd: { herdTimeout: bigint; extendTimeout: bigint } | undefined;
 
-  constructor(name: string, { version = "", expire, herd }: wit.CacheOptions) {
+  constructor(name: string, { version = "", expire, herd, serializer }: wit.CacheOptions) {
     this.#name = name;
     this.#version = version;
+    this.#serializer = serializer;
     this.#expire = timeOf(expire);
     this.#herd = herd.tag === "on" ? herd.val : undefined;
     checkName("cache name", name);
@@ -116,6 +119,7 @@ class Cache implements wit.Cache {
     checkTags(tags);
     checkTime("expiry", expire);
     if (cbor.length === 0) refuse("the value is not CBOR");
+    checkFormat(this.#serializer, cbor);
     const expires = store.now + Number(expire ?? this.#expire ?? Infinity);
     remove(entry);
     entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: expires + Number(this.#herd?.herdTimeout ?? 0) };
@@ -169,6 +173,19 @@ function remove(entry: Entry): boolean {
   const existed = entry.value !== undefined;
   entry.value = entry.failure = entry.claim = undefined;
   return existed;
+}
+
+function checkFormat(serializer: wit.Stage, cbor: Uint8Array): void {
+  if (serializer.tag === "none" && !(decodeItem(cbor) instanceof Uint8Array)) refuse("a cache without a serializer takes only a Uint8Array");
+  if (serializer.tag === "named" && serializer.val === "json" && !isJson(decodeItem(cbor))) {
+    fail(failure("stage", "the serializer json takes only null, booleans, finite numbers, strings, and arrays and objects of these"));
+  }
+}
+
+function isJson(item: unknown): boolean {
+  if (item === undefined || item instanceof Uint8Array || item instanceof Map || item instanceof Tagged) return false;
+  if (typeof item === "number" || item instanceof Float) return Number.isFinite(Number(item));
+  return typeof item !== "object" || item === null || Object.values(item).every(isJson);
 }
 
 function checkTags(tags: string[]): void {

@@ -32,6 +32,7 @@ export function deserialize(stored: Uint8Array): unknown {
 function pack(value: unknown, blobs: Uint8Array[]): unknown {
   if (typeof value === "string" && value.length > LONG_TEXT) return ["text", pack(new TextEncoder().encode(value), blobs)];
   if (value === null || typeof value === "boolean" || typeof value === "string") return value;
+  if (value === undefined) return ["undefined"];
   if (typeof value === "bigint") return ["integer", String(value)];
   if (value instanceof Float || typeof value === "number") {
     if (Object.is(Number(value), -0)) return ["float", "-0"];
@@ -50,6 +51,7 @@ function pack(value: unknown, blobs: Uint8Array[]): unknown {
 function unpack(packed: unknown, nextBlob: (length: number) => Uint8Array): unknown {
   if (!Array.isArray(packed)) return packed;
   const [type, content] = packed;
+  if (type === "undefined") return undefined;
   if (type === "integer") return BigInt(content);
   if (type === "float") return new Float(content);
   if (type === "bytes") return nextBlob(content);
