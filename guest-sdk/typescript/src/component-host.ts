@@ -3,6 +3,7 @@
 // The engine cannot find out which imports a world has, so the bundler chooses the version, by the condition `bellwether-1`.
 import { contract } from "#contract";
 
+import { howToSet, readSetting } from "./engine/settings";
 import type { Host } from "./host";
 
 let current: readonly object[] | undefined;
@@ -10,6 +11,8 @@ let current: readonly object[] | undefined;
 export const host: Host = {
   ...contract,
   now: () => performance.now(),
+  setting: readSetting,
+  howToSet,
   // The engine has no AsyncLocalStorage, so a computation is only known until its first `await`.
   computing: {
     getStore: () => current,

@@ -1,6 +1,7 @@
 // Functions that a component exports.
 
-import { textOf } from "./text";
+import { finishWork } from "./background";
+import { reportOf, textOf } from "./text";
 
 /**
  * Makes a function fit for an export that returns `result<_, string>`: the host gets the text of what it throws. jco passes on a string,
@@ -17,14 +18,15 @@ export function withErrorText<A extends unknown[], R>(exported: (...args: A) => 
   };
 }
 
-/** The export `run` of a program. An error that `program` throws is printed, and ends it with status 1. */
+/** The export `run` of a program. An error that `program` throws is printed with its stack, and ends it with status 1. */
 export function main(program: () => unknown): { run(): Promise<void> } {
   return {
     async run() {
       try {
         await program();
+        await finishWork();
       } catch (thrown) {
-        console.error(textOf(thrown));
+        console.error(reportOf(thrown));
         throwText(thrown);
       }
     },

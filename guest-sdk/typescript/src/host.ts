@@ -11,6 +11,9 @@ export interface Contract {
 export interface Host extends Contract {
   /** The time in milliseconds, for deadlines. */
   now(): number;
+  setting(name: string): string | undefined;
+  /** The remedy for a setting without a value. */
+  howToSet(name: string): string;
   /** The entries within whose computations the caller is. */
   computing: {
     getStore(): readonly object[] | undefined;

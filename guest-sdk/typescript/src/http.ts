@@ -2,10 +2,16 @@
 //
 // The engine has `fetch` events for this, but they fail at the second request of an instance, so `serve --reuse` cannot use them.
 
+import "./engine/index";
+
 import { Fields, type IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam } from "wasi:http/types@0.2.10";
 import type { InputStream, OutputStream } from "wasi:io/streams@0.2.10";
 
-import { textOf } from "./text";
+import { finishWork, track } from "./background";
+import { type Settings, settingsOfRequest } from "./engine/settings";
+import { reportOf, textOf } from "./text";
+
+export type { Settings };
 
 const READ_SIZE = 65_536n;
 
@@ -14,50 +20,98 @@ export interface IncomingHandler {
   handle(request: IncomingRequest, out: ResponseOutparam): Promise<void>;
 }
 
+/** The third argument of a handler, and `c.executionCtx` in Hono. */
+export interface ExecutionContext {
+  /** Lets the request go on after its response, until the work is done. An error of the work is printed. */
+  waitUntil(work: PromiseLike<unknown>): void;
+  /** Frameworks expect this function. It throws, because there is no server behind a handler. */
+  passThroughOnException(): void;
+  readonly props: undefined;
+}
+
+/** A function that answers requests. `settings` is `c.env` in Hono. */
+export type Handler = (request: Request, settings: Settings, context: ExecutionContext) => Response | PromiseLike<Response>;
+
+/** A response that is ready to be sent. */
+interface Answer {
+  head: OutgoingResponse;
+  body?: { chunks: ReadableStreamDefaultReader<Uint8Array>; first: Promise<ReadableStreamReadResult<Uint8Array>> };
+}
+
+const CONTEXT: ExecutionContext = {
+  waitUntil(work) {
+    void track(Promise.resolve(work).catch((thrown: unknown) => console.error(`the work of \`waitUntil\` failed: ${reportOf(thrown)}`)));
+  },
+  passThroughOnException() {
+    throw new Error("there is no server to pass the request on to: catch the error, and call `fetch`");
+  },
+  props: undefined,
+};
+
 /**
  * Makes an HTTP handler of a function, such as `app.fetch` of Hono. The body of a request is read before the function is called; that of
- * a response is sent as it is produced. An error that the function throws is printed, and gives the status 500.
+ * a response is sent as it is produced. An error that the function throws is printed with its stack, and gives the status 500.
  */
-export function serve(fetch: (request: Request) => Response | PromiseLike<Response>): IncomingHandler {
-  const answer = async (incoming: IncomingRequest) => {
+export function serve(fetch: Handler): IncomingHandler {
+  const respond = (incoming: IncomingRequest, method: string) => {
     let request: Request;
     try {
-      request = receive(incoming);
+      request = receive(incoming, method);
     } catch (thrown) {
       return new Response(`the request cannot be read: ${textOf(thrown)}`, { status: 400 });
     }
-    return fetch(request);
+    return fetch(request, settingsOfRequest(), CONTEXT);
   };
   return {
     async handle(incoming, out) {
-      let head: OutgoingResponse;
-      let chunks: ReadableStreamDefaultReader<Uint8Array> | undefined;
+      const given = incoming.method();
+      const method = given.tag === "other" ? given.val : given.tag.toUpperCase();
+      let answer: Answer;
       try {
-        const response = await answer(incoming);
-        chunks = response.body?.getReader();
-        head = headOf(response);
+        answer = await prepare(await respond(incoming, method), method);
       } catch (thrown) {
-        console.error(textOf(thrown));
-        [head, chunks] = [headOf(new Response(null, { status: 500 })), undefined];
+        console.error(reportOf(thrown));
+        answer = { head: headOf(new Response(null, { status: 500 }), null) };
       } finally {
         incoming[Symbol.dispose]();
       }
-      const body = head.body();
-      ResponseOutparam.set(out, { tag: "ok", val: head });
-      await send(chunks, body);
+      const body = answer.head.body();
+      ResponseOutparam.set(out, { tag: "ok", val: answer.head });
+      await send(answer.body, body);
+      await finishWork();
     },
   };
 }
 
-function receive(incoming: IncomingRequest): Request {
-  const given = incoming.method();
-  const method = given.tag === "other" ? given.val : given.tag.toUpperCase();
+function receive(incoming: IncomingRequest, method: string): Request {
   const scheme = incoming.scheme()?.tag === "HTTPS" ? "https" : "http";
   const url = `${scheme}://${incoming.authority() ?? "localhost"}${incoming.pathWithQuery() ?? "/"}`;
-  const entries = withHandle(incoming.headers(), (fields) => fields.entries());
-  const headers = Array.from(entries, ([name, value]): [string, string] => [name, latin1(value)]);
+  const [headers, cookies]: [[string, string][], string[]] = [[], []];
+  for (const [name, value] of withHandle(incoming.headers(), (fields) => fields.entries())) {
+    if (name === "cookie") cookies.push(latin1(value));
+    else headers.push([name, latin1(value)]);
+  }
+  // HTTP/2 sends each cookie by itself, and the engine would join them with commas.
+  if (cookies.length > 0) headers.push(["cookie", cookies.join("; ")]);
   if (method === "GET" || method === "HEAD") return new Request(url, { method, headers });
   return new Request(url, { method, headers, body: withHandle(incoming.consume(), (body) => withHandle(body.stream(), readAll)) });
+}
+
+/**
+ * The engine adds `content-length` to each new response. That is wrong as soon as middleware copies the headers to another body, so the
+ * header is sent only with the length that the body turns out to have.
+ */
+async function prepare(response: Response, method: string): Promise<Answer> {
+  const chunks = response.body?.getReader();
+  if (method === "HEAD" || response.status === 304) {
+    chunks?.cancel().catch(() => undefined);
+    return { head: headOf(response, response.headers.get("content-length")) };
+  }
+  if (chunks === undefined) return { head: headOf(response, null) };
+  const first = chunks.read();
+  // A body of one piece has ended with its first read. The head of any other must not wait for it.
+  const isWhole = (await Promise.race([chunks.closed, Promise.resolve("open")])) !== "open";
+  return { head: headOf(response, isWhole ? String((await first).value?.byteLength ?? 0) : null), body: { chunks, first } };
 }
 
 function readAll(stream: InputStream): Uint8Array<ArrayBuffer> {
@@ -76,10 +130,11 @@ function readAll(stream: InputStream): Uint8Array<ArrayBuffer> {
   return all;
 }
 
-function headOf({ status, headers }: Response): OutgoingResponse {
+function headOf({ status, headers }: Response, length: string | null): OutgoingResponse {
   const fields = new Fields();
   try {
-    for (const [name, value] of headers) append(fields, name, value);
+    for (const [name, value] of headers) if (name !== "content-length") append(fields, name, value);
+    if (length !== null) append(fields, "content-length", length);
   } catch (thrown) {
     fields[Symbol.dispose]();
     throw thrown;
@@ -99,13 +154,13 @@ function append(fields: Fields, name: string, value: string): void {
   }
 }
 
-async function send(chunks: ReadableStreamDefaultReader<Uint8Array> | undefined, body: OutgoingBody): Promise<void> {
-  if (chunks !== undefined) {
-    const stream = body.write();
+async function send(given: Answer["body"], body: OutgoingBody): Promise<void> {
+  if (given !== undefined) {
+    const [{ chunks, first }, stream] = [given, body.write()];
     try {
-      for (let next = await chunks.read(); !next.done; next = await chunks.read()) writeAll(stream, next.value);
+      for (let next = await first; !next.done; next = await chunks.read()) writeAll(stream, next.value);
     } catch (thrown) {
-      if (!isClosed(thrown)) console.error(`the body of a response is incomplete: ${textOf(thrown)}`);
+      if (!isClosed(thrown)) console.error(`the body of a response is incomplete: ${reportOf(thrown)}`);
       stream[Symbol.dispose]();
       // Without `finish`, the client sees that the body is incomplete.
       body[Symbol.dispose]();
@@ -117,11 +172,12 @@ async function send(chunks: ReadableStreamDefaultReader<Uint8Array> | undefined,
     OutgoingBody.finish(body, undefined);
   } catch (thrown) {
     // The response to HEAD has the length of a body that it does not have.
-    if (chunks !== undefined) console.error(`the body of a response was refused: ${failureOf(thrown)?.tag ?? textOf(thrown)}`);
+    if (given !== undefined) console.error(`the body of a response was refused: ${failureOf(thrown)?.tag ?? textOf(thrown)}`);
   }
 }
 
 function writeAll(stream: OutputStream, bytes: Uint8Array): void {
+  if (bytes[Symbol.toStringTag] !== "Uint8Array") throw new TypeError("a chunk is no Uint8Array: encode it with TextEncoder");
   for (let at = 0; at < bytes.length; ) {
     const room = Number(stream.checkWrite());
     if (room === 0) stream.blockingFlush();

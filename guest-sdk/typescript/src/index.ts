@@ -9,3 +9,4 @@ export type { Guard } from "./guard";
 export { Lock, MultiLock, RwLock, Semaphore, withLock, withPermit, withReadLock, withWriteLock } from "./lock";
 export type { LockOptions, NamedLockOptions, WaitOptions } from "./lock";
 export type { ComputedEntry } from "./lookup";
+export { setting } from "./settings";

@@ -3,7 +3,7 @@
 import { instance } from "./instance";
 import { store } from "./memory/store";
 
-/** Empties all locks and caches, and ends an outage. Call it before each test. */
+/** Empties all locks, caches and settings, and ends an outage. Call it before each test. */
 export function reset(): void {
   store.reset();
   for (const held of [instance.flights, instance.claims, instance.holdings, instance.queues]) held.clear();
@@ -17,6 +17,11 @@ export function advance(milliseconds: number): void {
 /** Begins or ends an outage of the store. */
 export function setOutage(isDown: boolean): void {
   store.isDown = isDown;
+}
+
+/** Gives `setting` a value, which has priority over the environment of the process. */
+export function setSetting(name: string, value: string): void {
+  store.settings.set(name, value);
 }
 
 /** Takes the locks of this name from their holders, as the end of a lease would. */

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { Cache, InvalidError, Lock, NotHeldError, withLock } from "../src/index";
-import { advance, breakLock, reset, setOutage } from "../src/testing";
+import { Cache, InvalidError, Lock, NotHeldError, setting, withLock } from "../src/index";
+import { advance, breakLock, reset, setOutage, setSetting } from "../src/testing";
 import { CASES, OUTAGE_CASES, sleep } from "./cases";
 
 const pass = async (time: number) => advance(time);
@@ -35,6 +35,15 @@ test("outage under a lock computes the value, and fails the release", async () =
 });
 
 test("testing breaks a lock", () => assert.rejects(withLock("job", () => breakLock("job")), NotHeldError));
+
+test("setting is that of the test, or of the environment, or the fallback", () => {
+  process.env.SHOP_CURRENCY = "EUR";
+  setSetting("SHOP_CURRENCY", "");
+  assert.equal(setting("SHOP_CURRENCY", "USD"), "");
+  reset();
+  assert.deepEqual([setting("SHOP_CURRENCY", "USD"), setting("toString", "none")], ["EUR", "none"]);
+  assert.throws(() => setting("SHOP_SECRET"), { name: "InvalidError", message: /SHOP_SECRET/ });
+});
 
 test("testing resets entries and locks", async () => {
   await new Cache("pages").set("key", 1);

@@ -1,18 +1,21 @@
 #!/bin/sh
-# Writes the WIT and the types of a new HTTP handler into `build`, for each version that a world can include.
+# Writes the WIT, the types and the `bundle.mjs` of an HTTP handler into `build`, for each version that a world can include.
 set -e
 root=../../..
+templates=$root/cli/templates
 
 project() {
     rm -rf "build/$1"
     mkdir -p "build/$1/wit/deps"
     cp -R "$root/$2" "build/$1/wit/deps"
-    cat $root/cli/templates/wit/http/handler.wit $root/cli/templates/wit/http/config.wit $root/cli/templates/wit/http/http.wit |
-        sed "s/{{wasi}}/0.2.10/g; s/imports@1.0.0/imports@$1/" > "build/$1/wit/handler.wit"
-    jco guest-types "build/$1/wit" --quiet --world-name handler --out-dir "build/$1/types"
+    for file in $templates/wit/http/*.wit $templates/typescript/http/wit/*.wit; do
+        sed "s/{{wasi}}/0.2.10/g; s/imports@1.0.0/imports@$1/" "$file" > "build/$1/wit/${file##*/}"
+    done
+    sed 's|bellwether-guest/build|../../../src/bundler/index.mjs|' "$3" > "build/$1/bundle.mjs"
+    jco guest-types "build/$1/wit" --quiet --world-name handler-with-environment --out-dir "build/$1/types"
 }
 
-project 1.0.0 wit/sync
-project 0.2.1 wit/previous/0.2.1/sync
+project 1.0.0 wit/sync $templates/typescript/common/bundle.mjs
+project 0.2.1 wit/previous/0.2.1/sync host/released-bundle.mjs
 # The declarations of WASI are the same in both, and may exist only once.
 rm build/0.2.1/types/interfaces/wasi-*

@@ -1,13 +1,7 @@
-import { existsSync, readFileSync } from "node:fs";
+// The options with which jco bundles the sources. They are those of rolldown, and you can add your own.
 
-// The SDK has to know which version of `bellwether:sync` the world includes. `npm run types` has written it into this file.
-const types = "types/interfaces/bellwether-sync-types.d.ts";
-const isVersion0 = existsSync(types) && readFileSync(types, "utf8").includes("bellwether:sync/types@0.");
+import { bundleOptions, cacheEngine } from "bellwether-guest/build";
 
-export default {
-  // The host provides what imports like "bellwether:sync/lock@1.0.0" name.
-  external: [/^(bellwether|wasi):/],
-  resolve: isVersion0 ? {} : { conditionNames: ["bellwether-1", "import", "default"] },
-  // The engine of the component knows numbers such as `200n`.
-  transform: { target: "es2022" },
-};
+await cacheEngine();
+
+export default bundleOptions();

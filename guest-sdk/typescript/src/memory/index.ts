@@ -8,5 +8,13 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Host } from "../host";
 import { caches } from "./caches";
 import { locks } from "./locks";
+import { store } from "./store";
 
-export const host: Host = { ...caches, ...locks, now: () => performance.now(), computing: new AsyncLocalStorage() };
+export const host: Host = {
+  ...caches,
+  ...locks,
+  now: () => performance.now(),
+  setting: (name) => store.settings.get(name) ?? (Object.hasOwn(process.env, name) ? process.env[name] : undefined),
+  howToSet: (name) => `give it with \`setSetting("${name}", value)\` in a test, and with \`--config-value\` or \`--env\` in a component`,
+  computing: new AsyncLocalStorage(),
+};

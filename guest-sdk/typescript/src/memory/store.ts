@@ -29,11 +29,13 @@ export const store = {
   lastFence: 0n,
   entries: new Map<string, Entry>(),
   holders: new Set<Holder>(),
+  settings: new Map<string, string>(),
 
   reset(): void {
     this.isDown = false;
     this.entries.clear();
     this.holders.clear();
+    this.settings.clear();
   },
 };
 

@@ -1,11 +1,22 @@
 // The component of the tests on a real host. It is an HTTP handler, so that one build serves for the cases and for `serve`.
 
-import { serve } from "../../src/http";
-import { Cache, withLock } from "../../src/index";
-import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { type ExecutionContext, type Settings, serve } from "../../src/http";
+import { Cache, setting, withLock } from "../../src/index";
+import { CASES, OUTAGE_CASES, sleep, startInterval } from "../cases";
+import { WEB_CASES } from "../web-cases";
 
 const counters = new Cache<number>("counters");
 let requests = 0;
+
+const atBuild = [process.env.EARLY, outcomeOf(() => setting("EARLY", "fallback"))];
+
+function outcomeOf(read: () => string): string {
+  try {
+    return read();
+  } catch (error) {
+    return String(error);
+  }
+}
 
 function increment(name: string): Promise<number> {
   return withLock(name, async () => {
@@ -15,6 +26,10 @@ function increment(name: string): Promise<number> {
   });
 }
 
+async function afterManyPromises(): Promise<void> {
+  for (let count = 0; count < 200; count++) await Promise.resolve();
+}
+
 function brokenStream(): ReadableStream {
   return new ReadableStream({
     start: (stream) => stream.enqueue(Uint8Array.of(1)),
@@ -22,7 +37,28 @@ function brokenStream(): ReadableStream {
   });
 }
 
-const ROUTES: Record<string, (name: string, request: Request) => Promise<Response>> = {
+const ROUTES: Record<string, (name: string, request: Request, settings: Settings, context: ExecutionContext) => Promise<Response>> = {
+  web: async (name, request) => new Response(await WEB_CASES[name](await request.text()).then(() => "passed", String)),
+  settings: async (name, _, settings) => Response.json([outcomeOf(() => setting(name)), settings[name], process.env[name]]),
+  early: async () => Response.json(atBuild),
+  upload: async (_, request) => new Response((await request.formData()).get("file")),
+  cookies: async (_, request) => new Response(request.headers.get("cookie"), { headers: [["set-cookie", "a=1, b"], ["set-cookie", "c=2"]] }),
+  status: async (status) => new Response(null, { status: Number(status), headers: new Response("other").headers }),
+  // As middleware does, these give the headers of one response to another body.
+  replaced: async () => new Response("longer", new Response("short")),
+  streamed: async () => new Response(new Blob(["longer"]).stream(), new Response("short")),
+  async later(name, request, _, context) {
+    const server = await request.text();
+    const note = (value: string) => new Cache("later").set(name, value);
+    if (name === "given") context.waitUntil(sleep(50).then(() => note("done")));
+    if (name === "failed") context.waitUntil(sleep(1).then(() => Promise.reject(new RangeError("too late"))));
+    if (name === "fetched") void fetch(`${server}/echo`).then(async (response) => note(await response.text()));
+    // The first timer is set only after the response has been sent.
+    if (name === "bare") void afterManyPromises().then(() => sleep(20)).then(() => sleep(20)).then(() => note("done"));
+    if (name === "interval") startInterval();
+    return new Response("accepted");
+  },
+  noted: async (name) => new Response((await new Cache<string>("later").get(name)) ?? ""),
   async case(name) {
     const outcome = await (CASES[name] ?? OUTAGE_CASES[name])(name, sleep).then(() => "passed", String);
     return new Response(outcome);
@@ -31,7 +67,13 @@ const ROUTES: Record<string, (name: string, request: Request) => Promise<Respons
     const headers = { "x-seen": `${request.method} ${request.url} ${request.headers.get("x-given")}`, connection: "close" };
     return new Response(await request.arrayBuffer(), { status: 201, headers });
   },
-  throw: () => Promise.reject(new Error("thrown")),
+  throw: async function priceOfItem() {
+    throw new TypeError("thrown", { cause: new RangeError("beneath") });
+  },
+  async log() {
+    console.error(new SyntaxError("logged"));
+    return new Response((1234.5).toLocaleString("de-DE"));
+  },
   broken: async () => new Response(brokenStream()),
   report: async (name) => Response.json(await new Cache("reports").getOrCompute(name, () => sleep(100).then(() => increment(name)))),
   async requests(name) {
@@ -46,8 +88,8 @@ const ROUTES: Record<string, (name: string, request: Request) => Promise<Respons
   },
 };
 
-export const incomingHandler = serve((request) => {
+export const incomingHandler = serve((request, settings, context) => {
   const [, route, name = ""] = new URL(request.url).pathname.split("/");
   requests++;
-  return ROUTES[route](decodeURIComponent(name), request);
+  return ROUTES[route](decodeURIComponent(name), request, settings, context);
 });

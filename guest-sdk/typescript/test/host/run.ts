@@ -4,21 +4,45 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
+import { readdirSync, statSync } from "node:fs";
+import { connect } from "node:http2";
 import { type AddressInfo, createServer } from "node:net";
-import path from "node:path";
+import { text } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { WEB_CASES } from "../web-cases";
+import { startServer } from "../web-server";
 
 const PROJECT = `build/${process.env.CONTRACT ?? "1.0.0"}`;
 const COMPONENT = `${PROJECT}/handler.wasm`;
+/** That project has the `bundle.mjs` of a released program. */
+const IS_RELEASED = process.env.CONTRACT === "0.2.1";
+const web = await startServer();
 const children: ChildProcess[] = [];
-let [primary, url] = ["", ""];
+let [primary, url, built, log] = ["", "", "", ""];
 let stopPrimary: () => Promise<unknown>;
 
 const redis = (...command: string[]) => execFileSync("redis-cli", ["-p", primary, ...command], { encoding: "utf8", stdio: "pipe" });
 const get = async (target: string) => (await fetch(url + target, { signal: AbortSignal.timeout(30_000) })).text();
+const post = async (target: string, body: BodyInit) => (await fetch(url + target, { method: "POST", body })).text();
 const runCase = async (name: string) => assert.equal(await get(`/case/${encodeURIComponent(name)}`), "passed");
+
+async function until(what: string, isTrue: () => boolean | Promise<boolean>): Promise<void> {
+  for (const deadline = Date.now() + 30_000; !(await isTrue()); await sleep(10)) assert.ok(Date.now() < deadline, `${what}: ${log}`);
+}
+
+const logged = (pattern: RegExp) => until(`the log lacks ${pattern}`, () => pattern.test(log));
+
+function build(source: string): string {
+  const options = ["--bundle-config", "bundle.mjs", "--wit", "wit", "--world-name", "handler-with-environment", "--disable", "fetch-event"];
+  return execFileSync("jco", ["componentize", `../../host/${source}`, ...options, "--out", "handler.wasm"], { cwd: PROJECT, encoding: "utf8" });
+}
+
+function cachedFiles(): number[] {
+  const folder = `${PROJECT}/node_modules/.cache/bellwether-guest`;
+  return readdirSync(folder).map((name) => statSync(`${folder}/${name}`).mtimeMs);
+}
 
 async function freePort(): Promise<string> {
   const server = createServer().listen(0, "127.0.0.1");
@@ -48,9 +72,10 @@ function startRedis(port: string, ready: RegExp, ...more: string[]): Promise<Chi
 }
 
 before(async () => {
-  const bundle = path.resolve("../../../cli/templates/typescript/common/bundle.mjs");
-  const options = ["--bundle-config", bundle, "--wit", "wit", "--world-name", "handler", "--disable", "fetch-event"];
-  execFileSync("jco", ["componentize", "../../host/handler.ts", ...options, "--out", "handler.wasm"], { cwd: PROJECT });
+  if (!IS_RELEASED) build("empty.ts");
+  const cached = IS_RELEASED ? undefined : cachedFiles();
+  built = build("handler.ts");
+  if (cached !== undefined) assert.deepEqual([cachedFiles(), cached.length], [cached, 2], "the second build did not use the cache");
   primary = await freePort();
   const server = await startRedis(primary, /Ready to accept/);
   stopPrimary = () => (server.kill("SIGKILL") ? once(server, "exit") : Promise.resolve());
@@ -58,13 +83,18 @@ before(async () => {
   await startRedis(await freePort(), /Finished with success/, "--replicaof", "127.0.0.1", primary);
   const address = `127.0.0.1:${await freePort()}`;
   const serve = ["serve", `../${COMPONENT}`, "--listen", address, "--store", `redis://127.0.0.1:${primary}`, "--reuse", "10000"];
-  await start(process.env.BELLWETHER ?? "bellwether", serve, /listening on/);
+  const given = ["--env", "CURRENCY=NOK", "--env", "EARLY=1", "--env", "BOTH=env", "--config-value", "BOTH=config", "--allow", new URL(web.url).host];
+  const host = await start(process.env.BELLWETHER ?? "bellwether", [...serve, ...given], /listening on/);
+  host.stderr?.on("data", (chunk) => (log += chunk));
   url = `http://${address}`;
 });
 
 after(() => children.forEach((child) => child.kill("SIGKILL")));
+after(web.stop);
 
 for (const name of Object.keys(CASES)) test(name, () => runCase(name));
+
+for (const name of Object.keys(WEB_CASES)) test(name, async () => assert.equal(await post(`/web/${encodeURIComponent(name)}`, web.url), "passed"));
 
 test("instance is used again, for a thousand requests with locks and computations", async () => {
   // A request can arrive before the instance of the last one is back, so there can be several.
@@ -83,6 +113,63 @@ test("handler gets the method, URL, headers and body, and sends a large body", a
 test("handler that throws gives 500, and a broken body is not passed off as complete", async () => {
   assert.equal((await fetch(`${url}/throw`)).status, 500);
   await assert.rejects(get("/broken"), TypeError);
+});
+
+test("log has the type, the stack and the cause of an error, and names what the engine ignores", async () => {
+  await Promise.all([get("/throw"), get("/log")]);
+  await logged(/TypeError: thrown\n.*priceOfItem[^]*caused by RangeError: beneath/);
+  await logged(/SyntaxError: logged\n.*log@/);
+  await logged(/`toLocaleString` ignores locales/);
+});
+
+test("handler gets the bytes of a large upload", async () => {
+  const [form, bytes] = [new FormData(), Uint8Array.from({ length: 3_000_000 }, (_, at) => at % 251)];
+  form.append("file", new File([bytes], "photo"));
+  assert.ok(Buffer.from(await (await fetch(`${url}/upload`, { method: "POST", body: form })).arrayBuffer()).equals(bytes));
+});
+
+test("cookies stay apart in both directions", async (t) => {
+  const client = connect(url);
+  t.after(() => client.destroy());
+  const request = client.request({ ":path": "/cookies", cookie: ["x=1", "y=2"] });
+  const [headers] = await once(request, "response");
+  assert.deepEqual([headers["set-cookie"], await text(request)], [["a=1, b", "c=2"], "x=1; y=2"]);
+});
+
+test("response has the length of its own body", async () => {
+  const outline = async (target: string, method = "GET") => {
+    const response = await fetch(url + target, { method });
+    return [response.status, await response.text(), response.headers.get("content-length")];
+  };
+  assert.deepEqual(await outline("/replaced"), [200, "longer", "6"]);
+  assert.deepEqual((await outline("/streamed")).slice(0, 2), [200, "longer"]);
+  assert.deepEqual(await outline("/noted/nothing", "HEAD"), [200, "", "0"]);
+  for (const status of [204, 304, 401]) assert.deepEqual((await outline(`/status/${status}`)).slice(0, 2), [status, ""]);
+});
+
+test("work goes on after the response", async () => {
+  for (const [name, note] of Object.entries({ given: "done", bare: "done", fetched: "GET " })) {
+    // A later request of the same instance must not be what finishes the work.
+    await post(`/later/${name}`, web.url);
+    await until(`the work "${name}" was dropped`, () => redis("keys", `cache:later:*${name}*`).trim() !== "");
+    assert.equal(await get(`/noted/${name}`), note);
+  }
+  await post("/later/failed", "");
+  await logged(/`waitUntil` failed: RangeError: too late/);
+  await post("/later/interval", "");
+  await logged(/the call ends before an interval/);
+});
+
+test("settings arrive, or an error says why not", async () => {
+  const [currency, both, absent, early] = await Promise.all(
+    ["/settings/CURRENCY", "/settings/BOTH", "/settings/ABSENT", "/early"].map(async (target) => JSON.parse(await get(target))),
+  );
+  if (IS_RELEASED) return assert.match(currency[0], /InvalidError: .*CURRENCY.*bundle\.mjs/);
+  assert.deepEqual([currency, both, absent.slice(1)], [["NOK", "NOK", "NOK"], ["config", "config", "env"], [null, null]]);
+  assert.match(absent[0], /InvalidError: .*`--config-value ABSENT=VALUE` or `--env ABSENT=VALUE`/);
+  assert.match(early[1], /InvalidError: .*EARLY is read while the component is built/);
+  assert.match(built, /warning: process\.env\.EARLY/);
+  await logged(/process\.env\.EARLY was read while the component was built/);
 });
 
 test("sixty instances compute one value, and again after it was damaged", async () => {

@@ -1,0 +1,71 @@
+// Work that goes on after a response, or after the function of a program has returned.
+//
+// The engine stops as soon as the promise of an export is settled. So the export has to know of that work, and to wait for it.
+
+import { reportOf } from "./text";
+
+/** Timers from this delay on are mostly time limits that nobody has cleared. Each would keep its instance from the next request. */
+const LONG_DELAY = 10_000;
+
+/** Promises, and the ids of timers. */
+const awaited = new Set<unknown>();
+/** The ids of intervals and of long timers. */
+const notAwaited = new Set<unknown>();
+
+let onIdle: (() => void) | undefined;
+let nextTurn: (() => Promise<void>) | undefined;
+
+/** The same promise. `finishWork` waits for it. */
+export function track<T>(work: Promise<T>): Promise<T> {
+  const end = () => forget(work);
+  awaited.add(work);
+  work.then(end, end);
+  return work;
+}
+
+/** Returns when no work is left. */
+export async function finishWork(): Promise<void> {
+  do {
+    if (awaited.size > 0) await new Promise<void>((resolve) => (onIdle = resolve));
+    // The promises that can go on now may start further work.
+    await nextTurn?.();
+  } while (awaited.size > 0);
+  if (notAwaited.size === 0) return;
+  notAwaited.clear();
+  console.warn(`the call ends before an interval, or a timer of ${LONG_DELAY} ms or more: clear it, or await its work, as with \`waitUntil\``);
+}
+
+/** Replaces the engine's timers with ones for which `finishWork` waits. */
+export function trackTimers(): void {
+  type Start = (callback: (...args: unknown[]) => void, delay?: number, ...args: unknown[]) => number;
+  const timers = globalThis as unknown as { setTimeout: Start; setInterval: Start } & Record<"clearTimeout" | "clearInterval", typeof forget>;
+  const { setTimeout: once, setInterval: repeat, clearTimeout: clear } = timers;
+  const tracked = (start: Start): Start => {
+    return (callback, delay = 0, ...args) => {
+      const id = start(() => {
+        if (start === once) forget(id);
+        try {
+          callback(...args);
+        } catch (thrown) {
+          console.error(`a timer failed: ${reportOf(thrown)}`);
+          // The guest traps, as a process of Node.js ends: some promise may never be settled now.
+          throw thrown;
+        }
+      }, delay);
+      (start === repeat || delay >= LONG_DELAY ? notAwaited : awaited).add(id);
+      return id;
+    };
+  };
+  timers.setTimeout = tracked(once);
+  timers.setInterval = tracked(repeat);
+  timers.clearTimeout = timers.clearInterval = (id) => {
+    forget(id);
+    clear(id);
+  };
+  nextTurn = () => new Promise((resolve) => once(() => resolve(), 0));
+}
+
+function forget(work: unknown): void {
+  notAwaited.delete(work);
+  if (awaited.delete(work) && awaited.size === 0) onIdle?.();
+}

@@ -1,0 +1,91 @@
+// What the `bundle.mjs` of a project gives jco. It runs under Node.js without a bundler, so its types are in comments.
+
+import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { URL, fileURLToPath } from "node:url";
+
+export { cacheEngine } from "./engine-cache.mjs";
+
+/** The options of the bundler, for the world whose types `jco guest-types` has written into `types`. */
+export function bundleOptions() {
+  const { modules, world } = readTypes("types");
+  const imports = (/** @type {string} */ name) => world.includes(`// import ${name}`);
+  const hasEnvironment = imports("wasi:cli/environment@0.2.10");
+  // A module cannot find out which imports its world has, so these conditions choose the modules of the SDK that use them.
+  const conditions = [
+    imports("bellwether:sync/types@0.") ? [] : ["bellwether-1"],
+    imports("wasi:config/store@0.2.0-rc.1") ? ["wasi-config"] : [],
+    hasEnvironment ? ["wasi-environment"] : [],
+  ];
+  return {
+    // The host provides what imports like "bellwether:sync/lock@1.0.0" name, and the platform the other interfaces of its world.
+    external: [/^(bellwether|wasi):/, ...modules],
+    resolve: { conditionNames: [...conditions.flat(), "import", "default"] },
+    // The engine of the component knows numbers such as `200n`.
+    transform: { target: "es2022" },
+    plugins: [
+      // A stage has no timers and no requests.
+      !world.includes("// export bellwether:") && importFirst(fileURLToPath(new URL("../engine/index.ts", import.meta.url))),
+      !hasEnvironment && warnOfEnvironment(),
+      keepBundle(resolve("build/component.js")),
+    ],
+  };
+}
+
+/**
+ * The modules that the types declare, and the declaration of the world, whose comments name its imports and exports.
+ * @param {string} folder
+ */
+function readTypes(folder) {
+  const names = existsSync(folder) ? readdirSync(folder, { recursive: true, encoding: "utf8" }) : [];
+  const paths = names.filter((name) => name.endsWith(".d.ts")).map((name) => join(folder, name));
+  // jco leaves the files of earlier worlds in the folder, so the latest comes first.
+  const texts = paths.sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs).map((path) => readFileSync(path, "utf8"));
+  const modules = texts.flatMap((text) => Array.from(text.matchAll(/^declare module ['"](.+)['"]/gm), ([, name = ""]) => name));
+  return { modules, world: texts.find((text) => /; \/\/ (import|export) /.test(text)) ?? "" };
+}
+
+/**
+ * Lets a module run before all others. An import in the entry itself would come after those that jco adds to it.
+ * @param {string} path
+ */
+function importFirst(path) {
+  const prefix = "\0bellwether-entry:";
+  return {
+    name: "bellwether-import-first",
+    /** @type {(id: string, importer: unknown, options: { isEntry: boolean }) => string | null} */
+    resolveId: (id, _, { isEntry }) => (isEntry ? `${prefix}${id}.js` : null),
+    /** @type {(id: string) => string | null} */
+    load(id) {
+      const entry = id.slice(prefix.length, -".js".length);
+      return id.startsWith(prefix) ? `import ${JSON.stringify(path)};\nexport * from ${JSON.stringify(entry)};` : null;
+    },
+  };
+}
+
+function warnOfEnvironment() {
+  const ownSources = resolve("src");
+  return {
+    name: "bellwether-environment",
+    /** @type {(this: { warn(message: string): void }, code: string, id: string) => void} */
+    transform(code, id) {
+      if (!id.startsWith(ownSources) || !code.includes("process.env")) return;
+      this.warn(`${id} uses \`process.env\`, which will be empty: add \`import wasi:cli/environment@0.2.10;\` to the world`);
+    },
+  };
+}
+
+/**
+ * Writes the bundle, because the lines in the stack of an error are those of the bundle.
+ * @param {string} path
+ */
+function keepBundle(path) {
+  return {
+    name: "bellwether-keep-bundle",
+    /** @type {(options: unknown, bundle: Record<string, { code?: string }>) => void} */
+    generateBundle(_, bundle) {
+      mkdirSync(dirname(path), { recursive: true });
+      writeFileSync(path, Object.values(bundle)[0]?.code ?? "");
+    },
+  };
+}

@@ -1,0 +1,93 @@
+// The settings of a component, for `setting`, `process.env`, and the second argument of a handler.
+
+import { readConfig } from "#config";
+import { readEnvironment } from "#environment";
+
+import { invalid } from "../calls";
+import { UnavailableError } from "../errors";
+
+export type Settings = Record<string, string | undefined>;
+
+const HAS_SETTINGS = readConfig !== undefined || readEnvironment !== undefined;
+const ADD_IMPORT =
+  "add `import wasi:config/store@0.2.0-rc.1;` or `import wasi:cli/environment@0.2.10;` to the world, " +
+  "and build it with the bundle.mjs of a new project";
+
+/** An instance's environment does not change. */
+let variables: Map<string, string> | undefined;
+/** The variables that were read while the component was built. */
+const readEarly = new Set<string>();
+let isRunning = false;
+
+export function readSetting(name: string): string | undefined {
+  if (!HAS_SETTINGS) throw invalid(`the setting ${name} cannot be read: ${ADD_IMPORT}`);
+  if (isBeingBuilt()) throw invalid(`the setting ${name} is read while the component is built, and has no value yet: read it in a function`);
+  try {
+    return readConfig?.(name) ?? environment().get(name);
+  } catch (cause) {
+    const why = (cause as { payload?: { val: string } }).payload?.val;
+    throw why === undefined ? cause : new UnavailableError(`unavailable: the setting ${name} cannot be read: ${why}`, { cause });
+  }
+}
+
+export function howToSet(name: string): string {
+  const flags = [readConfig && "--config-value", readEnvironment && "--env"];
+  return `give it with ${flags.flatMap((flag) => (flag ? [`\`${flag} ${name}=VALUE\``] : [])).join(" or ")}`;
+}
+
+/** The settings for one request. Only those of the environment can be listed. */
+export function settingsOfRequest(): Settings {
+  for (const name of readEarly) {
+    if (environment().has(name)) console.error(`process.env.${name} was read while the component was built, so that code lacks its value`);
+  }
+  readEarly.clear();
+  // Frameworks look for their own properties here, so a world without settings is no error.
+  return viewOf(HAS_SETTINGS ? readSetting : (name) => void console.warn(`the setting ${name} cannot be read: ${ADD_IMPORT}`));
+}
+
+export function provideProcessEnv(): void {
+  if (readEnvironment === undefined) return;
+  const env = viewOf((name) => {
+    if (isBeingBuilt() && !readEarly.has(name)) {
+      readEarly.add(name);
+      // The build shows only the standard output.
+      console.log(`warning: process.env.${name} is read while the component is built, and has no value yet: read it in a function`);
+    }
+    return environment().get(name);
+  });
+  // The `process` that jco adds to the bundle reads `__env__`. Libraries such as Hono read `globalThis.process.env` if there is an
+  // `EdgeRuntime`, which stands for an engine with the interfaces of the web and without those of Node.js.
+  Object.assign(globalThis, { __env__: env, process: { env }, EdgeRuntime: "bellwether" });
+}
+
+function environment(): Map<string, string> {
+  if (variables === undefined && isBeingBuilt()) return new Map();
+  return (variables ??= new Map(readEnvironment?.()));
+}
+
+/** An object whose properties are read when they are used. It keeps what is assigned to it. */
+function viewOf(read: (name: string) => string | undefined): Settings {
+  const isSetting = (own: Settings, name: string | symbol): name is string => typeof name === "string" && !(name in own);
+  return new Proxy<Settings>({}, {
+    get: (own, name): unknown => (isSetting(own, name) ? read(name) : Reflect.get(own, name)),
+    set: (own, name, value) => Reflect.set(own, name, value),
+    has: (own, name) => (isSetting(own, name) ? read(name) !== undefined : name in own),
+    ownKeys: (own) => [...new Set([...environment().keys(), ...Reflect.ownKeys(own)])],
+    getOwnPropertyDescriptor(own, name) {
+      if (!isSetting(own, name)) return Reflect.getOwnPropertyDescriptor(own, name);
+      const value = read(name);
+      return value === undefined ? undefined : { value, writable: true, enumerable: true, configurable: true };
+    },
+  });
+}
+
+/** A call of the host would trap then. The engine has no flag for it, but it refuses timers. */
+function isBeingBuilt(): boolean {
+  try {
+    if (!isRunning) globalThis.clearTimeout?.(globalThis.setTimeout(() => undefined));
+    isRunning = true;
+  } catch {
+    return true;
+  }
+  return false;
+}

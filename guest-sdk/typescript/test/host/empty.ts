@@ -1,0 +1,3 @@
+// A handler whose build fills the cache of the engine.
+
+export const incomingHandler = { handle: () => undefined };
