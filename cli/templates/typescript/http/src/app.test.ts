@@ -2,11 +2,15 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { advance, reset, setOutage } from "bellwether-guest/testing";
+import { HTTPException } from "hono/http-exception";
 
 import { app } from "./app";
 
 const report = async (id: string) => (await app.request(`/reports/${id}`)).json();
 const post = (body: string) => app.request("/counters/visits", { method: "POST", body });
+
+app.get("/missing", () => Promise.reject(new HTTPException(404)));
+app.get("/bug", () => Promise.reject(new TypeError("a bug")));
 
 beforeEach(reset);
 
@@ -22,7 +26,14 @@ test("a counter loses no increment", async () => {
   assert.deepEqual(await (await post('{"by": 1}')).json(), { count: 6 });
 });
 
-test("a bad body gives 400, and an outage 503", async () => {
+test("a status of Hono is kept, and a bug is logged and gives 500", async (t) => {
+  const log = t.mock.method(console, "error", () => undefined);
+  assert.deepEqual([(await app.request("/missing")).status, (await app.request("/bug")).status], [404, 500]);
+  assert.deepEqual(log.mock.calls.map((call) => String(call.arguments)), ["TypeError: a bug"]);
+});
+
+test("a bad body gives 400, and an outage 503", async (t) => {
+  t.mock.method(console, "error", () => undefined);
   for (const body of ["", "null", '{"by": "1"}', '{"by": 0.5}']) assert.equal((await post(body)).status, 400);
   setOutage(true);
   const response = await post('{"by": 1}');

@@ -1,5 +1,6 @@
-import { BellwetherError, Cache, withLock } from "bellwether-guest";
+import { BellwetherError, BusyError, Cache, withLock } from "bellwether-guest";
 import { Hono } from "hono";
+import { HTTPException } from "hono/http-exception";
 
 const reports = new Cache("reports");
 const counters = new Cache<number>("counters");
@@ -23,4 +24,13 @@ export const app = new Hono()
     return c.json({ count: await increment(c.req.param("name"), body.by) });
   })
   .get("/large", (c) => c.body("x".repeat(1_000_000), 200, { "cache-control": "max-age=60" }))
-  .onError((error, c) => (error instanceof BellwetherError ? c.text(error.message, 503) : Promise.reject(error)));
+  .onError((error, c) => {
+    // Middleware such as `basicAuth` and `validator` gives its statuses in this way.
+    if (error instanceof HTTPException) {
+      const response = error.getResponse();
+      return c.newResponse(response.body, response);
+    }
+    console.error(error);
+    const mayRetry = error instanceof BusyError || (error instanceof BellwetherError && error.transient);
+    return mayRetry ? c.text(error.message, 503) : c.text("Internal Server Error", 500);
+  });
