@@ -5,7 +5,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::settings::{Settings, VARIABLES};
 use crate::{
-    bench, cache, check, compile, config, entry, held_locks, inspect, install, lock, new, push, run, serve, tokens, top, wit,
+    bench, cache, call, check, compile, config, dev, entry, held_locks, inspect, install, lock, new, push, run, serve, tokens,
+    top, wit,
 };
 
 /// Distributed locks and caches for the shell, and a runner for WebAssembly guests that use them.
@@ -40,6 +41,7 @@ impl Cli {
 pub(crate) enum Command {
     Run(run::Options),
     Serve(serve::Options),
+    Call(call::Options),
     Get(entry::Get),
     Set(entry::Set),
     Delete(entry::Delete),
@@ -55,6 +57,7 @@ pub(crate) enum Command {
     Check(check::Options),
     Bench(bench::Options),
     New(new::Options),
+    Dev(dev::Options),
     Compile(compile::Options),
     Push(push::Options),
     Config(config::Options),
@@ -69,6 +72,7 @@ macro_rules! examples_and {
         concat!(
             "\
 Examples:
+  bellwether call tickets.wasm 'sell(\"Hamlet\")'
   bellwether run app.wasm -- report.json
   bellwether serve app.wasm --listen 127.0.0.1:8080
   export BELLWETHER_STORE=redis://127.0.0.1:6379
@@ -102,7 +106,8 @@ Stores:
 Exit statuses:
   0    success; `run` and `lock` end with the status of the guest or command,
        which is 128 + N if signal N ended it
-  1    no such entry; nobody holds the lock to break; the answer was no
+  1    no such entry; nobody holds the lock to break; the answer was no;
+       the plugin returned `err`
   2    invalid command line, name or value
   65   stored bytes cannot be decoded
   66   a file cannot be read

@@ -15,7 +15,7 @@ use crate::settings::Settings;
 use crate::signals::{self, Signals};
 use crate::{output, time};
 
-mod child;
+pub(crate) mod child;
 mod enclosing_locks;
 mod job_control;
 mod run_command;

@@ -8,9 +8,11 @@ use crate::failure::Failure;
 mod args;
 mod bench;
 mod cache;
+mod call;
 mod check;
 mod compile;
 mod config;
+mod dev;
 mod entry;
 mod failure;
 mod held_locks;
@@ -38,6 +40,7 @@ mod top;
 mod tune;
 mod value;
 mod wit;
+mod world;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -69,6 +72,8 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
     match &cli.command {
         Command::Run(command) => run::run(settings, command).await,
         Command::Serve(command) => serve::serve(settings, command).await,
+        Command::Call(command) => call::call(settings, command).await,
+        Command::Dev(command) => dev::dev(command).await,
         Command::Get(command) => entry::get(settings, command).await,
         Command::Set(command) => entry::set(settings, command).await,
         Command::Delete(command) => entry::delete(settings, command).await,

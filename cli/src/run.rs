@@ -107,19 +107,25 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
         // Dropping the run ends the guest.
         signal = signals.next() => Ok(signals::exit_status(signal.as_raw())),
     };
+    release_locks(&runtime, &mut signals).await;
+    status
+}
+
+/// Waits until the locks of guests that have ended are released, but not for long.
+pub(crate) async fn release_locks(runtime: &Runtime, signals: &mut Signals) {
     if signals.finish(runtime.wait_idle()).await.is_none() {
         output::note(
             "locks of the guest may not be released, as the store has not answered: they are free when their leases end; those without a lease stay held",
         );
     }
-    status
 }
 
 async fn load(settings: &Settings, runtime: &Runtime, options: &Options) -> Result<Guest, Failure> {
     let configured = settings.guest(&options.component)?;
     let component = configured.as_ref().map_or(&*options.component, ConfiguredGuest::component);
     let source = source(component, configured.as_ref(), options.sha256)?;
-    let tenant = settings.tenant(runtime, component, configured.as_ref(), |policy| options.policy(policy))?;
+    let tenant =
+        settings.tenant(runtime, component, configured.as_ref(), |given| policy(given, &options.rights, options.timeout))?;
     // The run starts it at once, and has an exit status for each way in which a start can fail.
     Ok(tenant.load(source.without_trial_start()).await?)
 }
@@ -161,12 +167,10 @@ async fn repeat(guest: &Guest, run: &GuestRun, times: NonZeroU32) -> Result<u8, 
     Ok(0)
 }
 
-impl Options {
-    /// The policy of the configuration, extended by the options.
-    fn policy(&self, policy: GuestPolicy) -> GuestPolicy {
-        let limits = policy.get_call_limits();
-        self.rights.extend(policy).call_limits(limits.deadline(self.timeout.or(limits.deadline)))
-    }
+/// The policy of the configuration, extended by the options.
+pub(crate) fn policy(policy: GuestPolicy, rights: &Rights, timeout: Option<Duration>) -> GuestPolicy {
+    let limits = policy.get_call_limits();
+    rights.extend(policy).call_limits(limits.deadline(timeout.or(limits.deadline)))
 }
 
 /// Reads a number of runs.

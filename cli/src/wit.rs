@@ -57,6 +57,15 @@ const PREVIOUS_FILES: &[(&str, &str)] = contents!["previous/0.2.1/":
     "sync/worlds.wit", "types.wit", "worlds.wit"
 ];
 
+/// The files of each package that this program has. A package comes before those that it uses.
+pub(crate) fn packages() -> Vec<Vec<(&'static str, &'static str)>> {
+    let folder_of = |path: &'static str| path.rsplit_once('/').map_or("", |(folder, _)| folder);
+    let package = |files: &[(&'static str, &'static str)], folder| {
+        files.iter().filter(|(path, _)| folder_of(path) == folder).copied().collect()
+    };
+    ["sync", "", "deps"].into_iter().flat_map(|folder| [package(FILES, folder), package(PREVIOUS_FILES, folder)]).collect()
+}
+
 /// Performs [`Options`].
 pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
     let contract = match options.contract.unwrap_or_else(|| contract_of(&options.directory)) {

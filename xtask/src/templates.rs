@@ -30,6 +30,17 @@ const KINDS: [&str; 6] = ["compressor", "serializer", "identity", "guest", "http
 /// The kinds that are built in all languages. One has settings, and the other uses locks and caches.
 const ALWAYS_BUILT: [&str; 2] = ["compressor", "http"];
 
+/// Calls of the world in `tests/languages/shop.wit`, and what its stubs return.
+const STUB_RESULTS: [(&str, &str); 7] = [
+    ("sell(\"Hamlet\")", "ok(0)"),
+    ("repeat-order({customer: \"a\", total: 1, kind: non-food}, some(none))", "{customer: \"\", total: 0, kind: food}"),
+    ("nested([1, 2])", "[]"),
+    ("pair()", "(ok(\"\"), none, [])"),
+    ("delete(1, -1)", "()"),
+    ("pricing.price([], {express})", "ok({total: 0, pay: cash(0), with-extras: {}, parts: (0, ' '), sizes: []})"),
+    ("hooks.on-start()", "false"),
+];
+
 /// The commands are for a shell in a component's folder.
 pub(crate) struct Language {
     pub(crate) name: &'static str,
@@ -130,6 +141,22 @@ impl Language {
         steps.step(title, step).map(|()| true)
     }
 
+    /// Creates a plugin for a world with all kinds of types, and gets results from its stubs with `dev` alone.
+    fn try_own_world(&self, steps: &Steps, program: &Path) -> Result<()> {
+        let (Self { name, .. }, shell, project) = (self, steps.shell(), self.project(steps, "world"));
+        let world = shell.current_dir().join("tests/languages/shop.wit");
+        cmd!(shell, "{program} new plugin {project} --language {name} --world {world}").quiet().ignore_stdout().run()?;
+        let _there = shell.push_dir(project);
+        let (calls, expected): (Vec<_>, Vec<_>) = STUB_RESULTS.into_iter().unzip();
+        let results = cmd!(shell, "{program} dev --once {calls...}").read()?;
+        anyhow::ensure!(results.lines().eq(expected), "the stubs in {name} have other results than expected:\n{results}");
+        let component = match *name {
+            "rust" => rust_target(steps).join(WASM).join("debug/rust_world.wasm"),
+            _ => self.component(steps, "world"),
+        };
+        Ok(cmd!(shell, "{program} check {component} --world {world}").run()?)
+    }
+
     /// Builds a new project in which one file may have another source, unless it is up to date. `None` if that is skipped.
     fn build_for_bench(
         &self,
@@ -199,7 +226,7 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
                     sh(steps, check)?;
                 }
             }
-            Ok(())
+            if name == C.name { Ok(()) } else { language.try_own_world(steps, &program) }
         })
     });
     all([all(tested.map(|step| step.map(drop))), sdks::run(steps, &program)])

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind};
+use bellwether::runtime::{ComponentDigest, ComponentInfo, ComponentKind, FetchedComponent};
 use clap::Args;
 
 use self::report::Report;
@@ -10,6 +10,7 @@ use crate::failure::{Failure, status};
 use crate::output;
 use crate::rights::Rights;
 use crate::settings::Settings;
+use crate::world::WorldOptions;
 
 pub(crate) use self::stage::{StageInput, load as load_stage};
 
@@ -20,6 +21,7 @@ mod report;
 mod serializer;
 mod stage;
 mod values;
+mod world;
 
 /// Tests a component. Needs no store.
 ///
@@ -28,6 +30,8 @@ mod values;
 ///
 /// Guests and HTTP handlers run with a store in memory that is unavailable, answers late, or loses locks. A guest has to handle
 /// the errors that it gets: it may end with one, but not trap. Each run gets the standard input of this program.
+///
+/// With --world, a plugin is compared with the world of its platform: it has to export all of that, and to import nothing else from the platform.
 ///
 /// The exit status is 1 if something is wrong.
 #[derive(Debug, Args)]
@@ -52,6 +56,9 @@ pub(crate) struct Options {
     #[command(flatten)]
     input: StageInput,
 
+    #[command(flatten)]
+    world: WorldOptions,
+
     /// The path that an HTTP handler is asked for.
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = path)]
     path: String,
@@ -73,27 +80,46 @@ Examples:
   bellwether check msgpack.wasm
   bellwether check zstd.wasm --setting-file dictionary=pages.dict
   bellwether check app.wasm -- report.json     a guest with arguments
+  bellwether check rule.wasm --world shop.wit
   bellwether check lz4.wasm --json | jq .problems";
 
 /// Performs [`Options`].
 pub(crate) async fn check(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     let fetched = settings.fetch(&options.file, options.sha256).await?;
     let info = ComponentInfo::read(fetched.clone())?;
-    if let Some(why) = settings.refusal(&info) {
+    let platform = options.world.read()?;
+    // A platform can give imports to a program or a handler too.
+    if let Some(why) = settings.refusal(&info).filter(|_| platform.is_none() || info.kind() == ComponentKind::CoreModule) {
         return Err(Failure::new(status::UNUSABLE, format!("{}: it {why}", options.file.display())));
     }
     let mut report = Report::of(&options.file, fetched.bytes().len() as u64, &info);
-    match info.kind() {
-        ComponentKind::Stage => stage::check(options, &fetched, &mut report).await?,
-        ComponentKind::Guest { .. } => guest::check_program(settings, options, &fetched, &mut report).await?,
-        ComponentKind::HttpHandler { .. } => guest::check_handler(settings, options, &fetched, &mut report).await?,
-        // It has what a platform can call, and imports nothing that is not there.
-        ComponentKind::Plugin => output::note("only its platform can call this plugin, so what it does is not tested"),
+    if let Some((platform, _)) = &platform {
+        world::check(settings, platform, &fetched, &info, &mut report).await?;
+    } else {
+        check_kind(settings, options, &fetched, info.kind(), &mut report).await?;
+    }
+    report.print(options.json)?;
+    Ok(if report.is_good() { 0 } else { status::ABSENT })
+}
+
+async fn check_kind(
+    settings: &Settings,
+    options: &Options,
+    fetched: &FetchedComponent,
+    kind: ComponentKind,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    match kind {
+        ComponentKind::Stage => stage::check(options, fetched, report).await?,
+        ComponentKind::Guest { .. } => guest::check_program(settings, options, fetched, report).await?,
+        ComponentKind::HttpHandler { .. } => guest::check_handler(settings, options, fetched, report).await?,
+        ComponentKind::Plugin => output::note(
+            "what this plugin does is not tested: give --world the WIT of its platform, and try it with `bellwether call`",
+        ),
         kind => {
             let why = format!("{} is a {kind}, which cannot be tested", options.file.display());
             return Err(Failure::usage(why));
         }
     }
-    report.print(options.json)?;
-    Ok(if report.is_good() { 0 } else { status::ABSENT })
+    Ok(())
 }

@@ -43,6 +43,8 @@ pub(super) struct Problem {
     pub(super) input: String,
     /// What came back, or the error.
     pub(super) result: String,
+    /// The words before the input and before the result.
+    labels: [&'static str; 2],
 }
 
 impl Report {
@@ -64,11 +66,16 @@ impl Report {
 
     /// Adds a problem, unless there are enough examples of it.
     pub(super) fn problem(&mut self, what: impl Into<String>, input: impl Into<String>, result: impl Into<String>) {
-        let problem =
-            Problem { what: what.into(), input: shortened(&input.into(), INPUT), result: shortened(&result.into(), RESULT) };
+        let (input, result) = (shortened(&input.into(), INPUT), shortened(&result.into(), RESULT));
+        let problem = Problem { what: what.into(), input, result, labels: ["with", "got"] };
         if self.problems.iter().filter(|known| known.what == problem.what).count() < EXAMPLES {
             self.problems.push(problem);
         }
+    }
+
+    /// Adds a problem that a comparison with a world has found.
+    pub(super) fn difference(&mut self, what: String, in_world: String, in_plugin: String) {
+        self.problems.push(Problem { what, input: in_world, result: in_plugin, labels: ["world", "plugin"] });
     }
 
     pub(super) fn is_good(&self) -> bool {
@@ -90,14 +97,17 @@ impl Report {
         rows.push(["tried".to_owned(), self.tried.to_string()]);
         rows.push(["problems".to_owned(), self.problems.len().to_string()]);
         output::table(&rows)?;
-        for Problem { what, input, result } in &self.problems {
-            output::line(&format!("\nIt {what}:\n  with  {input}\n  got   {}", result.replace('\n', "\n        ")))?;
+        for Problem { what, input, result, labels: [first, second] } in &self.problems {
+            let width = first.len().max(second.len());
+            let row =
+                |label: &str, text: &str| format!("  {label:width$}  {}", text.replace('\n', &format!("\n    {:width$}", "")));
+            output::line(&format!("\nIt {what}:\n{}\n{}", row(first, input), row(second, result)))?;
         }
         Ok(())
     }
 
     fn to_json(&self) -> serde_json::Value {
-        let problem = |Problem { what, input, result }: &Problem| json!({ "what": what, "input": input, "result": result });
+        let problem = |Problem { what, input, result, .. }: &Problem| json!({ "what": what, "input": input, "result": result });
         let call = |CallTime { call, time, builtin, .. }: &CallTime| json!({ "call": call, "microseconds": micros(*time), "builtin_microseconds": micros(*builtin) });
         json!({
             "file": self.file,

@@ -1,4 +1,4 @@
-//! The command that runs while a lock is held: starts it, signals it, waits for it.
+//! A command that this program runs, as while a lock is held: starts it, signals it, waits for it.
 
 use std::ffi::OsString;
 use std::io;
@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitOptions, kill_process, kill_process_group, test_kill_process_group, waitid, waitpgid,
 };
-use tokio::process::{Child, Command};
+use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
 use super::job_control;
@@ -37,16 +37,30 @@ impl Running {
         let (program, args) =
             command.split_first().ok_or_else(|| Failure::usage("there is no command to run: give one after --"))?;
         let mut command = Command::new(program);
-        command.args(args).envs(variables.iter().copied()).kill_on_drop(true);
+        command.args(args).envs(variables.iter().copied());
+        Self::spawn(command, in_foreground)
+    }
+
+    /// The same for a command that is prepared.
+    ///
+    /// # Errors
+    /// As [`Running::start`].
+    pub(crate) fn spawn(mut command: Command, in_foreground: bool) -> Result<Self, Failure> {
+        command.kill_on_drop(true);
         if !in_foreground {
             command.process_group(0);
         }
         let child = command.spawn().map_err(|why| {
             let status = if why.kind() == io::ErrorKind::NotFound { status::NOT_FOUND } else { status::UNUSABLE };
-            Failure::new(status, format!("cannot run {}: {why}", program.display()))
+            Failure::new(status, format!("cannot run {}: {why}", command.as_std().get_program().display()))
         })?;
         let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         Ok(Self { child, pid, in_foreground })
+    }
+
+    /// The command's standard output, if that is a pipe.
+    pub(crate) fn take_stdout(&mut self) -> Option<ChildStdout> {
+        self.child.stdout.take()
     }
 
     /// Waits until the command has ended. Can be dropped and called again.

@@ -6,18 +6,27 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 
 use self::folder::NewFolder;
+use self::own_world::OwnWorld;
 use crate::failure::Failure;
+use crate::world::WorldOptions;
 use crate::{output, wit};
 
 mod c_bindings;
 mod folder;
+mod own_world;
+mod stubs;
 mod templates;
 
 /// Creates a folder with a component that builds, and has a test.
 ///
 /// Its README.md has the commands: to test it, to build it, to check it, and to use it.
+///
+/// With --world, a plugin gets a stub for each export of that world, in place of the example and its test.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  bellwether new guest greeter\n  bellwether new serializer my-format --language python")]
+#[command(after_help = "Examples:
+  bellwether new guest greeter
+  bellwether new plugin tickets --world shop.wit
+  bellwether new serializer my-format --language python")]
 pub(crate) struct Options {
     /// What it is.
     kind: Kind,
@@ -29,6 +38,9 @@ pub(crate) struct Options {
     /// The language.
     #[arg(long, default_value = "rust")]
     language: Language,
+
+    #[command(flatten)]
+    world: WorldOptions,
 
     /// For Rust: the folder of the crate `bellwether-guest`, in place of a copy in `vendor`.
     #[arg(long, value_name = "DIR")]
@@ -64,19 +76,24 @@ enum Language {
 const VENDOR: &str = "vendor/bellwether-guest";
 
 /// What builds and tests leave behind.
-const IGNORED: &str = "/.venv/\nbuild/\nnode_modules/\n/target/\n/types/\n__pycache__/\n*.egg-info/\n/test\n/*.wasm\n";
+pub(crate) const IGNORED: &str = "/.venv/\nbuild/\nnode_modules/\n/target/\n/types/\n__pycache__/\n*.egg-info/\n/test\n/*.wasm\n";
 
 /// Performs [`Options`].
 pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
-    let Options { kind, folder, language, sdk } = options;
+    let Options { kind, folder, language, world, sdk } = options;
     let name = folder.file_name().and_then(|name| name.to_str()).filter(|name| is_name(name)).ok_or_else(|| {
         Failure::usage(format!("{} is no name for a component: use small letters, digits and hyphens", folder.display()))
     })?;
     if ["bellwether", "bellwether-cbor", "bellwether-guest"].contains(&name) {
         return Err(Failure::usage(format!("{name} is the name of a package of the SDK: give another one")));
     }
-    let (template, mut new) = (Template::new(*kind, *language, name, sdk.as_deref()), NewFolder::begin(folder)?);
-    for (path, text) in templates::files(*language, *kind) {
+    let platform = world.read()?;
+    if platform.is_some() && *kind != Kind::Plugin {
+        return Err(Failure::usage("only a plugin has the world of a platform: write `new plugin`, or leave --world out"));
+    }
+    let own = platform.map(|(world, files)| OwnWorld::new(*language, &world, files)).transpose()?;
+    let (template, mut new) = (Template::new(*kind, *language, name, sdk.as_deref(), own.as_ref()), NewFolder::begin(folder)?);
+    for (path, text) in if own.is_some() { templates::files_for_world(*language) } else { templates::files(*language, *kind) } {
         new.write(&path, template.fill(text))?;
     }
     new.write(".gitignore", IGNORED)?;
@@ -85,7 +102,9 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
             new.write(&format!("{VENDOR}/{path}"), text)?;
         }
     }
-    if *language != Language::Rust {
+    if let Some(own) = &own {
+        own.files.iter().try_for_each(|(path, text)| new.write(path, text))?;
+    } else if *language != Language::Rust {
         // A stage has a world of the package itself. Other components bring one of their own, and import the package without `async`.
         let is_stage = kind.is_stage();
         for (path, text) in wit::FILES.iter().filter(|(path, _)| path.starts_with("sync/") != is_stage) {
@@ -116,18 +135,22 @@ fn name_of(value: impl ValueEnum + Copy) -> String {
 }
 
 /// The values of the placeholders in a component's files.
-struct Template([(&'static str, String); 10]);
+struct Template([(&'static str, String); 12]);
 
 impl Template {
-    fn new(kind: Kind, language: Language, name: &str, sdk: Option<&Path>) -> Self {
+    fn new(kind: Kind, language: Language, name: &str, sdk: Option<&Path>, own: Option<&OwnWorld>) -> Self {
         let component = match language {
             Language::Rust => format!("target/wasm32-wasip2/release/{}.wasm", name.replace('-', "_")),
             _ => format!("{name}.wasm"),
         };
+        let call = own.map_or("'greet(\"Ann\")'", |own| &own.example);
+        let dev = if kind == Kind::Plugin { format!("bellwether dev {call}") } else { "bellwether dev".to_owned() };
+        let notes =
+            [own.map_or("", |_| templates::text("notes/world.md")), templates::text(&format!("notes/{}.md", name_of(kind)))];
         let usage = match kind {
             Kind::Guest => format!("bellwether run {component} --store redis://localhost"),
             Kind::Http => format!("bellwether serve {component} --store redis://localhost --reuse 1000"),
-            Kind::Plugin => format!("bellwether inspect {component}      # your platform calls it"),
+            Kind::Plugin => format!("bellwether call {component} {call} --parallel 4"),
             Kind::Serializer => format!("bellwether run app.wasm --serializer {component}"),
             Kind::Compressor => format!("bellwether run app.wasm --compressor {component}"),
             Kind::Identity => format!("bellwether run app.wasm --identity {component}"),
@@ -136,8 +159,10 @@ impl Template {
             ("{{name}}", name.to_owned()),
             ("{{component}}", component),
             ("{{use}}", usage),
-            // With its line, so that a README without notes does not end with an empty one.
-            ("{{notes}}\n", templates::notes(kind).to_owned()),
+            ("{{dev}}", format!("{dev}      # builds and tries it, again after each edit")),
+            // With their lines, so that none is left empty.
+            ("{{notes}}\n", notes.concat()),
+            ("{{crates}}\n", templates::text(&format!("crates/{}.toml", name_of(kind))).to_owned()),
             ("{{logic}}", kind.logic().to_owned()),
             ("{{world}}", kind.world().to_owned()),
             ("{{world_snake}}", kind.world().replace('-', "_")),

@@ -15,7 +15,16 @@ pub(super) fn files(language: Language, kind: Kind) -> BTreeMap<String, &'static
     let has_world = language != Language::Rust;
     let (language, kind) = (name_of(language), name_of(kind));
     let world = has_world.then(|| (format!("wit/{kind}/"), "wit/"));
-    let folders = world.into_iter().chain([(format!("{language}/common/"), ""), (format!("{language}/{kind}/"), "")]);
+    of_folders(world.into_iter().chain([(format!("{language}/common/"), ""), (format!("{language}/{kind}/"), "")]))
+}
+
+/// The files of a plugin for the world of a platform, without its WIT and its code.
+pub(super) fn files_for_world(language: Language) -> BTreeMap<String, &'static str> {
+    of_folders(["common", "world"].map(|folder| (format!("{}/{folder}/", name_of(language)), "")))
+}
+
+/// Each folder of the templates comes with its place in the project.
+fn of_folders(folders: impl IntoIterator<Item = (String, &'static str)>) -> BTreeMap<String, &'static str> {
     let mut files = BTreeMap::new();
     for (from, to) in folders {
         for (path, text) in TEMPLATES {
@@ -26,9 +35,8 @@ pub(super) fn files(language: Language, kind: Kind) -> BTreeMap<String, &'static
     files
 }
 
-/// What the README says about a kind, in all languages.
-pub(super) fn notes(kind: Kind) -> &'static str {
-    let file = format!("notes/{}.md", name_of(kind));
+/// The text of one file; empty if there is no such file.
+pub(super) fn text(file: &str) -> &'static str {
     TEMPLATES.iter().find(|(path, _)| *path == file).map_or("", |(_, text)| text)
 }
 

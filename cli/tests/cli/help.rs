@@ -2,8 +2,12 @@
 
 use crate::support::{bellwether, run};
 
-const COMMANDS: [&str; 19] = [
+const COMMANDS: [&str; 23] = [
     "run",
+    "call",
+    "dev",
+    "new",
+    "check",
     "get",
     "set",
     "delete",

@@ -86,7 +86,7 @@ fn listening(command: &mut Command) -> (Child, String, JoinHandle<Vec<String>>) 
 }
 
 /// The response to a request on a connection of its own.
-fn get(address: &str, path: &str) -> String {
+pub(crate) fn get(address: &str, path: &str) -> String {
     get_from(address, "example.com", path)
 }
 
@@ -107,7 +107,7 @@ fn body(response: &str) -> &str {
     body.strip_suffix("\r\n0\r\n\r\n").and_then(|chunk| chunk.split_once("\r\n")).expect(response).1
 }
 
-fn terminate(child: &Child) {
+pub(crate) fn terminate(child: &Child) {
     assert!(Command::new("kill").arg(child.id().to_string()).status().unwrap().success());
 }
 

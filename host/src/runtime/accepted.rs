@@ -75,6 +75,12 @@ impl ComponentInfo {
         self.refusal_with(UnknownImports::Trap)
     }
 
+    /// The imports that a runtime does not have, so that a platform has to [add them](super::Runtime::plugins). Some of them may be only
+    /// types, which need nothing.
+    pub fn platform_imports(&self) -> impl Iterator<Item = &str> {
+        self.imports().filter(|name| !is_accepted(name) && !name.starts_with(NAMESPACE))
+    }
+
     pub(super) fn refusal_with(&self, unknown: UnknownImports) -> Option<String> {
         match self.kind() {
             ComponentKind::Stage => component::refusal(self),

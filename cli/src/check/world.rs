@@ -1,0 +1,189 @@
+//! Compares a plugin with the world of its platform.
+
+use bellwether::Runtime;
+use bellwether::runtime::{ComponentInfo, FetchedComponent, GuestPolicy};
+use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, WorldItem, WorldKey};
+
+use super::report::Report;
+use crate::call;
+use crate::failure::{Failure, status};
+use crate::settings::Settings;
+use crate::world::{Function, Items, World};
+
+/// Reports what the plugin lacks, and what it needs that the platform does not have. The plugin is compiled and linked, but not run.
+pub(super) async fn check(
+    settings: &Settings,
+    platform: &World,
+    component: &FetchedComponent,
+    info: &ComponentInfo,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let plugin =
+        World::of_component(component.bytes()).map_err(|why| Failure::new(status::UNUSABLE, format!("the component {why}")))?;
+    report.tried = platform.functions(platform.exports()).len();
+    for Difference { what, in_world, in_plugin } in differences(platform, &plugin, &info.platform_imports().collect::<Vec<_>>()) {
+        report.difference(what, in_world, in_plugin);
+    }
+    if report.is_good() {
+        let runtime = settings.with_options(Runtime::builder()).build().await?;
+        let tenant = runtime.unlisted_tenant("check", GuestPolicy::default())?;
+        call::load(&runtime, &tenant, component.clone(), &plugin, &[]).await?;
+    }
+    Ok(())
+}
+
+/// A reason why the platform would refuse the plugin.
+#[derive(Debug)]
+struct Difference {
+    /// What the plugin does wrong, after "it".
+    what: String,
+    in_world: String,
+    in_plugin: String,
+}
+
+const NOTHING: &str = "nothing";
+
+/// `needed` are the names of the plugin's imports that the runtime does not have.
+fn differences(platform: &World, plugin: &World, needed: &[&str]) -> Vec<Difference> {
+    let mut found = Vec::new();
+    for (key, item) in platform.exports() {
+        for Gap { name, wanted, present, is_missing } in gaps(platform, (key, item), plugin, plugin.exports(), false) {
+            let what =
+                if is_missing { format!("lacks the export `{name}`") } else { format!("exports `{name}` with another type") };
+            found.push(Difference { what, in_world: wanted, in_plugin: present });
+        }
+    }
+    for (key, item) in plugin.imports().iter().filter(|(key, _)| needed.contains(&&*plugin.resolve.name_world_key(key))) {
+        for Gap { name, wanted, present, is_missing } in gaps(plugin, (key, item), platform, platform.imports(), true) {
+            let what =
+                format!("imports `{name}`{}", if is_missing { ", which the world does not offer" } else { " with another type" });
+            found.push(Difference { what, in_world: present, in_plugin: wanted });
+        }
+    }
+    found
+}
+
+/// Something that one side needs, and the other side does not have in that form.
+struct Gap {
+    name: String,
+    wanted: String,
+    present: String,
+    is_missing: bool,
+}
+
+/// What `offered` lacks of one import or export. The linker of wasmtime has the same rules: versions have to be compatible, and types have to
+/// have the same structure. It compares `async` only for imports.
+fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, offered: &Items, is_import: bool) -> Vec<Gap> {
+    let name = needs.resolve.name_canonicalized_world_key(key);
+    let counterpart = offered.iter().find(|(other, _)| offers.resolve.name_canonicalized_world_key(other) == name);
+    let (wanted, present) = (needs.functions([(key, item)]), offers.functions(counterpart));
+    if counterpart.is_none() && matches!(item, WorldItem::Interface { .. }) {
+        // The linker does not ask for an import that has only types.
+        if is_import && wanted.is_empty() {
+            return Vec::new();
+        }
+        let similar = offered.keys().find(|other| offers.short_name(other) == needs.short_name(key));
+        let present = similar.map_or_else(|| NOTHING.to_owned(), |other| offers.resolve.name_world_key(other));
+        let name = needs.resolve.name_world_key(key);
+        let wanted = [name.clone()].into_iter().chain(wanted.iter().map(|function| format!("  {}", function.signature())));
+        return vec![Gap { wanted: wanted.collect::<Vec<_>>().join("\n"), name, present, is_missing: true }];
+    }
+    let gap = |wanted: &Function<'_>| {
+        let present = present.iter().find(|present| present.wit.name == wanted.wit.name);
+        let fits = |present: &Function<'_>| {
+            same_types(wanted, present) && (!is_import || wanted.wit.kind.is_async() == present.wit.kind.is_async())
+        };
+        (!present.is_some_and(fits)).then(|| Gap {
+            name: wanted.name(),
+            wanted: wanted.description().join("\n"),
+            present: present.map_or_else(|| NOTHING.to_owned(), |present| present.description().join("\n")),
+            is_missing: present.is_none(),
+        })
+    };
+    wanted.iter().filter_map(gap).collect()
+}
+
+fn same_types(one: &Function<'_>, other: &Function<'_>) -> bool {
+    let types = |function: &Function<'_>| function.wit.parameter_and_result_types().collect::<Vec<_>>();
+    one.wit.params.len() == other.wit.params.len() && all_same((one.world, &types(one)), (other.world, &types(other)))
+}
+
+fn all_same((world, types): (&World, &[Type]), (other_world, others): (&World, &[Type])) -> bool {
+    types.len() == others.len()
+        && types.iter().zip(others).all(|(ty, other)| {
+            outline(world, *ty) == outline(other_world, *other)
+                && all_same((world, &world.parts(*ty)), (other_world, &other_world.parts(*other)))
+        })
+}
+
+/// All that matters of a type, except for its parts. Its own name does not matter, unless it is a resource.
+fn outline(world: &World, ty: Type) -> (&'static str, Vec<String>) {
+    let Some(kind) = world.kind(ty) else { return ("", vec![world.type_name(ty)]) };
+    let members = match kind {
+        TypeDefKind::Record(record) => record.fields.iter().map(|field| field.name.clone()).collect(),
+        TypeDefKind::Variant(variant) => {
+            variant.cases.iter().map(|case| format!("{} {}", case.name, case.ty.is_some())).collect()
+        }
+        TypeDefKind::Enum(cases) => cases.cases.iter().map(|case| case.name.clone()).collect(),
+        TypeDefKind::Flags(flags) => flags.flags.iter().map(|flag| flag.name.clone()).collect(),
+        TypeDefKind::Result(result) => vec![result.ok.is_some().to_string()],
+        TypeDefKind::FixedLengthList(_, length) => vec![length.to_string()],
+        TypeDefKind::Handle(Handle::Own(resource) | Handle::Borrow(resource)) => vec![world.type_name(Type::Id(*resource))],
+        _ => Vec::new(),
+    };
+    (kind.as_str(), members)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHOP: &str = "package my:shop@1.2.0;
+        interface pricing {
+            record order { total: u32, kinds: list<kind> }
+            enum kind { food, book }
+            price: func(order: order) -> result<u32>;
+        }
+        world shop { import stock: func(article: string) -> u32; export sell: func(show: string); export pricing; }";
+
+    /// What is wrong with a plugin whose world is the shop's with one change.
+    fn after(from: &str, to: &str) -> Vec<String> {
+        assert!(SHOP.contains(from), "{from}");
+        let found = differences(&World::of_text(SHOP), &World::of_text(&SHOP.replace(from, to)), &["stock", "supply"]);
+        found.into_iter().map(|difference| difference.what).collect()
+    }
+
+    #[test]
+    fn world_accepts_what_the_linker_accepts() {
+        let changes = [
+            ("@1.2.0", "@1.0.3"),
+            ("order", "purchase"),
+            ("show: string", "play: string"),
+            ("import stock: func(article: string) -> u32;", ""),
+            ("export pricing;", "export pricing; export more: func();"),
+        ];
+        for (from, to) in changes {
+            assert_eq!(after(from, to), [""; 0], "{to}");
+        }
+    }
+
+    #[test]
+    fn world_names_each_difference() {
+        let other_type = "exports `pricing.price` with another type";
+        let changes = [
+            ("export sell", "export sells", "lacks the export `sell`"),
+            ("@1.2.0", "@2.0.0", "lacks the export `my:shop/pricing@1.2.0`"),
+            ("price:", "cost:", "lacks the export `pricing.price`"),
+            ("total: u32", "total: u64", other_type),
+            ("total:", "sum:", other_type),
+            ("food, book", "book, food", other_type),
+            ("result<u32>", "result<_, u32>", other_type),
+            ("func(show: string)", "func() -> string", "exports `sell` with another type"),
+            ("import stock", "import supply", "imports `supply`, which the world does not offer"),
+            ("stock: func", "stock: async func", "imports `stock` with another type"),
+        ];
+        for (from, to, what) in changes {
+            assert_eq!(after(from, to), [what], "{to}");
+        }
+    }
+}

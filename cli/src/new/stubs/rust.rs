@@ -1,0 +1,196 @@
+//! Stubs in Rust, with the names that wit-bindgen gives.
+
+use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
+use wit_bindgen_core::name_package_module;
+use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeId, WorldKey};
+
+use super::{
+    Files, Home, Names, Scope, comment, escaped, has_empty_value, home_of, indented, is_constructor, is_method, original, params,
+    platform_comment, scopes, wit_name,
+};
+use crate::world::{Function, World};
+
+const KEYWORDS: &str = "abstract as async await become box break const continue crate do dyn else enum extern false final fn for if impl \
+    in let loop macro match mod move mut override priv pub ref return self static struct super trait true try type typeof unsafe \
+    unsized use virtual where while yield";
+
+const HEAD: &str = r#"//! A plugin: it exports the functions of the world in `wit`. Each returns an empty value until you write it.
+//!
+//! Locks and caches are in `bellwether_guest::blocking`.
+#![allow(unused_variables, reason = "remove this line when the functions use their arguments")]
+"#;
+
+const BINDINGS: &str = r#"
+mod bindings {
+    wit_bindgen::generate!({ path: "wit", generate_all });
+}
+
+struct Plugin;
+
+bindings::export!(Plugin with_types_in bindings);
+"#;
+
+pub(super) fn generate(world: &World) -> Files {
+    let names = Names::new("Plugin Result Option Ok Err Some None String Vec");
+    let mut writer = Writer { world, names, in_interface: false };
+    let code: String = scopes(world).iter().map(|scope| writer.scope(scope)).collect();
+    let imports = writer.names.imports().into_iter().map(|(module, items)| match &items[..] {
+        [item] => format!("use {module}::{item};\n"),
+        items => format!("use {module}::{{{}}};\n", items.join(", ")),
+    });
+    let imports: String = imports.collect();
+    let platform = platform_comment(world, "//", |function| {
+        format!("{}::{}", writer.module(function.interface.map_or(Home::World, Home::Import)), snake(&function.wit.name))
+    });
+    let gap = if imports.is_empty() { "" } else { "\n" };
+    vec![("src/lib.rs".to_owned(), format!("{HEAD}{gap}{imports}{platform}{BINDINGS}{code}"))]
+}
+
+struct Writer<'a> {
+    world: &'a World,
+    names: Names,
+    in_interface: bool,
+}
+
+impl Writer<'_> {
+    fn scope(&mut self, scope: &Scope<'_>) -> String {
+        self.in_interface = scope.interface.is_some();
+        let module = self.module(scope.interface.map_or(Home::World, Home::Export));
+        let (mut members, mut resources) = (Vec::new(), Vec::new());
+        for (resource, functions) in &scope.resources {
+            let name = camel(wit_name(self.world, *resource));
+            let state = self.names.define(&module, &format!("{name}State"));
+            members.push(format!("type {name} = {state};\n"));
+            let functions: Vec<_> = functions.iter().map(|function| self.function(function)).collect();
+            resources
+                .push(format!("\nstruct {state};\n{}", block(&format!("impl {module}::Guest{name} for {state}"), &functions)));
+        }
+        members.extend(scope.functions.iter().map(|function| self.function(function)));
+        block(&format!("impl {module}::Guest for Plugin"), &members) + &resources.concat()
+    }
+
+    fn function(&mut self, function: &Function<'_>) -> String {
+        let own = is_method(function).then(|| "&self".to_owned());
+        let params =
+            own.into_iter().chain(params(function).map(|param| format!("{}: {}", snake(&param.name), self.ty(param.ty))));
+        let params = params.collect::<Vec<_>>().join(", ");
+        let (result, value) = match function.wit.result.map(|ty| (ty, self.world.kind(ty))) {
+            None => (String::new(), String::new()),
+            Some((_, Some(TypeDefKind::Result(result)))) if is_constructor(function) => {
+                (format!(" -> Result<Self, {}>", self.optional_ty(result.err)), "Ok(Self)".to_owned())
+            }
+            Some(_) if is_constructor(function) => (" -> Self".to_owned(), "Self".to_owned()),
+            Some((ty, _)) => (format!(" -> {}", self.ty(ty)), self.empty(ty).unwrap_or_else(|| "todo!()".to_owned())),
+        };
+        let name = if is_constructor(function) { "new".to_owned() } else { snake(function.wit.item_name()) };
+        let body = if value.is_empty() { "{}".to_owned() } else { format!("{{\n    {value}\n}}") };
+        let asynchronous = if function.wit.kind.is_async() { "async " } else { "" };
+        format!("{}{asynchronous}fn {name}({params}){result} {body}\n", comment(&function.wit.docs, "///"))
+    }
+
+    fn ty(&mut self, ty: Type) -> String {
+        let world = self.world;
+        let id = match world.dealias(ty) {
+            Type::Id(id) => id,
+            Type::String => return "String".to_owned(),
+            Type::S8 | Type::S16 | Type::S32 | Type::S64 => return world.type_name(ty).replace('s', "i"),
+            _ => return world.type_name(ty),
+        };
+        match &world.resolve.types[id].kind {
+            TypeDefKind::List(item) => format!("Vec<{}>", self.ty(*item)),
+            TypeDefKind::Option(inner) => format!("Option<{}>", self.ty(*inner)),
+            TypeDefKind::Result(result) => format!("Result<{}, {}>", self.optional_ty(result.ok), self.optional_ty(result.err)),
+            TypeDefKind::Tuple(parts) => tuple(&parts.types.iter().map(|part| self.ty(*part)).collect::<Vec<_>>()),
+            TypeDefKind::Handle(Handle::Own(resource)) => self.named(original(world, *resource), ""),
+            TypeDefKind::Handle(Handle::Borrow(resource)) => {
+                let resource = original(world, *resource);
+                match home_of(world, resource, self.in_interface) {
+                    Home::Export(_) => format!("{}<'_>", self.named(resource, "Borrow")),
+                    _ => format!("&{}", self.named(resource, "")),
+                }
+            }
+            _ => self.named(id, ""),
+        }
+    }
+
+    fn optional_ty(&mut self, ty: Option<Type>) -> String {
+        ty.map_or_else(|| "()".to_owned(), |ty| self.ty(ty))
+    }
+
+    /// `None` if the value needs a resource.
+    fn empty(&mut self, ty: Type) -> Option<String> {
+        let world = self.world;
+        has_empty_value(world, ty).then_some(())?;
+        Some(match (world.dealias(ty), world.kind(ty)) {
+            (Type::Bool, _) => "false".to_owned(),
+            (Type::String, _) => "String::new()".to_owned(),
+            (Type::Char, _) => "' '".to_owned(),
+            (Type::F32 | Type::F64, _) => "0.0".to_owned(),
+            (_, Some(TypeDefKind::List(_))) => "Vec::new()".to_owned(),
+            (_, Some(TypeDefKind::Option(_))) => "None".to_owned(),
+            (_, Some(TypeDefKind::Result(result))) => {
+                format!("Ok({})", result.ok.map_or_else(|| Some("()".to_owned()), |ok| self.empty(ok))?)
+            }
+            (_, Some(TypeDefKind::Tuple(parts))) => {
+                tuple(&parts.types.iter().map(|part| self.empty(*part)).collect::<Option<Vec<_>>>()?)
+            }
+            (_, Some(TypeDefKind::Record(record))) => {
+                let fields = record.fields.iter().map(|field| Some(format!("{}: {}", snake(&field.name), self.empty(field.ty)?)));
+                let fields = fields.collect::<Option<Vec<_>>>()?;
+                format!("{} {{ {} }}", self.ty(ty), fields.join(", "))
+            }
+            (_, Some(TypeDefKind::Variant(variant))) => {
+                let case = variant.cases.first()?;
+                let payload =
+                    case.ty.map_or_else(|| Some(String::new()), |payload| Some(format!("({})", self.empty(payload)?)))?;
+                format!("{}::{}{payload}", self.ty(ty), case.name.to_upper_camel_case())
+            }
+            (_, Some(TypeDefKind::Enum(cases))) => {
+                format!("{}::{}", self.ty(ty), cases.cases.first()?.name.to_upper_camel_case())
+            }
+            (_, Some(TypeDefKind::Flags(_))) => format!("{}::empty()", self.ty(ty)),
+            _ => "0".to_owned(),
+        })
+    }
+
+    fn named(&mut self, id: TypeId, suffix: &str) -> String {
+        let module = self.module(home_of(self.world, id, self.in_interface));
+        self.names.import(&module, &(camel(wit_name(self.world, id)) + suffix))
+    }
+
+    fn module(&self, home: Home<'_>) -> String {
+        let (root, key) = match home {
+            Home::World => return "bindings".to_owned(),
+            Home::Import(key) => ("bindings", key),
+            Home::Export(key) => ("bindings::exports", key),
+        };
+        let (resolve, name) = (&self.world.resolve, snake(self.world.short_name(key)));
+        match if let WorldKey::Interface(id) = key { resolve.interfaces[*id].package } else { None } {
+            None => format!("{root}::{name}"),
+            Some(package) => {
+                let (namespace, package) = (&resolve.packages[package].name.namespace, name_package_module(resolve, package));
+                format!("{root}::{}::{}::{name}", snake(namespace), snake(&package))
+            }
+        }
+    }
+}
+
+fn block(head: &str, members: &[String]) -> String {
+    if members.is_empty() {
+        format!("\n{head} {{}}\n")
+    } else {
+        format!("\n{head} {{\n{}}}\n", indented(&members.join("\n"), "    "))
+    }
+}
+
+fn tuple(parts: &[String]) -> String {
+    format!("({}{})", parts.join(", "), if parts.len() == 1 { "," } else { "" })
+}
+
+fn snake(name: &str) -> String {
+    escaped(name.to_snake_case(), KEYWORDS)
+}
+
+fn camel(name: &str) -> String {
+    escaped(name.to_upper_camel_case(), "Guest")
+}

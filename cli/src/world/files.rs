@@ -1,0 +1,154 @@
+//! Reads the world of a platform from its files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use wit_bindgen_core::wit_parser::{Resolve, SourceMap, UnresolvedPackageGroup};
+
+use super::World;
+use crate::failure::{Failure, status};
+use crate::wit;
+
+/// The options that name a world.
+#[derive(Debug, Args)]
+pub(crate) struct WorldOptions {
+    /// The world of the platform: a .wit file, or the folder of a package. Other packages that it uses are in `deps` beside its files.
+    /// Those of bellwether need not be there.
+    #[arg(long, value_name = "WIT")]
+    world: Option<PathBuf>,
+
+    /// Which world is meant, if the package has several.
+    #[arg(long, value_name = "NAME", requires = "world")]
+    world_name: Option<String>,
+}
+
+/// The files of a package and of the packages that it uses.
+pub(crate) struct WitFiles {
+    /// The package of the world is the first.
+    packages: Vec<Package>,
+}
+
+/// The paths and texts of a package's files.
+pub(crate) type Package = Vec<(PathBuf, String)>;
+
+impl WorldOptions {
+    /// `None` without the option.
+    ///
+    /// # Errors
+    /// If a file cannot be read or is no valid WIT, and if it is not clear which world is meant.
+    pub(crate) fn read(&self) -> Result<Option<(World, WitFiles)>, Failure> {
+        let Some(path) = &self.world else { return Ok(None) };
+        let folder = if path.is_dir() { path } else { path.parent().unwrap_or(Path::new("")) };
+        let (mut files, deps) = (WitFiles { packages: vec![read_package(path)?] }, folder.join("deps"));
+        if deps.is_dir() {
+            for entry in entries(&deps)?.iter().filter(|entry| entry.is_dir() || is_wit(entry)) {
+                files.packages.push(read_package(entry)?);
+            }
+        }
+        let world = files.world(self.world_name.as_deref())?;
+        Ok(Some((world, files)))
+    }
+}
+
+impl WitFiles {
+    /// The same with another package before the others. That package then has the world.
+    ///
+    /// # Errors
+    /// If the packages do not fit together.
+    pub(crate) fn below(mut self, package: Package) -> Result<(World, Self), Failure> {
+        self.packages.insert(0, package);
+        Ok((self.world(None)?, self))
+    }
+
+    /// The files in the layout that the tools of all languages read, with their paths in a folder `wit`.
+    ///
+    /// # Errors
+    /// If a package is no valid WIT.
+    pub(crate) fn layout(&self) -> Result<Vec<(String, &str)>, Failure> {
+        let mut files = Vec::new();
+        for (number, package) in self.packages.iter().enumerate() {
+            let name = parse(package)?.main.name.to_string();
+            let folder = if number == 0 { String::new() } else { format!("deps/{}/", name.replace([':', '@'], "-")) };
+            for (path, text) in package {
+                files.push((format!("{folder}{}.wit", path.file_stem().unwrap_or_default().display()), text.as_str()));
+            }
+        }
+        Ok(files)
+    }
+
+    /// Adds the packages of bellwether that are missing, and resolves all packages.
+    fn world(&mut self, name: Option<&str>) -> Result<World, Failure> {
+        let mut groups = self.packages.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        for own in wit::packages() {
+            let package: Package = own.into_iter().map(|(path, text)| (path.into(), text.to_owned())).collect();
+            let group = parse(&package)?;
+            let present = || groups.iter().flat_map(|group| group.nested.iter().chain([&group.main]));
+            let own = &group.main.name;
+            if present().any(|other| other.foreign_deps.contains_key(own)) && present().all(|other| other.name != *own) {
+                groups.push(group);
+                self.packages.push(package);
+            }
+        }
+        let (main, mut resolve) = (groups.remove(0), Resolve::default());
+        let package = resolve.push_groups(main, groups).map_err(|why| {
+            let remedy =
+                "If the package has several files, give --world their folder. Other packages belong in `deps` beside them";
+            Failure::usage(format!("the world cannot be read: {}\n{remedy}", resolve.render_error(&why.into())))
+        })?;
+        let id = resolve.select_world(&[package], name).map_err(|_| {
+            let package = &resolve.packages[package];
+            let worlds = package.worlds.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            Failure::usage(match name {
+                _ if worlds.is_empty() => format!("the package {} has no world: give --world the file that has it", package.name),
+                Some(name) => format!("the package {} has no world {name:?}: give --world-name one of {worlds}", package.name),
+                None => format!("the package {} has several worlds: give --world-name one of {worlds}", package.name),
+            })
+        })?;
+        Ok(World { resolve, id })
+    }
+}
+
+fn parse(package: &Package) -> Result<UnresolvedPackageGroup, Failure> {
+    let mut sources = SourceMap::default();
+    for (path, text) in package {
+        sources.push(path, text.as_str());
+    }
+    sources.parse().map_err(|(sources, why)| Failure::usage(format!("the world cannot be read: {}", why.render(&sources))))
+}
+
+/// A file, or the files of a folder.
+fn read_package(path: &Path) -> Result<Package, Failure> {
+    let files =
+        if path.is_dir() { entries(path)?.into_iter().filter(|file| is_wit(file)).collect() } else { vec![path.to_owned()] };
+    if files.is_empty() {
+        return Err(Failure::new(status::NO_INPUT, format!("{} has no .wit file: name the folder of a package", path.display())));
+    }
+    files.into_iter().map(|file| read_text(&file).map(|text| (file, text))).collect()
+}
+
+/// The tools of the languages refuse a byte order mark, so the text has none.
+fn read_text(file: &Path) -> Result<String, Failure> {
+    let bytes = fs::read(file).map_err(|why| unreadable(file, &why))?;
+    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    let text =
+        text.ok_or_else(|| Failure::usage(format!("{} is no text in UTF-8: save the WIT in that encoding", file.display())))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// What a folder has, in order, without the hidden files that editors and systems put there.
+fn entries(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let found = fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(|why| unreadable(folder, &why))?;
+    let shown = found.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    let mut paths: Vec<_> = shown.map(fs::DirEntry::path).collect();
+    paths.sort();
+    Ok(paths)
+}
+
+fn is_wit(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "wit") && !file.is_dir()
+}
+
+fn unreadable(path: &Path, why: &std::io::Error) -> Failure {
+    Failure::new(status::NO_INPUT, format!("cannot read {}: {why}", path.display()))
+}

@@ -1,0 +1,182 @@
+//! A world of WIT: what a plugin exports, and what it imports from its platform.
+
+use wit_bindgen_core::wit_parser::decoding::{DecodedWasm, decode};
+use wit_bindgen_core::wit_parser::{self, IndexMap, Resolve, Type, TypeDefKind, WorldId, WorldItem, WorldKey};
+
+pub(crate) use self::files::{WitFiles, WorldOptions};
+pub(crate) use self::text::quoted;
+
+mod files;
+mod text;
+
+/// A world, with all the packages that it uses.
+pub(crate) struct World {
+    pub(crate) resolve: Resolve,
+    pub(crate) id: WorldId,
+}
+
+/// A function that a world imports or exports.
+#[derive(Clone, Copy)]
+pub(crate) struct Function<'a> {
+    pub(crate) world: &'a World,
+    /// `None` for a function of the world itself.
+    pub(crate) interface: Option<&'a WorldKey>,
+    pub(crate) wit: &'a wit_parser::Function,
+}
+
+/// The imports or the exports of a world.
+pub(crate) type Items = IndexMap<WorldKey, WorldItem>;
+
+impl World {
+    /// The world that a built component has. An error continues a sentence about the component.
+    pub(crate) fn of_component(bytes: &[u8]) -> Result<Self, String> {
+        match decode(bytes) {
+            Ok(DecodedWasm::Component(resolve, id)) => Ok(Self { resolve, id }),
+            Ok(DecodedWasm::WitPackage(..)) => Err("is a package of WIT without code: give a built component".to_owned()),
+            Err(why) => Err(format!("has imports or exports that WIT cannot describe: {why:#}")),
+        }
+    }
+
+    /// Its name with that of its package.
+    pub(crate) fn name(&self) -> String {
+        let world = &self.resolve.worlds[self.id];
+        world.package.map_or_else(|| world.name.clone(), |package| self.resolve.id_of_name(package, &world.name))
+    }
+
+    pub(crate) fn imports(&self) -> &Items {
+        &self.resolve.worlds[self.id].imports
+    }
+
+    pub(crate) fn exports(&self) -> &Items {
+        &self.resolve.worlds[self.id].exports
+    }
+
+    /// The functions of these imports or exports.
+    pub(crate) fn functions<'a>(&'a self, items: impl IntoIterator<Item = (&'a WorldKey, &'a WorldItem)>) -> Vec<Function<'a>> {
+        let mut found = Vec::new();
+        for (key, item) in items {
+            match item {
+                WorldItem::Function(wit) => found.push(Function { world: self, interface: None, wit }),
+                WorldItem::Interface { id, .. } => {
+                    let functions = self.resolve.interfaces[*id].functions.values();
+                    found.extend(functions.map(|wit| Function { world: self, interface: Some(key), wit }));
+                }
+                WorldItem::Type { .. } => {}
+            }
+        }
+        found
+    }
+
+    /// The name of an interface, without its package.
+    pub(crate) fn short_name<'a>(&'a self, key: &'a WorldKey) -> &'a str {
+        match key {
+            WorldKey::Name(name) => name,
+            WorldKey::Interface(id) => self.resolve.interfaces[*id].name.as_deref().unwrap_or_default(),
+        }
+    }
+
+    /// The type that an alias stands for.
+    pub(crate) fn dealias(&self, mut ty: Type) -> Type {
+        while let Some(TypeDefKind::Type(original)) = self.definition(ty) {
+            ty = *original;
+        }
+        ty
+    }
+
+    /// What a type is made of. `None` for numbers, texts and the like.
+    pub(crate) fn kind(&self, ty: Type) -> Option<&TypeDefKind> {
+        self.definition(self.dealias(ty))
+    }
+
+    fn definition(&self, ty: Type) -> Option<&TypeDefKind> {
+        if let Type::Id(id) = ty { Some(&self.resolve.types[id].kind) } else { None }
+    }
+
+    /// The types of the fields, cases or elements of a type.
+    pub(crate) fn parts(&self, ty: Type) -> Vec<Type> {
+        match self.kind(ty) {
+            Some(TypeDefKind::Record(record)) => record.fields.iter().map(|field| field.ty).collect(),
+            Some(TypeDefKind::Tuple(tuple)) => tuple.types.clone(),
+            Some(TypeDefKind::Variant(variant)) => variant.cases.iter().filter_map(|case| case.ty).collect(),
+            Some(TypeDefKind::Result(result)) => result.ok.into_iter().chain(result.err).collect(),
+            Some(TypeDefKind::Option(part) | TypeDefKind::List(part) | TypeDefKind::FixedLengthList(part, _)) => vec![*part],
+            Some(TypeDefKind::Map(key, value)) => vec![*key, *value],
+            Some(TypeDefKind::Future(part) | TypeDefKind::Stream(part)) => part.iter().copied().collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether a type is plain data, apart from its parts. WAVE can write such a value, and all languages have it.
+    pub(crate) fn is_plain(&self, ty: Type) -> bool {
+        use TypeDefKind as Kind;
+        match self.kind(ty) {
+            None => self.dealias(ty) != Type::ErrorContext,
+            Some(kind) => matches!(
+                kind,
+                Kind::Record(_)
+                    | Kind::Tuple(_)
+                    | Kind::Variant(_)
+                    | Kind::Enum(_)
+                    | Kind::Flags(_)
+                    | Kind::Option(_)
+                    | Kind::Result(_)
+                    | Kind::List(_)
+            ),
+        }
+    }
+}
+
+impl Function<'_> {
+    /// The name by which people call it: `sell`, or `pricing.quote` for a function of an interface.
+    pub(crate) fn name(&self) -> String {
+        let own = &self.wit.name;
+        self.interface.map_or_else(|| own.clone(), |key| format!("{}.{own}", self.world.short_name(key)))
+    }
+
+    /// The name of its interface in a component, with package and version.
+    pub(crate) fn interface_name(&self) -> Option<String> {
+        self.interface.map(|key| self.world.resolve.name_world_key(key))
+    }
+
+    /// The name that no other function has, as wasmtime writes it: `my:shop/pricing.quote@1.0.0`.
+    pub(crate) fn full_name(&self) -> String {
+        let own = &self.wit.name;
+        match self.interface_name() {
+            None => own.clone(),
+            Some(name) => match name.split_once('@') {
+                Some((interface, version)) => format!("{interface}.{own}@{version}"),
+                None => format!("{name}.{own}"),
+            },
+        }
+    }
+
+    /// The types of its parameters and its result with all their parts, each once.
+    pub(crate) fn types(&self) -> Vec<Type> {
+        let mut found = Vec::new();
+        let mut open: Vec<_> = self.wit.parameter_and_result_types().collect();
+        open.reverse();
+        while let Some(ty) = open.pop().map(|ty| self.world.dealias(ty)) {
+            if !found.contains(&ty) {
+                found.push(ty);
+                open.extend(self.world.parts(ty).into_iter().rev());
+            }
+        }
+        found
+    }
+
+    /// The first of its types that is not [plain](World::is_plain), such as a resource or a stream.
+    pub(crate) fn special_type(&self) -> Option<Type> {
+        self.types().into_iter().find(|ty| !self.world.is_plain(*ty))
+    }
+}
+
+#[cfg(test)]
+impl World {
+    /// The only world of this text.
+    #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    pub(crate) fn of_text(text: &str) -> Self {
+        let mut resolve = Resolve::default();
+        let package = resolve.push_source("test.wit", text).unwrap();
+        Self { id: resolve.select_world(&[package], None).unwrap(), resolve }
+    }
+}

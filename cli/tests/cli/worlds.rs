@@ -1,0 +1,103 @@
+//! `--world` of `bellwether new` and `bellwether check`. `cargo xtask templates` builds and calls the stubs.
+
+use std::fs;
+use std::path::Path;
+
+use tempfile::TempDir;
+
+use crate::call::built;
+use crate::support::{Ended, bellwether, finish};
+
+const SHOP: &str = "package my:shop;\nworld shop {\n  export sell: func(show: string) -> result<u32, string>;\n}\n";
+
+/// A folder with these files.
+fn folder(files: &[(&str, &[u8])]) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, contents) in files {
+        let file = folder.path().join(name);
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, contents).unwrap();
+    }
+    folder
+}
+
+fn run_in(folder: &impl AsRef<Path>, args: &[&str]) -> Ended {
+    finish(bellwether(args).current_dir(folder).spawn().unwrap())
+}
+
+fn check(package: &str, world: &str) -> Ended {
+    let files = folder(&[("shop.wit", world.as_bytes())]);
+    run_in(&files, &["check", &built(package), "--world", "shop.wit"])
+}
+
+#[test]
+fn world_of_a_fitting_plugin_has_no_problems() {
+    assert!(check("example-tickets", SHOP).ok().contains("problems  0"));
+    check("test-plugin", include_str!("../../../tests/guests/plugin/wit/rule.wit")).ok();
+}
+
+#[test]
+fn world_shows_what_a_plugin_lacks() {
+    let checked = check("example-tickets", &SHOP.replace("u32, string>;", "u64, string>; export refund: func(ticket: u32);"));
+    assert_eq!(checked.status, 1, "{checked:?}");
+    for expected in [
+        "It exports `sell` with another type:\n  world   sell: func(show: string) -> result<u64, string>\n  plugin  sell: func(show: string) -> result<u32, string>\n",
+        "It lacks the export `refund`:\n  world   refund: func(ticket: u32)\n  plugin  nothing\n",
+    ] {
+        assert!(checked.stdout.contains(expected), "{expected} in {}", checked.stdout);
+    }
+    assert!(check("test-plugin", SHOP).stdout.contains("It imports `price`, which the world does not offer"));
+}
+
+#[test]
+fn world_is_read_as_people_save_it() {
+    let world =
+        "\u{feff}package my:shop@1.0.0;\r\nworld shop {\r\n  include bellwether:sync/imports@0.2.1;\r\n  export sales;\r\n}\r\n";
+    let files = folder(&[
+        ("my wit/shop.wit", world.as_bytes()),
+        ("my wit/._shop.wit", b"\0\x05"),
+        ("my wit/sales.wit", b"interface sales { use my:money/types.{cents}; sell: func() -> cents; }\nworld other {}"),
+        ("my wit/deps/money/types.wit", b"package my:money; interface types { type cents = u64; }"),
+    ]);
+    for (language, source, stub) in [
+        ("rust", "src/lib.rs", "fn sell() -> u64 {"),
+        ("python", "app.py", "class Sales:\n    def sell(self) -> int:"),
+        ("typescript", "src/component.ts", "sell: async (): Promise<bigint> => {"),
+    ] {
+        run_in(&files, &["new", "plugin", language, "--language", language, "--world", "my wit", "--world-name", "shop"]).ok();
+        let read = |file: &str| fs::read_to_string(files.path().join(language).join(file)).unwrap();
+        assert!(read(source).contains(stub), "{}", read(source));
+        assert!(read("README.md").contains("bellwether dev 'sales.sell()'") && !read("README.md").contains("{{"));
+        assert_eq!(read("wit/deps/my-shop-1.0.0/shop.wit"), world.trim_start_matches('\u{feff}'));
+        assert!(
+            read("wit/deps/bellwether-sync-0.2.1/lock.wit").contains("@0.2.1") && !read("wit/plugin.wit").contains("bellwether")
+        );
+        // The project's own copy is complete.
+        let checked = run_in(&files.path().join(language), &["check", &built("example-tickets"), "--world", "wit"]);
+        assert!(checked.stdout.contains("It lacks the export `my:shop/sales@1.0.0`"), "{checked:?}");
+    }
+}
+
+#[test]
+fn world_that_cannot_be_used_creates_no_project() {
+    let utf16: Vec<u8> = SHOP.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let mistakes: [(&[u8], &[&str], &str); 9] = [
+        (b"package my:shop;\nworld shop { export sell: fun(); }", &[], "shop.wit:2:"),
+        (&utf16, &[], "no text in UTF-8"),
+        (b"package my:shop;", &[], "has no world"),
+        (b"package my:shop; world a {} world b {}", &[], "give --world-name one of a, b"),
+        (SHOP.as_bytes(), &["--world-name", "shopp"], "give --world-name one of shop"),
+        (b"package my:shop; world shop { import my:money/types; }", &[], "Other packages belong in `deps`"),
+        (b"package my:shop; world shop {}", &[], "exports no function"),
+        (b"package my:shop; world shop { export all: async func() -> stream<u8>; }", &[], "`all` uses `stream<u8>`"),
+        (SHOP.as_bytes(), &["--language", "c"], "no stubs for C"),
+    ];
+    for (world, more, why) in mistakes {
+        let files = folder(&[("shop.wit", world)]);
+        let message = run_in(&files, &[&["new", "plugin", "app", "--world", "shop.wit"], more].concat()).failed(2);
+        assert!(message.contains(why) && !files.path().join("app").exists(), "{why} in {message}");
+    }
+    let files = folder(&[("shop.wit", SHOP.as_bytes())]);
+    assert!(run_in(&files, &["new", "http", "app", "--world", "shop.wit"]).failed(2).contains("write `new plugin`"));
+    assert!(run_in(&files, &["new", "plugin", "app", "--world", "absent.wit"]).failed(66).contains("cannot read absent.wit"));
+}
