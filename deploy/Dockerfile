@@ -25,8 +25,7 @@ COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/bellwether/
 
 # A number, so that Kubernetes can tell that the user is not root.
 USER 10001:10001
-ENV XDG_CACHE_HOME=/var/cache/bellwether \
-    BELLWETHER_CONFIG=/etc/bellwether/bellwether.toml
+ENV XDG_CACHE_HOME=/var/cache/bellwether
 EXPOSE 8080 9464
 ENTRYPOINT ["bellwether"]
-CMD ["serve", "--listen", "0.0.0.0:8080", "--metrics", "0.0.0.0:9464"]
+CMD ["serve", "--config", "/etc/bellwether/bellwether.toml", "--listen", "0.0.0.0:8080", "--metrics", "0.0.0.0:9464"]
