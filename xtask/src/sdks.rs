@@ -25,7 +25,7 @@ pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
         let tools = "../../cli/templates/python/common/requirements.txt";
         let tools = shell.read_file(tools)?;
         let tools = tools.lines().filter(|line| line.starts_with(char::is_alphabetic));
-        cmd!(shell, "{venv}/bin/pip install {pip...} . {tools...} {PYTHON_CHECKERS...}").run()?;
+        cmd!(shell, "{venv}/bin/pip install {pip...} . {tools...} {PYTHON_CHECKERS...} {PYTHON_TEST_TOOLS...}").run()?;
         let sources = [".", "../../tests/languages"];
         cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
         cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
@@ -60,6 +60,9 @@ pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
         Ok(test.run()?)
     })
 }
+
+/// The tests generate values, and serve an application of Flask.
+const PYTHON_TEST_TOOLS: [&str; 2] = ["hypothesis==6.179.0", "flask>=3.1,<4"];
 
 const TYPESCRIPT_SDK: &str = "npm install --no-audit --no-fund --no-package-lock
     cd test

@@ -3,12 +3,15 @@
 import http.client
 import json
 import os
+import re
 import shutil
 import socket
 import subprocess
 import sys
 import time
+from contextlib import contextmanager
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 from cases import CASES
@@ -77,24 +80,53 @@ def redis(tmp_path_factory):
         primary.stop()
 
 
-@pytest.fixture(scope="module", params=CONTRACTS)
-def component(tmp_path_factory, request):
+def create_project(folder, contract):
     def read(world):
-        return world.read_text().replace("imports@1.0.0", f"imports@{request.param}").replace("{{wasi}}", "0.2.0")
+        return world.read_text().replace("imports@1.0.0", f"imports@{contract}").replace("{{wasi}}", "0.2.0")
 
-    folder = tmp_path_factory.mktemp("component")
-    shutil.copytree(ROOT / CONTRACTS[request.param], folder / "wit/deps/sync")
-    (folder / "wit/world.wit").write_text(read(GUEST / "world.wit"))
+    shutil.copytree(GUEST, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.wit", "__pycache__"))
+    shutil.copytree(ROOT / CONTRACTS[contract], folder / "wit/deps/sync")
+    world = read(GUEST / "world.wit")
+    # The worlds of released programs have neither settings nor outgoing requests.
+    (folder / "wit/world.wit").write_text(world if contract == "1.0.0" else re.sub(r" *import wasi:.*\n", "", world))
     for template in ("config.wit", "http.wit"):
         (folder / "wit" / template).write_text(read(ROOT / "cli/templates/wit/http" / template))
-    for template in ("guest/program.wit", "http/handler.wit"):
-        text = read(ROOT / "cli/templates/wit" / template)
-        # Its packages of WASI become a part of this one.
-        (folder / "wit" / Path(template).name).write_text(text.partition(";")[2])
+    # Its packages of WASI become a part of this one.
+    (folder / "wit/program.wit").write_text(read(ROOT / "cli/templates/wit/guest/program.wit").partition(";")[2])
+
+
+def build(folder):
+    """The SDK has to be installed, as in a project."""
+    command = [sys.executable, "-I", "-m", "bellwether_guest.build", "--world", "tests", "--output", "tests.wasm"]
+    return subprocess.run(command, cwd=folder, stderr=subprocess.PIPE, text=True, check=False)
+
+
+@pytest.fixture(scope="module")
+def new_component(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("new")
+    create_project(folder, "1.0.0")
+    files = {".env": "", ".gitignore": "*.pem\n*.css\n*.csv\n", ".componentignore": "\ufeff!rates.csv\r\n", "key.pem": "", "rates.csv": ""}
+    for name, text in files.items():
+        (folder / name).write_text(text, encoding="utf-8")
+    built = build(folder)
+    assert built.returncode == 0, built.stderr
+    return folder / "tests.wasm"
+
+
+@pytest.fixture(scope="module")
+def released_component(tmp_path_factory):
+    """Built as the projects of released programs are: by componentize-py alone."""
+    folder = tmp_path_factory.mktemp("released")
+    create_project(folder, "0.2.1")
     tool = Path(sys.executable).with_name("componentize-py")
-    command = [tool, "--wit-path", "wit", "--world", "tests", "componentize", "-p", GUEST, "-p", SDK / "src", "app", "--output", "tests.wasm"]
+    command = [tool, "--wit-path", "wit", "--world", "tests", "componentize", "-p", ".", "app", "--output", "tests.wasm"]
     subprocess.run(command, cwd=folder, env={**os.environ, "VIRTUAL_ENV": sys.prefix}, check=True)
     return folder / "tests.wasm"
+
+
+@pytest.fixture(params=["new_component", "released_component"])
+def component(request):
+    return request.getfixturevalue(request.param)
 
 
 def start(component, redis, *arguments, options=()):
@@ -111,7 +143,7 @@ def run(component, redis, case, options=()):
         return guest.wait(), guest.stderr.read()
 
 
-@pytest.mark.parametrize("case", [*CASES, "damaged_entry_is_replaced"])
+@pytest.mark.parametrize("case", [*CASES, "damaged_entry_is_replaced", "closure_of_a_call_is_refused_if_it_captures_an_object"])
 def test_case(component, redis, case):
     status, errors = run(component, redis, case)
     assert status == 0, errors
@@ -124,6 +156,37 @@ def test_case_with_a_setting_of_the_platform(component, redis, tmp_path, case, s
     (tmp_path / "config.toml").write_text(f'version = 1\n[guest]\ncaches = ["*"]\n[cache]\n{setting}\n')
     status, errors = run(component, redis, case, ["--config", tmp_path / "config.toml"])
     assert status == 0, errors
+
+
+def test_setting_comes_from_the_environment(component, redis):
+    status, errors = run(component, redis, "environment_has_settings", ["--env", "CURRENCY=NOK", "--env", "FLASK_DEBUG=1"])
+    assert status == 0, errors
+    # Flask has read that variable during the build.
+    assert ("has read FLASK_DEBUG while the component was built" in errors) == component.parent.name.startswith("new")
+
+
+def test_build_fails_if_it_reads_the_environment_and_keeps_the_last_component(new_component, tmp_path):
+    shutil.copytree(new_component.parent, tmp_path, dirs_exist_ok=True)
+    (tmp_path / "app.py").write_text(EARLY_READS)
+    built = build(tmp_path)
+    assert built.returncode != 0
+    for what in ("the setting A", "the environment variable B", "the environment variable C", "the whole environment", "the environment variable D"):
+        assert f"{what} is read while the component is built" in built.stderr
+    assert (tmp_path / "tests.wasm").read_bytes() == new_component.read_bytes()
+
+
+EARLY_READS = """
+import os, flask
+from bellwether_guest import InvalidError, setting
+os.environ.setdefault("OWN", "1")
+assert os.environ["OWN"] == "1"
+for read in (lambda: setting("A", ""), lambda: os.getenv("B"), lambda: "C" in os.environ, flask.Flask("app").config.from_prefixed_env):
+    try:
+        read()
+    except InvalidError as error:
+        print(error)
+os.environ.get("D", "default")
+"""
 
 
 def test_uncaught_error_is_printed(component, redis):
@@ -140,8 +203,8 @@ def test_overlapping_batches_compute_each_key_once(component, redis):
     assert sorted(computed) == list("abcde") and [guest.returncode for guest in guests] == [0] * 3
 
 
-@pytest.fixture
-def request_to(component, redis):
+@contextmanager
+def serving(component, redis, *options):
     port = free_port()
 
     def send(method, target, headers=(), body=None):
@@ -156,12 +219,19 @@ def request_to(component, redis):
         finally:
             connection.close()
 
-    with subprocess.Popen([BELLWETHER, "serve", component, "--store", redis.url, "--listen", f"127.0.0.1:{port}", "--reuse", "1000"]) as server:
+    command = [BELLWETHER, "serve", component, "--store", redis.url, "--listen", f"127.0.0.1:{port}", "--reuse", "1000", *options]
+    with subprocess.Popen(command, env={**os.environ, "NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"}) as server:
         try:
             wait_until(lambda: server.poll() is not None or is_listening(port))
             yield send
         finally:
             server.terminate()
+
+
+@pytest.fixture
+def request_to(component, redis):
+    with serving(component, redis) as send:
+        yield send
 
 
 def test_wsgi_passes_the_request_and_the_response(request_to):
@@ -198,3 +268,65 @@ def test_wsgi_reports_exceptions_and_its_instance_is_used_again(request_to):
         counts.append(int(request_to("GET", "/")[0].headers["x-requests"]))
     # A request can arrive before the last instance is idle again, and then starts another one.
     assert max(counts) >= 15
+
+
+@pytest.fixture
+def shop(new_component, redis, upstream):
+    options = ["--config-value", "SECRET=configured", "--env", "SECRET=other", "--env", "CURRENCY=NOK", "--allow", upstream]
+    with serving(new_component, redis, *options) as send:
+        yield lambda method, path, *more, **options: send(method, f"/shop{path}", *more, **options)
+
+
+def test_flask_has_templates_static_files_sessions_and_the_address(shop):
+    response, body = shop("GET", "/hello", [("X-Forwarded-For", "10.0.0.1")])
+    assert body == b"<h1>Hello &lt;1&gt; at 127.0.0.1</h1>"
+    assert b"&lt;2&gt;" in shop("GET", "/hello", [("Cookie", response.headers["set-cookie"].partition(";")[0])])[1]
+    response, body = shop("GET", "/static/site.css")
+    assert (body, response.headers["content-type"]) == (b"h1 {}\n", "text/css; charset=utf-8")
+    assert shop("GET", "/static/site.css", [("If-None-Match", response.headers["etag"])])[0].status == 304
+    assert shop("GET", "/static/site.css", [("Range", "bytes=1-3")])[1] == b"1 {"
+    assert [shop("GET", f"/static/{name}")[0].status for name in ("other.css", "../shop.py")] == [404, 404]
+
+
+def test_flask_receives_a_large_upload(shop):
+    photo = os.urandom(600_000)
+    form = [b'--end\r\nContent-Disposition: form-data; name="photo"; filename="a.jpg"\r\n\r\n', photo, b"\r\n--end--\r\n"]
+    assert shop("POST", "/upload", [("Content-Type", "multipart/form-data; boundary=end")], form)[1] == photo
+
+
+def test_component_has_its_settings_modules_and_files(shop):
+    assert json.loads(shop("GET", "/settings")[1]) == ["configured", "NOK", None]
+    assert json.loads(shop("GET", "/modules")[1]) == ["later", "jinja2.meta", 2, "80", "2031-07-01T00:00:00+02:00"]
+    files = json.loads(shop("GET", "/files")[1])
+    assert "read-only" in files.pop("write")
+    assert files == {"found": ["rates.csv", "static/site.css", "templates/hello.html"], "relative": "h1 {}\n", "size": 6}
+
+
+def test_cached_view_keeps_its_status_and_headers(shop):
+    [first, second] = [(response.status, response.headers["x-id"], body) for response, body in (shop("GET", "/missing/7") for _ in range(2))]
+    assert first == second and first[:2] == (404, "7")
+
+
+def test_client_does_not_wait_for_the_work_after_its_response(shop, redis):
+    holder = [BELLWETHER, "lock", "--store", redis.url, "afterwards", "--", "sh", "-c", "echo held; cat"]
+    with subprocess.Popen(holder, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as held:
+        assert held.stdout.readline() == b"held\n"
+        assert shop("GET", "/afterwards")[1] == b"not yet"
+    wait_until(lambda: redis.ask("KEYS", "cache:cases:afterwards"))
+
+
+def test_component_sends_requests(shop, upstream):
+    def forward(url, options=""):
+        response, body = shop("POST", f"/forward?url={quote(url, safe='')}{options}", body=[sent])
+        return response.status, response.headers["x-seen"], body
+
+    sent = os.urandom(300_000)
+    assert forward(f"http://{upstream}/a é?b=1") == (418, "POST /a%20%C3%A9?b=1 1", sent)
+    assert forward(f"http://{upstream}/ok", "&urllib")[::2] == (200, sent)
+    for url, options, error in [
+        (f"http://127.0.0.1:{free_port()}/", "", "DeniedError: .* `--allow`"),
+        (f"https://{upstream}/", "", "UnavailableError: .* tls "),
+        (f"http://{upstream}/silent", "&timeout=0.1", "UnavailableError: .* timeout"),
+        (f"http://{upstream}/cut", "", "UnavailableError: "),
+    ]:
+        assert re.match(error, forward(url, options)[2].decode())

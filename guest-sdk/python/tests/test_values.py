@@ -17,9 +17,10 @@ from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, Option
 import pytest
 from cases import Item, Size
 
-from bellwether_guest import DecodeError, InvalidError, exports
+from bellwether_guest import DecodeError, InvalidError, exports, http, testing
 from bellwether_guest._arguments import millis
-from bellwether_guest._values import decode, encode, encode_content, return_type
+from bellwether_guest._types import return_type
+from bellwether_guest._values import decode, encode, encode_content
 
 SHARED = Path(__file__).parents[3] / "tests/languages"
 TABLE = dict(line.split("\t") for line in (SHARED / "values.tsv").read_text().splitlines())
@@ -136,12 +137,15 @@ def test_field_that_is_not_required_can_be_missing():
 
 
 def test_readme_has_examples_that_work(capsys):
-    examples = {}
+    examples = {"__name__": __name__}
     for code in re.findall(r"(?s)```python\n(.*?)```", (Path(__file__).parents[1] / "README.md").read_text()):
         exec(compile(code, "README.md", "exec", dont_inherit=True), examples)  # noqa: S102 - the package's own text
     examples["Run"]().run()
     assert "Forecast(city='Oslo', degrees=14)" in capsys.readouterr().out
     examples["test_forecast_expires"]()
+    testing.set_setting("RATES_URL", "https://127.0.0.1/")
+    testing.answer_requests(lambda _: http.Response(200, body=b"11.5"))
+    assert examples["app"].test_client().get("/rate").text == "11.5"
 
 
 def test_return_type_needs_only_its_own_annotation():

@@ -2,7 +2,11 @@
 # Builds {{name}}.wasm. Needs Python 3.10 or newer.
 set -e
 cd "$(dirname "$0")"
-[ -d .venv ] || python3 -m venv .venv
-.venv/bin/pip install --quiet --disable-pip-version-check --requirement requirements.txt
-# The variable tells componentize-py where the packages are.
-VIRTUAL_ENV="$PWD/.venv" .venv/bin/componentize-py --wit-path wit --world {{world}} componentize --python-path . app --output {{name}}.wasm
+[ -x .venv/bin/pip ] || python3 -m venv .venv
+# pip takes seconds, so it runs only after a change of the requirements or of the SDK.
+wanted=$(find requirements*.txt vendor -type f ! -name '*.pyc' -exec cksum {} + 2>/dev/null | sort)
+if [ "$wanted" != "$(cat .venv/installed 2>/dev/null)" ]; then
+    .venv/bin/pip install --quiet --disable-pip-version-check --requirement requirements.txt
+    echo "$wanted" >.venv/installed
+fi
+exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm

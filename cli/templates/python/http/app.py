@@ -1,6 +1,6 @@
 """An HTTP handler with reports that are computed once, and counters that any number of processes share."""
 
-from bellwether_guest import Cache, Error, lock, wsgi
+from bellwether_guest import Cache, ComputeFailedError, Error, NotAcquiredError, UnavailableError, lock, wsgi
 from flask import Flask, Response, abort, request
 
 app = Flask(__name__)
@@ -33,6 +33,10 @@ def large() -> Response:
     return Response(b"x" * 1_000_000, mimetype="text/plain", headers={"cache-control": "max-age=60"})
 
 
-@app.errorhandler(Error)
+@app.errorhandler(UnavailableError)
+@app.errorhandler(NotAcquiredError)
+@app.errorhandler(ComputeFailedError)
 def unavailable(error: Error) -> Response:
-    return Response(f"{error}\n", 503, mimetype="text/plain")
+    """These errors pass with time. Flask logs all others, and answers with 500."""
+    app.logger.error("%s %s failed", request.method, request.path, exc_info=error)
+    return Response("the store is unavailable or busy: try again\n", 503, mimetype="text/plain")

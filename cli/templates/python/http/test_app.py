@@ -26,7 +26,12 @@ def test_large_page_can_be_cached() -> None:
     assert (len(response.data), response.headers["cache-control"]) == (1_000_000, "max-age=60")
 
 
-def test_outage_is_reported() -> None:
+def test_flask_keeps_its_own_statuses() -> None:
+    assert [client.get(path).status_code for path in ("/nowhere", "/counters/visits")] == [404, 405]
+
+
+def test_outage_is_reported(caplog: pytest.LogCaptureFixture) -> None:
     with testing.outage():
         response = client.post("/counters/visits", json={"by": 1})
     assert response.status_code == 503 and "store" in response.text
+    assert "in increment" in caplog.text

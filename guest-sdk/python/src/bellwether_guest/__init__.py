@@ -4,7 +4,8 @@ Outside a component they are in memory, so that a guest can be tested without a 
 """
 
 from ._arguments import Duration
-from ._cache import Cache, CachedFunction, Herd
+from ._cache import Cache, Herd
+from ._cached import CachedFunction, CachedMethod
 from ._errors import (
     ComputeFailedError,
     CorruptError,
@@ -20,12 +21,14 @@ from ._errors import (
     UnavailableError,
 )
 from ._lock import Guard, Lock, LockOptions, MultiGuard, MultiLock, RwLock, Semaphore, lock
+from ._settings import setting
 from ._values import MISSING, Missing
 
 __all__ = [
     "MISSING",
     "Cache",
     "CachedFunction",
+    "CachedMethod",
     "ComputeFailedError",
     "CorruptError",
     "DecodeError",
@@ -49,4 +52,5 @@ __all__ = [
     "StageError",
     "UnavailableError",
     "lock",
+    "setting",
 ]

@@ -1,16 +1,17 @@
 """Finds the bindings of the project's world.
 
-A component has no files to import from while it runs. So everything is imported here, while it is being built.
+They are imported here, while the component is built: one that componentize-py has built by itself cannot import later.
 """
 
 from __future__ import annotations
 
+import functools
 import importlib
 import inspect
 import pkgutil
 import re
 import sys
-from typing import Any, NoReturn
+from typing import Any, NoReturn, cast
 
 from ._errors import InvalidError
 
@@ -27,8 +28,8 @@ class Absent:
         raise InvalidError(self._problem)
 
 
-def find(package: str, interface: str, resource: str, function: str, remedy: str) -> Any:
-    """The module of an interface, which is known by one of its functions.
+def find(package: str, interface: str, item: str, remedy: str) -> Any:
+    """The module of an interface, which is known by one of its items, such as `Cache.open`.
 
     componentize-py adds the package to the module's name if the world has two interfaces of that name, and the version if it has two of those.
     """
@@ -40,7 +41,7 @@ def find(package: str, interface: str, resource: str, function: str, remedy: str
         names = []
     for name in sorted(names, reverse=True):
         module = importlib.import_module(f"wit_world.imports.{name}")
-        found = getattr(getattr(module, resource, None), function, None)
+        found = functools.reduce(lambda owner, part: getattr(owner, part, None), item.split("."), cast(Any, module))
         if found is not None and not inspect.iscoroutinefunction(found):
             return module
     return Absent(f"the component's world does not import {package}/{interface}: {remedy}")

@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import functools
-import inspect
 import math
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, TypeVar, cast, overload
 
 from . import _host
 from ._arguments import Duration, millis, optional_millis, text, texts
+from ._cached import Decorator, Options, decorate
 from ._compute import Lookup
 from ._errors import InvalidError
 from ._host import call, unwrap
-from ._values import MISSING, decode, encode, encode_content, item_type, return_type
+from ._types import item_type, return_type
+from ._values import MISSING, decode, encode_content, encode_given
 
 T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 D = TypeVar("D")
-P = ParamSpec("P")
 
 
 @dataclass(frozen=True)
@@ -30,15 +29,6 @@ class Herd:
     """How long after its expiry an entry is still served while one reader recomputes it."""
     extend_timeout: Duration = 10
     """How long that reader may take before another one is asked."""
-
-
-class CachedFunction(Protocol[P, T_co]):
-    """A function with the decorator `Cache.cached`."""
-
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> T_co: ...
-
-    def delete(self, *args: P.args, **kwargs: P.kwargs) -> bool:
-        """Deletes the entry for these arguments. Returns false if there was none."""
 
 
 class Cache:
@@ -92,18 +82,41 @@ class Cache:
         the store is unavailable, or if the value cannot be stored, the value is computed and returned all the same.
         """
         wanted = return_type(compute) if type is MISSING else type
-        return cast(T, self._lookup(content, tags, wanted, expire).run([text(key, "key")], lambda _: [compute()])[0])
+        return cast(T, self._lookup(encode_content(content), tags, wanted, expire).run([text(key, "key")], lambda _: [compute()])[0])
 
+    # A dictionary is an iterable too, but of its keys. So it comes first.
+    @overload
+    def get_or_compute_many(
+        self,
+        keys: Iterable[str],
+        compute: Callable[[list[str]], Mapping[str, T]],
+        *,
+        expire: Duration | None = ...,
+        tags: Iterable[str] = ...,
+        content: object = ...,
+        type: object = ...,
+    ) -> list[T]: ...
+    @overload
     def get_or_compute_many(
         self,
         keys: Iterable[str],
         compute: Callable[[list[str]], Iterable[T]],
         *,
+        expire: Duration | None = ...,
+        tags: Iterable[str] = ...,
+        content: object = ...,
+        type: object = ...,
+    ) -> list[T]: ...
+    def get_or_compute_many(
+        self,
+        keys: Iterable[str],
+        compute: Callable[[list[str]], Iterable[Any]],
+        *,
         expire: Duration | None = None,
         tags: Iterable[str] = (),
         content: object = MISSING,
         type: object = MISSING,
-    ) -> list[T]:
+    ) -> list[Any]:
         """`get_or_compute` for many entries, in the order of the keys. `type` is that of one value.
 
         `compute` gets the keys that this caller is to compute, each once, and returns one value for each, as a list or a dictionary. It is
@@ -112,7 +125,7 @@ class Cache:
         if callable(expire):
             raise InvalidError("the values of a batch have one expiry: give seconds or a timedelta")
         wanted = item_type(return_type(compute)) if type is MISSING else type
-        return self._lookup(content, tags, wanted, expire).run(texts(keys, "key"), compute)
+        return self._lookup(encode_content(content), tags, wanted, expire).run(texts(keys, "key"), compute)
 
     def cached(
         self,
@@ -122,45 +135,15 @@ class Cache:
         tags: Iterable[str] = (),
         ignore: Iterable[str] = (),
         type: object = MISSING,
-    ) -> Callable[[Callable[P, T]], CachedFunction[P, T]]:
+    ) -> Decorator:
         """A decorator that calls a function through `get_or_compute`.
 
         The arguments are the entry's content, as a map by the names of the parameters, except for those in `ignore`. The key is by default
-        the function's module and name. `key` and `tags` can name parameters, as in `"user:{id}"`.
+        the function's module and name, and the variables that it captures count too, unless they are in `ignore`. `key` and `tags` can name
+        parameters, as in `"user:{id}"`.
         """
-        tag_patterns, ignored = texts(tags, "tag"), texts(ignore, "parameter")
-
-        def decorate(function: Callable[P, T]) -> CachedFunction[P, T]:
-            name, signature = f"{function.__module__}.{function.__qualname__}", inspect.signature(function)
-            if inspect.iscoroutinefunction(function):
-                raise InvalidError(f"{name} is asynchronous, and caches are not: cache an ordinary function")
-            if unknown := [parameter for parameter in ignored if parameter not in signature.parameters]:
-                raise InvalidError(f"{name} has no parameter `{unknown[0]}`: remove it from `ignore`")
-            # Resolved by the first call, because the annotation can name a class that is defined later.
-            wanted = functools.cache(lambda: return_type(function) if type is MISSING else type)
-
-            def entry(args: Any, kwargs: Any) -> tuple[str, dict[str, Any], list[str]]:
-                bound = signature.bind(*args, **kwargs)
-                bound.apply_defaults()
-                given = bound.arguments
-                content = {parameter: value for parameter, value in given.items() if parameter not in ignored}
-                return name if key is None else key.format_map(given), content, [tag.format_map(given) for tag in tag_patterns]
-
-            @functools.wraps(function)
-            def cached_function(*args: P.args, **kwargs: P.kwargs) -> T:
-                key, content, tags = entry(args, kwargs)
-                lookup = self._lookup(content, tags, wanted(), expire)
-                return cast(T, lookup.run([text(key, "key")], lambda _: [function(*args, **kwargs)])[0])
-
-            def delete(*args: P.args, **kwargs: P.kwargs) -> bool:
-                key, content, _ = entry(args, kwargs)
-                return self.delete(key, content=content)
-
-            # An attribute of a function, and no class, so that methods are bound as usual.
-            vars(cached_function)["delete"] = delete
-            return cast("CachedFunction[P, T]", cached_function)
-
-        return decorate
+        options = Options(expire, None if key is None else text(key, "key"), texts(tags, "tag"), texts(ignore, "parameter"), type)
+        return cast(Decorator, lambda function: decorate(self, function, options))
 
     @overload
     def get(self, key: str, *, type: type[T], content: object = ...) -> T | None: ...
@@ -192,7 +175,7 @@ class Cache:
     def set_many(self, entries: Mapping[str, object], *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> None:
         """Stores many values, in one round trip to each node of the store. After an error, some of them may be stored."""
         options = _host.cache.SetOptions(content=encode_content(content), expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
-        call(self._handle.set, [(text(key, "key"), encode(value)) for key, value in entries.items()], options)
+        call(self._handle.set, [(text(key, "key"), encode_given(value)) for key, value in entries.items()], options)
 
     def exists(self, key: str, *, content: object = MISSING) -> bool:
         """Whether the entry exists."""
@@ -200,7 +183,7 @@ class Cache:
 
     def ttl(self, key: str, *, content: object = MISSING) -> float | None:
         """How many seconds the store still keeps an entry, fresh or stale: `math.inf` if it has no expiry, `None` if there is no entry."""
-        [ttl] = call(self._handle.ttl, [text(key, "key")], _entry_options(content))
+        [ttl] = call(self._handle.ttl, [text(key, "key")], _entry_options(encode_content(content)))
         if isinstance(ttl, _host.cache.TimeToLive_Remaining):
             return float(ttl.value / 1000)
         return math.inf if isinstance(ttl, _host.cache.TimeToLive_Persistent) else None
@@ -211,7 +194,7 @@ class Cache:
 
     def delete_many(self, keys: Iterable[str], *, content: object = MISSING) -> int:
         """Deletes many entries and returns how many existed."""
-        return int(call(self._handle.delete, texts(keys, "key"), _entry_options(content)))
+        return self._delete(texts(keys, "key"), encode_content(content))
 
     def delete_pattern(self, pattern: str) -> int:
         """Deletes the entries whose key matches a pattern as that of Redis' `SCAN`, with any content and version. Returns their number."""
@@ -235,14 +218,19 @@ class Cache:
             herd = wit.Herd_Off() if self._herd is None else wit.Herd_On(wit.HerdTimeouts(*self._herd))
         return call(wit.Cache.open, self.name, wit.Options(self._version, expire, herd, *map(_stage, self._stages), extension=None))
 
-    def _lookup(self, content: object, tags: Iterable[str], wanted: object, expire: Duration | Callable[[Any], Duration | None] | None) -> Lookup:
+    def _delete(self, keys: list[str], content: bytes | None) -> int:
+        return int(call(self._handle.delete, keys, _entry_options(content)))
+
+    def _lookup(
+        self, content: bytes | None, tags: Iterable[str], wanted: object, expire: Duration | Callable[[Any], Duration | None] | None
+    ) -> Lookup:
         # A fixed time is checked before anything is computed.
         fixed = None if callable(expire) else optional_millis(expire)
 
         def expire_of(value: object) -> int | None:
             return optional_millis(expire(value)) if callable(expire) else fixed
 
-        return Lookup(self._handle, self.name, self._namespace, encode_content(content), texts(tags, "tag"), wanted, expire_of, self._failures)
+        return Lookup(self._handle, self.name, self._namespace, content, texts(tags, "tag"), wanted, expire_of, self._failures)
 
 
 def _stage(name: str | None) -> Any:
@@ -251,5 +239,5 @@ def _stage(name: str | None) -> Any:
     return _host.cache.Stage_None_() if name == "none" else _host.cache.Stage_Named(name)
 
 
-def _entry_options(content: object) -> Any:
-    return _host.cache.EntryOptions(content=encode_content(content), extension=None)
+def _entry_options(content: bytes | None) -> Any:
+    return _host.cache.EntryOptions(content=content, extension=None)

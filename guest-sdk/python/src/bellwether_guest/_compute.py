@@ -14,7 +14,7 @@ from ._arguments import FOREVER, describe
 from ._bindings import drop
 from ._errors import ComputeFailedError, CorruptError, DecodeError, EncodeError, Error, InvalidError, UnavailableError
 from ._host import call, wait_for
-from ._values import decode, encode
+from ._values import decode, encode_computed
 
 # How much of an error's text is stored, in bytes. The host would refuse a text that is too long for a call.
 MAX_TEXT = 1024
@@ -157,22 +157,11 @@ class Lookup:
 
     def _accept(self, key: str, value: Any) -> bytes:
         """Takes a computed value as a later hit will return it. Returns the bytes to store: none for a value that nobody could read."""
-        classes: list[type] = []
         try:
-            data = encode(value, met=classes)
-            self._values[key] = decode(data, self.wanted)
+            data, self._values[key] = encode_computed(value, self.wanted)
         except (EncodeError, DecodeError) as why:
             warnings.warn(f'a computed value of the cache "{self.name}" is not stored: {why}', RuntimeWarning)
-            self._values[key] = value
-            return b""
-        restored: list[type] = []
-        if classes:
-            encode(self._values[key], met=restored)
-        if lost := [met for met in classes if met not in restored]:
-            raise InvalidError(
-                f"the computation returned a {lost[-1].__name__}, which cannot be read back without its type: name it in the annotation of "
-                "the function's result, or give `type=`"
-            )
+            data, self._values[key] = b"", value
         return data
 
     def _report_failure(self, key: str, why: str) -> None:

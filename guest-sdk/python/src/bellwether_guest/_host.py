@@ -28,10 +28,10 @@ def _interfaces() -> tuple[Any, Any, Any]:
 
         return _stand_ins(caches, locks)
     package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.0.0;` to it"
-    types = find(package, "types", "ErrorKind", "INVALID", remedy)
+    types = find(package, "types", "ErrorKind.INVALID", remedy)
     if isinstance(types, Absent) and _v0.IS_IMPORTED:
         return _stand_ins(_v0, _v0)
-    return types, find(package, "cache", "Cache", "value_form", remedy), find(package, "lock", "Lock", "available", remedy)
+    return types, find(package, "cache", "Cache.value_form", remedy), find(package, "lock", "Lock.available", remedy)
 
 
 def _stand_ins(caches: Any, locks: Any) -> tuple[Any, Any, Any]:

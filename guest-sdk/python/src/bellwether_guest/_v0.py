@@ -21,7 +21,7 @@ _KINDS: dict[str, type[Error]] = {
 
 
 def _interface(name: str, resource: str, function: str) -> Any:
-    return find("bellwether:sync", name, resource, function, "add `include bellwether:sync/imports@0.2.1;` to it")
+    return find("bellwether:sync", name, f"{resource}.{function}", "add `include bellwether:sync/imports@0.2.1;` to it")
 
 
 _cache = _interface("cache", "Cache", "lookup_many")

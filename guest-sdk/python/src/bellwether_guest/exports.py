@@ -14,7 +14,7 @@ from typing import Any, ParamSpec, TypeVar
 from ._arguments import describe
 from ._bindings import IN_COMPONENT, Err
 from ._errors import Error
-from ._values import decode, encode
+from ._values import decode_plain, encode
 
 __all__ = ["fallible", "program", "serializer"]
 
@@ -59,7 +59,7 @@ def serializer(dumps: Callable[[Any], bytes], loads: Callable[[bytes], object]) 
     class Serializer:
         @fallible
         def serialize(self, value: bytes) -> bytes:
-            stored: object = dumps(decode(value))
+            stored: object = dumps(decode_plain(value))
             if not isinstance(stored, (bytes, bytearray)):
                 raise TypeError(f"`dumps` returned a {type(stored).__name__}: return bytes")
             return bytes(stored)

@@ -6,18 +6,22 @@ wait that could never end raises `RuntimeError`. Nothing is limited or denied, a
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from ._arguments import Duration, millis
+from . import _keys, _settings, http
+from ._arguments import Duration, millis, text
 from ._memory import store
 
-__all__ = ["advance", "break_lock", "outage", "reset"]
+__all__ = ["advance", "answer_requests", "break_lock", "outage", "reset", "set_setting"]
 
 
 def reset() -> None:
-    """Removes all entries and locks. Call it before each test. Objects such as a global `Cache` stay usable."""
+    """Removes all entries, locks, settings and answers. Call it before each test. Objects such as a global `Cache` stay usable."""
     store.reset()
+    _keys.forget_objects()
+    _settings.in_memory.clear()
+    answer_requests(None)
 
 
 def advance(time: Duration) -> None:
@@ -38,3 +42,13 @@ def outage() -> Iterator[None]:
 def break_lock(name: str) -> None:
     """Takes the locks and permits of this name from their holders, as an operator or a failover can."""
     store.holds = [hold for hold in store.holds if name not in hold.names]
+
+
+def set_setting(name: str, value: str) -> None:
+    """Gives `setting(name)` a value, which comes before that of the environment."""
+    _settings.in_memory[text(name, "name")] = text(value, "value")
+
+
+def answer_requests(answer: Callable[[http.Request], http.Response] | None) -> None:
+    """Has a function answer the calls of `http.request`. Without one, they go to the network."""
+    http._answer = answer

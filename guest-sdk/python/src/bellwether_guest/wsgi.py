@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-# Frameworks load these codecs on first use, for host names and for JSON. A component can import only while it is being built.
+# Frameworks load these codecs on first use, for host names and for JSON. Each instance would have to compile them then.
 import encodings.idna
 import encodings.unicode_escape
 import encodings.utf_8_sig
@@ -21,27 +21,32 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
-from ._bindings import Err, Ok, drop, find
+from ._bindings import Err, Ok, drop
+from ._wasi_http import IncomingBody, ReaderGone, fields, write
+from ._wasi_http import types as _http
 
 __all__ = ["handler"]
 
 Application = Callable[[dict[str, Any], Any], Iterable[bytes]]
 
-_http = find("wasi:http", "types", "IncomingRequest", "consume", "add `export wasi:http/incoming-handler@0.2.0;` to it")
 
-
-def handler(application: Application) -> type[Any]:
+def handler(application: Application, *, on_start: Callable[[], object] | None = None) -> type[Any]:
     """`IncomingHandler = handler(application)` exports `wasi:http/incoming-handler`. Both bodies are streamed.
 
-    An exception of the application is printed. The client gets the status 500, or a broken body if the response has begun.
+    An exception of the application is printed. The client gets the status 500, or a broken body if the response has begun. `on_start`
+    runs in each instance before its first request, so it can read settings. If it fails, so does the request, and the next one tries again.
     """
 
     class IncomingHandler:
         def handle(self, request: Any, response_out: Any) -> None:
-            body, response = _RequestBody(request), _Response(response_out)
+            nonlocal on_start
+            body, response = IncomingBody(request, "request"), _Response(response_out)
             try:
+                if on_start is not None:
+                    on_start()
+                    on_start = None
                 _respond(application, _environ(request, body), response)
-            except _ClientGone:
+            except ReaderGone:
                 pass
             except Exception:  # noqa: BLE001 - it is printed, and the client still needs an answer
                 traceback.print_exc()
@@ -62,10 +67,11 @@ def _respond(application: Application, environ: dict[str, Any], response: _Respo
     try:
         for chunk in chunks:
             response.write(chunk)
+        response.finish()
     finally:
+        # The work after the response, as that of Flask's `call_on_close`. The client does not wait for it.
         if hasattr(chunks, "close"):
             chunks.close()
-    response.finish()
 
 
 def _case(variant: Any) -> str:
@@ -73,7 +79,7 @@ def _case(variant: Any) -> str:
     return str(variant.value) if hasattr(variant, "value") else type(variant).__name__.partition("_")[2].upper()
 
 
-def _environ(request: Any, body: _RequestBody) -> dict[str, Any]:
+def _environ(request: Any, body: IncomingBody) -> dict[str, Any]:
     target, authority = request.path_with_query() or "/", request.authority() or ""
     path, _, query = target.partition("?")
     scheme = _case(request.scheme() or _http.Scheme_Http()).lower()
@@ -111,44 +117,10 @@ def _environ(request: Any, body: _RequestBody) -> dict[str, Any]:
         environ[key] = environ[key] + ("; " if key == "HTTP_COOKIE" else ", ") + value if key in environ else value
     if authority:
         environ["HTTP_HOST"] = authority
+    # `wasi:http` has no peer. The host puts the client's address into this header, in place of what the client claims.
+    if forwarded := environ.get("HTTP_X_FORWARDED_FOR"):
+        environ["REMOTE_ADDR"] = forwarded.rpartition(",")[2].strip()
     return environ
-
-
-class _ClientGone(ConnectionError):
-    """Nobody reads the response any more."""
-
-
-class _RequestBody(io.RawIOBase):
-    def __init__(self, request: Any) -> None:
-        self._request = request
-        self._body: Any = None
-        self._stream: Any = None
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        if self._body is None:
-            self._body = self._request.consume()
-            self._stream = self._body.stream()
-        data = b""
-        try:
-            while not data and len(buffer):
-                data = self._stream.blocking_read(len(buffer))
-        except Err as failure:
-            if (cause := getattr(failure.value, "value", None)) is not None:
-                with cause:
-                    why = cause.to_debug_string()
-                raise OSError(f"the body of the request cannot be read: {why}") from None
-        buffer[: len(data)] = data
-        return len(data)
-
-    def close(self) -> None:
-        if self._body is not None:
-            drop(self._stream)
-            drop(self._body)
-            self._stream = self._body = None
-        super().close()
 
 
 class _Response:
@@ -217,38 +189,14 @@ class _Response:
 
     def _send(self, chunk: bytes) -> None:
         self._begin()
-        sent = 0
-        try:
-            while sent < len(chunk):
-                if room := self._stream.check_write():
-                    self._stream.write(chunk[sent : sent + room])
-                    sent += room
-                else:
-                    with self._stream.subscribe() as writable:
-                        writable.block()
-        except Err as failure:
-            if (cause := getattr(failure.value, "value", None)) is None:
-                raise _ClientGone from None
-            with cause:
-                why = cause.to_debug_string()
-            raise OSError(f"the body of the response cannot be written: {why}") from None
+        write(self._stream, chunk, "response")
 
     def _begin(self) -> None:
         if self._out is None:
             return
         if self._status is None:
             raise RuntimeError("the application has not called start_response: call it before the first byte")
-        fields = _http.Fields()
-        for name, value in self._headers:
-            try:
-                fields.append(name, value)
-            except Err as failure:
-                # The forbidden ones, such as `Connection`, are the server's business.
-                if isinstance(failure.value, _http.HeaderError_Forbidden):
-                    continue
-                drop(fields)
-                raise ValueError(f"the header {name!r} has a character that HTTP does not allow: encode it") from None
-        response = _http.OutgoingResponse(fields)
+        response = _http.OutgoingResponse(fields(self._headers))
         response.set_status_code(self._status)
         self._body = response.body()
         self._stream = self._body.write()

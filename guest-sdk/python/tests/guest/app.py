@@ -5,9 +5,11 @@ import sys
 import time
 from contextlib import contextmanager
 
+import shop
 from cases import CASES, broken, cache, fails, never, stale
+from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
-from bellwether_guest import Cache, CorruptError, UnavailableError, exports, lock, wsgi
+from bellwether_guest import Cache, CorruptError, InvalidError, UnavailableError, exports, lock, setting, wsgi
 
 
 def ask(request):
@@ -63,6 +65,17 @@ def overlapping_batch(_):
     assert cache.get_or_compute_many(sys.argv[2:], compute) == sys.argv[2:]
 
 
+def closure_of_a_call_is_refused_if_it_captures_an_object(_):
+    """Another instance could make it with another object, and this one would not notice."""
+    source = object()
+    assert "`source`" in fails(InvalidError, cache.cached(), lambda: source)
+    assert cache.cached(ignore=["source"])(lambda: bool(source))()
+
+
+def environment_has_settings(_):
+    assert (setting("CURRENCY"), setting("OTHER", None)) == ("NOK", None)
+
+
 def uncaught_error(_):
     Cache("").get("a")
 
@@ -102,4 +115,5 @@ def application(environ, start_response):
 
 
 Run = exports.program(main)
-IncomingHandler = wsgi.handler(application)
+shop.app.wsgi_app = DispatcherMiddleware(application, {"/shop": shop.app.wsgi_app})
+IncomingHandler = wsgi.handler(shop.app, on_start=shop.configure)

@@ -29,6 +29,7 @@ from bellwether_guest import (
     NotHeldError,
     RwLock,
     Semaphore,
+    StageError,
     UnavailableError,
     lock,
 )
@@ -158,6 +159,74 @@ def decorated_function_runs_once_for_its_arguments(_):
     assert cache.invalidate_tag("order:1") and load.delete(2)
     assert [load(1), load(2)] == [ORDER] * 2
     assert len(calls) == 5
+
+
+@case
+def computed_value_comes_back_with_its_classes(_):
+    naive = datetime(2020, 1, 2, 3, 4, 5, 6)
+    value = ({(1, 2): frozenset("a")}, naive, timedelta(days=1), Decimal("-0"), UUID(int=7), bytearray(b"a"), Size.SMALL, -(2**80))
+    assert repr(cache.get_or_compute("a", lambda: value)) == repr(cache.get_or_compute("a", never)) == repr(value)
+
+
+@case
+def arguments_have_the_content_of_their_plain_form(_):
+    @cache.cached(key="a")
+    def load(order: Order, sizes: frozenset[Size], *rest, **options) -> int:
+        return 1
+
+    load(ORDER, frozenset(Size), 0.5, {"z": 1, "a": {2, 1}}, b=1, a=2)
+    content = {"order": ORDER, "sizes": {"s"}, "rest": [0.5, {"a": {1, 2}, "z": 1}], "options": {"a": 2, "b": 1}}
+    assert cache.get("a", content=content) == 1
+
+
+@case
+def functions_of_one_factory_have_their_own_entries(_):
+    def converter(rate):
+        @cache.cached()
+        def convert(amount):
+            return amount * rate
+
+        return convert
+
+    assert [converter(rate)(10) for rate in (2, 3, 2)] == [20, 30, 20]
+    assert [converter(rate).delete(10) for rate in (2, 2, 3)] == [True, False, True]
+
+
+class Catalogue:
+    @cache.cached(ignore=["self"])
+    def page(self, number=1):
+        return number
+
+    @classmethod
+    @cache.cached(ignore=["cls"])
+    def outer(cls, number=1):
+        return number
+
+    @cache.cached()
+    @classmethod
+    def inner(cls, number=1):
+        return number
+
+    @staticmethod
+    @cache.cached()
+    def static(number=1):
+        return number
+
+
+@case
+def method_deletes_the_entry_of_its_arguments(_):
+    for method in (Catalogue().page, Catalogue.outer, Catalogue().outer, Catalogue.inner, Catalogue().inner, Catalogue().static):
+        assert (method(), method(2), method(3)) == (1, 2, 3)
+        assert [method.delete(2), method.delete(2), method.delete(number=3), method.delete(), method.delete(1)] == [True, False, True, True, False]
+
+
+@case
+def json_refuses_what_it_cannot_hold(_):
+    texts = Cache("texts", serializer="json")
+    for value in (b"a", {1: 2}, math.nan, timedelta(1)):
+        fails(StageError, texts.set, "a", value)
+    assert [texts.get_or_compute("a", lambda: (1, 2)) for _ in range(2)] == [(1, 2)] * 2
+    assert texts.get_or_compute("a", lambda: (1, 2), type=tuple) == texts.get_or_compute("a", never, type=tuple) == (1, 2)
 
 
 @case

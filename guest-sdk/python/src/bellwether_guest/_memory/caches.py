@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import re
 import zlib
@@ -10,7 +11,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from .. import _records as wit
-from .._errors import Error, InvalidError, LimitError
+from .._errors import Error, InvalidError, LimitError, StageError
+from .._values import decode_plain
 from . import Address, Claim, Entry, Resource, check_not_empty, check_time, store
 
 MAX_TAGS = 16
@@ -80,6 +82,8 @@ class Cache(Resource):
         # The major type 2 of CBOR is a byte string.
         if isinstance(self.options.serializer, wit.Stage_None_) and value[0] >> 5 != 2:
             raise InvalidError("a cache without a serializer stores only bytes: give bytes, or choose a serializer")
+        if self.options.serializer == wit.Stage_Named("json") and not _is_json(value):
+            raise StageError("JSON cannot hold this value: leave out bytes, classes and keys that are no texts, or choose another serializer")
         stale_at = store.now + (expire or self.expire or math.inf)
         _remove(address)
         store.entries[address] = Entry(value, stale_at, stale_at + (self.herd.herd_timeout if self.herd else 0), list(tags))
@@ -145,6 +149,14 @@ class Vacancy(Resource):
         if is_valid:
             del store.claims[self.address]
         return is_valid
+
+
+def _is_json(data: bytes) -> bool:
+    try:
+        value = decode_plain(data)
+        return bool(json.loads(json.dumps(value, allow_nan=False)) == value)
+    except (Error, TypeError, ValueError):
+        return False
 
 
 def _is_due(address: Address, entry: Entry) -> bool:

@@ -1,0 +1,208 @@
+"""The classes that the SDK can take apart without a loss, and put together again. Values and arguments both rest on this."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import functools
+import importlib
+import re
+import sys
+import types
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+# The tag of CBOR for an object: an array of the name of its class, and its parts.
+OBJECT_TAG = 27
+
+# CBOR tells these apart, and holds all of each.
+SCALARS = frozenset({type(None), bool, int, float, str, bytes})
+
+# A value that contains itself must end in an error before the stack of a component does in a trap.
+MAX_DEPTH = 100
+
+
+class UnnamedClass(LookupError):
+    """An object's class is not among those that the requested type names."""
+
+
+class _Recipe(NamedTuple):
+    split: Callable[[Any], Iterable[Any]]
+    build: Callable[[Any, list[Any]], Any] = lambda kind, parts: kind(*parts)
+
+
+def _flat(pairs: Iterable[tuple[Any, Any]]) -> list[Any]:
+    return [part for pair in pairs for part in pair]
+
+
+def _paired(parts: list[Any]) -> dict[Any, Any]:
+    return dict(zip(parts[::2], parts[1::2], strict=True))
+
+
+def _split_response(response: Any) -> list[Any]:
+    if not response.is_sequence or response._on_close:
+        raise TypeError("a response that is streamed, or has `call_on_close`, cannot be repeated: return its body")
+    return [response.get_data(), response.status, _flat(response.headers)]
+
+
+def _build_response(kind: Any, parts: list[Any]) -> Any:
+    body, status, headers = parts
+    response = kind(body, status)
+    response.headers.clear()
+    response.headers.extend(zip(headers[::2], headers[1::2], strict=True))
+    return response
+
+
+_FACTORIES = {kind.__name__: kind for kind in (bool, dict, float, int, list, set, str)}
+
+_ITEMS = _Recipe(iter, lambda kind, parts: kind(parts))
+_SET = _Recipe(lambda items: sorted(items, key=repr), _ITEMS.build)
+# Not `items` of a subclass, which can hide values, as that of Werkzeug's `MultiDict` does.
+_MAP = _Recipe(lambda entries: _flat(dict.items(entries)), lambda kind, parts: kind(_paired(parts)))
+_TEXT = _Recipe(lambda value: [str(value)])
+_STR = _Recipe(lambda value: [str.__str__(value)])
+_BYTES = _Recipe(lambda value: [bytes(memoryview(value))])
+_RESPONSE = _Recipe(_split_response, _build_response)
+
+# By their names, so that no module is imported for this table.
+_RECIPES: dict[str, _Recipe] = {
+    "builtins.bytearray": _BYTES,
+    "builtins.bytes": _BYTES,
+    "builtins.complex": _Recipe(lambda number: [number.real, number.imag]),
+    "builtins.dict": _MAP,
+    "builtins.float": _Recipe(lambda number: [float.__float__(number)]),
+    "builtins.frozenset": _SET,
+    "builtins.int": _Recipe(lambda number: [int.__int__(number)]),
+    "builtins.list": _ITEMS,
+    "builtins.range": _Recipe(lambda numbers: [numbers.start, numbers.stop, numbers.step]),
+    "builtins.set": _SET,
+    "builtins.str": _STR,
+    "builtins.tuple": _ITEMS,
+    "collections.Counter": _MAP,
+    "collections.OrderedDict": _Recipe(lambda entries: _flat(entries.items()), _MAP.build),
+    "collections.defaultdict": _Recipe(
+        lambda entries: [next((name for name, kind in _FACTORIES.items() if kind is entries.default_factory), entries.default_factory), {**entries}],
+        lambda kind, parts: kind(parts[0] and _FACTORIES[parts[0]], parts[1]),
+    ),
+    "collections.deque": _Recipe(lambda items: [list(items), items.maxlen]),
+    "datetime.date": _Recipe(lambda day: [day.year, day.month, day.day]),
+    "datetime.datetime": _Recipe(
+        lambda at: [at.year, at.month, at.day, at.hour, at.minute, at.second, at.microsecond, at.tzinfo, at.fold],
+        lambda kind, parts: kind(*parts[:-1], fold=parts[-1]),
+    ),
+    "datetime.time": _Recipe(
+        lambda at: [at.hour, at.minute, at.second, at.microsecond, at.tzinfo, at.fold], lambda kind, parts: kind(*parts[:-1], fold=parts[-1])
+    ),
+    "datetime.timedelta": _Recipe(lambda time: [time.days, time.seconds, time.microseconds]),
+    "datetime.timezone": _Recipe(lambda zone: zone.__getinitargs__()),
+    "decimal.Decimal": _TEXT,
+    "flask.wrappers.Response": _RESPONSE,
+    "fractions.Fraction": _Recipe(lambda number: [number.numerator, number.denominator]),
+    **{f"ipaddress.IPv{version}{kind}": _TEXT for version in "46" for kind in ("Address", "Interface", "Network")},
+    "markupsafe.Markup": _STR,
+    **{f"pathlib.{kind}Path": _TEXT for kind in ("Posix", "PurePosix", "PureWindows", "Windows")},
+    "re.Pattern": _Recipe(lambda pattern: [pattern.pattern, pattern.flags], lambda _, parts: re.compile(*parts)),
+    "types.SimpleNamespace": _Recipe(lambda names: [vars(names)], lambda kind, parts: kind(**parts[0])),
+    "uuid.UUID": _TEXT,
+    "werkzeug.wrappers.response.Response": _RESPONSE,
+    "zoneinfo.ZoneInfo": _Recipe(lambda zone: [zone.key]),
+}
+
+
+def name_of(kind: Any) -> str:
+    # The classes of `pathlib` are in a private module in Python 3.13 only.
+    return f"{kind.__module__}.{kind.__qualname__}".replace("pathlib._local.", "pathlib.")
+
+
+def split(value: Any) -> list[Any] | None:
+    """All data of an object besides its class, or `None` if the SDK does not know where that is."""
+    kind = type(value)
+    if recipe := _RECIPES.get(name_of(kind)):
+        return list(recipe.split(value))
+    if issubclass(kind, enum.Enum):
+        return [value.value if isinstance(value, enum.Flag) else value.name]
+    if base := _known_base(kind):
+        return [list(_RECIPES[name_of(base)].split(value)), attributes(value)]
+    return [attributes(value)] if dataclasses.is_dataclass(kind) else None
+
+
+def attributes(value: Any) -> dict[str, Any]:
+    """What an object has in its dictionary and its slots, without what its class can compute again."""
+    kind = type(value)
+    found = dict(getattr(value, "__dict__", ()))
+    inherited = (_known_base(kind) or object).__mro__
+    for owner in kind.__mro__:
+        if owner not in inherited and "__slots__" in vars(owner):
+            slots = [name for name, slot in vars(owner).items() if isinstance(slot, types.MemberDescriptorType)]
+            found.update((name, getattr(value, name)) for name in slots if hasattr(value, name))
+    if dataclasses.is_dataclass(kind):
+        # A field that has its default can be missing from the object.
+        found.update((field.name, getattr(value, field.name)) for field in dataclasses.fields(kind))
+    derived = {name for name in found if name == "__orig_class__" or isinstance(getattr(kind, name, None), functools.cached_property)}
+    return {name: found[name] for name in sorted(found.keys() - derived)}
+
+
+def hidden_attributes(record: Any) -> dict[str, Any]:
+    """The attributes of a dataclass that are no fields."""
+    fields = {field.name for field in dataclasses.fields(record)}
+    return {name: value for name, value in attributes(record).items() if name not in fields}
+
+
+def can_build(kind: type) -> bool:
+    is_record = dataclasses.is_dataclass(kind) and _known_base(kind) is None
+    return name_of(kind) in _RECIPES or is_record or _is_found_by_name(kind)
+
+
+def build(name: str, parts: list[Any], named: Mapping[str, type]) -> Any:
+    """The opposite of `split`. An entry must not choose code to run, so nothing else is imported, and dataclasses have to be in `named`."""
+    if recipe := _RECIPES.get(name):
+        module, _, own = name.rpartition(".")
+        return recipe.build(getattr(importlib.import_module(module), own), parts)
+    kind: Any = named.get(name) or _loaded_class(name)
+    if issubclass(kind, enum.Enum):
+        return kind(parts[0]) if issubclass(kind, enum.Flag) else kind[parts[0]]
+    if issubclass(kind, tuple):
+        value = kind._make(parts[0])
+    elif missing := [field.name for field in dataclasses.fields(kind) if field.name not in parts[-1]]:
+        raise TypeError(f"field `{missing[0]}` is missing")
+    else:
+        value = object.__new__(kind)
+    for attribute, item in parts[-1].items():
+        # The class can be frozen.
+        object.__setattr__(value, attribute, item)
+    return value
+
+
+def is_same(one: Any, other: Any) -> bool:
+    """Stricter than `==`: classes, the order of dictionaries and hidden data count, and NaN is itself."""
+    kind = type(one)
+    if kind is not type(other):
+        return False
+    if kind in SCALARS:
+        return repr(one) == repr(other) if kind is float else bool(one == other)
+    if kind is list:
+        return len(one) == len(other) and all(map(is_same, one, other))
+    if one is other:
+        return True
+    parts = split(one)
+    return bool(one == other) if parts is None else is_same(parts, split(other))
+
+
+def _known_base(kind: type) -> type | None:
+    return next((base for base in kind.__mro__ if name_of(base) in _RECIPES), None)
+
+
+def _is_found_by_name(kind: Any) -> bool:
+    return isinstance(kind, type) and (issubclass(kind, enum.Enum) or (issubclass(kind, tuple) and hasattr(kind, "_fields")))
+
+
+def _loaded_class(name: str) -> Any:
+    """An enum or a named tuple of a module that is imported already."""
+    path = name.split(".")
+    for cut in range(1, len(path)):
+        found: Any = sys.modules.get(".".join(path[:cut]))
+        for part in path[cut:]:
+            found = getattr(found, "__dict__", {}).get(part)
+        if _is_found_by_name(found):
+            return found
+    raise UnnamedClass(f"a {path[-1]} cannot be read back without its type: name it in the annotation of the function's result, or give `type=`")

@@ -1,0 +1,81 @@
+"""Prepares the interpreter while a component is built. Its memory at the end of the build is what each instance starts with."""
+
+from __future__ import annotations
+
+import importlib
+import io
+import os
+import pickle
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from types import ModuleType
+from typing import Any
+
+from . import environment, files
+
+# Where componentize-py has the standard library, and the bindings with their helpers.
+_LIBRARY, _BINDINGS = "/python", ("/world", "/bundled")
+
+# Tools and their data, which a component has no use for.
+_LEFT_OUT = {"__pycache__", "_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo", "venv"}
+
+
+def load_app(packed: str) -> ModuleType:
+    """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages."""
+    kept = files.Files()
+    for part in (_load(packed), _library(), {path: files.pack(path) for folder in _BINDINGS for path in _walk(folder)}):
+        kept.add(part)
+    _replace({**kept.replacements(), tempfile.TemporaryFile: _or_in_memory(tempfile.TemporaryFile)})
+    environment.watch()
+    app = importlib.import_module("app")
+    # `strptime` would otherwise compile this module in each instance.
+    importlib.import_module("_strptime")
+    if "urllib.request" in sys.modules:
+        importlib.import_module("bellwether_guest._urllib").install()
+    # The folders of the build are gone when the component runs.
+    sys.pycache_prefix, sys.dont_write_bytecode, tempfile.tempdir = None, True, None
+    return app
+
+
+def _load(path: str) -> Any:
+    with open(path, "rb") as file:
+        return pickle.load(file)
+
+
+def _walk(root: str) -> Iterator[str]:
+    for folder, folders, names in os.walk(root):
+        folders[:] = [name for name in folders if name not in _LEFT_OUT]
+        yield from (f"{folder}/{name}" for name in names)
+
+
+def _library() -> Any:
+    """Compressing takes seconds, so only a project's first build does it."""
+    cached = f"{sys.pycache_prefix}/library-{sys.hexversion:x}.pickle"
+    if os.path.exists(cached):
+        return _load(cached)
+    library = {path: files.pack(path) for path in _walk(_LIBRARY) if path.endswith(".py")}
+    with open(f"{cached}.new", "wb") as file:
+        pickle.dump(library, file)
+    os.replace(f"{cached}.new", cached)
+    return library
+
+
+def _or_in_memory(temporary_file: Callable[..., Any]) -> Callable[..., Any]:
+    """Frameworks put large uploads into temporary files, and a guest has no folder for those unless it is given one."""
+
+    def create(mode: str = "w+b", buffering: int = -1, encoding: Any = None, newline: Any = None, *more: Any, **options: Any) -> Any:
+        try:
+            return temporary_file(mode, buffering, encoding, newline, *more, **options)
+        except OSError:
+            return io.BytesIO() if "b" in mode else io.TextIOWrapper(io.BytesIO(), encoding, options.get("errors"), newline)
+
+    return create
+
+
+def _replace(functions: dict[Any, Any]) -> None:
+    """Replaces functions under all their names, as `io.open` is also `open`, and modules have imported it."""
+    by_id = {id(old): new for old, new in functions.items()}
+    for module in list(sys.modules.values()):
+        if isinstance(module, ModuleType):
+            vars(module).update({name: by_id[id(value)] for name, value in vars(module).items() if id(value) in by_id})

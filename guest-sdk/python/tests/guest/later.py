@@ -1,0 +1,3 @@
+"""Only a request imports this module."""
+
+NAME = "later"

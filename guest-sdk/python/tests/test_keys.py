@@ -1,0 +1,322 @@
+"""Different calls of cached functions have different entries, and those that had one of their own in released versions keep it."""
+
+import copy
+import functools
+import inspect
+import itertools
+import re
+from collections import OrderedDict
+from collections.abc import Sequence
+from dataclasses import InitVar, dataclass, field
+from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+import pytest
+from cases import Catalogue, Item, Size, cache
+from generated import ALIKE, LEAVES, Color, Level, Pair, Payment, Refund, nested
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from mypy import api as mypy
+from werkzeug.datastructures import MultiDict
+
+from bellwether_guest import EncodeError, InvalidError, testing
+from bellwether_guest._memory import store
+
+
+def shown(declared=Any):
+    def show(value):
+        return repr(value)
+
+    show.__annotations__["value"] = declared
+    return cache.cached(key="show")(show)
+
+
+DECLARED = [
+    Any,
+    int,
+    float,
+    str,
+    Color,
+    Level,
+    Payment,
+    Pair,
+    Payment | Refund,
+    Payment | None,
+    Sequence[Payment],
+    tuple[Level, ...],
+    dict[str, Color],
+    frozenset,
+]
+
+
+@settings(max_examples=200)
+@given(st.lists(nested(ALIKE, Payment, Refund) | nested(LEAVES), min_size=2, max_size=8), st.sampled_from(DECLARED))
+def test_each_argument_gets_its_own_result(values, declared):
+    testing.reset()
+    show = shown(declared)
+    assert [show(value) for value in values] == [repr(value) for value in values]
+    assert show.delete(copy.deepcopy(values[0]))
+
+
+@dataclass
+class Account:
+    name: str
+    secret: InitVar[int] = 0
+    note: str = field(default="", compare=False, repr=False)
+
+    def __post_init__(self, secret):
+        self._secret = secret
+
+    @functools.cached_property
+    def title(self):
+        return self.name.title()
+
+
+class Name(str): ...
+
+
+NOON = datetime(2020, 1, 1, 12, tzinfo=timezone(timedelta(hours=1)))
+LOOKALIKES = [
+    *(1, 1.0, True, Level.ONE, Color.ONE, Decimal(1), Decimal("Infinity"), float("inf"), Decimal(0), Decimal("-0")),
+    *("a", Name("a"), Color.RED, b"a", bytearray(b"a"), Path("a"), re.compile("a"), re.compile("a", re.IGNORECASE), Payment, Refund),
+    *([1, 2], (1, 2), Pair(1, 2), {1, 2}, frozenset({1, 2}), [Payment(1)], [Refund(1)], [{"a": 1}]),
+    *({"a": 1}, Payment(1), Refund(1), MultiDict([("a", 1)]), MultiDict([("a", 1), ("a", 2)]), OrderedDict(a=1, b=2), OrderedDict(b=2, a=1)),
+    *(Account("a"), Account("a", 1), Account("a", note="b")),
+    *(NOON, NOON.replace(tzinfo=ZoneInfo("Europe/Oslo")), NOON.replace(tzinfo=ZoneInfo("Africa/Lagos")), NOON.replace(tzinfo=None)),
+]
+
+
+@pytest.mark.parametrize("declared", [*DECLARED, Account, Name, MultiDict, OrderedDict], ids=str)
+def test_classes_and_hidden_data_of_arguments_count(declared):
+    show = shown(declared)
+    for value in LOOKALIKES:
+        show(value)
+    assert len(store.entries) == len(LOOKALIKES)
+
+
+def test_equal_arguments_share_an_entry():
+    show, account = shown(), Account("a")
+    for value in ({"a": 1, "b": {8, 0}}, {"b": {0, 8}, "a": 1}, account):
+        show(value)
+    assert (account.title, show.delete(account), len(store.entries)) == ("A", True, 1)
+
+
+def test_hidden_data_of_a_content_counts():
+    cache.set("a", 1, content=Account("a", 1))
+    assert [cache.get("a", content=Account("a", secret)) for secret in (1, 2)] == [1, None]
+
+
+def test_argument_without_data_is_refused_by_its_name():
+    circle = []
+    circle.append(circle)
+    for value in (object(), [lambda: 1], circle, "\ud800"):
+        with pytest.raises(EncodeError, match="show cannot be a part of a key"):
+            shown()(value)
+
+
+def logged(function):
+    @functools.wraps(function)
+    def wrapper(*args, **kwargs):
+        return function(*args, **kwargs)
+
+    return wrapper
+
+
+@cache.cached()
+@logged
+def plain(a, b=2.5, *rest, c=None, **more):
+    return 0
+
+
+@cache.cached()
+def typed(item: Item | None, sizes: Sequence[Size], pair: Pair, both: tuple[int, frozenset[str]], names: dict[int, Item]):
+    return 0
+
+
+@dataclass
+class Shop:
+    id: int
+
+    @cache.cached()
+    def price(self, article):
+        return 0
+
+
+def nested_function(app):
+    @cache.cached()
+    def view(id):
+        return app and 0
+
+    return view
+
+
+RELEASED = [
+    (lambda: plain(1), "test_keys.plain a56161016162f941006163f6646d6f7265a0647265737480"),
+    (
+        lambda: plain("é", b"\0", [True, 2**70], {"z": 0.1, 1: {2, 1}}, c=-0.0, z=1, aa=2),
+        "test_keys.plain a5616162c3a9616241006163f98000646d6f7265a2617a016261610264726573748282f5c249400000000000000000a201d90102820102617afb3fb999999999999a",
+    ),
+    (
+        lambda: plain([NOON, date(2020, 1, 2), Decimal("1.10"), UUID(int=7), re.compile("a")]),
+        "test_keys.plain a5616185c07819323032302d30312d30315431323a30303a30302b30313a3030d903ec6a323032302d30312d3032c48221186ed8255000000000000000000000000000000007d82361616162f941006163f6646d6f7265a0647265737480",
+    ),
+    (
+        lambda: typed(Item("a"), [Size.SMALL], Pair(1, 2), (1, frozenset("ba")), {1: Item("b")}),
+        "test_keys.typed a564626f74688201d901028261616162646974656da2646e616d6561616473697a6561736470616972820102656e616d6573a101a2646e616d6561626473697a6561736573697a6573816173",
+    ),
+    (lambda: Shop(1).price("pen"), "test_keys.Shop.price a26473656c66a1626964016761727469636c656370656e"),
+    (lambda: Catalogue().page(2), "cases.Catalogue.page a1666e756d62657202"),
+    (lambda: nested_function(object())(7), "test_keys.nested_function.<locals>.view a162696407"),
+]
+
+
+@pytest.mark.parametrize(("call", "entry"), RELEASED, ids=range(len(RELEASED)))
+def test_entry_is_that_of_the_released_sdk(call, entry):
+    call()
+    assert [f"{address.key} {address.content.hex()}" for address in store.entries] == [entry]
+
+
+def timed(function):
+    def inner(*args):
+        return function(*args)
+
+    return inner
+
+
+def scaled(factor):
+    def decorate(function):
+        return functools.wraps(function)(lambda amount: function(amount) * factor)
+
+    return decorate
+
+
+def multiply(factor, amount):
+    return factor * amount
+
+
+def identity(amount):
+    return amount
+
+
+def chosen(factor):
+    if factor == 2:
+
+        def convert(amount):
+            return amount * 2
+    else:
+
+        def convert(amount):
+            return amount * 3
+
+    return convert
+
+
+def redefined(factor):
+    module = {"__name__": "rates"}
+    exec(f"def convert(amount): return amount * {factor}", module)  # noqa: S102 - as a name that a module defines twice
+    return module["convert"]
+
+
+def in_module(factor):
+    function = redefined(factor)
+    function.__module__ = f"rates{factor}"
+    return function
+
+
+@dataclass
+class Rate:
+    factor: int
+
+    def __call__(self, amount):
+        return self.factor * amount
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda factor: lambda amount: amount * factor,
+        lambda factor: {2: lambda amount: amount * 2, 3: lambda amount: amount * 3}[factor],
+        lambda factor: timed(lambda amount, by=factor: amount * by),
+        lambda factor: timed(chosen(factor)),
+        lambda factor: timed(redefined(factor)),
+        lambda factor: scaled(factor)(identity),
+        lambda factor: functools.partial(multiply, factor),
+        lambda factor: functools.lru_cache(chosen(factor)),
+        lambda factor: Rate(factor).__call__,
+        Rate,
+        chosen,
+        redefined,
+        in_module,
+    ],
+)
+def test_functions_of_one_name_have_their_own_entries(make):
+    assert [cache.cached()(make(factor))(10) for factor in (2, 3, 2, 3)] == [20, 30, 20, 30]
+    assert len(store.entries) == 2
+
+
+class Region:
+    def __init__(self, percent):
+        self.percent = percent
+
+    def tax(self, amount):
+        return amount * self.percent
+
+
+def filled_later(percent):
+    rates = []
+    tax = cache.cached()(lambda amount: amount * rates[0])
+    rates.append(percent)
+    return tax
+
+
+@pytest.mark.parametrize(("make", "variable"), [(lambda percent: cache.cached()(Region(percent).tax), "self"), (filled_later, "rates")])
+def test_second_function_with_another_object_is_refused(make, variable):
+    assert make(19)(1) == 19
+    with pytest.raises(InvalidError, match=f"captures `{variable}`.*`key=`"):
+        make(25)
+    testing.reset()
+    assert make(25)(1) == 25
+
+
+def test_key_or_ignore_settles_what_functions_share():
+    assert [cache.cached(key=f"tax:{percent}")(Region(percent).tax)(1) for percent in (19, 25)] == [19, 25]
+    assert [cache.cached(ignore=["self"])(Region(percent).tax)(1) for percent in (19, 25)] == [19, 19]
+
+
+class Pages:
+    @logged
+    @cache.cached(ignore=["self"])
+    def wrapped(self, number=1):
+        return number
+
+    @cache.cached(ignore=["self"])
+    def page(self, number=1, size=10):
+        return number
+
+
+def test_delete_finds_its_entry_with_and_without_the_object():
+    pages = Pages()
+    forms = [(pages.page, pages.page), (pages.page, Pages.page), (pages.wrapped, pages.wrapped)]
+    for (method, owner), arguments in itertools.product(forms, [(2,), (pages, 2)]):
+        method(1), method(2)
+        assert owner.delete(*arguments) and not owner.delete(*arguments) and owner.delete(1)
+
+
+def test_cached_method_looks_like_a_method():
+    pages = Pages()
+    assert (pages.page.__name__, str(inspect.signature(pages.page)), pages.page) == ("page", "(number=1, size=10)", pages.page)
+    assert copy.deepcopy(plain) is plain
+
+
+def test_key_that_names_no_parameter_is_refused():
+    with pytest.raises(InvalidError, match="'user:{id}' does not fit"):
+        cache.cached(key="user:{id}")(identity)(1)
+
+
+def test_type_checker_knows_cached_functions(tmp_path):
+    report, _, status = mypy.run(["--strict", "--cache-dir", str(tmp_path), str(Path(__file__).with_name("typed.py"))])
+    assert status == 0, report
