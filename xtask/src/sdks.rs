@@ -8,12 +8,9 @@ use xshell::cmd;
 use crate::steps::{Steps, all};
 use crate::templates::{self, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
 
-/// Checks, tests and packs the SDKs. The packages are then in `target/sdks`. The templates have to be built before.
+/// Checks and tests the SDKs. The templates have to be built before.
 pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
-    let (shell, packages) = (steps.shell(), steps.target().join("sdks"));
-    let venv = steps.target().join("sdks-python");
-    shell.remove_path(&packages)?;
-    shell.create_dir(&packages)?;
+    let (shell, venv) = (steps.shell(), steps.target().join("sdks-python"));
     let _program = shell.push_env("BELLWETHER", program);
     // New files beside the sources would have cargo build the program again.
     let _no_files = shell.push_env("PYTHONDONTWRITEBYTECODE", "1");
@@ -21,7 +18,6 @@ pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
         let _there = shell.push_dir("guest-sdk/python");
         cmd!(shell, "python3 -m venv {venv}").run()?;
         let pip = ["--quiet", "--disable-pip-version-check"];
-        cmd!(shell, "{venv}/bin/pip wheel {pip...} --no-deps --wheel-dir {packages} .").run()?;
         let tools = "../../cli/templates/python/common/requirements.txt";
         let tools = shell.read_file(tools)?;
         let tools = tools.lines().filter(|line| line.starts_with(char::is_alphabetic));
@@ -30,11 +26,11 @@ pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
         cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
         cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
         cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
-        Ok(cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider").run()?)
+        let pytest = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider");
+        Ok(pytest.env("HYPOTHESIS_STORAGE_DIRECTORY", venv.join("hypothesis")).run()?)
     });
     let node = TYPESCRIPT.step(steps, "the SDK for TypeScript", || {
         let _there = shell.push_dir("guest-sdk/typescript");
-        cmd!(shell, "npm pack --silent --pack-destination {packages}").run()?;
         templates::sh(steps, TYPESCRIPT_SDK)
     });
     let title = "guests in three languages on one Redis";

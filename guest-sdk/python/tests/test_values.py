@@ -128,6 +128,10 @@ def test_value_of_another_release_or_language_is_read():
     assert repr(decode(encode([2, [1]]), tuple[float, set[int]])) == "(2.0, {1})"
 
 
+def test_map_buffer_and_undefined_of_typescript_are_plain_values():
+    assert decode(bytes.fromhex("83 d90103a16161f7 d84041f7 f7")) == [{"a": None}, b"\xf7", None]
+
+
 @pytest.mark.skipif(not hasattr(typing, "NotRequired"), reason="it came with Python 3.11")
 def test_field_that_is_not_required_can_be_missing():
     class Note(TypedDict):

@@ -117,10 +117,9 @@ def _write_entry() -> None:
     shutil.rmtree(_BUILD / f"pycache{PROJECT}", ignore_errors=True)
 
 
-def _componentize(world: str, output: Path) -> None:
+def _run_tool(world: str, *arguments: str) -> None:
     """In this process, so that a signal ends all of the build, and an error of `app.py` comes without the tool's own stack."""
-    sys.argv = ["componentize-py", "--quiet", "--wit-path", "wit", "--world", world, "componentize", "bellwether_entry", "--output", str(output)]
-    sys.argv += ["--python-path", ".", "--python-path", str(_BUILD / "entry")]
+    sys.argv = ["componentize-py", "--quiet", "--wit-path", "wit", "--world", world, *arguments]
     # The first variable tells componentize-py where the packages are.
     os.environ.update(VIRTUAL_ENV=sys.prefix, RUST_LIB_BACKTRACE="0")
     # Python would handle Ctrl-C only after the tool has ended.
@@ -136,9 +135,12 @@ def _main() -> None:
     parser.add_argument("--world", required=True, help="the component's world in wit/")
     parser.add_argument("--output", required=True, type=Path, help="the file to write; it stays as it is if the build fails")
     options = parser.parse_args()
+    # For editors and type checkers. The component gets its own copy.
+    shutil.rmtree(_BUILD / "bindings", ignore_errors=True)
+    _run_tool(options.world, "bindings", str(_BUILD / "bindings"))
     _write_entry()
     unfinished = _BUILD / f"{os.getpid()}.wasm"
-    _componentize(options.world, unfinished)
+    _run_tool(options.world, "componentize", "bellwether_entry", "-p", ".", "-p", str(_BUILD / "entry"), "--output", str(unfinished))
     shutil.move(unfinished, options.output)
 
 
