@@ -87,9 +87,24 @@ impl CallTurns {
 
     /// A turn, or the place in the queue for one. Dropping that leaves the queue.
     pub(super) fn take(self: &Arc<Self>, rank: Rank) -> Result<Permit, Receiver<Permit>> {
+        self.take_from(&mut self.lock(), rank)
+    }
+
+    /// The same for a caller that brings the limit along. That is seldom a new one.
+    #[cfg(feature = "http")]
+    pub(super) fn take_within(self: &Arc<Self>, max: usize, rank: Rank) -> Result<Permit, Receiver<Permit>> {
         let mut state = self.lock();
+        if state.count.max == Some(max) {
+            return self.take_from(&mut state, rank);
+        }
+        drop(state);
+        self.set_max(Some(max));
+        self.take(rank)
+    }
+
+    fn take_from(self: &Arc<Self>, state: &mut State, rank: Rank) -> Result<Permit, Receiver<Permit>> {
         if state.count.admits(rank) {
-            return Ok(self.grant(&mut state));
+            return Ok(self.grant(state));
         }
         let queue = if rank == Rank::Inner { &mut state.inner } else { &mut state.outer };
         if queue.len() == queue.capacity() {

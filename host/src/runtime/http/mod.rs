@@ -175,7 +175,7 @@ impl HttpGuest {
     }
 
     fn limits(&self) -> CallLimits {
-        self.0.own_limits.unwrap_or_else(|| self.0.loaded.tenant.current_policy().get_call_limits())
+        self.0.own_limits.unwrap_or_else(|| self.0.loaded.tenant.call_limits())
     }
 
     /// The digest of the build that new requests get.
@@ -281,9 +281,8 @@ impl HttpGuest {
     }
 
     async fn turn(&self, concurrency: usize, wait: Duration) -> Result<Permit, Refusal> {
-        self.0.turns.set_max(Some(concurrency));
         // The requests that have the turns may wait for the call around this one. The tenant's quotas bound such calls.
-        let turn = match self.0.turns.take(if Call::is_running_here() { Rank::Needed } else { Rank::Outer }) {
+        let turn = match self.0.turns.take_within(concurrency, if Call::is_running_here() { Rank::Needed } else { Rank::Outer }) {
             Ok(turn) => return Ok(turn),
             // Boxed, so that requests that need not wait stay small.
             Err(place) => Box::pin(timeout(wait, place)).await,

@@ -325,6 +325,12 @@ impl Tenant {
         self.live_policy.current()
     }
 
+    /// The limits of that policy, for callers that need not keep it.
+    #[cfg(feature = "http")]
+    pub(super) fn call_limits(&self) -> super::CallLimits {
+        crate::guest::PolicySource::limits(&*self.live_policy)
+    }
+
     /// The policy that the instance of a run follows.
     pub(super) fn policy_for(&self, run: &GuestRun) -> Arc<LivePolicy> {
         if !run.has_former_rights() {
