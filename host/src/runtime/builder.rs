@@ -51,6 +51,8 @@ pub struct RuntimeBuilder {
     unknown_imports: UnknownImports,
     #[cfg(feature = "http")]
     uses_proxies: bool,
+    #[cfg(feature = "http")]
+    trace_headers: Option<super::http::TraceHeaders>,
     tenants_in_metrics: usize,
 }
 
@@ -102,6 +104,8 @@ impl Default for RuntimeBuilder {
             unknown_imports: UnknownImports::Refuse,
             #[cfg(feature = "http")]
             uses_proxies: false,
+            #[cfg(feature = "http")]
+            trace_headers: None,
             tenants_in_metrics: 0,
         }
     }
@@ -224,6 +228,14 @@ impl RuntimeBuilder {
         self
     }
 
+    /// Sets the function that adds the headers of the current trace, such as `traceparent`, to each HTTP request of a guest. It is
+    /// called within the span `outgoing_request`, and must not block. By default, requests have only the headers of their guest.
+    #[cfg(feature = "http")]
+    pub fn trace_headers(mut self, add: impl Fn(&mut http::HeaderMap) + Send + Sync + 'static) -> Self {
+        self.trace_headers = Some(super::http::TraceHeaders::new(add));
+        self
+    }
+
     /// Reports the usage of tenants as metrics with the label `tenant`. The first `max` ids get a label of their own, and all
     /// later ones share `other`. With 0, the default, there are no such metrics.
     pub fn tenants_in_metrics(mut self, max: usize) -> Self {
@@ -328,7 +340,7 @@ impl RuntimeBuilder {
                 code,
                 loader,
                 #[cfg(feature = "http")]
-                http: Arc::new(super::http::HttpClient::new(self.uses_proxies)),
+                http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers)),
                 former_rights: self.former_rights,
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,

@@ -37,7 +37,8 @@ async fn main() -> anyhow::Result<()> {
 
     let telemetry =
         std::env::var("OTEL_EXPORTER_OTLP_ENDPOINT").ok().map(|collector| Telemetry::start(&collector)).transpose()?;
-    let runtime = Runtime::builder().store(&store).prefix("example-service:").build().await?;
+    let runtime =
+        Runtime::builder().store(&store).prefix("example-service:").trace_headers(telemetry::add_headers).build().await?;
     let guest = match std::env::var_os("GUEST") {
         Some(file) => Some(guest::tenant(&runtime)?.load(std::path::Path::new(&file)).await?),
         None => None,

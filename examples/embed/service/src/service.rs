@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::middleware::from_fn;
 use axum::routing::{get, post};
 use bellwether::cache::Cache;
 use bellwether::lock::Locks;
 use bellwether::{Error, Guest, Runtime};
 
-use crate::{guest, primes};
+use crate::{guest, primes, telemetry};
 
 /// The state that all requests share. Handles of the runtime are cheap to clone, and share its connection.
 #[derive(Clone)]
@@ -25,5 +26,6 @@ pub(crate) struct Service {
 pub(crate) fn router(runtime: &Runtime, guest: Option<Guest>) -> Result<Router, Error> {
     let service =
         Service { locks: runtime.locks(), primes: runtime.caches().cache("primes").open()?, guest: guest.map(Arc::new) };
-    Ok(Router::new().route("/primes/{below}", get(primes::count)).route("/run", post(guest::run)).with_state(service))
+    let routes = Router::new().route("/primes/{below}", get(primes::count)).route("/run", post(guest::run));
+    Ok(routes.layer(from_fn(telemetry::continue_trace)).with_state(service))
 }

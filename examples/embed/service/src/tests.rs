@@ -117,7 +117,9 @@ async fn collector_gets_metrics_and_spans() {
 
     let telemetry = Telemetry::start(&address).unwrap();
     let runtime = Runtime::builder().build().await.unwrap();
-    let Answer(status, ..) = get(&router(&runtime, None).unwrap(), "/primes/1000").await;
+    // The id of this trace is "caller's trace 1" in ASCII.
+    let request = Request::get("/primes/1000").header("traceparent", "00-63616c6c657227732074726163652031-00f067aa0ba902b7-01");
+    let Answer(status, ..) = ask(&router(&runtime, None).unwrap(), request.body(Body::empty()).unwrap()).await;
     assert_eq!(status, StatusCode::OK);
     tokio::task::spawn_blocking(|| telemetry.finish()).await.unwrap().unwrap();
 
@@ -126,4 +128,6 @@ async fn collector_gets_metrics_and_spans() {
         let body = String::from_utf8_lossy(received.get(path).expect(path));
         assert!(body.contains("example-service") && body.contains(text), "{path}: {body}");
     }
+    let spans = String::from_utf8_lossy(&received["/v1/traces"]);
+    assert!(spans.matches("caller's trace 1").count() > 1, "the library's spans are in that trace too: {spans}");
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
+use tracing::Span;
 
 use super::loss::{LossReport, RenewalFailures};
 use super::schedule::ScheduleEntry;
@@ -39,8 +40,6 @@ pub(in crate::lock) struct HeldState {
     pub(in crate::lock) runtime: Handle,
     /// Notified when the lock is lost or its end moves.
     pub(in crate::lock) changed: Notify,
-    /// The parent of the spans and events of this hold.
-    pub(in crate::lock) span: tracing::Span,
     labels: metrics::Labels,
     quorum: Option<Quorum>,
     acquired_at: Instant,
@@ -67,6 +66,9 @@ struct State {
     end_notices: Vec<EndNotice>,
     /// Set if the token may have a place in the store's queue.
     in_use: Option<TokenInUse>,
+    /// The parent of the spans and events of this hold. It ends with the hold: a guest that is used again can keep a released
+    /// guard for long, which would keep the trace of its request open.
+    span: Span,
 }
 
 impl HeldState {
@@ -89,15 +91,6 @@ impl HeldState {
             fence,
             runtime,
             changed: Notify::new(),
-            span: tracing::debug_span!(
-                "hold",
-                tenant = lock.owner.label(),
-                lock = lock.name(),
-                "type" = labels.lock_type(),
-                access = labels.access(),
-                kind = labels.kind(),
-                fence
-            ),
             labels,
             quorum: lock.options.quorum,
             acquired_at: now,
@@ -113,6 +106,15 @@ impl HeldState {
                 schedule_entry: None,
                 end_notices: Vec::new(),
                 in_use,
+                span: tracing::debug_span!(
+                    "hold",
+                    tenant = lock.owner.label(),
+                    lock = lock.name(),
+                    "type" = labels.lock_type(),
+                    access = labels.access(),
+                    kind = labels.kind(),
+                    fence
+                ),
             }),
         });
         let mut state = held.state();
@@ -344,7 +346,7 @@ impl HeldState {
         if state.lost.is_some() {
             return;
         }
-        tracing::debug!(parent: &self.span, lock = self.lock.name(), %error, "not renewed yet, will retry");
+        tracing::debug!(parent: &state.span, lock = self.lock.name(), %error, "not renewed yet, will retry");
         state.renewal_failures.get_or_insert_with(|| RenewalFailures::begin(sent)).record(error);
         state.lease.record_uncertain_renewal(sent, now);
         self.changed.notify_waiters();
@@ -400,14 +402,15 @@ impl HeldState {
         self.runtime.spawn(async move { held.lost().await });
     }
 
-    /// Records that the user gives the lock up.
-    pub(in crate::lock) fn give_up(&self, why: LossReason) -> Result<(), Error> {
+    /// Records that the user gives the lock up, and returns the span of the hold.
+    pub(in crate::lock) fn give_up(&self, why: LossReason) -> Result<Span, Error> {
         let mut state = self.state();
         if let Some(why) = state.lost {
             return Err(self.not_held(why));
         }
+        let span = state.span.clone();
         self.mark_lost(&mut state, why);
-        Ok(())
+        Ok(span)
     }
 
     /// Records that the store no longer had the token when it was to be released, and returns the error for it.
@@ -497,13 +500,13 @@ impl HeldState {
         for notice in state.end_notices.drain(..) {
             self.shared.background.spawn(notice.send(why), &self.owner, &self.runtime);
         }
-        let (lock, fence) = (self.lock.name(), self.fence);
+        let (lock, fence, span) = (self.lock.name(), self.fence, std::mem::replace(&mut state.span, Span::none()));
         match why {
-            LossReason::Released | LossReason::HandedOver => tracing::debug!(parent: &self.span, lock, fence, %why, "ended"),
+            LossReason::Released | LossReason::HandedOver => tracing::debug!(parent: &span, lock, fence, %why, "ended"),
             _ => {
                 let (why, now) = (LossReport::new(why, state.renewal_failures.as_ref(), state.has_restarted), Instant::now());
                 let without_answer = state.renewal_failures.as_ref().map(|failures| failures.duration(now));
-                tracing::warn!(parent: &self.span, tenant = self.owner.label(), lock, fence, %why, ?without_answer, "lost");
+                tracing::warn!(parent: &span, tenant = self.owner.label(), lock, fence, %why, ?without_answer, "lost");
             }
         }
     }

@@ -67,7 +67,7 @@ use body::{LimitedBody, Progress};
 use handler::Handler;
 pub(super) use instance::add_to_linker;
 use instance::{Exchange, Instance};
-pub(super) use outgoing::{Connections, HttpClient, Outgoing};
+pub(super) use outgoing::{Connections, HttpClient, Outgoing, TraceHeaders};
 
 /// How long a handler that responded with an error gets to end.
 const ENDING: Duration = Duration::from_secs(2);

@@ -8,6 +8,8 @@ use bellwether::runtime::{CallLimits, CallMeter, Caller, Plugin, StageOptions, T
 use bellwether::{GuestError, Runtime, Tenant};
 use futures_util::future::join_all;
 use tokio::sync::Barrier;
+use tracing::Instrument as _;
+use tracing_subscriber::fmt::format::FmtSpan;
 
 use super::harness::{
     DAY, KINDS, PATIENCE, Script, call_instance, call_plugin, granted, is_held, runtime, until, wasm, with_quotas,
@@ -95,6 +97,34 @@ async fn inner_call_reaches_any_guest_from_an_async_function_on_the_only_turn() 
         // A handler may go on after its response.
         tenant.set_policy(with_quotas(|quotas| quotas.calls(1).wait(DAY))).unwrap();
     }
+}
+
+#[tokio::test]
+async fn inner_call_is_in_the_span_of_its_own_request() {
+    let (runtime, file) = (runtime().await, tempfile::NamedTempFile::new().unwrap());
+    // With only one subscriber, tracing lets the thread of any other test decide that a span is never wanted.
+    let _second = tracing::Dispatch::new(tracing_subscriber::fmt().with_env_filter("off").finish());
+    let log = tracing_subscriber::fmt().with_env_filter("bellwether=debug,components=info").with_span_events(FmtSpan::NEW);
+    let _default = tracing::subscriber::set_default(log.with_ansi(false).with_writer(file.reopen().unwrap()).finish());
+    let tenant = runtime.tenant("shop", granted().reuse(100)).unwrap();
+    let inner = tenant.load_plugin::<Script>(wasm()).await.unwrap();
+    let ask = move |n| {
+        let inner = inner.clone();
+        async move { call_plugin(&inner, &format!("set cache-{n} key 7")).await.map(|_| n) }
+    };
+    let outer = relay(&runtime, &tenant, ask).await;
+    // A guest that is slow moves to a thread without this subscriber, so a busy machine may need several rounds.
+    until("each request has its spans", async || {
+        join_all((0..4).map(|n| run(&outer, n).instrument(tracing::info_span!("request", n)))).await;
+        let log = std::fs::read_to_string(file.path()).unwrap();
+        (0..4).all(|n| {
+            let lines: Vec<_> = log.lines().filter(|line| line.contains(&format!("cache{{cache=\"cache-{n}\""))).collect();
+            let is_within = |line: &&str| line.contains(&format!("request{{n={n}}}:guest{{"));
+            assert!(lines.iter().all(|line| is_within(line) || !line.contains("request{")), "{lines:#?}");
+            lines.iter().any(|line| is_within(line) && line.matches("guest{").count() == 2)
+        })
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

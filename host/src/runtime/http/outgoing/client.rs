@@ -21,8 +21,8 @@ use tokio::net::TcpStream;
 use tower_service::Service;
 use wasmtime_wasi_http::WasiBody;
 
-use super::REQUEST_BYTES;
 use super::connect_timeout::TimedConnector;
+use super::{REQUEST_BYTES, TraceHeaders};
 use crate::account::{Account, Holding, charged};
 
 /// The most unused connections of a tenant to one host.
@@ -101,14 +101,16 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for TenantE
 pub(crate) struct HttpClient {
     proxies: Arc<Matcher>,
     connector: OnceLock<Option<TlsConnector>>,
+    pub(super) trace_headers: Option<TraceHeaders>,
 }
 
 impl HttpClient {
     /// `uses_proxies`: whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` count.
-    pub(crate) fn new(uses_proxies: bool) -> Self {
+    pub(crate) fn new(uses_proxies: bool, trace_headers: Option<TraceHeaders>) -> Self {
         Self {
             proxies: Arc::new(if uses_proxies { Matcher::from_env() } else { Matcher::builder().build() }),
             connector: OnceLock::new(),
+            trace_headers,
         }
     }
 

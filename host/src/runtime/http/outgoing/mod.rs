@@ -9,6 +9,7 @@ use http::uri::Scheme;
 use http::{Method, Request, Response, Uri};
 use hyper_util::client::legacy::connect::capture_connection;
 use tokio::time::{Instant, sleep_until, timeout};
+use tracing::Instrument as _;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use self::bodies::{RequestBody, ResponseBody, Upload};
@@ -24,8 +25,10 @@ mod bodies;
 mod client;
 mod connect_timeout;
 mod failure;
+mod trace;
 
 pub(crate) use client::{Connections, HttpClient};
+pub(crate) use trace::TraceHeaders;
 
 /// The time for a connection, and for the beginning of a response, if the guest gives none. Wasmtime's own client has the same.
 const TIMEOUT: Duration = Duration::from_mins(10);
@@ -212,13 +215,10 @@ async fn attempt(
 
 type Sent = (Response<WasiBody>, Box<dyn Future<Output = Result<(), Error>> + Send>);
 
-impl WasiHttpHooks for Outgoing {
-    fn send_request(
-        &mut self,
-        mut request: Request<WasiBody>,
-        options: Option<RequestOptions>,
-        _: Box<dyn Future<Output = Result<(), Error>> + Send>,
-    ) -> Box<dyn Future<Output = Result<Sent, Error>> + Send> {
+type Sending = Box<dyn Future<Output = Result<Sent, Error>> + Send>;
+
+impl Outgoing {
+    fn start(&mut self, mut request: Request<WasiBody>, options: Option<RequestOptions>) -> Sending {
         if request.uri().authority().is_some_and(|authority| !is_host_and_port(authority)) {
             return Box::new(std::future::ready(Err(Error::HttpRequestUriInvalid)));
         }
@@ -250,6 +250,29 @@ impl WasiHttpHooks for Outgoing {
                 response = send(pools, request, options.unwrap_or_default(), Arc::clone(&open)) => Ok((response?, done)),
             }
         }))
+    }
+}
+
+impl WasiHttpHooks for Outgoing {
+    fn send_request(
+        &mut self,
+        mut request: Request<WasiBody>,
+        options: Option<RequestOptions>,
+        _: Box<dyn Future<Output = Result<(), Error>> + Send>,
+    ) -> Sending {
+        let span = trace::span(&request, self.connections.account.label());
+        if let Some(trace_headers) = &self.client.trace_headers {
+            trace_headers.add(&span, request.headers_mut());
+        }
+        let sending = self.start(request, options);
+        if span.is_disabled() {
+            return sending;
+        }
+        Box::new(async move {
+            let sent = Box::into_pin(sending).instrument(span.clone()).await;
+            trace::record(&span, sent.as_ref().map(|(response, _)| response.status()));
+            sent
+        })
     }
 
     /// The client adds `Host` for HTTP/1. Servers refuse it beside the `:authority` of HTTP/2.
