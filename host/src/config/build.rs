@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 
-use super::Config;
 use super::caches::{near_limits, settings_of_all, settings_of_one};
 use super::explain::most_similar;
 use super::file;
@@ -13,6 +12,7 @@ use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::registries::{locate, registries};
 use super::secret::{Secret, Secrets};
 use super::units::{Size, Time};
+use super::{Config, FixedSettings};
 use crate::error::{Error, Invalid};
 use crate::guest::{Directory, Grant, Names};
 use crate::lock::Quorum;
@@ -48,7 +48,7 @@ impl From<Error> for Refused {
 }
 
 /// `resolve` makes paths of the file relative to the working directory.
-pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
+pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
     let file::File { _version, store, lock, cache, caches, stages, guest, guests, http, code, registries: tables, metrics } =
         file;
     let mut registries = registries(tables, code.transfer_time, resolve)?;
@@ -98,11 +98,12 @@ pub(super) fn build(file: file::File, resolve: &dyn Fn(&Path) -> PathBuf) -> Res
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     mark_shared_prefixes(guests.values_mut());
     let http = http_config(http, &guests)?;
-    Ok(Config { runtime: runtime.registries(registries), store_env: store.url_env, secrets, guest_policy, guests, http })
+    Ok(Config { runtime: runtime.registries(registries), store_env: store.url_env, secrets, guest_policy, guests, http, fixed })
 }
 
 fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> Result<HttpConfig, Refused> {
-    let file::Http { listen, timeout, max_body, concurrency, idle_timeout, trusted_proxies, caches, routes } = http;
+    let file::Http { listen, timeout, max_body, concurrency, idle_timeout, shutdown_delay, trusted_proxies, caches, routes } =
+        http;
     let address = |text: String| text.to_socket_addrs().ok().and_then(|mut found| found.next());
     let listen = listen.map(|text| address(text).ok_or(Refused::Field("http.listen", "is no address: write \"127.0.0.1:8080\"")));
     if timeout.is_some_and(|time| time.0.is_zero()) {
@@ -141,6 +142,7 @@ fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> 
         max_body: max_body.map(|size| size.0),
         concurrency,
         idle_timeout: idle_timeout.map(|time| time.0),
+        shutdown_delay: shutdown_delay.map(|time| time.0),
         trusted_proxies,
         caches: caches.into_iter().map(|(name, cache)| (name, http_cache(cache))).collect(),
         routes: known,

@@ -420,6 +420,8 @@ pub(super) struct Http {
     pub(super) concurrency: Option<usize>,
     /// How long a client can stand still before its connection is closed.
     pub(super) idle_timeout: Option<Time>,
+    /// How long the server goes on accepting connections after SIGTERM, while `/ready` tells load balancers to send no more.
+    pub(super) shutdown_delay: Option<Time>,
     /// The addresses or networks of the proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed. By default none.
     #[serde(default)]
     pub(super) trusted_proxies: Vec<String>,

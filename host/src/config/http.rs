@@ -25,6 +25,8 @@ pub struct HttpConfig {
     pub routes: Vec<HttpRoute>,
     /// How long a client can stand still before its connection is closed.
     pub idle_timeout: Option<Duration>,
+    /// How long the server goes on accepting connections after SIGTERM.
+    pub shutdown_delay: Option<Duration>,
     /// The proxies whose forwarded headers are believed.
     pub trusted_proxies: Vec<TrustedProxy>,
     /// The settings of HTTP caches, by name.

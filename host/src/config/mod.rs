@@ -15,6 +15,7 @@ mod build;
 mod caches;
 mod explain;
 mod file;
+mod fixed;
 mod guests;
 mod http;
 mod registries;
@@ -22,6 +23,7 @@ mod schema;
 mod secret;
 mod units;
 
+pub use fixed::FixedSettings;
 pub use guests::ConfiguredGuest;
 pub use http::{HttpCacheConfig, HttpConfig, HttpRoute, RouteMatch, TrustedProxy};
 
@@ -38,6 +40,7 @@ pub struct Config {
     guest_policy: GuestPolicy,
     guests: BTreeMap<String, ConfiguredGuest>,
     http: HttpConfig,
+    fixed: FixedSettings,
 }
 
 impl Config {
@@ -95,6 +98,12 @@ impl Config {
     #[must_use]
     pub fn http(&self) -> &HttpConfig {
         &self.http
+    }
+
+    /// The settings that apply only when a process starts, to compare them with those of an edited file.
+    #[must_use]
+    pub fn fixed_settings(&self) -> &FixedSettings {
+        &self.fixed
     }
 
     /// The name of the guest that may be meant by a wrong name.
@@ -159,8 +168,9 @@ fn read(text: &str, what: &str, directory: &Path) -> Result<Config, Error> {
         None => return Err(refuse(format!("has no version: begin it with `version = {VERSION}`"))),
     }
     let file = toml::from_str::<file::File>(text).map_err(|why| refuse(explain::parse_error(text, &why)))?;
+    let table = toml::from_str(text).map_err(|why| refuse(explain::parse_error(text, &why)))?;
     let resolve = |path: &Path| -> PathBuf { directory.join(path) };
-    build::build(file, &resolve).map_err(|why| match why {
+    build::build(file, FixedSettings::of(&table), &resolve).map_err(|why| match why {
         build::Refused::Error(why) if !matches!(why, Error::Invalid(Invalid::Config { .. })) => why,
         why => refuse(explain::refusal(text, "", why)),
     })

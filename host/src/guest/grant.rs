@@ -8,7 +8,7 @@ use crate::glob::Glob;
 /// What a guest may do. By default nothing: no locks, no caches, no files, no network.
 ///
 /// Arguments, environment and standard streams are not part of a grant. They are set for each run.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Grant {
     /// The locks that the guest may open, of any type.
     pub locks: Names,
@@ -52,7 +52,7 @@ impl Grant {
 ///
 /// If a guest's prefix is empty, or is the start of another tenant's prefix, [`Names::All`] locks include that tenant's locks and the keys
 /// of its entries, because those are names under the shorter prefix too. See [`Prefix`](crate::Prefix).
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Names {
     /// No name.
     #[default]

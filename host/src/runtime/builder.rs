@@ -334,7 +334,7 @@ impl RuntimeBuilder {
             inner: Arc::new(Inner {
                 store,
                 locks: locks.apart_from(&foreign_keys),
-                caches,
+                caches: caches.into(),
                 stages: loaded_stages,
                 prefix,
                 code,

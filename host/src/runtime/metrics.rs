@@ -1,6 +1,6 @@
 //! Metrics of guests, reported through the [`metrics`](https://docs.rs/metrics) facade.
 //!
-//! They count and time runs of programs, calls of plugins, and HTTP requests that guests handle. `docs/operating.md` lists their
+//! They count and time runs of programs, calls of plugins, and HTTP requests that guests handle. `docs/reference/metrics.md` lists their
 //! names and labels.
 
 use std::sync::{LazyLock, Mutex, PoisonError};

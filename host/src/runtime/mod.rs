@@ -16,7 +16,7 @@
 //! # }
 //! ```
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use tokio_util::task::TaskTracker;
 
@@ -88,7 +88,7 @@ pub use plugin::{Plugin, PluginInstance, PluginWorld};
 pub use policy::GuestPolicy;
 pub use run::{ExitStatus, GuestRun, Input};
 pub use source::{ComponentSource, FetchedComponent, Wasm};
-pub use stages::StageOptions;
+pub use stages::{PreparedStages, StageOptions};
 pub use state::Host;
 pub use tenant::{Shutdown, Tenant};
 
@@ -101,7 +101,8 @@ pub struct Runtime {
 pub(crate) struct Inner {
     store: Arc<dyn Store>,
     locks: Locks,
-    caches: Caches,
+    /// Replaced when stages are added.
+    caches: RwLock<Caches>,
     stages: stages::LoadedStages,
     prefix: Prefix,
     code: code::Code,
@@ -112,6 +113,12 @@ pub(crate) struct Inner {
     tenants: tenant::Registry,
     /// Guests whose run was dropped while they were computing.
     ending_guests: TaskTracker,
+}
+
+impl Inner {
+    fn caches(&self) -> RwLockReadGuard<'_, Caches> {
+        self.caches.read().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Runtime {
@@ -129,7 +136,7 @@ impl Runtime {
     /// The caches under the runtime's prefix, with its stages and its settings, for use without a guest.
     #[must_use]
     pub fn caches(&self) -> Caches {
-        self.inner.caches.clone()
+        self.inner.caches().clone()
     }
 
     /// The store.
@@ -144,7 +151,8 @@ impl Runtime {
     /// It also waits until what guests have printed to the streams of this process is written, unless that makes no progress for 2 s.
     pub async fn wait_idle(&self) {
         self.inner.ending_guests.wait().await;
-        tokio::join!(self.inner.locks.wait_idle(), self.inner.caches.wait_idle(), std_stream::BACKLOG.drain());
+        let caches = self.caches();
+        tokio::join!(self.inner.locks.wait_idle(), caches.wait_idle(), std_stream::BACKLOG.drain());
     }
 }
 

@@ -28,7 +28,7 @@ use crate::guest::{CallLimits, Grant};
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 #[must_use = "a policy does nothing until a guest has it"]
 #[non_exhaustive]
 pub struct GuestPolicy {

@@ -7,12 +7,14 @@ use super::{CodeCache, CompileLimits, ComponentDigest, ComponentSource, Runtime,
 use crate::account::Account;
 use crate::error::{Error, Invalid, StageKind};
 use crate::stage::Stages;
-use crate::stage::component::{StageComponent, StageEngine, StageEngineOptions};
+use crate::stage::component::{LoadedSettings, StageComponent, StageEngine, StageEngineOptions, StageSettings};
 
 mod options;
+mod prepared;
 mod tenant;
 
 pub use options::StageOptions;
+pub use prepared::PreparedStages;
 pub(super) use tenant::TenantStages;
 
 /// A component that is registered as a stage.
@@ -35,7 +37,7 @@ struct Loaded {
     engine: Mutex<Option<StageEngine>>,
     stages: Mutex<Vec<LoadedStage>>,
     /// Locked while another build is loaded, so that builds follow each other.
-    replacing: tokio::sync::Mutex<()>,
+    replacing: Arc<tokio::sync::Mutex<()>>,
     turns: OwnTurns,
 }
 
@@ -91,7 +93,7 @@ impl LoadedStages {
         owner: Option<Arc<Account>>,
     ) -> Result<LoadedStage, Error> {
         let (this, of_stage, given) = (self.clone(), name.clone(), options.settings);
-        let prepare = move || Ok((given.load().map_err(|why| Invalid::Component { name: of_stage, why })?, this.engine()?));
+        let prepare = move || Ok((load_settings(of_stage, &given)?, this.engine()?));
         let (settings, engine) = turns.work(prepare).await?;
         // A later build gets the same bytes, even if a file has changed.
         options.settings = settings.clone().into();
@@ -144,6 +146,11 @@ impl LoadedStage {
         self.options = new.options;
         Ok(())
     }
+}
+
+/// Reads the files of a stage's settings. This blocks the thread.
+fn load_settings(name: String, settings: &StageSettings) -> Result<LoadedSettings, Error> {
+    Ok(settings.load().map_err(|why| Invalid::Component { name, why })?)
 }
 
 /// Adds components to other stages.

@@ -9,6 +9,7 @@ use crate::error::{Error, Invalid};
 use crate::names::check_name;
 use crate::runtime::pool::Changes;
 use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
+use crate::stage::Stages;
 
 /// The most stages of its own that a tenant can have.
 const MAX_STAGES: usize = 64;
@@ -29,7 +30,7 @@ impl Tenant {
         let new = self.load_stage(name, wasm.into(), options).await?;
         stages.change(|own| {
             stages.check_new(own, name)?;
-            *own = stages.own_of(own.stages.iter().cloned().chain([new]).collect())?;
+            *own = Own::new(own.platform.clone(), own.stages.iter().cloned().chain([new]).collect())?;
             Ok(())
         })
     }
@@ -50,10 +51,10 @@ impl Tenant {
             let (at, mut all) = (position(&own.stages, name, "replaced")?, own.stages.clone());
             let mut stage = std::mem::replace(&mut all[at], new.clone());
             // A further kind of stage can be refused, which has to be known before open caches get the build.
-            register(stages.platform.stages().clone(), &all)?;
+            register(own.platform.stages().clone(), &all)?;
             stage.replace(new)?;
             all[at] = stage;
-            *own = stages.own_of(all)?;
+            *own = Own::new(own.platform.clone(), all)?;
             Ok(())
         })
     }
@@ -68,7 +69,7 @@ impl Tenant {
         stages.change(|own| {
             let mut rest = own.stages.clone();
             let removed = rest.remove(position(&own.stages, name, "removed")?);
-            *own = stages.own_of(rest)?;
+            *own = Own::new(own.platform.clone(), rest)?;
             removed.component.remove();
             Ok(())
         })
@@ -89,28 +90,36 @@ impl Tenant {
 /// The caches of a tenant, with the stages that it has at the moment.
 pub(in crate::runtime) struct TenantStages {
     account: Arc<Account>,
-    /// With the platform's stages only.
-    platform: Caches,
+    /// What the `for_tenant` of stages gets.
+    name: Box<str>,
     own: Arc<Mutex<Own>>,
     changes: Arc<Changes>,
     /// Loads can overtake each other, and replacements must not.
     replacing: tokio::sync::Mutex<()>,
 }
 
-#[derive(Default)]
 struct Own {
+    /// With the platform's stages only.
+    platform: Caches,
     stages: Vec<LoadedStage>,
     /// `None` without stages.
     caches: Option<Caches>,
 }
 
+impl Own {
+    fn new(platform: Caches, stages: Vec<LoadedStage>) -> Result<Self, Error> {
+        let (all, defaults) = register(platform.stages().clone(), &stages)?;
+        Ok(Self { caches: (!stages.is_empty()).then(|| platform.with_own_stages(all, &defaults)), platform, stages })
+    }
+}
+
 impl TenantStages {
-    pub(in crate::runtime) fn new(platform: Caches, account: &Arc<Account>, changes: &Arc<Changes>) -> Self {
-        let own = Arc::<Mutex<Own>>::default();
+    pub(in crate::runtime) fn new(platform: &Caches, name: &str, account: &Arc<Account>, changes: &Arc<Changes>) -> Self {
+        let own = Arc::new(Mutex::new(Own { platform: platform.with_account(name, account), stages: Vec::new(), caches: None }));
         account.hold(&own);
         Self {
             account: Arc::clone(account),
-            platform,
+            name: name.into(),
             own,
             changes: Arc::clone(changes),
             replacing: tokio::sync::Mutex::default(),
@@ -118,7 +127,20 @@ impl TenantStages {
     }
 
     pub(in crate::runtime) fn caches(&self) -> Caches {
-        lock(&self.own).caches.as_ref().unwrap_or(&self.platform).clone()
+        let own = lock(&self.own);
+        own.caches.as_ref().unwrap_or(&own.platform).clone()
+    }
+
+    /// Takes over the platform's stages after some were added. Its instances stay, because they have done without these.
+    pub(super) fn follow_platform(&self, stages: &Stages) {
+        let stages = stages.clone().for_account(&self.name, &self.account);
+        let followed = self.with_own(|own| {
+            *own = Own::new(own.platform.with_own_stages(stages, &[]), own.stages.clone())?;
+            Ok(())
+        });
+        if let (Err(why), Ok(())) = (followed, self.account.check_open()) {
+            tracing::warn!(tenant = self.account.label(), "a tenant does not get the new stages of the platform: {why}");
+        }
     }
 
     /// Instances of guests have the caches with which they were started, so a change makes them out of date.
@@ -136,7 +158,7 @@ impl TenantStages {
     fn check_new(&self, own: &Own, name: &str) -> Result<(), Error> {
         let why = if let Err(why) = check_name("stage name", name) {
             format!("cannot get this name: {why}")
-        } else if self.platform.stages().is_taken(name) {
+        } else if own.platform.stages().is_taken(name) {
             format!("cannot get {name:?}, which is a stage of the platform: choose another name")
         } else if own.stages.iter().any(|stage| stage.component.name() == name) {
             format!("has {name:?} already: choose another name, or use `replace_stage`")
@@ -146,11 +168,6 @@ impl TenantStages {
             return Ok(());
         };
         Err(invalid_stages(self.account.id(), why))
-    }
-
-    fn own_of(&self, stages: Vec<LoadedStage>) -> Result<Own, Error> {
-        let (all, defaults) = register(self.platform.stages().clone(), &stages)?;
-        Ok(Own { caches: (!stages.is_empty()).then(|| self.platform.with_own_stages(all, &defaults)), stages })
     }
 }
 

@@ -15,6 +15,7 @@ use super::{GuestPolicy, GuestRun, Inner, Runtime};
 use crate::account::{Account, TenantQuotas, Usage};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid, TenantClosed};
+use crate::guest::Directory;
 use crate::lock::Locks;
 use crate::names::{COMPANION, Prefix, check_name, escape};
 
@@ -178,14 +179,11 @@ impl Tenant {
         prefix: Prefix,
         is_listed: bool,
     ) -> Self {
-        let changes = Arc::default();
+        // Held until the registry has the tenant, so that it cannot miss a stage that is being added.
+        let (caches, changes) = (runtime.caches(), Arc::default());
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
-            stages: TenantStages::new(
-                runtime.caches.with_prefix(prefix.clone()).with_account(name, &account),
-                &account,
-                &changes,
-            ),
+            stages: TenantStages::new(&caches.with_prefix(prefix.clone()), name, &account, &changes),
             calls: CallTurns::new(policy.tenant_quotas.calls),
             changes,
             #[cfg(feature = "http")]
@@ -247,7 +245,7 @@ impl Tenant {
     pub fn set_policy(&self, policy: GuestPolicy) -> Result<(), Error> {
         let TenantState { account, calls, policies, changes, .. } = &*self.state;
         account.check_open()?;
-        self.check_new_directories(&policy)?;
+        self.check_directories(&policy, &self.current_policy().grant.directories)?;
         let policies = policies.lock();
         if self.live_policy.is_of_tenant() {
             let policy = self.policy_of_all_guests(policy)?;
@@ -264,6 +262,18 @@ impl Tenant {
         account.release_excess_memory();
         tracing::debug!(tenant = self.id(), "changed the policy of a tenant");
         Ok(())
+    }
+
+    /// Checks that [`Tenant::set_policy`] would accept a policy, and that all its directories exist. It changes nothing, so a
+    /// platform can check the changes of several tenants before it makes any.
+    ///
+    /// # Errors
+    /// As [`Tenant::set_policy`].
+    pub fn check_policy(&self, policy: &GuestPolicy) -> Result<(), Error> {
+        self.state.account.check_open()?;
+        self.check_directories(policy, &[])?;
+        let complete = if self.live_policy.is_of_tenant() { Self::policy_of_all_guests } else { Self::policy_of_some_guests };
+        complete(self, policy.clone()).map(drop)
     }
 
     /// Checks and completes a new policy of the tenant itself.
@@ -302,9 +312,8 @@ impl Tenant {
     }
 
     /// A directory that does not exist would fail every call.
-    fn check_new_directories(&self, policy: &GuestPolicy) -> Result<(), Error> {
-        let current = self.current_policy();
-        let mut new = policy.grant.directories.iter().filter(|directory| !current.grant.directories.contains(directory));
+    fn check_directories(&self, policy: &GuestPolicy, known: &[Directory]) -> Result<(), Error> {
+        let mut new = policy.grant.directories.iter().filter(|directory| !known.contains(directory));
         let Some(missing) = new.find(|directory| !directory.host.is_dir()) else { return Ok(()) };
         Err(self.invalid("directories", &format!("has {}, which is no directory: create it first", missing.host.display())))
     }
@@ -411,7 +420,8 @@ impl Tenant {
         if matches!(self.state.account.check_open(), Err(TenantClosed::Removed { .. })) {
             self.runtime.locks.with_prefix(self.state.prefix.clone()).break_leftovers().await?;
         }
-        self.runtime.caches.with_prefix(self.state.prefix.clone()).clear_all().await
+        let caches = self.runtime.caches().with_prefix(self.state.prefix.clone());
+        caches.clear_all().await
     }
 }
 

@@ -108,6 +108,11 @@ impl Registry {
     /// Refuses new calls from now on, and returns all tenants.
     pub(super) fn shut_down(&self) -> Vec<Arc<TenantState>> {
         self.is_shut_down.store(true, SeqCst);
+        self.all()
+    }
+
+    /// Also those that are not listed.
+    pub(in crate::runtime) fn all(&self) -> Vec<Arc<TenantState>> {
         self.all.members()
     }
 

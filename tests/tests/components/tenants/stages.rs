@@ -91,6 +91,30 @@ async fn count(caches: &Caches) -> Result<u8, StageFault> {
     call(caches, b"-").await
 }
 
+#[tokio::test]
+async fn prepared_stage_reaches_all_tenants_only_when_it_is_applied() {
+    let (runtime, edited) = (builder().build().await.unwrap(), builder().stage_with("s", counter(0, ""), options()));
+    let [plain, with_own, with_same_name] = ["a", "b", "c"].map(|id| tenant(&runtime, id));
+    with_own.add_stage("own", counter(50, ""), options()).await.unwrap();
+    with_same_name.add_stage("s", counter(100, ""), options()).await.unwrap();
+    drop(runtime.prepare_stages(&edited).await.unwrap());
+    assert!(runtime.stage_digest("s").is_none() && plain.caches().stages().serializer(&"s".into()).is_err());
+
+    runtime.prepare_stages(&edited).await.unwrap().apply();
+    let later = tenant(&runtime, "d");
+    for caches in [runtime.caches(), plain.caches(), with_own.caches(), later.caches()] {
+        assert_eq!(count(&caches).await.unwrap(), 1, "each has instances of its own");
+    }
+    assert!(with_own.caches().stages().serializer(&"own".into()).is_ok());
+    assert_eq!(count(&with_same_name.caches()).await.unwrap(), 101);
+
+    runtime.prepare_stages(&edited).await.unwrap().apply();
+    assert_eq!(count(&plain.caches()).await.unwrap(), 2, "an unchanged stage keeps its instances");
+    let (open, rebuilt) = (plain.caches(), builder().stage_with("s", counter(10, ""), options()));
+    runtime.prepare_stages(&rebuilt).await.unwrap().apply();
+    assert_eq!(count(&open).await.unwrap(), 11);
+}
+
 /// A native stage around a component, which records the names that it is given.
 #[derive(Debug)]
 struct Wrapper(Arc<dyn Serializer>, Arc<Mutex<Vec<String>>>);

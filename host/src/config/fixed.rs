@@ -1,0 +1,67 @@
+//! The settings that a running process cannot change, and how they differ between two versions of a file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use toml::{Table, Value};
+
+/// The tables of which a runtime takes everything when it is built.
+const TABLES: [&str; 7] = ["store", "lock", "cache", "caches", "code", "registries", "metrics"];
+
+/// The settings of a configuration that apply only when a process starts. Guests, routes and the builds of stages are not among them.
+#[derive(Clone, Default)]
+pub struct FixedSettings {
+    /// By their whole names, such as `store.url`.
+    values: BTreeMap<String, Value>,
+    /// The names of the stages, and whether each is shared. More can be added.
+    stages: BTreeMap<String, bool>,
+}
+
+impl FixedSettings {
+    pub(super) fn of(file: &Table) -> Self {
+        let mut fixed = Self::default();
+        for (name, value) in file.iter().filter(|(name, _)| TABLES.contains(&name.as_str())) {
+            fixed.add(name.clone(), value);
+        }
+        if let Some(listen) = file.get("http").and_then(|http| http.get("listen")) {
+            fixed.add("http.listen".to_owned(), listen);
+        }
+        let stages = file.get("stage").and_then(Value::as_array).into_iter().flatten();
+        let is_shared = |stage: &Value| stage.get("shared").and_then(Value::as_bool).unwrap_or(false);
+        fixed.stages = stages.filter_map(|stage| Some((stage.get("name")?.as_str()?.to_owned(), is_shared(stage)))).collect();
+        fixed
+    }
+
+    fn add(&mut self, name: String, value: &Value) {
+        match value {
+            Value::Table(table) => table.iter().for_each(|(field, value)| self.add(format!("{name}.{field}"), value)),
+            value => drop(self.values.insert(name, value.clone())),
+        }
+    }
+
+    /// The names of the settings that `edited` writes differently, so that they need a restart.
+    #[must_use]
+    pub fn changed_in(&self, edited: &Self) -> Vec<String> {
+        let names: BTreeSet<_> = self.values.keys().chain(edited.values.keys()).collect();
+        let values = names.into_iter().filter(|name| self.values.get(*name) != edited.values.get(*name)).cloned();
+        let stages = self.stages.iter().filter_map(|(name, is_shared)| match edited.stages.get(name) {
+            None => Some(format!("stage.{name}")),
+            Some(edited) => (edited != is_shared).then(|| format!("stage.{name}.shared")),
+        });
+        values.chain(stages).collect()
+    }
+
+    /// Notes that the stages of `edited` were added to the process, which cannot remove them again.
+    pub fn add_stages_of(&mut self, edited: &Self) {
+        for (name, is_shared) in &edited.stages {
+            self.stages.entry(name.clone()).or_insert(*is_shared);
+        }
+    }
+}
+
+/// Shows only names, because the address of the store can have a password.
+impl fmt::Debug for FixedSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.values.keys()).finish()
+    }
+}
