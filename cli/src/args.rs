@@ -66,6 +66,13 @@ pub(crate) enum Command {
     Wit(wit::Options),
 }
 
+impl Command {
+    /// Whether it runs guests for their own sake. Only such commands have traces.
+    pub(crate) fn runs_guests(&self) -> bool {
+        matches!(self, Self::Run(_) | Self::Call(_) | Self::Serve(_))
+    }
+}
+
 /// The examples, followed by the rest of a help text.
 macro_rules! examples_and {
     ($rest:literal) => {

@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use tracing::Instrument as _;
+
 use crate::args::{Cli, Command};
 use crate::failure::Failure;
 
@@ -19,6 +21,8 @@ mod held_locks;
 mod http_cache;
 mod inspect;
 mod install;
+mod json_log;
+mod listen;
 mod lock;
 mod metrics;
 mod new;
@@ -37,6 +41,7 @@ mod stages;
 mod time;
 mod tokens;
 mod top;
+mod traces;
 mod tune;
 mod value;
 mod wit;
@@ -50,10 +55,12 @@ fn main() -> ExitCode {
         return done;
     }
     let cli = Cli::of_process();
-    let _stderr = output::init_logging(cli.settings.verbose, &cli.command);
+    let _logging = output::init_logging(&cli.settings, &cli.command);
     let status = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(tokio) => {
-            let done = tokio.block_on(dispatch(cli));
+            let span = traces::command_span(&cli.command);
+            let done = tokio.block_on(dispatch(cli).instrument(span.clone()));
+            traces::record_exit(&span, done.as_ref().map_or_else(Failure::status, |status| *status));
             // A pending read of standard input would keep the program from ending.
             tokio.shutdown_background();
             done

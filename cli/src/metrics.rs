@@ -1,17 +1,33 @@
-//! `--metrics`: serves the metrics of locks and caches to Prometheus while the program runs.
+//! `--metrics`: serves the metrics of locks and caches to Prometheus while the program runs, and answers probes.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
 
 use clap::Args;
-use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder};
+use http::{HeaderValue, Request, Response, StatusCode, header};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use metrics::{describe_gauge, gauge};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use tokio::net::TcpListener;
+use tokio::task::{JoinError, spawn_blocking};
+use tokio::time::sleep;
 
-use crate::failure::{Failure, status};
+use crate::failure::Failure;
+use crate::listen::{address, next_connection};
+
+const READY: &str = "bellwether_ready";
 
 /// The option of commands that may run for a long time.
 #[derive(Debug, Args)]
 pub(crate) struct Metrics {
     /// Serves metrics of locks and caches for Prometheus at `http://ADDRESS/metrics` while the program runs. ADDRESS is HOST:PORT, for example
-    /// `127.0.0.1:9464`. Access is not restricted.
+    /// `127.0.0.1:9464`. `/health` is there too, and for `serve` also `/ready`. Access is not restricted.
     #[arg(long, value_name = "ADDRESS", value_parser = address)]
     metrics: Option<SocketAddr>,
 }
@@ -32,20 +48,85 @@ impl Metrics {
     /// # Errors
     /// If the program cannot listen on the address.
     pub(crate) fn serve(&self) -> Result<(), Failure> {
+        self.start(None)
+    }
+
+    /// The same with `/ready`, which answers as the result says.
+    ///
+    /// # Errors
+    /// As [`Metrics::serve`].
+    pub(crate) fn serve_with_readiness(&self) -> Result<Readiness, Failure> {
+        let readiness = Readiness::default();
+        self.start(Some(readiness.clone()))?;
+        describe_gauge!(READY, "1 while the server wants requests");
+        readiness.set(false);
+        Ok(readiness)
+    }
+
+    fn start(&self, readiness: Option<Readiness>) -> Result<(), Failure> {
         let Some(address) = self.metrics else { return Ok(()) };
-        let builder = PrometheusBuilder::new().with_http_listener(address);
-        let builder = builder.set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &BUCKETS);
-        builder.and_then(PrometheusBuilder::install).map_err(|why| {
-            let why = match why {
-                BuildError::FailedToCreateHTTPListener(why) => why,
-                why => why.to_string(),
-            };
-            Failure::new(status::SYSTEM, format!("cannot serve metrics on {address}: {why}: give --metrics another address"))
-        })
+        let cannot = |why: &dyn Display| Failure::system(&format!("cannot serve metrics on {address}"), why);
+        let listener = std::net::TcpListener::bind(address)
+            .and_then(|listener| listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener)))
+            .map_err(|why| cannot(&format!("{why}: give --metrics another address")))?;
+        let builder = PrometheusBuilder::new().set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &BUCKETS);
+        let recorder = builder.and_then(PrometheusBuilder::install_recorder).map_err(|why| cannot(&why))?;
+        tokio::spawn(keep_up(recorder.clone()));
+        tokio::spawn(Endpoints { recorder, readiness }.accept(listener));
+        Ok(())
     }
 }
 
-fn address(text: &str) -> Result<SocketAddr, String> {
-    let mut found = text.to_socket_addrs().map_err(|why| format!("{why}: write HOST:PORT"))?;
-    found.next().ok_or_else(|| "it has no address: write HOST:PORT".to_owned())
+/// Whether a server wants requests. Clones share it.
+///
+/// The store has no part in it: all processes share the store, so its outage would leave a load balancer without any of them.
+#[derive(Clone, Default)]
+pub(crate) struct Readiness(Arc<AtomicBool>);
+
+impl Readiness {
+    pub(crate) fn set(&self, is_ready: bool) {
+        gauge!(READY).set(u8::from(is_ready));
+        self.0.store(is_ready, SeqCst);
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.0.load(SeqCst)
+    }
+}
+
+#[derive(Clone)]
+struct Endpoints {
+    recorder: PrometheusHandle,
+    readiness: Option<Readiness>,
+}
+
+impl Endpoints {
+    async fn accept(self, listener: TcpListener) {
+        loop {
+            let (stream, _) = next_connection(&listener).await;
+            let endpoints = self.clone();
+            let service = service_fn(move |request: Request<Incoming>| endpoints.clone().answer(request));
+            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+        }
+    }
+
+    async fn answer(self, request: Request<Incoming>) -> Result<Response<String>, JoinError> {
+        let (status, text) = match (request.uri().path(), self.readiness.as_ref().map(Readiness::is_ready)) {
+            ("/health", _) | ("/ready", Some(true)) => (StatusCode::OK, "OK".to_owned()),
+            ("/ready", Some(false)) => (StatusCode::SERVICE_UNAVAILABLE, "not ready".to_owned()),
+            _ => (StatusCode::OK, spawn_blocking(move || self.recorder.render()).await?),
+        };
+        let mut response = Response::new(text);
+        *response.status_mut() = status;
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        Ok(response)
+    }
+}
+
+/// Moves samples into their buckets. They would pile up while nobody asks for metrics.
+async fn keep_up(recorder: PrometheusHandle) {
+    loop {
+        sleep(Duration::from_secs(5)).await;
+        recorder.run_upkeep();
+    }
 }

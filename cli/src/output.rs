@@ -5,11 +5,19 @@
 use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 
+use clap::ValueEnum;
+use tracing::Level;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::JsonFields;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Layer as _};
 
 use crate::args::Command;
 use crate::failure::Failure;
+use crate::json_log::{self, JsonLines};
+use crate::settings::Settings;
+use crate::traces::Traces;
 
 /// Prints bytes to stdout unchanged.
 ///
@@ -67,12 +75,17 @@ pub(crate) fn json(value: &serde_json::Value) -> Result<(), Failure> {
 
 /// Prints why the program fails.
 pub(crate) fn error(failure: &Failure) {
-    print_styled("\x1b[1;31m", &failure.to_string());
+    print_note(Level::ERROR, &failure.to_string());
 }
 
 /// Prints a note to stderr.
 pub(crate) fn note(text: &str) {
-    print_styled("\x1b[1m", text);
+    print_note(Level::INFO, text);
+}
+
+/// Prints a note about something that the user has to correct.
+pub(crate) fn warn(text: &str) {
+    print_note(Level::WARN, text);
 }
 
 /// Prints a question, so that the answer is typed on the same line.
@@ -92,10 +105,29 @@ const ONE_LOCK: &str = "warn,bellwether::lock::lease=off,bellwether::lock::backg
 /// The thread that writes to stderr.
 static STDERR: OnceLock<NonBlocking> = OnceLock::new();
 
+static FORMAT: OnceLock<LogFormat> = OnceLock::new();
+
+/// The values of `--log-format`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// Lines for people.
+    #[default]
+    Text,
+    /// An object on each line, with the id of its trace.
+    Json,
+}
+
+/// Dropping this sends the last spans, and then writes the last lines. It waits for each only for a moment.
+pub(crate) struct Logging {
+    _traces: Option<Traces>,
+    _guest_lines: Option<WorkerGuard>,
+    _written: WorkerGuard,
+}
+
 /// Logs events to stderr: warnings, and more with each `-v`. `BELLWETHER_LOG` sets the filter itself.
-///
-/// Dropping the result waits until everything is written, but only for about a second.
-pub(crate) fn init_logging(verbose: u8, command: &Command) -> WorkerGuard {
+pub(crate) fn init_logging(settings: &Settings, command: &Command) -> Logging {
+    let verbose = settings.verbose;
+    FORMAT.get_or_init(|| settings.log_format);
     let (stderr, written) = NonBlockingBuilder::default().thread_name("bellwether-stderr").finish(io::stderr());
     let stderr = STDERR.get_or_init(|| stderr);
     let default = match verbose {
@@ -107,19 +139,39 @@ pub(crate) fn init_logging(verbose: u8, command: &Command) -> WorkerGuard {
         _ => "debug,bellwether=trace",
     };
     let chosen = std::env::var("BELLWETHER_LOG").ok().filter(|chosen| !chosen.is_empty());
-    let filter = chosen.and_then(|chosen| EnvFilter::try_new(chosen).ok()).unwrap_or_else(|| EnvFilter::new(default));
     // The lines would be written across the screen of `top`.
-    let filter = if matches!(command, Command::Top(_)) && is_terminal() { EnvFilter::new("off") } else { filter };
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(stderr.clone())
-        .with_ansi(colours())
-        .with_target(verbose > 1)
-        .init();
-    written
+    let chosen = if matches!(command, Command::Top(_)) && is_terminal() { Some("off".to_owned()) } else { chosen };
+    let filter = || chosen.as_ref().and_then(|chosen| EnvFilter::try_new(chosen).ok()).unwrap_or_else(|| EnvFilter::new(default));
+    let log = || {
+        let log = tracing_subscriber::fmt::layer().with_writer(stderr.clone());
+        if is_json() {
+            log.with_ansi(false).fmt_fields(JsonFields::new()).event_format(JsonLines).boxed()
+        } else {
+            log.with_ansi(colours()).with_target(verbose > 1).boxed()
+        }
+    };
+    let only_log = || tracing_subscriber::registry().with(log()).with(filter());
+    // OpenTelemetry reports wrong variables as events.
+    let start_traces = || tracing::subscriber::with_default(only_log(), || Traces::start(is_json()));
+    let traces = command.runs_guests().then(start_traces).flatten();
+    match &traces {
+        None => only_log().init(),
+        Some(traces) => traces.install(log(), filter()),
+    }
+    let guest_lines = (is_json() && matches!(command, Command::Serve(_))).then(json_log::start_guest_lines);
+    Logging { _traces: traces, _guest_lines: guest_lines, _written: written }
 }
 
-fn print_styled(style: &str, text: &str) {
+/// Whether the log has a JSON object on each line.
+pub(crate) fn is_json() -> bool {
+    FORMAT.get() == Some(&LogFormat::Json)
+}
+
+fn print_note(level: Level, text: &str) {
+    if is_json() {
+        return print(&json_log::note(level, text));
+    }
+    let style = if level == Level::ERROR { "\x1b[1;31m" } else { "\x1b[1m" };
     let (style, plain) = if colours() { (style, "\x1b[0m") } else { ("", "") };
     print(&format!("{style}bellwether:{plain} {}\n", printable(text)));
 }

@@ -13,8 +13,9 @@ use bellwether::{Runtime, RuntimeBuilder, Tenant};
 use clap::{ArgAction, Args};
 
 use crate::failure::{Failure, status};
-use crate::registries;
+use crate::output::LogFormat;
 use crate::stages::{self, Stages};
+use crate::{registries, traces};
 
 /// A name of a cache or lock, to try the settings with.
 pub(crate) const PROBE: &str = "probe";
@@ -23,18 +24,19 @@ pub(crate) const PROBE: &str = "probe";
 const EVERYWHERE: &str = "Options of every command";
 
 /// The options of [`Settings`] that can come from the environment, with their variables.
-pub(crate) const VARIABLES: [(&str, &str); 4] = [
+pub(crate) const VARIABLES: [(&str, &str); 5] = [
     ("store", "BELLWETHER_STORE"),
     ("password_file", "BELLWETHER_PASSWORD_FILE"),
     ("prefix", "BELLWETHER_PREFIX"),
     ("config", "BELLWETHER_CONFIG"),
+    ("log_format", "BELLWETHER_LOG_FORMAT"),
 ];
 
 /// The variable with the store's password. There is no option for it, as all users of a machine can read the arguments of its programs.
 const PASSWORD: &str = "BELLWETHER_PASSWORD";
 
 /// The options of every command.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Settings {
     /// The store of locks and caches, for example `redis://localhost`; `bellwether --help` lists all forms.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "URL", env = "BELLWETHER_STORE", hide_env_values = true)]
@@ -59,6 +61,11 @@ pub(crate) struct Settings {
     /// Logs more to stderr; -vv logs details, -vvv everything.
     #[arg(short, long, global = true, help_heading = EVERYWHERE, action = ArgAction::Count)]
     pub(crate) verbose: u8,
+
+    /// The format of the log on stderr, and of the access log.
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FORMAT", env = "BELLWETHER_LOG_FORMAT")]
+    #[arg(value_enum, default_value_t, hide_short_help = true)]
+    pub(crate) log_format: LogFormat,
 }
 
 impl Settings {
@@ -68,15 +75,15 @@ impl Settings {
     /// # Errors
     /// For an invalid configuration, component or store.
     pub(crate) async fn runtime(&self, stages: &Stages) -> Result<Runtime, Failure> {
-        self.runtime_for(stages, 0).await
+        self.runtime_for(self.read_config()?, stages, 0).await
     }
 
-    /// The same for this many guests at once.
+    /// The same for a configuration that has been read, and for this many guests at once.
     ///
     /// # Errors
     /// As [`Settings::runtime`].
-    pub(crate) async fn runtime_for(&self, stages: &Stages, instances: u32) -> Result<Runtime, Failure> {
-        let (builder, store) = self.builder(stages)?;
+    pub(crate) async fn runtime_for(&self, config: Option<Config>, stages: &Stages, instances: u32) -> Result<Runtime, Failure> {
+        let (builder, store) = self.builder(config, stages)?;
         self.build(builder.store(store.lazy(true)).reserve_instances(instances), stages).await
     }
 
@@ -103,6 +110,14 @@ impl Settings {
         self.config.as_ref()
     }
 
+    /// What that file says now.
+    ///
+    /// # Errors
+    /// For an invalid configuration.
+    pub(crate) fn read_config(&self) -> Result<Option<Config>, Failure> {
+        self.config.as_deref().map(load).transpose()
+    }
+
     /// The table `[http]` of the configuration.
     ///
     /// # Errors
@@ -116,8 +131,15 @@ impl Settings {
     /// # Errors
     /// For an invalid configuration, and for a name that is neither there nor that of a file.
     pub(crate) fn guest(&self, name: &Path) -> Result<Option<ConfiguredGuest>, Failure> {
-        let (Some(file), Some(text)) = (&self.config, name.to_str()) else { return Ok(None) };
-        let config = load(file)?;
+        self.guest_in(self.read_config()?.as_ref(), name)
+    }
+
+    /// The same for a configuration that has been read.
+    ///
+    /// # Errors
+    /// As [`Settings::guest`].
+    pub(crate) fn guest_in(&self, config: Option<&Config>, name: &Path) -> Result<Option<ConfiguredGuest>, Failure> {
+        let (Some(file), Some(config), Some(text)) = (&self.config, config, name.to_str()) else { return Ok(None) };
         match config.similar_guest(text).filter(|_| config.guest(text).is_none() && !name.exists()) {
             Some(similar) => {
                 let why = format!("there is no component {text}: did you mean the guest {similar:?} in {}?", file.display());
@@ -138,13 +160,8 @@ impl Settings {
         configured: Option<&ConfiguredGuest>,
         extend: impl FnOnce(GuestPolicy) -> GuestPolicy,
     ) -> Result<Tenant, Failure> {
-        let policy = match (configured, &self.config) {
-            (Some(guest), _) => return Ok(runtime.tenant(guest.name(), extend(guest.policy().clone()))?),
-            (None, Some(file)) => load(file)?.guest_policy().clone(),
-            (None, None) => own_program(),
-        };
-        // A listed tenant would have default quotas, and its id in every warning.
-        Ok(runtime.unlisted_tenant(&component.display().to_string(), extend(policy))?)
+        let policy = extend(policy_of(self.read_config()?.as_ref(), configured));
+        Ok(add_tenant(runtime, component, configured, policy)?)
     }
 
     /// The settings of the runtime without its store, and the guests of the configuration.
@@ -188,13 +205,12 @@ impl Settings {
                 .await
                 .map_err(|why| if matches!(why, Error::Unavailable(_)) { why.into() } else { invalid(why) })?;
         }
-        let settings =
-            Self { store: None, password_file: None, prefix: None, config: Some(file), trap_unknown_imports: false, verbose: 0 };
+        let settings = Self { config: Some(file), ..Self::default() };
         settings.build(builder, &Stages::default()).await.map(drop)
     }
 
     fn shared_builder(&self, stages: &Stages) -> Result<(RuntimeBuilder, StoreBuilder), Failure> {
-        let (builder, store) = self.builder(stages)?;
+        let (builder, store) = self.builder(self.read_config()?, stages)?;
         if store.url().trim_start().starts_with("memory:") {
             return Err(Failure::usage(
                 "a memory store is empty when this command starts and gone when it ends: give --store redis://HOST or set BELLWETHER_STORE",
@@ -249,11 +265,11 @@ impl Settings {
     }
 
     /// The store is separate, because each command decides whether it has to be up.
-    fn builder(&self, stages: &Stages) -> Result<(RuntimeBuilder, StoreBuilder), Failure> {
+    fn builder(&self, config: Option<Config>, stages: &Stages) -> Result<(RuntimeBuilder, StoreBuilder), Failure> {
         let of_config = |config: Config| Ok::<_, Error>((config.store()?, config.into_builder()?));
-        let (mut store, mut builder) = match (&self.config, &self.store) {
-            (Some(file), Some(store)) => of_config(load(file)?.with_store(store))?,
-            (Some(file), None) => of_config(load(file)?)?,
+        let (mut store, mut builder) = match (config, &self.store) {
+            (Some(config), Some(store)) => of_config(config.with_store(store))?,
+            (Some(config), None) => of_config(config)?,
             (None, store) => (StoreBuilder::new(store.as_deref().unwrap_or("memory:")), Runtime::builder()),
         };
         if let Some(password) = self.password()? {
@@ -262,7 +278,7 @@ impl Settings {
         if let Some(prefix) = &self.prefix {
             builder = builder.prefix(prefix);
         }
-        Ok((stages.choose(self.with_options(builder).proxies_from_env(true))?, store))
+        Ok((stages.choose(self.with_options(builder).proxies_from_env(true).trace_headers(traces::add_headers))?, store))
     }
 
     /// Why a component cannot be used; `None` if it can.
@@ -288,6 +304,28 @@ impl Settings {
             }
             _ => Ok(None),
         }
+    }
+}
+
+/// The policy of a guest, before options extend it.
+pub(crate) fn policy_of(config: Option<&Config>, configured: Option<&ConfiguredGuest>) -> GuestPolicy {
+    configured.map(ConfiguredGuest::policy).or(config.map(Config::guest_policy)).cloned().unwrap_or_else(own_program)
+}
+
+/// Adds the tenant of a guest.
+///
+/// # Errors
+/// For a policy that cannot be used.
+pub(crate) fn add_tenant(
+    runtime: &Runtime,
+    component: &Path,
+    configured: Option<&ConfiguredGuest>,
+    policy: GuestPolicy,
+) -> Result<Tenant, Error> {
+    match configured {
+        Some(guest) => runtime.tenant(guest.name(), policy),
+        // A listed tenant would have default quotas, and its id in every warning.
+        None => runtime.unlisted_tenant(&component.display().to_string(), policy),
     }
 }
 

@@ -30,10 +30,25 @@ impl Signals {
     /// # Errors
     /// If the system refuses a signal handler.
     pub(crate) fn listen() -> Result<Self, Failure> {
+        Self::with_hangup(Listener::of(Signal::HUP)?)
+    }
+
+    /// The same for a server, which SIGHUP asks to reload.
+    ///
+    /// # Errors
+    /// If the system refuses a signal handler.
+    pub(crate) fn listen_as_server() -> Result<(Self, Reloads), Failure> {
+        let ends_with_terminal = !stays_ignored(Signal::HUP) && has_terminal();
+        // Also under `nohup`, which is only meant to keep the program alive.
+        let hangup = Listener::even_if_ignored(Signal::HUP)?;
+        Ok((Self::with_hangup(Listener { signal: Signal::HUP, handler: None })?, Reloads { hangup, ends_with_terminal }))
+    }
+
+    fn with_hangup(hangup: Listener) -> Result<Self, Failure> {
         Ok(Self {
             interrupt: Listener::of(Signal::INT)?,
             terminate: Listener::of(Signal::TERM)?,
-            hangup: Listener::of(Signal::HUP)?,
+            hangup,
             quit: Listener::of(Signal::QUIT)?,
         })
     }
@@ -58,6 +73,25 @@ impl Signals {
             _ = self.next() => None,
         }
     }
+}
+
+/// Listens for the requests to reload.
+pub(crate) struct Reloads {
+    hangup: Listener,
+    ends_with_terminal: bool,
+}
+
+impl Reloads {
+    /// Waits for SIGHUP. False if that means that the terminal was closed, so that the program is to end. Can be dropped and called
+    /// again without missing one.
+    pub(crate) async fn next(&mut self) -> bool {
+        self.hangup.next().await;
+        !self.ends_with_terminal || has_terminal()
+    }
+}
+
+fn has_terminal() -> bool {
+    fs::File::open("/dev/tty").is_ok()
 }
 
 /// Listens for signals that do not ask a program to end.
@@ -105,12 +139,15 @@ impl Listener {
     /// # Errors
     /// If the system refuses a signal handler.
     pub(crate) fn of(signal: Signal) -> Result<Self, Failure> {
-        let listen = || unix::signal(SignalKind::from_raw(signal.as_raw()));
-        let handler = if stays_ignored(signal) { None } else { Some(listen()) };
-        Ok(Self { signal, handler: handler.transpose().map_err(|why| Failure::system("cannot listen for signals", &why))? })
+        if stays_ignored(signal) { Ok(Self { signal, handler: None }) } else { Self::even_if_ignored(signal) }
     }
 
-    /// The same, and the signal has its usual effect again when `over` is set.
+    fn even_if_ignored(signal: Signal) -> Result<Self, Failure> {
+        let handler = unix::signal(SignalKind::from_raw(signal.as_raw()));
+        Ok(Self { signal, handler: Some(handler.map_err(|why| Failure::system("cannot listen for signals", &why))?) })
+    }
+
+    /// [`Listener::of`], and the signal has its usual effect again when `over` is set.
     ///
     /// # Errors
     /// If the system refuses a signal handler.

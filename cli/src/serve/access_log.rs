@@ -1,6 +1,5 @@
-//! A line for each request, and the trace by which its log entries can be found.
+//! A line for each request.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -9,23 +8,13 @@ use std::task::{Context, Poll, ready};
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Request};
+use http::{HeaderValue, Method, Request, Uri, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
+use tracing::Level;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 
-/// The request's `traceparent`. If it has none, it gets one, by which its log entries and those of further services can be found.
-pub(super) fn trace<B>(request: &mut Request<B>) -> HeaderValue {
-    const NAME: HeaderName = HeaderName::from_static("traceparent");
-    if let Some(given) = request.headers().get(NAME).filter(|given| given.to_str().is_ok()) {
-        return given.clone();
-    }
-    // Each state has other keys, which come from the system once for each thread. Only zero is not allowed.
-    let random = RandomState::new();
-    let [high, low, parent] = [0, 1, 2].map(|part| random.hash_one(part) | 1);
-    let trace = HeaderValue::try_from(format!("00-{high:016x}{low:016x}-{parent:016x}-00"));
-    trace.inspect(|trace| drop(request.headers_mut().insert(NAME, trace.clone()))).unwrap_or(HeaderValue::from_static("-"))
-}
+use crate::{json_log, output};
 
 /// The access log. A thread of its own writes it, and leaves lines out if nobody reads them: requests are answered all the same.
 #[derive(Clone)]
@@ -43,8 +32,7 @@ impl AccessLog {
 
     /// The line of a request, which is printed when the response has ended.
     pub(super) fn entry<B>(&self, client: SocketAddr, request: &Request<B>, trace: HeaderValue) -> Entry {
-        let (method, uri, version) = (request.method(), request.uri(), request.version());
-        let request = format!("\"{method} {uri} {version:?}\"");
+        let request = Box::new((request.method().clone(), request.uri().clone(), request.version()));
         Entry { log: self.clone(), client, request, trace, status: 0, bytes: 0, began: Instant::now() }
     }
 }
@@ -53,7 +41,8 @@ impl AccessLog {
 pub(super) struct Entry {
     log: AccessLog,
     client: SocketAddr,
-    request: String,
+    /// Boxed, because every response has room for an entry.
+    request: Box<(Method, Uri, Version)>,
     trace: HeaderValue,
     pub(super) status: u16,
     bytes: u64,
@@ -63,9 +52,24 @@ pub(super) struct Entry {
 impl Drop for Entry {
     fn drop(&mut self) {
         let Self { log, client, request, trace, status, bytes, began } = self;
-        let (now, took) = (httpdate::fmt_http_date(SystemTime::now()), began.elapsed().as_secs_f64());
+        let ((method, uri, version), took) = (&**request, began.elapsed().as_secs_f64());
         let trace = trace.to_str().unwrap_or_default();
-        let line = format!("{client} [{now}] {request} {status} {bytes} {took:.6} {trace}\n");
+        let line = if output::is_json() {
+            let fields = json_log::fields([
+                ("client", client.to_string().into()),
+                ("method", method.as_str().into()),
+                ("uri", uri.to_string().into()),
+                ("version", format!("{version:?}").into()),
+                ("status", (*status).into()),
+                ("bytes", (*bytes).into()),
+                ("seconds", took.into()),
+                ("trace_id", trace.split('-').nth(1).into()),
+            ]);
+            json_log::line(Level::INFO, fields)
+        } else {
+            let now = httpdate::fmt_http_date(SystemTime::now());
+            format!("{client} [{now}] \"{method} {uri} {version:?}\" {status} {bytes} {took:.6} {trace}\n")
+        };
         // Only a thread that has ended refuses lines.
         let _ = log.lines.write_all(line.as_bytes());
     }

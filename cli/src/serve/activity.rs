@@ -31,6 +31,8 @@ pub(super) struct Activity {
     waiting: AtomicUsize,
     /// Otherwise small writes show nothing, because the answers to pings are among them.
     is_http1: AtomicBool,
+    /// Neither is set before the first request.
+    is_http2: AtomicBool,
 }
 
 impl Activity {
@@ -44,9 +46,20 @@ impl Activity {
         }
     }
 
+    /// Returns when the connection can be closed without crossing a request: after this time without one. HTTP/2 need not wait,
+    /// because it tells its client which requests were not begun.
+    pub(super) async fn rested(&self, time: Duration) {
+        let mut still = 0;
+        while still < LOOKS && !time.is_zero() && !self.is_http2.load(Relaxed) {
+            tokio::time::sleep(time / LOOKS).await;
+            still = if self.open.load(Relaxed) == 0 { still + 1 } else { 0 };
+        }
+    }
+
     /// Watches the body of a request. The request is open until the second part of the result is dropped.
     pub(super) fn begin<B>(self: &Arc<Self>, request: Request<B>) -> (Request<Watched<B>>, Watch) {
-        self.is_http1.store(request.version() != Version::HTTP_2, Relaxed);
+        let version = if request.version() == Version::HTTP_2 { &self.is_http2 } else { &self.is_http1 };
+        version.store(true, Relaxed);
         self.has_moved.store(true, Relaxed);
         self.open.fetch_add(1, Relaxed);
         let watch = |is_response| Watch { activity: Arc::clone(self), is_response, waits: false };

@@ -14,19 +14,18 @@ pub(super) struct Peer {
     address: SocketAddr,
     /// Its address as a header, which is the same for all its requests.
     header: HeaderValue,
-    is_trusted: bool,
 }
 
 impl Peer {
-    pub(super) fn new(address: SocketAddr, trusted: &[TrustedProxy]) -> Self {
-        Self { address, header: as_header(address.ip()), is_trusted: is_trusted(address.ip(), trusted) }
+    pub(super) fn new(address: SocketAddr) -> Self {
+        Self { address, header: as_header(address.ip()) }
     }
 
     /// Gives a request exactly one address and one scheme, which no client has chosen. Returns the client, with the port 0 if that
     /// is not known.
     pub(super) fn mark<B>(&self, request: &mut Request<B>, trusted: &[TrustedProxy]) -> SocketAddr {
         let headers = request.headers_mut();
-        let (client, is_https) = if self.is_trusted {
+        let (client, is_https) = if is_trusted(self.address.ip(), trusted) {
             (
                 client_behind(headers, trusted),
                 listed(headers, &PROTO).next_back().is_some_and(|last| last.eq_ignore_ascii_case("https")),
@@ -91,7 +90,7 @@ mod tests {
         let trusted = ["10.0.0.0/8".parse().unwrap()];
         let request = headers.iter().fold(Request::get("https://shop/"), |request, (name, value)| request.header(*name, *value));
         let mut request = request.body(()).unwrap();
-        Peer::new(peer.parse().unwrap(), &trusted).mark(&mut request, &trusted);
+        Peer::new(peer.parse().unwrap()).mark(&mut request, &trusted);
         let mut all: Vec<_> =
             request.headers().iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
         all.sort();

@@ -1,19 +1,20 @@
 //! `bellwether serve`: an HTTP server whose handlers are guests.
 
-use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bellwether::config::TrustedProxy;
 use bellwether::runtime::ComponentDigest;
 use clap::Args;
-use hyper_util::server::graceful::GracefulShutdown;
+use rustix::process::Signal;
 use tokio::net::TcpListener;
 
 use self::apps::Apps;
 use self::server::Server;
 use crate::failure::Failure;
 use crate::http_cache::CacheOptions;
+use crate::listen::address;
 use crate::metrics::Metrics;
 use crate::rights::Rights;
 use crate::settings::Settings;
@@ -26,7 +27,12 @@ mod activity;
 mod apps;
 mod capacity;
 mod forwarded;
+mod guest;
+mod plan;
+mod reload_metrics;
 mod request_metrics;
+mod request_trace;
+mod routes;
 mod server;
 
 /// Serves HTTP with guests: WebAssembly components that handle requests and use locks and caches.
@@ -37,7 +43,10 @@ mod server;
 /// Without a component, the guests of the configuration answer, as its `[[http.route]]` say. Each is a tenant: its lines begin
 /// with `[NAME]`, and a request that its quotas refuse gets the status 429.
 ///
-/// On SIGTERM and Ctrl-C, no new connections are accepted, and the requests that have begun are answered.
+/// On SIGTERM and Ctrl-C, no new connections are accepted, and the requests that have begun are answered. SIGHUP applies the routes,
+/// guests, stages and quotas that the configuration has now. If it has an error, nothing changes.
+///
+/// Traces are exported if `OTEL_EXPORTER_OTLP_ENDPOINT` names a collector.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {
@@ -86,6 +95,11 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero)]
     idle_timeout: Option<Duration>,
 
+    /// How long connections are still accepted after SIGTERM, while `/ready` of --metrics tells load balancers to send no more. By
+    /// default 0s.
+    #[arg(long, value_name = "TIME", value_parser = time::parse_with_unit)]
+    shutdown_delay: Option<Duration>,
+
     /// Believes the headers X-Forwarded-For and X-Forwarded-Proto of a proxy, such as 10.0.0.7 or 10.0.0.0/8. Can be repeated. For other
     /// clients, handlers get these headers from this program.
     #[arg(long, value_name = "ADDRESS")]
@@ -112,59 +126,55 @@ Examples:
   bellwether serve shop --config bellwether.toml     as [guests.shop] says
   bellwether serve --config bellwether.toml          all guests that [http] names";
 
-fn address(text: &str) -> Result<SocketAddr, String> {
-    let mut found = text.to_socket_addrs().map_err(|why| format!("{why}: write HOST:PORT"))?;
-    found.next().ok_or_else(|| "it has no address: write HOST:PORT".to_owned())
-}
-
 /// Where to listen if nothing else is said.
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
 
 /// How long requests can take after the program was asked to end.
 const GRACE: Duration = Duration::from_secs(30);
 
+/// How long an idle connection stays open after SIGTERM has closed the listener.
+const LINGER: Duration = Duration::from_secs(1);
+
 /// Serves until a signal asks to end.
 pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    let mut signals = Signals::listen()?;
+    let (mut signals, mut reloads) = Signals::listen_as_server()?;
     let connections = capacity::connections();
-    options.metrics.serve()?;
-    let config = settings.http()?;
-    let prepare = async {
-        let runtime = settings.runtime_for(&options.stages, apps::instances(&config, options)).await?;
-        let apps = Apps::load(settings, &config, &runtime, options).await?;
-        Ok::<_, Failure>((runtime, apps))
-    };
-    let (runtime, apps) = tokio::select! {
-        prepared = prepare => prepared?,
+    let readiness = options.metrics.serve_with_readiness()?;
+    let (mut apps, routes) = tokio::select! {
+        started = Apps::start(settings, options) => started?,
         signal = signals.next() => return Ok(crate::signals::exit_status(signal.as_raw())),
     };
-    let listen = options.listen.or(config.listen).unwrap_or(LISTEN);
+    let listen = options.listen.or(apps.listen).unwrap_or(LISTEN);
     let cannot = |why: std::io::Error| {
         Failure::system(&format!("cannot listen on {listen}"), &format!("{why}: give --listen another address"))
     };
     let listener = TcpListener::bind(listen).await.map_err(cannot)?;
     let address = listener.local_addr().map_err(cannot)?;
+    let server = Server::start(listener, connections, routes, readiness, options);
     output::note(&format!("listening on http://{address}"));
-    let server = Server::new(apps, &config, options);
-    let graceful = GracefulShutdown::new();
-    tokio::select! {
-        never = server.accept(&listener, connections, &graceful) => match never {},
-        never = server.apps().watch(&runtime, options.watch) => match never {},
-        _ = signals.next() => {}
+    // The other signals come from a person at a terminal, who has no load balancer to wait for.
+    let is_rollout = tokio::select! {
+        () = Box::pin(apps.follow(&server, &mut reloads)) => false,
+        signal = signals.next() => signal == Signal::TERM,
+    };
+    let delay = server.routes().shutdown_delay;
+    if is_rollout && !delay.is_zero() {
+        server.leave();
+        output::note(&format!("no longer ready; connections are accepted for another {delay:?}, or until the next signal"));
+        let _ = tokio::time::timeout(delay, signals.next()).await;
     }
-    drop(listener);
     let ending = async {
-        graceful.shutdown().await;
-        server.apps().wait_idle().await;
+        server.drain(if is_rollout { LINGER } else { Duration::ZERO }).await;
+        apps.wait_idle().await;
     };
     let ended = tokio::select! {
         ended = tokio::time::timeout(GRACE, ending) => ended.is_ok(),
         _ = signals.next() => false,
     };
     if !ended {
-        output::note("some requests were not answered before the end");
+        output::warn("some requests were not answered before the end");
     }
     // Ends the handlers that are left, so that their locks are released too.
-    signals.finish(runtime.shutdown_within(Duration::ZERO)).await;
+    signals.finish(apps.runtime.shutdown_within(Duration::ZERO)).await;
     Ok(0)
 }

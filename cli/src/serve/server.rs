@@ -1,35 +1,40 @@
 //! The connections of clients.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use bellwether::config::{HttpConfig, TrustedProxy};
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use hyper_util::server::graceful::GracefulShutdown;
-use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tower_service::Service as _;
+use tracing::Instrument as _;
 
-use super::access_log::{AccessLog, AnyBody, LoggedBody, trace};
+use super::access_log::{AccessLog, AnyBody, LoggedBody};
 use super::activity::{Activity, Watched, WatchedStream};
-use super::apps::Apps;
 use super::forwarded::Peer;
-use super::{Options, request_metrics};
+use super::routes::Routes;
+use super::{Options, request_metrics, request_trace};
+use crate::listen::next_connection;
+use crate::metrics::Readiness;
 
-/// How long a client can stand still, if nothing else is said.
-const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
+/// The longest queue of a listener on Linux, unless the system is set otherwise.
+const BACKLOG: usize = 4096;
 
 pub(super) struct Server {
-    apps: Apps,
+    routes: RwLock<Arc<Routes>>,
     access_log: Option<AccessLog>,
-    trusted_proxies: Vec<TrustedProxy>,
-    idle_timeout: Duration,
     has_metrics: bool,
+    readiness: Readiness,
+    http: auto::Builder<TokioExecutor>,
+    /// Gets the argument of [`Server::drain`]. The listener and each connection have a receiver.
+    draining: watch::Sender<Option<Duration>>,
 }
 
 /// What the requests of one connection share.
@@ -40,80 +45,146 @@ struct Connection {
 }
 
 impl Server {
-    pub(super) fn new(apps: Apps, config: &HttpConfig, options: &Options) -> Arc<Self> {
-        request_metrics::describe();
-        Arc::new(Self {
-            apps,
-            access_log: options.access_log.then(AccessLog::start),
-            trusted_proxies: [&config.trusted_proxies[..], &options.trusted_proxy].concat(),
-            idle_timeout: options.idle_timeout.or(config.idle_timeout).unwrap_or(IDLE_TIMEOUT),
-            has_metrics: options.metrics.is_served(),
-        })
-    }
-
-    pub(super) fn apps(&self) -> &Apps {
-        &self.apps
-    }
-
-    /// Has at most this many connections at once. Further clients wait in the system's queue.
-    pub(super) async fn accept(
-        self: &Arc<Self>,
-        listener: &TcpListener,
+    /// Turns ready, and has at most this many connections at once. Further clients wait in the system's queue.
+    pub(super) fn start(
+        listener: TcpListener,
         connections: usize,
-        graceful: &GracefulShutdown,
-    ) -> Infallible {
-        let mut builder = auto::Builder::new(TokioExecutor::new());
+        routes: Routes,
+        readiness: Readiness,
+        options: &Options,
+    ) -> Arc<Self> {
+        request_metrics::describe();
+        let mut http = auto::Builder::new(TokioExecutor::new());
         // The activity of a connection also ends a head that does not arrive, and costs no timer for each request.
-        builder.http1().header_read_timeout(None);
-        builder.http2().timer(TokioTimer::new());
+        http.http1().header_read_timeout(None);
+        http.http2().timer(TokioTimer::new());
+        let (draining, of_listener) = watch::channel(None);
+        readiness.set(true);
+        let server = Arc::new(Self {
+            routes: RwLock::new(Arc::new(routes)),
+            access_log: options.access_log.then(AccessLog::start),
+            has_metrics: options.metrics.is_served(),
+            readiness,
+            http,
+            draining,
+        });
+        tokio::spawn(Arc::clone(&server).accept(listener, connections, of_listener));
+        server
+    }
+
+    pub(super) fn routes(&self) -> Arc<Routes> {
+        Arc::clone(&self.routes.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Gives these to all requests that begin from now on.
+    pub(super) fn set_routes(&self, routes: Routes) {
+        let former = std::mem::replace(&mut *self.routes.write().unwrap_or_else(PoisonError::into_inner), Arc::new(routes));
+        // Without the lock, for which requests would wait.
+        drop(former);
+    }
+
+    /// Turns unready. Requests are answered as before, and each response closes its connection.
+    pub(super) fn leave(&self) {
+        self.readiness.set(false);
+    }
+
+    /// Stops listening, and waits until all connections have ended. An idle one stays open for `linger`, because its client may be
+    /// sending a request just now.
+    pub(super) async fn drain(&self, linger: Duration) {
+        self.draining.send_replace(Some(linger));
+        self.draining.closed().await;
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener, connections: usize, mut draining: watch::Receiver<Option<Duration>>) {
         let places = Arc::new(Semaphore::new(connections));
         loop {
-            let place = Arc::clone(&places).acquire_owned().await;
-            let (stream, client) = match listener.accept().await {
-                Ok(accepted) => accepted,
-                Err(why) => {
-                    tracing::warn!("cannot accept a connection: {why}");
-                    // The system has no files left. Some are closed in time.
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                    continue;
-                }
-            };
-            // Responses are written whole, so there is nothing to wait for.
-            let _ = stream.set_nodelay(true);
-            let (activity, idle_timeout) = (Arc::<Activity>::default(), self.idle_timeout);
-            let peer = Peer::new(client, &self.trusted_proxies);
-            let connection = Arc::new(Connection { server: Arc::clone(self), peer, activity: Arc::clone(&activity) });
-            let service = hyper::service::service_fn(move |request| Arc::clone(&connection).answer(request));
-            let stream = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
-            let serving = graceful.watch(builder.serve_connection(stream, service).into_owned());
-            tokio::spawn(async move {
-                tokio::select! {
-                    biased;
-                    served = serving => drop(served.inspect_err(|why| tracing::debug!(%client, "a connection ended: {why}"))),
-                    () = activity.stalled(idle_timeout) => tracing::debug!(%client, "a client stood still for {idle_timeout:?}"),
-                }
-                drop(place);
-            });
+            let next = async { (Arc::clone(&places).acquire_owned().await.ok(), next_connection(&listener).await) };
+            tokio::select! {
+                biased;
+                _ = linger(&mut draining) => break,
+                (place, (stream, client)) = next => self.serve(stream, client, place),
+            }
+        }
+        let queued = close(listener);
+        // Not sooner: clients whose connections are closed would open new ones just while the listener closes.
+        self.leave();
+        for (stream, client) in queued {
+            self.serve(stream, client, None);
         }
     }
+
+    fn serve(self: &Arc<Self>, stream: TcpStream, client: SocketAddr, place: Option<OwnedSemaphorePermit>) {
+        // Responses are written whole, so there is nothing to wait for.
+        let _ = stream.set_nodelay(true);
+        let (activity, idle_timeout) = (Arc::<Activity>::default(), self.routes().idle_timeout);
+        let connection =
+            Arc::new(Connection { server: Arc::clone(self), peer: Peer::new(client), activity: Arc::clone(&activity) });
+        let service = hyper::service::service_fn(move |request| Arc::clone(&connection).answer(request));
+        let stream = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
+        let (serving, mut draining) = (self.http.serve_connection(stream, service).into_owned(), self.draining.subscribe());
+        tokio::spawn(async move {
+            let serving = async {
+                let mut serving = pin!(serving);
+                tokio::select! {
+                    biased;
+                    served = &mut serving => return served,
+                    () = async { activity.rested(linger(&mut draining).await).await } => serving.as_mut().graceful_shutdown(),
+                }
+                serving.await
+            };
+            tokio::select! {
+                biased;
+                served = serving => drop(served.inspect_err(|why| tracing::debug!(%client, "a connection ended: {why}"))),
+                () = activity.stalled(idle_timeout) => tracing::debug!(%client, "a client stood still for {idle_timeout:?}"),
+            }
+            drop(place);
+        });
+    }
+}
+
+/// Waits until the server drains, and returns how long idle connections stay open then.
+async fn linger(draining: &mut watch::Receiver<Option<Duration>>) -> Duration {
+    draining.wait_for(Option::is_some).await.ok().and_then(|linger| *linger).unwrap_or_default()
+}
+
+/// Closes a listener, and returns the connections that waited in its queue. The system would reset them, although their clients
+/// may have sent requests.
+fn close(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
+    let Ok(listener) = listener.into_std() else { return Vec::new() };
+    let queued: Vec<_> = std::iter::from_fn(|| listener.accept().ok()).take(BACKLOG).collect();
+    drop(listener);
+    let of_tokio = |stream: std::net::TcpStream| stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
+    queued.into_iter().filter_map(|(stream, client)| Some((of_tokio(stream).ok()?, client))).collect()
 }
 
 impl Connection {
     async fn answer(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Watched<LoggedBody>>, Infallible> {
-        let Server { apps, access_log, trusted_proxies, has_metrics, .. } = &*self.server;
-        let began = has_metrics.then(Instant::now);
-        let (client, trace) = (self.peer.mark(&mut request, trusted_proxies), trace(&mut request));
+        let (Server { access_log, has_metrics, readiness, .. }, routes) = (&*self.server, self.server.routes());
+        let (began, is_http1) = (has_metrics.then(Instant::now), request.version() != Version::HTTP_2);
+        let client = self.peer.mark(&mut request, &routes.trusted_proxies);
+        let (span, trace) = request_trace::begin(&mut request);
         let mut log = access_log.as_ref().map(|log| log.entry(client, &request, trace));
         let (request, watch) = self.activity.begin(request);
-        let app = apps.find(&request);
-        let response = match app {
+        let app = routes.find(&request);
+        let mut response = match app {
             None => no_route(),
             Some(app) => match &app.cached {
-                // Boxed, because it is large, and each hit of a cache would copy it too.
-                None => Box::pin(app.guest.handle(request)).await.map(|body| body.map_err(Into::into).boxed_unsync()),
-                Some(cached) => cached.clone().call(request).await?.map(http_body_util::BodyExt::boxed_unsync),
+                None => {
+                    // Boxed, because it is large, and each hit of a cache would copy it too.
+                    let response = Box::pin(app.guest.handle(request)).instrument(span.clone()).await;
+                    response.map(|body| body.map_err(Into::into).boxed_unsync())
+                }
+                Some(cached) => {
+                    let response = span.in_scope(|| cached.clone().call(request)).instrument(span.clone()).await?;
+                    response.map(http_body_util::BodyExt::boxed_unsync)
+                }
             },
         };
+        request_trace::end(&span, response.status());
+        if is_http1 && !readiness.is_ready() {
+            // This fails only for a head with 32,768 headers.
+            let _ = response.headers_mut().try_insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
         if let Some(log) = &mut log {
             log.status = response.status().as_u16();
         }

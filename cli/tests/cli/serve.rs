@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bellwether_tests::{OciRegistry, component};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::metrics::{free_port, scrape};
 use crate::support::{bellwether, finish, redis, run, until};
@@ -16,6 +17,9 @@ mod clients;
 mod handlers;
 mod http_cache;
 mod outgoing;
+mod reloads;
+mod rollouts;
+mod traces;
 
 /// A program that serves, until this is dropped.
 struct Serving {
@@ -108,7 +112,35 @@ fn body(response: &str) -> &str {
 }
 
 pub(crate) fn terminate(child: &Child) {
-    assert!(Command::new("kill").arg(child.id().to_string()).status().unwrap().success());
+    signal(child, Signal::TERM);
+}
+
+fn signal(child: &Child, signal: Signal) {
+    kill_process(Pid::from_child(child), signal).unwrap();
+}
+
+/// The head of the next response on a connection that stays open. Its body is skipped.
+fn next_response(stream: &mut TcpStream) -> String {
+    let mut read_until = |end: &str| {
+        let mut text = Vec::new();
+        while !text.ends_with(end.as_bytes()) {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).expect("the response is whole");
+            text.extend(byte);
+        }
+        String::from_utf8(text).unwrap()
+    };
+    let head = read_until("\r\n\r\n");
+    match head.lines().find_map(|line| line.strip_prefix("content-length: ")) {
+        Some(length) => stream.read_exact(&mut vec![0; length.parse().unwrap()]).unwrap(),
+        None => drop(read_until("0\r\n\r\n")),
+    }
+    head
+}
+
+/// The value of a metric, or 0 if it has none yet.
+fn metric(port: u16, name: &str) -> u64 {
+    scrape(port).lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).unwrap_or(0)
 }
 
 #[test]

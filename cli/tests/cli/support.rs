@@ -32,9 +32,13 @@ pub(crate) fn bellwether(args: &[&str]) -> Command {
         "BELLWETHER_PREFIX",
         "BELLWETHER_CONFIG",
         "BELLWETHER_LOG",
+        "BELLWETHER_LOG_FORMAT",
         "BELLWETHER_HELD",
         "BELLWETHER_TOKEN",
     ] {
+        command.env_remove(variable);
+    }
+    for (variable, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"OTEL_")) {
         command.env_remove(variable);
     }
     for variable in ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"] {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::Duration;
 
-use bindings::bellwether::sync::cache::Cache;
+use bindings::bellwether::sync::cache::{self, Cache, Stage};
 use bindings::bellwether::sync::lock::{Kind, Lock, Options, Wait};
 use other_hosts::wasi::{config, logging};
 use wasip2::http::types::{
@@ -87,6 +87,20 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 guard.release().unwrap();
                 forget((lock, guard, Cache::open("visits", None).unwrap()));
                 respond(out, b"kept");
+            }
+            ["hold-and-wait", held, wanted] => {
+                let options = Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 1_000 };
+                let guards =
+                    [held, wanted].map(|name| Lock::open(name, options).unwrap().acquire(Wait::Forever).unwrap().unwrap());
+                for guard in guards {
+                    guard.release().unwrap();
+                }
+                respond(out, b"waited");
+            }
+            ["compress", stage] => {
+                let (identity, serializer, compressor) = (Stage::Default, Stage::Default, Stage::Named(stage.to_owned()));
+                let options = cache::Options { herd: None, expire: None, identity, serializer, compressor };
+                respond(out, if Cache::open("pages", Some(&options)).is_ok() { b"opened" } else { b"unknown" });
             }
             ["keep-request"] => {
                 forget(request);

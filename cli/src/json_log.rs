@@ -1,0 +1,95 @@
+//! The log as JSON: one flat object on each line, with the ids of its trace.
+
+use std::fmt;
+use std::io::{self, Write as _};
+use std::sync::OnceLock;
+
+use bellwether::runtime::OutputLine;
+use serde_json::{Map, Value};
+use tracing::span::Id;
+use tracing::{Event, Level, Subscriber};
+use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::fmt::format::{JsonFields, Writer};
+use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields as _, FormattedFields};
+use tracing_subscriber::registry::LookupSpan;
+
+use crate::traces;
+
+type Fields = Map<String, Value>;
+
+/// How many lines of guests can wait for a slow reader. Each has up to 16 KiB of text.
+const WAITING_GUEST_LINES: usize = 4096;
+
+/// Apart from the program's own lines, so that a guest cannot crowd those out.
+static GUEST_LINES: OnceLock<NonBlocking> = OnceLock::new();
+
+/// Formats events. The fields of the spans around an event are among its own.
+pub(crate) struct JsonLines;
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for JsonLines {
+    fn format_event(&self, context: &FmtContext<'_, S, JsonFields>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        let mut fields = Fields::new();
+        let mut add = |object: &str| fields.extend(serde_json::from_str::<Fields>(object).unwrap_or_default());
+        for span in context.event_scope().into_iter().flat_map(tracing_subscriber::registry::Scope::from_root) {
+            span.extensions().get::<FormattedFields<JsonFields>>().inspect(|of_span| add(of_span));
+        }
+        let mut own = String::new();
+        context.format_fields(Writer::new(&mut own), event)?;
+        add(&own);
+        fields.insert("target".to_owned(), event.metadata().target().into());
+        writer.write_str(&line(*event.metadata().level(), in_trace(fields, event.parent())))
+    }
+}
+
+/// The line of a note of the program.
+pub(crate) fn note(level: Level, text: &str) -> String {
+    line(level, in_trace(fields([("message", text.into())]), None))
+}
+
+/// Starts the thread for [`print_guest_line`]. Dropping the result writes what is left.
+pub(crate) fn start_guest_lines() -> WorkerGuard {
+    let thread = NonBlockingBuilder::default().thread_name("bellwether-guests").buffered_lines_limit(WAITING_GUEST_LINES);
+    let (lines, written) = thread.finish(io::stderr());
+    GUEST_LINES.get_or_init(|| lines);
+    written
+}
+
+/// Logs what a guest has printed. That is only ever the text of a message, so a guest cannot forge fields.
+pub(crate) fn print_guest_line(printed: &OutputLine<'_>) {
+    let fields = fields([
+        ("message", printed.text.into()),
+        ("tenant", printed.tenant.into()),
+        ("stream", if printed.is_stderr { "stderr" } else { "stdout" }.into()),
+    ]);
+    if let Some(lines) = GUEST_LINES.get() {
+        // Only a thread that has ended refuses lines.
+        let _ = lines.clone().write_all(line(Level::INFO, in_trace(fields, None)).as_bytes());
+    }
+}
+
+/// The fields for [`line`].
+pub(crate) fn fields<const N: usize>(fields: [(&str, Value); N]) -> Fields {
+    fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+/// A line with these fields, the time and the level.
+pub(crate) fn line(level: Level, mut fields: Fields) -> String {
+    let mut now = String::new();
+    // A string takes any text.
+    let _ = SystemTime.format_time(&mut Writer::new(&mut now));
+    fields.insert("timestamp".to_owned(), now.into());
+    fields.insert("level".to_owned(), level.as_str().into());
+    format!("{}\n", Value::Object(fields))
+}
+
+/// Adds the ids of this span, or else those of the current one.
+fn in_trace(mut fields: Fields, span: Option<&Id>) -> Fields {
+    if let Some(ids) = traces::ids(span) {
+        fields.insert("trace_id".to_owned(), ids.trace_id().to_string().into());
+        if traces::are_exported() {
+            fields.insert("span_id".to_owned(), ids.span_id().to_string().into());
+        }
+    }
+    fields
+}

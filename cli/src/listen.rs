@@ -1,0 +1,24 @@
+//! What the server of guests and the server of metrics have in common.
+
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+
+/// Reads an address to listen on.
+pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
+    let mut found = text.to_socket_addrs().map_err(|why| format!("{why}: write HOST:PORT"))?;
+    found.next().ok_or_else(|| "it has no address: write HOST:PORT".to_owned())
+}
+
+/// Waits for a client. Can be dropped without losing one.
+pub(crate) async fn next_connection(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            Err(why) => tracing::warn!("cannot accept a connection: {why}"),
+        }
+        // The system has no files left. Some are closed in time.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}

@@ -1,0 +1,200 @@
+//! A guest that is served: how it is loaded, what takes its place in a reload, and how `--watch` follows its component.
+
+use std::convert::Infallible;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bellwether::error::{Error, Invalid};
+use bellwether::oci::Reference;
+use bellwether::runtime::{Capture, ComponentSource, GuestPolicy, GuestRun, HttpGuest, Output};
+use bellwether::{Runtime, Tenant};
+use futures_util::FutureExt as _;
+
+use super::Options;
+use super::plan::PlannedGuest;
+use crate::failure::{Failure, status};
+use crate::{json_log, output, settings};
+
+/// How often `--watch` looks at a file.
+const WATCH: Duration = Duration::from_millis(300);
+
+/// How often it asks a registry.
+const WATCH_REGISTRY: Duration = Duration::from_secs(5);
+
+/// A guest, and where its component came from.
+pub(super) struct Guest {
+    /// Shared with the builds that have come before and after this one.
+    tenant: Arc<Tenant>,
+    /// Shared with the routes to it.
+    handler: Arc<HttpGuest>,
+    plan: PlannedGuest,
+    /// The file's version when it was last read.
+    read: Version,
+}
+
+type Version = Option<(SystemTime, u64)>;
+
+impl Guest {
+    pub(super) async fn load(plan: PlannedGuest, runtime: &Runtime, options: &Options) -> Result<Self, Failure> {
+        let (read, tenant) = (version(&plan.file), Arc::new(add_tenant(&plan, runtime)?));
+        let handler = load_handler(&tenant, &plan, plan.source.clone(), options).await?;
+        Ok(Self { tenant, handler, plan, read })
+    }
+
+    /// Loads what a reload is to serve, and changes nothing that is served. The result has the handler of `present` if the
+    /// component is the same, and its policy applies after [`Guest::apply_policy`].
+    pub(super) async fn prepare(
+        mut plan: PlannedGuest,
+        tenant: Arc<Tenant>,
+        present: Option<&Self>,
+        runtime: &Runtime,
+        options: &Options,
+    ) -> Result<Self, Failure> {
+        let policy = tenant.current_policy();
+        keep_prefix(&mut plan, &policy)?;
+        let read = version(&plan.file);
+        let component = runtime.fetch(plan.source.clone()).await?;
+        let kept = present.map(Self::handler).filter(|handler| handler.digest() == component.digest()).cloned();
+        if let Some(handler) = kept.clone().filter(|_| plan.policy == *policy) {
+            return Ok(Self { tenant, handler, plan, read });
+        }
+        tenant.check_policy(&plan.policy).map_err(|why| refused_setting(&plan, why))?;
+        // The build has to start within its new limits, which its own tenant does not have yet. This also keeps its code compiled.
+        let _tried = runtime.unlisted_tenant(tenant.id(), plan.policy.clone())?.load_http(component.clone()).await?;
+        let handler = match kept {
+            Some(handler) => handler,
+            None => load_handler(&tenant, &plan, ComponentSource::from(component).without_trial_start(), options).await?,
+        };
+        Ok(Self { tenant, handler, plan, read })
+    }
+
+    /// False if its tenant has that policy already. Its idle instances then stay.
+    pub(super) fn apply_policy(&self) -> bool {
+        let is_new = self.plan.policy != *self.tenant.current_policy();
+        // It was checked, so only a directory that was deleted just now can fail.
+        if is_new && let Err(why) = self.tenant.set_policy(self.plan.policy.clone()) {
+            output::warn(&format!("the former rights and limits go on: {why}"));
+        }
+        is_new
+    }
+
+    pub(super) fn tenant(&self) -> &Arc<Tenant> {
+        &self.tenant
+    }
+
+    pub(super) fn handler(&self) -> &Arc<HttpGuest> {
+        &self.handler
+    }
+
+    /// Whether its last request has ended, and no route can give it another.
+    pub(super) fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.handler) == 1 && self.handler.wait_idle().now_or_never().is_some()
+    }
+
+    /// Replaces its build whenever its component has changed.
+    pub(super) async fn watch(&mut self, runtime: &Runtime) -> Infallible {
+        if Reference::is_meant_by(&self.plan.file) { self.watch_registry(runtime).await } else { self.watch_file().await }
+    }
+
+    async fn watch_registry(&self, runtime: &Runtime) -> Infallible {
+        // A build that is refused, or an outage, is reported once.
+        let (mut seen, mut has_failed) = (None, false);
+        loop {
+            tokio::time::sleep(WATCH_REGISTRY).await;
+            let fetched = runtime.fetch(self.plan.source.clone()).await;
+            let is_reported = std::mem::replace(&mut has_failed, fetched.is_err());
+            match fetched {
+                Ok(component) => {
+                    let digest = Some(component.digest());
+                    if std::mem::replace(&mut seen, digest) != digest && component.digest() != self.handler.digest() {
+                        self.report(self.handler.replace_async(component).await);
+                    }
+                }
+                Err(why) if !is_reported => self.report(Err(why)),
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn report(&self, replaced: Result<(), Error>) {
+        match replaced {
+            Ok(()) => output::note(&format!("loaded {} again", self.plan.file.display())),
+            Err(why) => output::warn(&format!("the former build goes on: {why}")),
+        }
+    }
+
+    async fn watch_file(&mut self) -> Infallible {
+        loop {
+            tokio::time::sleep(WATCH).await;
+            let now = version(&self.plan.file);
+            // A file that is being written still grows, and is looked at again.
+            if now.is_none() || now == self.read {
+                continue;
+            }
+            tokio::time::sleep(WATCH).await;
+            if version(&self.plan.file) != now {
+                continue;
+            }
+            self.report(self.handler.replace_async(self.plan.source.clone()).await);
+            self.read = now;
+        }
+    }
+}
+
+pub(super) fn add_tenant(plan: &PlannedGuest, runtime: &Runtime) -> Result<Tenant, Error> {
+    settings::add_tenant(runtime, &plan.file, plan.configured.as_ref(), plan.policy.clone())
+}
+
+async fn load_handler(
+    tenant: &Tenant,
+    plan: &PlannedGuest,
+    source: ComponentSource,
+    options: &Options,
+) -> Result<Arc<HttpGuest>, Failure> {
+    let run = GuestRun { env: options.rights.env()?, ..GuestRun::default() };
+    let run = if output::is_json() {
+        run.output_lines(json_log::print_guest_line)
+    } else {
+        let mark = plan.configured.as_ref().map(|guest| format!("[{}] ", guest.name())).unwrap_or_default();
+        let stderr = || Output::Capture(Capture::stderr_lines(&mark));
+        run.stdout(stderr()).stderr(stderr())
+    };
+    Ok(Arc::new(tenant.load_http(source).await?.with_settings(run).inline()))
+}
+
+/// A tenant keeps its prefix. The rest of the file may rely on the new one, so none of it can be applied.
+fn keep_prefix(plan: &mut PlannedGuest, present: &GuestPolicy) -> Result<(), Failure> {
+    // A prefix stays shared after the guests that shared it are gone.
+    plan.policy.shared_prefix |= present.shared_prefix;
+    let why = if plan.policy.prefix != present.prefix {
+        "the guest's locks and entries are under the former one"
+    } else if plan.policy.shared_prefix != present.shared_prefix {
+        "another guest's prefix now overlaps it"
+    } else {
+        return Ok(());
+    };
+    Err(needs_restart(plan, "prefix", why))
+}
+
+/// The failure of a policy that a running tenant, or one beside the running ones, cannot get.
+pub(super) fn refused_setting(plan: &PlannedGuest, why: Error) -> Failure {
+    match why {
+        Error::Invalid(Invalid::TenantSetting { setting: "prefix", why, .. }) => needs_restart(plan, "prefix", &why),
+        Error::Invalid(Invalid::TenantSetting { setting: "tenant_quotas", .. }) => {
+            needs_restart(plan, "quotas", "the usage of a guest that has started without any is not counted")
+        }
+        why => why.into(),
+    }
+}
+
+fn needs_restart(plan: &PlannedGuest, setting: &str, why: &str) -> Failure {
+    let table = plan.configured.as_ref().map_or_else(|| "guest".to_owned(), |guest| format!("guests.{}", guest.name()));
+    Failure::new(status::CONFIG, format!("`{table}.{setting}` needs a restart: {why}"))
+}
+
+fn version(file: &Path) -> Version {
+    let file = fs::metadata(file).ok()?;
+    Some((file.modified().ok()?, file.len()))
+}

@@ -1,0 +1,85 @@
+//! What is to be served: one reading of the configuration, with the options of the command line over it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use bellwether::config::{Config, ConfiguredGuest, FixedSettings, HttpConfig, HttpRoute};
+use bellwether::runtime::{CallLimits, ComponentSource, GuestPolicy};
+
+use super::{Options, capacity};
+use crate::failure::Failure;
+use crate::settings::{self, Settings};
+use crate::{output, run};
+
+pub(super) struct Plan {
+    /// With the routes that are served.
+    pub(super) http: HttpConfig,
+    /// By their names in the routes.
+    pub(super) guests: BTreeMap<String, PlannedGuest>,
+    pub(super) fixed: FixedSettings,
+    /// How many requests each guest handles at once.
+    pub(super) concurrency: usize,
+}
+
+#[derive(Clone)]
+pub(super) struct PlannedGuest {
+    /// `None` for a component of the command line.
+    pub(super) configured: Option<ConfiguredGuest>,
+    pub(super) file: PathBuf,
+    pub(super) source: ComponentSource,
+    pub(super) policy: GuestPolicy,
+}
+
+impl Plan {
+    /// Serves the component of the command line, or else the guests of `[http]`.
+    pub(super) fn new(settings: &Settings, config: Option<&Config>, options: &Options) -> Result<Self, Failure> {
+        let mut http = config.map(Config::http).cloned().unwrap_or_default();
+        if let Some(component) = &options.component {
+            http.routes = vec![HttpRoute::to_guest(component.to_string_lossy()).with_cache(options.http_cache.clone())];
+        }
+        let names: BTreeSet<_> = http.routes.iter().map(HttpRoute::guest).collect();
+        if names.is_empty() {
+            let why = "there is nothing to serve: name a component, or give `--config` a file with `[[http.route]]`";
+            return Err(Failure::usage(why));
+        }
+        let concurrency = fitting_concurrency(&http, options, names.len());
+        let mut guests = BTreeMap::new();
+        for name in names {
+            let component = options.component.as_deref().unwrap_or(Path::new(name));
+            let configured = settings.guest_in(config, component)?;
+            let file = configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned();
+            let source = run::source(&file, configured.as_ref(), options.sha256)?;
+            let policy = settings::policy_of(config, configured.as_ref());
+            let limits = with_http_limits(policy.get_call_limits(), &http, options).http_concurrency(concurrency);
+            let reuse = options.reuse.unwrap_or(policy.reuse);
+            let policy = options.rights.extend(policy).call_limits(limits).reuse(reuse);
+            guests.insert(name.to_owned(), PlannedGuest { configured, file, source, policy });
+        }
+        Ok(Self { http, guests, fixed: config.map(Config::fixed_settings).cloned().unwrap_or_default(), concurrency })
+    }
+
+    /// How many requests all guests together can handle at once.
+    pub(super) fn instances(&self) -> usize {
+        self.concurrency.saturating_mul(self.guests.len())
+    }
+}
+
+/// The limits of HTTP are those of the command line, or else those of the configuration.
+fn with_http_limits(limits: CallLimits, config: &HttpConfig, options: &Options) -> CallLimits {
+    limits
+        .http_response(options.timeout.or(config.timeout).unwrap_or(limits.http_response))
+        .http_body(options.max_body.or(config.max_body).unwrap_or(limits.http_body))
+}
+
+/// How many requests each of these guests can handle at once in the address space of this process.
+fn fitting_concurrency(config: &HttpConfig, options: &Options, guests: usize) -> usize {
+    let given = options.concurrency.map(|requests| usize::try_from(requests).unwrap_or(usize::MAX));
+    let wanted = given.or(config.concurrency).unwrap_or(CallLimits::default().http_concurrency);
+    let most = capacity::instances().map_or(usize::MAX, |instances| (instances / guests).max(1));
+    if most < wanted {
+        output::warn(&format!(
+            "a guest handles only {most} requests at once, because each needs 4 GiB of address space: raise `ulimit -v`"
+        ));
+    }
+    wanted.min(most)
+}

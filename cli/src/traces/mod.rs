@@ -1,0 +1,130 @@
+//! Traces: gives the spans of this program and of the library their ids, and continues the traces of callers.
+//!
+//! Without an export and without a log in JSON, none of this is installed, and spans cost one comparison each.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use opentelemetry::Context;
+use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator as _};
+use opentelemetry::trace::{SpanContext, TraceContextExt as _, TracerProvider as _};
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use tracing::field::Empty;
+use tracing::level_filters::LevelFilter;
+use tracing::span::Id;
+use tracing::{Metadata, Span};
+use tracing_opentelemetry::OpenTelemetrySpanExt as _;
+use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Layer, Registry};
+
+use self::export::Export;
+use crate::args::Command;
+
+mod export;
+
+static ARE_EXPORTED: AtomicBool = AtomicBool::new(false);
+
+/// The source of ids. Dropping it sends the spans that are left.
+pub(crate) struct Traces {
+    provider: SdkTracerProvider,
+    export: Option<Export>,
+}
+
+impl Traces {
+    /// `None` if the environment asks for no export, and the log needs no ids.
+    pub(crate) fn start(log_needs_ids: bool) -> Option<Self> {
+        if let Some(export) = Export::start() {
+            ARE_EXPORTED.store(true, Relaxed);
+            return Some(Self { provider: export.provider().clone(), export: Some(export) });
+        }
+        let only_ids = || SdkTracerProvider::builder().with_sampler(Sampler::AlwaysOff).build();
+        log_needs_ids.then(|| Self { provider: only_ids(), export: None })
+    }
+
+    /// Sets the subscriber of the process. The filter of the log has no effect on traces.
+    pub(crate) fn install(&self, log: impl Layer<Registry> + Send + Sync, of_log: EnvFilter) {
+        let spans = tracing_opentelemetry::layer().with_tracer(self.provider.tracer("bellwether"));
+        let spans = spans.with_location(false).with_threads(false).with_target(false).with_tracked_inactivity(false);
+        let of_spans = filter_fn(if self.export.is_some() { is_exported } else { is_root });
+        // Events that the log cannot want are refused for both layers at once. That is faster, and a library that only asks whether
+        // a level is on would otherwise leave its answer behind for the next span.
+        let logged = of_log.max_level_hint().unwrap_or(LevelFilter::TRACE);
+        let of_both = filter_fn(move |it| it.is_span() || (*it.level() <= logged && !export::is_repeated_warning(it)));
+        let of_both = of_both.with_max_level_hint(logged.max(LevelFilter::DEBUG));
+        let spans = spans.with_filter(of_spans.with_max_level_hint(LevelFilter::DEBUG));
+        tracing_subscriber::registry().with(log.with_filter(of_log)).with(spans).with(of_both).init();
+    }
+}
+
+/// Events stay in the log, because they can quote values and what guests print. A renewal belongs to no request.
+fn is_exported(it: &Metadata<'_>) -> bool {
+    it.is_span() && it.target().starts_with("bellwether") && it.name() != "renew"
+}
+
+/// One span of each trace is enough for its id.
+fn is_root(it: &Metadata<'_>) -> bool {
+    is_exported(it) && matches!(it.name(), "request" | "command")
+}
+
+/// Whether a collector gets the spans.
+pub(crate) fn are_exported() -> bool {
+    ARE_EXPORTED.load(Relaxed)
+}
+
+/// The span around a command that runs guests. A server has one for each request instead.
+pub(crate) fn command_span(command: &Command) -> Span {
+    if !command.runs_guests() || matches!(command, Command::Serve(_)) {
+        return Span::none();
+    }
+    let span = tracing::debug_span!("command", process.exit.code = Empty, otel.status_code = Empty);
+    let inherited = |name: &str| Some((name.to_ascii_lowercase(), std::env::var(name).ok()?));
+    continue_trace(&span, &["TRACEPARENT", "TRACESTATE"].into_iter().filter_map(inherited).collect::<HashMap<_, _>>());
+    span
+}
+
+/// Completes [`command_span`].
+pub(crate) fn record_exit(span: &Span, status: u8) {
+    span.record("process.exit.code", i64::from(status));
+    if status != 0 {
+        span.record("otel.status_code", "error");
+    }
+}
+
+/// Makes a new span a part of its caller's trace. Without a valid `traceparent`, the span begins a trace.
+pub(crate) fn continue_trace(span: &Span, of_caller: &dyn Extractor) {
+    if !span.is_disabled() {
+        // This fails if only the log has the span.
+        let _ = span.set_parent(TraceContextPropagator::new().extract_with_context(&Context::new(), of_caller));
+    }
+}
+
+/// Names the current span as the parent of a request. A span that is not exported would leave a gap in the trace.
+pub(crate) fn add_headers(headers: &mut HeaderMap) {
+    if are_exported() {
+        TraceContextPropagator::new().inject(&mut Headers(headers));
+    }
+}
+
+/// The ids of this span, or else those of the current one.
+pub(crate) fn ids(span: Option<&Id>) -> Option<SpanContext> {
+    let of_span = |span| tracing::dispatcher::get_default(|dispatch| tracing_opentelemetry::get_otel_context(span, dispatch));
+    let context = span.and_then(of_span).unwrap_or_else(Context::current);
+    Some(context.span().span_context().clone()).filter(SpanContext::is_valid)
+}
+
+/// Unlike the injector of OpenTelemetry, this sends no empty `tracestate`, and does not panic if the map is full.
+struct Headers<'a>(&'a mut HeaderMap);
+
+impl Injector for Headers<'_> {
+    fn set(&mut self, name: &str, value: String) {
+        let Ok(name) = HeaderName::try_from(name) else { return };
+        match HeaderValue::try_from(value) {
+            Ok(value) if !value.is_empty() => drop(self.0.try_insert(name, value)),
+            _ => drop(self.0.remove(name)),
+        }
+    }
+}
