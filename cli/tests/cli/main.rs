@@ -10,6 +10,7 @@ mod call;
 mod check;
 mod components;
 mod config;
+mod deploy;
 mod dev;
 mod entry;
 mod held_locks;

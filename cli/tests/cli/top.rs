@@ -217,6 +217,7 @@ fn top_outlives_outages_of_its_store() {
 #[test]
 fn top_shows_the_metrics_of_serve_through_its_restart() {
     let (folder, guest) = (directory().unwrap(), component::component("test-http").unwrap());
+    let guest = guest.to_str().unwrap();
     let config = format!(
         "version = 1\ncache.in_metrics = ['visits']\nmetrics.tenants = 5\nhttp.route = [{{ guest = 'shop' }}]\n\
          guests.shop = {{ component = {guest:?}, locks = ['*'], caches = ['*'] }}"
