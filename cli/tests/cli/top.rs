@@ -283,7 +283,9 @@ fn load_is_bounded(store: &str, primaries: &[&Server]) {
     let mut countings: Vec<_> = primaries.iter().map(|primary| Counting::on(primary).unwrap()).collect();
     let mut count = |command| countings.iter_mut().map(|counting| counting.so_far().unwrap().of(command)).sum::<u64>();
     let terminal = Terminal::top(&format!("--store {store}"));
+    let started = Instant::now();
     let screen = terminal.shows("1 to 35 of 300");
+    let scan_time = started.elapsed();
     assert!(screen.contains("next scan for new locks in "), "{screen}");
     let (began, scans, scripts) = (Instant::now(), count("scan"), count("evalsha"));
     assert!((KEYS / 510..KEYS / 490).contains(&scans), "{scans} commands are not one scan");
@@ -292,6 +294,8 @@ fn load_is_bounded(store: &str, primaries: &[&Server]) {
     terminal.until("the released lock is gone", |screen| !screen.contains("job-000") && screen.contains("Held locks: 299,"));
     let _again = Holder::of(store, ["job-000".to_owned()]);
     terminal.shows("job-000");
+    // The pause is 20 times as long as the scan. Counting a part of it leaves room for a loaded machine.
+    std::thread::sleep((scan_time * 3).saturating_sub(began.elapsed()));
     let scripts = count("evalsha") - scripts;
     assert_eq!(count("scan"), scans);
     // An update reads 35 locks and the released one. This test has sent a few scripts too.
