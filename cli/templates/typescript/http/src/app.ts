@@ -1,6 +1,5 @@
-import { BellwetherError, BusyError, Cache, withLock } from "bellwether-guest";
+import { BellwetherError, Cache, withLock } from "bellwether-guest";
 import { Hono } from "hono";
-import { HTTPException } from "hono/http-exception";
 
 const reports = new Cache("reports");
 const counters = new Cache<number>("counters");
@@ -25,12 +24,12 @@ export const app = new Hono()
   })
   .get("/large", (c) => c.body("x".repeat(1_000_000), 200, { "cache-control": "max-age=60" }))
   .onError((error, c) => {
-    // Middleware such as `basicAuth` and `validator` gives its statuses in this way.
-    if (error instanceof HTTPException) {
+    // Middleware such as `basicAuth` and `validator` throws an `HTTPException`, which has its own response.
+    if ("getResponse" in error) {
       const response = error.getResponse();
       return c.newResponse(response.body, response);
     }
     console.error(error);
-    const mayRetry = error instanceof BusyError || (error instanceof BellwetherError && error.transient);
+    const mayRetry = error instanceof BellwetherError && (error.transient || error.name === "BusyError");
     return mayRetry ? c.text(error.message, 503) : c.text("Internal Server Error", 500);
   });
