@@ -7,29 +7,44 @@ import { reportOf } from "./text";
 /** Timers from this delay on are mostly time limits that nobody has cleared. Each would keep its instance from the next request. */
 const LONG_DELAY = 10_000;
 
+/**
+ * For how many steps of all promises nothing has to happen until the work counts as done. A timer would show that for certain, but it
+ * makes a short request slower by a third.
+ */
+const QUIET_STEPS = 64;
+
 /** Promises, and the ids of timers. */
 const awaited = new Set<unknown>();
 /** The ids of intervals and of long timers. */
 const notAwaited = new Set<unknown>();
 
 let onIdle: (() => void) | undefined;
-let nextTurn: (() => Promise<void>) | undefined;
+let [quietSteps, hasEnded] = [0, false];
+
+/** Begins a call that ends with `finishWork`. */
+export function beginWork(): void {
+  hasEnded = false;
+}
 
 /** The same promise. `finishWork` waits for it. */
 export function track<T>(work: Promise<T>): Promise<T> {
   const end = () => forget(work);
-  awaited.add(work);
+  remember(work, awaited);
   work.then(end, end);
   return work;
 }
 
+/** Tells `finishWork` that some promise is still at work. */
+export function noteProgress(): void {
+  quietSteps = 0;
+}
+
 /** Returns when no work is left. */
 export async function finishWork(): Promise<void> {
-  do {
-    if (awaited.size > 0) await new Promise<void>((resolve) => (onIdle = resolve));
-    // The promises that can go on now may start further work.
-    await nextTurn?.();
-  } while (awaited.size > 0);
+  for (noteProgress(); quietSteps < QUIET_STEPS || awaited.size > 0; quietSteps++) {
+    await (awaited.size > 0 ? new Promise<void>((resolve) => (onIdle = resolve)) : undefined);
+  }
+  hasEnded = true;
   if (notAwaited.size === 0) return;
   notAwaited.clear();
   console.warn(`the call ends before an interval, or a timer of ${LONG_DELAY} ms or more: clear it, or await its work, as with \`waitUntil\``);
@@ -52,7 +67,7 @@ export function trackTimers(): void {
           throw thrown;
         }
       }, delay);
-      (start === repeat || delay >= LONG_DELAY ? notAwaited : awaited).add(id);
+      remember(id, start === repeat || delay >= LONG_DELAY ? notAwaited : awaited);
       return id;
     };
   };
@@ -62,10 +77,15 @@ export function trackTimers(): void {
     forget(id);
     clear(id);
   };
-  nextTurn = () => new Promise((resolve) => once(() => resolve(), 0));
+}
+
+function remember(work: unknown, among: Set<unknown>): void {
+  if (hasEnded) console.warn("a timer or a request starts after the end of the call, and is dropped: await its work, as with `waitUntil`");
+  among.add(work);
 }
 
 function forget(work: unknown): void {
+  noteProgress();
   notAwaited.delete(work);
   if (awaited.delete(work) && awaited.size === 0) onIdle?.();
 }

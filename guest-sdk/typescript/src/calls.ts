@@ -1,5 +1,6 @@
 // Calls of the host: their errors, handles and durations.
 
+import { noteProgress } from "./background";
 import { CorruptError, DeniedError, InvalidError, LimitError, NotHeldError, StageError, UnavailableError } from "./errors";
 import type { Expiry, Failure, Result, Wait } from "./host";
 import { isWellFormed } from "./text";
@@ -24,6 +25,7 @@ export function call<T>(perform: () => T): T {
 
 /** Performs a call of the host, and returns its failure. */
 export function attempt<T>(perform: () => T): Result<T> {
+  noteProgress();
   try {
     return { tag: "ok", val: perform() };
   } catch (thrown) {

@@ -156,13 +156,16 @@ class Encoder {
   #properties(object: object, depth: number): Tokens {
     const keys = Object.keys(object);
     this.#checkKeys(object, keys.length);
+    // Each hit encodes its content. Keys in ASCII can be sorted without encoding them first.
+    const isSorted = this.#purpose === "content" && /^[ -~]*$/.test(keys.join(""));
+    if (isSorted) keys.sort((a, b) => a.length - b.length || (a < b ? -1 : 1));
     const [place, pairs] = [this.#enter(object, depth + 1), [] as [Tokens, Tokens][]];
     for (const key of keys) {
       const value = (object as Record<string, unknown>)[(place.key = key)];
       // An absent property is read as `undefined` too, and other languages then use their defaults.
       if (value !== undefined) pairs.push([this.item(key, depth + 1), this.item(value, depth + 1)]);
     }
-    return this.#leave(Type.map, this.#sorted(pairs));
+    return this.#leave(Type.map, isSorted ? pairs : this.#sorted(pairs));
   }
 
   #array(array: unknown[], depth: number): Tokens {

@@ -1,6 +1,6 @@
 // Functions that a component exports.
 
-import { finishWork } from "./background";
+import { beginWork, finishWork } from "./background";
 import { reportOf, textOf } from "./text";
 
 /**
@@ -22,6 +22,7 @@ export function withErrorText<A extends unknown[], R>(exported: (...args: A) => 
 export function main(program: () => unknown): { run(): Promise<void> } {
   return {
     async run() {
+      beginWork();
       try {
         await program();
         await finishWork();

@@ -7,7 +7,7 @@ import "./engine/index";
 import { Fields, type IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam } from "wasi:http/types@0.2.10";
 import type { InputStream, OutputStream } from "wasi:io/streams@0.2.10";
 
-import { finishWork, track } from "./background";
+import { beginWork, finishWork, track } from "./background";
 import { type Settings, settingsOfRequest } from "./engine/settings";
 import { reportOf, textOf } from "./text";
 
@@ -64,6 +64,7 @@ export function serve(fetch: Handler): IncomingHandler {
   };
   return {
     async handle(incoming, out) {
+      beginWork();
       const given = incoming.method();
       const method = given.tag === "other" ? given.val : given.tag.toUpperCase();
       let answer: Answer;

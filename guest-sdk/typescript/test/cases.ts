@@ -8,7 +8,6 @@ import { equal, rejects } from "./assert";
 export type Case = (name: string, pass: (milliseconds: number) => Promise<void>) => Promise<void>;
 
 export const sleep = (time: number) => new Promise<void>((resolve) => setTimeout(resolve, time));
-export const startInterval = () => setInterval(() => undefined, 60_000);
 const times = <T>(count: number, run: (at: number) => Promise<T>) => Promise.all(Array.from({ length: count }, (_, at) => run(at)));
 const unexpected = () => Promise.reject(new Error("this was not to be called"));
 

@@ -13,6 +13,9 @@ const ADD_IMPORT =
   "add `import wasi:config/store@0.2.0-rc.1;` or `import wasi:cli/environment@0.2.10;` to the world, " +
   "and build it with the bundle.mjs of a new project";
 
+// Frameworks look for their own properties in the settings of a request, so a world without settings is no error there.
+const REQUEST_VIEW = viewOf(HAS_SETTINGS ? readSetting : (name) => void console.warn(`the setting ${name} cannot be read: ${ADD_IMPORT}`));
+
 /** An instance's environment does not change. */
 let variables: Map<string, string> | undefined;
 /** The variables that were read while the component was built. */
@@ -41,13 +44,12 @@ export function settingsOfRequest(): Settings {
     if (environment().has(name)) console.error(`process.env.${name} was read while the component was built, so that code lacks its value`);
   }
   readEarly.clear();
-  // Frameworks look for their own properties here, so a world without settings is no error.
-  return viewOf(HAS_SETTINGS ? readSetting : (name) => void console.warn(`the setting ${name} cannot be read: ${ADD_IMPORT}`));
+  return new Proxy({}, REQUEST_VIEW);
 }
 
 export function provideProcessEnv(): void {
   if (readEnvironment === undefined) return;
-  const env = viewOf((name) => {
+  const view = viewOf((name) => {
     if (isBeingBuilt() && !readEarly.has(name)) {
       readEarly.add(name);
       // The build shows only the standard output.
@@ -55,6 +57,7 @@ export function provideProcessEnv(): void {
     }
     return environment().get(name);
   });
+  const env = new Proxy({}, view);
   // The `process` that jco adds to the bundle reads `__env__`. Libraries such as Hono read `globalThis.process.env` if there is an
   // `EdgeRuntime`, which stands for an engine with the interfaces of the web and without those of Node.js.
   Object.assign(globalThis, { __env__: env, process: { env }, EdgeRuntime: "bellwether" });
@@ -65,10 +68,10 @@ function environment(): Map<string, string> {
   return (variables ??= new Map(readEnvironment?.()));
 }
 
-/** An object whose properties are read when they are used. It keeps what is assigned to it. */
-function viewOf(read: (name: string) => string | undefined): Settings {
+/** Lets an object read its properties when they are used. It keeps what is assigned to it. */
+function viewOf(read: (name: string) => string | undefined): ProxyHandler<Settings> {
   const isSetting = (own: Settings, name: string | symbol): name is string => typeof name === "string" && !(name in own);
-  return new Proxy<Settings>({}, {
+  return {
     get: (own, name): unknown => (isSetting(own, name) ? read(name) : Reflect.get(own, name)),
     set: (own, name, value) => Reflect.set(own, name, value),
     has: (own, name) => (isSetting(own, name) ? read(name) !== undefined : name in own),
@@ -78,7 +81,7 @@ function viewOf(read: (name: string) => string | undefined): Settings {
       const value = read(name);
       return value === undefined ? undefined : { value, writable: true, enumerable: true, configurable: true };
     },
-  });
+  };
 }
 
 /** A call of the host would trap then. The engine has no flag for it, but it refuses timers. */

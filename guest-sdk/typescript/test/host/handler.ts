@@ -1,8 +1,8 @@
-// The component of the tests on a real host. It is an HTTP handler, so that one build serves for the cases and for `serve`.
+// What the tests on a real host call. It is an HTTP handler, so that one build serves for the cases and for `serve`.
 
-import { type ExecutionContext, type Settings, serve } from "../../src/http";
+import type { ExecutionContext, Handler, Settings } from "../../src/http";
 import { Cache, setting, withLock } from "../../src/index";
-import { CASES, OUTAGE_CASES, sleep, startInterval } from "../cases";
+import { CASES, OUTAGE_CASES, sleep } from "../cases";
 import { WEB_CASES } from "../web-cases";
 
 const counters = new Cache<number>("counters");
@@ -26,8 +26,8 @@ function increment(name: string): Promise<number> {
   });
 }
 
-async function afterManyPromises(): Promise<void> {
-  for (let count = 0; count < 200; count++) await Promise.resolve();
+async function repeat(step: () => Promise<unknown>): Promise<void> {
+  for (let count = 0; count < 200; count++) await step();
 }
 
 function brokenStream(): ReadableStream {
@@ -54,8 +54,9 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
     if (name === "failed") context.waitUntil(sleep(1).then(() => Promise.reject(new RangeError("too late"))));
     if (name === "fetched") void fetch(`${server}/echo`).then(async (response) => note(await response.text()));
     // The first timer is set only after the response has been sent.
-    if (name === "bare") void afterManyPromises().then(() => sleep(20)).then(() => sleep(20)).then(() => note("done"));
-    if (name === "interval") startInterval();
+    if (name === "bare") void repeat(() => counters.get("none")).then(() => sleep(20)).then(() => sleep(20)).then(() => note("done"));
+    if (name === "unnoticed") void repeat(() => Promise.resolve()).then(() => sleep(1));
+    if (name === "interval") setInterval(() => undefined, 60_000);
     return new Response("accepted");
   },
   noted: async (name) => new Response((await new Cache<string>("later").get(name)) ?? ""),
@@ -88,8 +89,8 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
   },
 };
 
-export const incomingHandler = serve((request, settings, context) => {
+export const handle: Handler = (request, settings, context) => {
   const [, route, name = ""] = new URL(request.url).pathname.split("/");
   requests++;
   return ROUTES[route](decodeURIComponent(name), request, settings, context);
-});
+};

@@ -1,4 +1,4 @@
-// Builds `handler.ts`, and tests it on a real host and Redis. `BELLWETHER` is the path of the program; `redis-server` is needed too.
+// Builds `component.ts`, and tests it on a real host and Redis. `BELLWETHER` is the path of the program; `redis-server` is needed too.
 // `CONTRACT` is the version that the world includes.
 
 import assert from "node:assert/strict";
@@ -74,7 +74,7 @@ function startRedis(port: string, ready: RegExp, ...more: string[]): Promise<Chi
 before(async () => {
   if (!IS_RELEASED) build("empty.ts");
   const cached = IS_RELEASED ? undefined : cachedFiles();
-  built = build("handler.ts");
+  built = build("component.ts");
   if (cached !== undefined) assert.deepEqual([cachedFiles(), cached.length], [cached, 2], "the second build did not use the cache");
   primary = await freePort();
   const server = await startRedis(primary, /Ready to accept/);
@@ -156,6 +156,8 @@ test("work goes on after the response", async () => {
   }
   await post("/later/failed", "");
   await logged(/`waitUntil` failed: RangeError: too late/);
+  await post("/later/unnoticed", "");
+  await logged(/starts after the end of the call/);
   await post("/later/interval", "");
   await logged(/the call ends before an interval/);
 });
