@@ -17,8 +17,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
 
     let mut modules = BTreeMap::<String, String>::new();
-    // A component is compiled in its own package, with which a test compares the block.
-    for block in markdown::blocks("rust")?.iter().filter(|block| block.marker("component").is_none()) {
+    // A block that shows a file is compiled in that file's package. A test compares the two.
+    for block in markdown::blocks("rust")?.iter().filter(|block| block.file().is_none()) {
         let name = block.location.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
         let (module, source) = match block.marker("module") {
             Some(module) => (module, items(&block.code)),

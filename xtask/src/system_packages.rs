@@ -73,6 +73,13 @@ const TMUX: Program = Program {
     packages: &[("apt-get", "tmux"), ("dnf", "tmux"), ("apk", "tmux"), ("brew", "tmux"), ("pacman", "tmux"), ("zypper", "tmux")],
 };
 
+const CURL: Program = Program {
+    name: "curl",
+    probe: &["curl", "--version"],
+    why: "the tutorial calls its service with it",
+    packages: &[("apt-get", "curl"), ("dnf", "curl"), ("apk", "curl"), ("brew", "curl"), ("pacman", "curl"), ("zypper", "curl")],
+};
+
 /// A program whose package would start a service that listens on all addresses. So Debian's package is only unpacked, in the folder of
 /// the target directory that has the program's name.
 pub(crate) struct Unpacked {
@@ -110,7 +117,7 @@ pub(crate) fn ensure_for_stores(steps: &Steps) -> Result<()> {
 /// Installs or unpacks everything that the tests need and that is missing.
 pub(crate) fn ensure_all(steps: &Steps) -> Result<()> {
     ensure_for_stores(steps)?;
-    [TMUX, WRK].iter().try_for_each(|program| program.ensure(steps))?;
+    [TMUX, WRK, CURL].iter().try_for_each(|program| program.ensure(steps))?;
     for program in [REGISTRY, NGINX] {
         if program.get(steps)?.is_none() {
             Steps::note(&format!("the tests that need {} will fail: put it on the PATH", program.name));

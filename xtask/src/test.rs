@@ -16,7 +16,7 @@ const SUITES: [(&str, &str); 3] =
 ///
 /// A suite that fails does not stop the others. The run ends with a table of its steps. `lint` and `release-check` have the other checks.
 ///
-/// What is missing is added first: the wasm target by rustup; redis-server, python3's venv, libfaketime, tmux and wrk by
+/// What is missing is added first: the wasm target by rustup; redis-server, python3's venv, libfaketime, tmux, wrk and curl by
 /// the system's package manager, if this user is root or sudo asks for no password. If not, the one command to run is printed.
 /// Debian's docker-registry and nginx are unpacked below `target/`, so that no service starts.
 ///

@@ -19,6 +19,12 @@ impl Block {
     pub(crate) fn marker(&self, name: &str) -> Option<&str> {
         self.line_before.strip_prefix("<!-- ")?.strip_prefix(name)?.strip_prefix(": ")?.strip_suffix(" -->")
     }
+
+    /// The file that the block shows, relative to the workspace.
+    pub(crate) fn file(&self) -> Option<String> {
+        let component = self.marker("component").map(|package| format!("{package}/src/lib.rs"));
+        component.or_else(|| self.marker("file").map(str::to_owned))
+    }
 }
 
 /// The directory of the workspace.

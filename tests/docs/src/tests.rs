@@ -9,7 +9,7 @@ use bellwether::runtime::{CodeCache, GuestPolicy, Runtime};
 use bellwether_tests::component;
 use toml::Table;
 
-use crate::markdown::{blocks, parse, root};
+use crate::markdown::{blocks, pages, parse, root};
 
 #[test]
 fn docs_service_of_the_readme_runs_with_its_plugin_and_serializer() {
@@ -53,14 +53,22 @@ async fn docs_optional_export_comes_and_goes_with_the_build() {
 }
 
 #[test]
+fn docs_blocks_equal_the_files_that_they_show() {
+    for page in pages().unwrap() {
+        for block in parse(&page, &fs::read_to_string(root().join(&page)).unwrap()).unwrap() {
+            let Some(file) = block.file() else { continue };
+            let source = fs::read_to_string(root().join(&file)).unwrap();
+            let code = source.lines().skip_while(|line| line.is_empty() || line.starts_with("//!") || line.starts_with("#!["));
+            assert!(code.eq(block.code.lines()), "{} differs from {file}", block.location);
+        }
+    }
+}
+
+#[test]
 fn docs_components_are_the_code_of_packages_that_build() {
     for block in blocks("rust").unwrap() {
         let Some(package) = block.marker("component") else { continue };
-        let directory = root().join(package);
-        let source = fs::read_to_string(directory.join("src/lib.rs")).unwrap();
-        let code = source.lines().skip_while(|line| line.is_empty() || line.starts_with("//!") || line.starts_with("#!["));
-        assert!(code.eq(block.code.lines()), "{} differs from {package}/src/lib.rs", block.location);
-        component(manifest(&directory)["package"]["name"].as_str().unwrap()).unwrap();
+        component(manifest(&root().join(package))["package"]["name"].as_str().unwrap()).unwrap();
     }
 }
 

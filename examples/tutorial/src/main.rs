@@ -1,0 +1,54 @@
+//! The service of `docs/tutorial.md`. `tests/docs` compares this file with the page.
+#![allow(missing_docs, unreachable_pub, reason = "generated code")]
+
+use std::{env, error::Error, fmt::Display};
+
+use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Router, http::StatusCode};
+use bellwether::guest::Grant;
+use bellwether::runtime::{GuestError, GuestPolicy, Plugin, Runtime, StageOptions, TenantQuotas};
+
+bellwether::wasmtime::component::bindgen!({
+    path: "desk.wit",
+    wasmtime_crate: bellwether::wasmtime,
+    exports: { default: async }, // a plugin that waits for a lock occupies no thread
+});
+bellwether::plugin_world!(Desk, DeskPre);
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let runtime = Runtime::builder().store(env::var("BELLWETHER_STORE")?).build().await?;
+
+    // Each tenant may use all of its own locks and caches, but no files and no network.
+    let quotas = TenantQuotas::default().cores(0.5).memory(64 << 20);
+    let policy = GuestPolicy::default().grant(Grant::all()).tenant_quotas(quotas);
+    let bakery = runtime.tenant("bakery", policy.clone())?;
+    let pharmacy = runtime.tenant("pharmacy", policy)?;
+    pharmacy.add_stage("readable", "readable.wasm", StageOptions::default().by_default(true)).await?;
+
+    let routes = Router::new().route("/hours", get(hours)).route("/take/{queue}", post(take));
+    let app = Router::new()
+        .nest("/bakery", routes.clone().with_state(bakery.load_plugin("numbers.wasm").await?))
+        .nest("/pharmacy", routes.with_state(pharmacy.load_plugin("numbers.wasm").await?));
+
+    let listener = tokio::net::TcpListener::bind(env::args().nth(1).ok_or("give an address")?).await?;
+    println!("listening on {}", listener.local_addr()?);
+    Ok(axum::serve(listener, app).await?)
+}
+
+async fn hours(State(plugin): State<Plugin<Desk>>) -> (StatusCode, String) {
+    reply(plugin.call(|desk, store| Box::pin(desk.call_hours(store))).await)
+}
+
+async fn take(State(plugin): State<Plugin<Desk>>, Path(queue): Path<String>) -> (StatusCode, String) {
+    reply(plugin.call(|desk, store| Box::pin(async move { desk.call_take(store, &queue).await })).await)
+}
+
+fn reply(result: Result<Result<impl Display, String>, GuestError>) -> (StatusCode, String) {
+    match result {
+        Ok(Ok(value)) => (StatusCode::OK, format!("{value}\n")),
+        Ok(Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")), // the plugin returned an error
+        Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{why}\n")),   // it trapped, or exceeded a quota
+    }
+}
