@@ -1,5 +1,5 @@
 //! The service of `docs/tutorial.md`. `tests/docs` compares this file with the page.
-#![allow(missing_docs, unreachable_pub, reason = "generated code")]
+#![allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 
 use std::{env, error::Error, fmt::Display};
 
