@@ -185,7 +185,8 @@ def is_same(one: Any, other: Any) -> bool:
     if one is other:
         return True
     parts = split(one)
-    return bool(one == other) if parts is None else is_same(parts, split(other))
+    # `==` of an unknown class, such as an array, need not return a truth value.
+    return (one == other) is True if parts is None else is_same(parts, split(other))
 
 
 def _known_base(kind: type) -> type | None:

@@ -52,6 +52,7 @@ def files():
         (here / "later.py").write_text("")
     except OSError as error:
         refusal = error.strerror
+    assert os.access("later.py", os.R_OK) and not os.access("later.py", os.W_OK) and not os.access("key.pem", os.F_OK)
     found = [str(path.relative_to(here)) for path in here.rglob("*") if path.is_file() and path.suffix != ".py"]
     return {"found": sorted(found), "relative": Path("static/site.css").read_text(), "size": os.path.getsize("static/site.css"), "write": refusal}
 

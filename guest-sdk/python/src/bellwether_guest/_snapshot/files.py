@@ -44,7 +44,16 @@ class Files:
     def replacements(self) -> dict[Any, Any]:
         """For each function of the system, one that also knows these files. Imports, `os.path` and `pathlib` use no others to read."""
         own: dict[Any, Any] = {open: self._open, os.stat: self._stat, os.lstat: self._stat, os.listdir: self._list, os.scandir: self._scan}
-        return {real: self._with_fallback(real, fallback) for real, fallback in own.items()}
+        return {os.access: self._access(os.access), **{real: self._with_fallback(real, fallback) for real, fallback in own.items()}}
+
+    def _find(self, given: Any) -> str | None:
+        if not isinstance(given, (str, os.PathLike)):
+            return None
+        absolute = posixpath.abspath(given)
+        return next((path for path in (absolute, (PROJECT + absolute).rstrip("/")) if path in self._files or path in self._folders), None)
+
+    def _access(self, real: Callable[..., bool]) -> Callable[..., bool]:
+        return lambda path, mode, **options: real(path, mode, **options) or (not mode & os.W_OK and self._find(path) is not None)
 
     def _with_fallback(self, real: Callable[..., Any], fallback: Callable[..., Any]) -> Callable[..., Any]:
         @functools.wraps(real)
@@ -53,14 +62,10 @@ class Files:
                 return real(*args, **kwargs)
             except FileNotFoundError as error:
                 given = args[0] if args else kwargs.get("file", kwargs.get("path", "."))
-                if not isinstance(given, (str, os.PathLike)) or kwargs.get("dir_fd") is not None:
-                    raise
-                absolute = posixpath.abspath(given)
-                found = [path for path in (absolute, (PROJECT + absolute).rstrip("/")) if path in self._files or path in self._folders]
-                if not found:
+                if kwargs.get("dir_fd") is not None or (found := self._find(given)) is None:
                     error.strerror = "No such file in the component, or in a directory of `--dir` or `--rw-dir`"
                     raise
-            return fallback(found[0], os.fspath(given), *args[1:], **kwargs)
+            return fallback(found, os.fspath(given), *args[1:], **kwargs)
 
         return function
 
