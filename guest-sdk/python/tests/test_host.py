@@ -161,8 +161,9 @@ def test_case_with_a_setting_of_the_platform(component, redis, tmp_path, case, s
 def test_setting_comes_from_the_environment(component, redis):
     status, errors = run(component, redis, "environment_has_settings", ["--env", "CURRENCY=NOK", "--env", "FLASK_DEBUG=1"])
     assert status == 0, errors
-    # Flask has read that variable during the build.
-    assert ("has read FLASK_DEBUG while the component was built" in errors) == component.parent.name.startswith("new")
+    # Flask has read the one during the build, and the application has given the other a default.
+    for name in ("FLASK_DEBUG", "CURRENCY"):
+        assert (f"has read {name} while the component was built" in errors) == component.parent.name.startswith("new")
 
 
 def test_build_fails_if_it_reads_the_environment_and_keeps_the_last_component(new_component, tmp_path):
@@ -176,7 +177,7 @@ def test_build_fails_if_it_reads_the_environment_and_keeps_the_last_component(ne
 
 
 EARLY_READS = """
-import os, flask
+import os, sys, flask
 from bellwether_guest import InvalidError, setting
 os.environ.setdefault("OWN", "1")
 assert os.environ["OWN"] == "1"
@@ -184,7 +185,7 @@ for read in (lambda: setting("A", ""), lambda: os.getenv("B"), lambda: "C" in os
     try:
         read()
     except InvalidError as error:
-        print(error)
+        print(error, file=sys.stderr)
 os.environ.get("D", "default")
 """
 
@@ -295,7 +296,7 @@ def test_flask_receives_a_large_upload(shop):
 
 
 def test_component_has_its_settings_modules_and_files(shop):
-    assert json.loads(shop("GET", "/settings")[1]) == ["configured", "NOK", None]
+    assert json.loads(shop("GET", "/settings")[1]) == ["configured", "NOK", "north", None]
     assert json.loads(shop("GET", "/modules")[1]) == ["later", "jinja2.meta", 2, "80", "2031-07-01T00:00:00+02:00"]
     files = json.loads(shop("GET", "/files")[1])
     assert "read-only" in files.pop("write")

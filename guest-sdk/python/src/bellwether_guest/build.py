@@ -35,6 +35,9 @@ _PACKAGES = "/2"
 # No module of the SDK can be the entry: the first import would compile much of the standard library before the cache is set.
 _ENTRY = f"""import sys
 sys.pycache_prefix = "{PROJECT}/build/pycache"
+import warnings
+# The comments of a WIT become docstrings of the bindings, with their backslashes.
+warnings.filterwarnings("ignore", category=SyntaxWarning, module=".*wit_world")
 from bellwether_guest._snapshot import load_app
 sys.modules[__name__] = load_app("{PROJECT}/build/entry/files.pickle")
 """

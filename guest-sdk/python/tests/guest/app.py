@@ -1,6 +1,7 @@
 """The component of `test_host.py`. As a program it runs the case that its argument names. As a handler it serves `application`."""
 
 import json
+import os
 import sys
 import time
 from contextlib import contextmanager
@@ -10,6 +11,9 @@ from cases import CASES, broken, cache, fails, never, stale
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
 from bellwether_guest import Cache, CorruptError, InvalidError, UnavailableError, exports, lock, setting, wsgi
+
+os.environ.setdefault("CURRENCY", "EUR")
+os.environ.setdefault("REGION", "north")
 
 
 def ask(request):

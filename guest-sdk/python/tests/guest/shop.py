@@ -31,7 +31,7 @@ def upload():
 
 @app.get("/settings")
 def settings():
-    return [setting(name, None) for name in ("SECRET", "CURRENCY", "OTHER")]
+    return [setting(name, None) for name in ("SECRET", "CURRENCY", "REGION", "OTHER")]
 
 
 @app.get("/modules")

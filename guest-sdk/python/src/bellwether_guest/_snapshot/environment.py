@@ -35,9 +35,16 @@ class _Watched(os._Environ[str]):
                 raise
         if reader := next(_callers(), None):
             _missed.setdefault(name, _place(reader))
-            if _is_own(reader) and sys._getframe(1).f_code.co_name != "setdefault":
+            if _is_own(reader):
                 raise too_early(f"the environment variable {name}")
         raise KeyError(name)
+
+    def setdefault(self, key: str, value: str) -> str:
+        """Applications configure libraries that way, so it counts as a library's read."""
+        if is_building() and key not in super().__iter__():
+            _missed.setdefault(key, _place(next(_callers())))
+            self[key] = value
+        return super().setdefault(key, value)
 
     def __iter__(self) -> Iterator[str]:
         # `app.config.from_prefixed_env()` is the project's read. One by a library that is being imported is not.
