@@ -23,7 +23,7 @@ pub(crate) fn run(steps: &Steps) -> Result<()> {
     }
     let (file, packages) = (folder.join("aredis.wasm"), python_packages(steps));
     steps.step("building the identity for aredis", || {
-        system_packages::ensure_all(steps)?;
+        system_packages::ensure_venv(steps)?;
         Ok(cmd!(shell, "sh stages/aredis/build.sh {file} {packages}").run()?)
     })?;
     for file in files.iter().chain([&file]) {

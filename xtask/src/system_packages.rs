@@ -33,7 +33,7 @@ const REDIS: Program = Program {
 const VENV: Program = Program {
     name: "python3 with venv",
     probe: &["python3", "-c", "import ensurepip, venv"],
-    why: "locks are tested and measured beside those of the real redis-py",
+    why: "tests and the identity for aredis install Python packages",
     packages: &[
         ("apt-get", "python3-venv"),
         ("dnf", "python3"),
@@ -102,6 +102,11 @@ pub(crate) const PROMTOOL: Unpacked =
 /// Installs wrk if it is missing.
 pub(crate) fn ensure_wrk(steps: &Steps) -> Result<()> {
     WRK.ensure(steps)
+}
+
+/// Installs Python with `venv` if it is missing.
+pub(crate) fn ensure_venv(steps: &Steps) -> Result<()> {
+    VENV.ensure(steps)
 }
 
 /// Installs redis-server if it is missing.
