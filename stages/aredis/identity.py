@@ -65,6 +65,11 @@ def in_order(value: object) -> object:
     if isinstance(value, list):
         return [in_order(item) for item in value]
     if isinstance(value, dict):
-        listed = [key for key in Settings.key_order if key in value]
+        listed = [key for name in Settings.key_order for key in value if as_name(key) == name]
         return {key: in_order(value[key]) for key in listed + sorted(value.keys() - listed)}
     return value
+
+
+def as_name(key: object) -> str:
+    """A key as JSON has it, and so as `key_order` lists it: `10`, `1.5`, `true` or `null` for one that is not a text."""
+    return key if isinstance(key, str) else json.dumps(key)

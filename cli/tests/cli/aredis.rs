@@ -10,7 +10,10 @@ use bellwether::cache::{Key, Ttl};
 use bellwether::config::Config;
 use bellwether::error::{Error, Invalid};
 use bellwether::runtime::GuestPolicy;
+use bellwether::stage::component::{StageEngine, StageEngineOptions, StageLimits, StageSettings};
 use bellwether_tests::{Cluster, Server, python_with};
+use ciborium::cbor;
+use futures_util::FutureExt as _;
 use serde_json::{Value, json};
 
 use crate::support::{redis, run};
@@ -138,6 +141,20 @@ async fn aredis_layout_keeps_tenants_and_locks_apart_on_a_cluster() {
         let why = runtime.tenant("c", GuestPolicy::default().prefix(prefix)).unwrap_err().to_string();
         assert!(why.contains("where the runtime's own caches are"), "{why}");
     }
+}
+
+#[test]
+fn aredis_key_order_lists_keys_that_are_not_texts() {
+    let settings = StageSettings::default().text("key_order", "10, true, 2");
+    let engine = StageEngine::new(&StageEngineOptions::default()).unwrap();
+    let stage =
+        engine.load_with_settings("aredis", &std::fs::read(identity()).unwrap(), StageLimits::default(), &settings).unwrap();
+    let name = |content: ciborium::Value| {
+        let content = bellwether::cbor::to_vec(&content).unwrap();
+        stage.identity().unwrap().generate("shop", "basket", Some(&content)).now_or_never().unwrap().unwrap()
+    };
+    let as_python_writes_it = ciborium::Value::Bytes(br#"{"10": 1, "true": 1, "2": 1, "3": 1}"#.into());
+    assert_eq!(name(cbor!({ 2 => 1, 3 => 1, 10 => 1, true => 1 }).unwrap()), name(as_python_writes_it));
 }
 
 #[test]
