@@ -52,10 +52,10 @@ pub(crate) async fn measure(component: &StageComponent, value: &Value, key_size:
             .add(
                 "compress",
                 async || done(&ours.compress(value.clone()).await),
-                async || done(&theirs.compress(value.clone()).await),
+                async || done(&theirs.compress_always(value.clone()).await),
             )
             .await;
-        if let (Ok(Some(one)), Ok(Some(other))) = (ours.compress(value.clone()).await, theirs.compress(value.clone()).await) {
+        if let (Ok(Some(one)), Ok(other)) = (ours.compress(value.clone()).await, theirs.compress_always(value.clone()).await) {
             times
                 .add(
                     "decompress",

@@ -40,10 +40,11 @@ pub trait Serializer {
 
 /// Compresses bytes.
 pub trait Compressor {
-    /// The compressed bytes, or `None` to store them uncompressed.
+    /// The compressed bytes, or `None` to store them uncompressed. The host stores the bytes even if they are longer, so return `None` if
+    /// compression does not pay.
     ///
     /// # Errors
-    /// A text that says why these bytes cannot be compressed. For bytes that do not become shorter, return `None` instead.
+    /// A text that says why these bytes cannot be compressed.
     fn compress(bytes: Vec<u8>) -> Result<Option<Vec<u8>>, String>;
 
     /// The original bytes.

@@ -8,18 +8,24 @@ use super::report::Report;
 use super::values::to_compress;
 
 pub(super) async fn check(stage: &dyn Compressor, report: &mut Report) {
+    let (mut declined, mut longer) = (Vec::new(), Vec::new());
     for (name, plain) in to_compress() {
         report.tried += 1;
         let size = plain.len() as u64;
         let packed = match stage.compress(plain.clone()).await {
             Ok(Some(packed)) => packed,
-            // It is stored uncompressed.
-            Ok(None) => continue,
+            Ok(None) => {
+                declined.push(name);
+                continue;
+            }
             Err(why) => {
                 report.problem("fails to compress", name, why.to_string());
                 continue;
             }
         };
+        if packed.len() > plain.len() {
+            longer.push(name);
+        }
         match stage.decompress(packed.clone(), size).await {
             Ok(restored) if restored == plain => {}
             Ok(restored) => {
@@ -35,6 +41,12 @@ pub(super) async fn check(stage: &dyn Compressor, report: &mut Report) {
             limited(stage, name, &packed, size - 1, report).await;
         }
         damaged(stage, name, &packed, size, report).await;
+    }
+    // Neither is a fault, but each is one for some uses: a cipher must never decline, and a compressor should not cost memory.
+    for (remark, inputs) in [("stored as it is", declined), ("stored longer", longer)] {
+        if !inputs.is_empty() {
+            report.remarks.push((remark, inputs.join("; ")));
+        }
     }
 }
 

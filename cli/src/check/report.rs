@@ -31,6 +31,8 @@ pub(super) struct Report {
     /// How many inputs or runs were tried.
     pub(super) tried: usize,
     pub(super) calls: Vec<CallTime>,
+    /// What is no fault, but matters for some uses: a title and a text.
+    pub(super) remarks: Vec<(&'static str, String)>,
     problems: Vec<Problem>,
 }
 
@@ -60,6 +62,7 @@ impl Report {
             memory: None,
             tried: 0,
             calls: Vec::new(),
+            remarks: Vec::new(),
             problems: Vec::new(),
         }
     }
@@ -95,6 +98,7 @@ impl Report {
             [(*call).to_owned(), format!("{:.1} µs for 1 KiB; the built-in stage {:.1} µs", micros(*time), micros(*builtin))]
         }));
         rows.push(["tried".to_owned(), self.tried.to_string()]);
+        rows.extend(self.remarks.iter().map(|(title, text)| [(*title).to_owned(), text.clone()]));
         rows.push(["problems".to_owned(), self.problems.len().to_string()]);
         output::table(&rows)?;
         for Problem { what, input, result, labels: [first, second] } in &self.problems {
@@ -119,6 +123,7 @@ impl Report {
             "memory": self.memory,
             "calls": self.calls.iter().map(call).collect::<Vec<_>>(),
             "tried": self.tried,
+            "remarks": self.remarks.iter().map(|(what, text)| json!({ "what": what, "text": text })).collect::<Vec<_>>(),
             "problems": self.problems.iter().map(problem).collect::<Vec<_>>(),
         })
     }

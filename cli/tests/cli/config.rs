@@ -45,9 +45,9 @@ fn configuration_can_accept_former_stages_and_drop_the_envelope() {
     let bare = config("serializer = \"json\"\ncompressor = \"none\"\nenvelope = \"none\"");
     run(&["--config", &bare, "set", "c", "k", "[3]"]).ok();
     assert_eq!(redis.command::<String>(&["GET", "cache:c:k"]).unwrap(), "[3]");
-    let both = config("envelope = \"none\"\nreads_compressors = [\"none\"]");
+    let both = config("envelope = \"none\"\nreads_serializers = [\"json\"]");
     let complaint = run(&["--config", &both, "get", "c", "k"]).failed(78);
-    assert!(complaint.contains("bellwether.toml") && complaint.contains("reads-compressors needs the envelope"), "{complaint}");
+    assert!(complaint.contains("bellwether.toml") && complaint.contains("reads-serializers needs the envelope"), "{complaint}");
 }
 
 #[test]

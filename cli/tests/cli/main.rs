@@ -9,6 +9,7 @@ mod cache;
 mod call;
 mod check;
 mod components;
+mod compressors;
 mod config;
 mod deploy;
 mod dev;

@@ -12,7 +12,7 @@ use super::metrics::Operation;
 use super::pipeline::check_size;
 use super::version::split_version;
 use super::{Cache, Caches, EnvelopeChoice, StageChoice};
-use crate::error::{Error, limited};
+use crate::error::{Error, Invalid, limited};
 use crate::glob::Glob;
 use crate::store::Entry;
 use crate::store::browse::{Browse, ScannedEntry};
@@ -43,6 +43,12 @@ const PAGE_BYTES: usize = 4 << 20;
 impl Caches {
     /// Opens a cache of which keys and values are stored as they are. Of its other settings, those for its name apply.
     pub(crate) fn bucket(&self, name: &str) -> Result<Cache, Error> {
+        if let Some(compressor) = self.own_compressor(name).filter(|choice| self.is_custom_compressor(choice)) {
+            let why = format!(
+                "has the compressor {compressor}, and a bucket stores values as they are: open it as a cache, or remove the compressor"
+            );
+            return Err(Invalid::Config { what: format!("the bucket {name:?}"), why }.into());
+        }
         let none: [StageChoice; 0] = [];
         self.cache(name)
             // A bucket holds data that nobody computes again, so a new release must not hide it.
@@ -162,9 +168,10 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use super::super::{CacheOptions, Pins, Ttl};
+    use super::super::{CacheOptions, CacheSettings, Pins, Ttl};
     use super::*;
-    use crate::error::Invalid;
+    use crate::stage::Stages;
+    use crate::stage::builtin::ZlibStage;
     use crate::store::memory::MemoryStore;
 
     fn caches() -> Caches {
@@ -228,6 +235,14 @@ mod tests {
         assert!(bucket.replace("a", seen.as_ref(), Bytes::from_static(b"2")).await.unwrap());
         assert!(!bucket.replace("a", seen.as_ref(), Bytes::from_static(b"3")).await.unwrap());
         assert_eq!(bucket.get_bytes("a").await.unwrap().unwrap(), "2");
+    }
+
+    #[test]
+    fn bucket_with_a_compressor_of_its_own_is_refused() {
+        let stages = Stages::builtin().with_compressor("cipher", Arc::new(ZlibStage)).unwrap();
+        let caches = caches().with_stages(stages).with_settings("b", CacheSettings::default().compressor("cipher")).unwrap();
+        assert!(caches.bucket("b").unwrap_err().to_string().contains("has the compressor `cipher`"));
+        caches.bucket("other").unwrap();
     }
 
     #[tokio::test]

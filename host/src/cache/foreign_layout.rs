@@ -26,7 +26,8 @@ pub struct ForeignLayout {
     /// If there are any, the key of an entry is the platform's prefix and the identity's text, unescaped and without the cache's name. That
     /// text has to begin with one of these. Every such key counts as an entry, so [`Cache::clear`](super::Cache::clear) deletes it.
     pub key_prefixes: KeyPrefixes,
-    /// Whether a payload is compressed only if that makes it smaller. One that the compressor refuses is then read as it is.
+    /// Whether the compressor can leave a payload as it is, as the built-in ones do if it would not become smaller. A payload that is not
+    /// in the compressor's format is then read as it is.
     pub optional_compression: bool,
 }
 

@@ -4,9 +4,29 @@ use tokio::time::Instant;
 
 use super::budget::read_memory::Reservation;
 use super::claim::flights::{Expected, FlightOutcome};
-use super::{Cache, Key, Vacancy};
+use super::{Cache, CacheBuilder, Caches, Key, StageChoice, Vacancy};
 use crate::error::{Error, Limit};
 use crate::store::ClaimRequest;
+
+impl Caches {
+    /// Begins to open a cache of responses.
+    pub(crate) fn responses(&self, name: &str) -> CacheBuilder {
+        // Responses know for how long they can be served when they are stale. Without a version, an invalidation reaches the responses
+        // of all releases.
+        let (cache, policy) = (self.cache(name).version("").herd(None).serializer("cbor"), self.policy_of(name));
+        let is_meant = self.own_compressor(name).is_some() || policy.pins.compressor;
+        if !is_meant && !self.is_custom_compressor(&policy.defaults.compressor) {
+            // Most responses are compressed already, or small.
+            return cache.compressor(StageChoice::None);
+        }
+        let mut reads = policy.defaults.reads_compressors.clone().unwrap_or_default();
+        // Other releases store responses without a compressor, whatever the settings say.
+        if !policy.pins.reads_compressors && !reads.contains(&StageChoice::None) {
+            reads.push(StageChoice::None);
+        }
+        cache.reads_compressors(reads)
+    }
+}
 
 impl Cache {
     /// Claims an entry even if it has a fresh value, for a computation that began at `began`. `None` if another caller is computing

@@ -275,6 +275,18 @@ impl Caches {
         self.policy.in_metrics.iter().any(|listed| listed == name)
     }
 
+    /// The compressor that the platform has chosen for the cache with this name alone.
+    #[cfg(any(test, feature = "component", feature = "http-cache"))]
+    fn own_compressor(&self, name: &str) -> Option<&StageChoice> {
+        self.settings.get(name)?.compressor.as_ref().filter(|choice| **choice != StageChoice::Default)
+    }
+
+    /// Whether a compressor may do more than save memory, such as encrypt, so that it must not be left out.
+    #[cfg(any(test, feature = "component", feature = "http-cache"))]
+    fn is_custom_compressor(&self, choice: &StageChoice) -> bool {
+        self.stages.compressor(choice).is_ok_and(|stage| stage.is_some_and(|stage| !stage.id().is_built_in()))
+    }
+
     /// Opens a cache with a value for each option. `None`: with those of the platform.
     pub(crate) fn open_with_options(&self, name: &str, options: Option<options::CacheOptions>) -> Result<Cache, Error> {
         self.open_with(name, options, &CacheSettings::default())
@@ -365,6 +377,11 @@ impl Cache {
     #[must_use]
     pub fn has_envelope(&self) -> bool {
         !self.inner.pipeline.formats.bare
+    }
+
+    /// How another program stores its entries. It is the default if the cache has [no such layout](CacheSettings::layout).
+    pub fn layout(&self) -> &ForeignLayout {
+        &self.inner.pipeline.layout
     }
 
     /// The store's key of an entry, for tools that look into the store itself.

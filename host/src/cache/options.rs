@@ -167,7 +167,7 @@ pub enum EnvelopeChoice {
     /// None: an entry is the bare payload, which other programs can read and write.
     ///
     /// Features that need the envelope return [`Invalid::NeedsEnvelope`](crate::error::Invalid::NeedsEnvelope): herd protection, lookups, tags, and entries of other
-    /// stages. An entry does not show whether it was compressed, so the compressor is applied to every value, however small; a
+    /// serializers. An entry does not show whether it was compressed, so the compressor is applied to every value, however small; a
     /// compressor that leaves a value as it is fails ([`crate::error::StageFault::Declined`]). An entry does not show either
     /// which stages wrote it, or whether it is complete. If the stages of this cache cannot read it, they report the error;
     /// anything that they can read counts as a value.

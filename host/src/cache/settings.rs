@@ -133,7 +133,7 @@ impl CacheSettings {
         Self { reads_serializers: Some(stages.into_iter().map(Into::into).collect()), ..self }
     }
 
-    /// Further compressors, likewise.
+    /// Further compressors, likewise. Without an envelope, each is asked whether it can read an entry.
     pub fn reads_compressors(self, stages: impl IntoIterator<Item = impl Into<StageChoice>>) -> Self {
         Self { reads_compressors: Some(stages.into_iter().map(Into::into).collect()), ..self }
     }

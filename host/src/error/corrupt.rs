@@ -91,8 +91,8 @@ pub enum Corrupt {
     },
     /// The same stage wrote the entry in another build or with other settings, possibly in another format.
     #[error(
-        "the entry {key:?} was written by another build of the {kind} {name:?}, or with other settings, so its format can differ: \
-         delete the entry, or set the stage's `format` to {format:?} if it has not changed"
+        "the entry {key:?} was written by another build of the {kind} {name:?}, or with other settings, so its format can differ \
+         (the line ends in a setting's file count too): delete the entry, or set the stage's `format` to {format:?} if it has not changed"
     )]
     OtherFormat {
         /// The store's key.

@@ -1,4 +1,4 @@
-//! Counts how the cache has answered requests. `docs/operating.md` describes the labels.
+//! Counts how the cache has answered requests. `docs/reference/metrics.md` describes the labels.
 
 use http::StatusCode;
 

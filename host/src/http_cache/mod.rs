@@ -27,18 +27,20 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
 use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument as _;
 
+use self::entry::Entry;
 use self::exchange::Exchange;
 use self::lookup::ResponseStore;
 use self::metrics::Metrics;
 use self::shared_reads::SharedReads;
 use self::uri::IgnoredParameters;
-use crate::cache::Caches;
+use crate::cache::{Cache, Caches};
 use crate::error::Error;
 
 mod answer;
@@ -89,13 +91,13 @@ impl HttpCacheLayer {
     ///
     /// Give each service a name of its own: an entry is found by scheme, host, path and query.
     ///
+    /// The cache has the compressor of its settings, except for a built-in one that is only the default of all caches.
+    ///
     /// # Errors
-    /// Those of [`CacheBuilder::open`](crate::cache::CacheBuilder::open). The cache has neither a compressor nor herd protection, and stores CBOR in an envelope; a policy must not
+    /// Those of [`CacheBuilder::open`](crate::cache::CacheBuilder::open). The cache has no herd protection, and stores CBOR in an envelope; a policy must not
     /// pin these to something else.
     pub fn open(caches: &Caches, name: &str, options: HttpCacheOptions) -> Result<Self, Error> {
-        // Responses know for how long they can be served when they are stale. Most are compressed already, or small.
-        // Without a version, an invalidation reaches the responses of all releases.
-        let cache = caches.cache(name).version("").herd(None).serializer("cbor").compressor("none").near(options.near).open()?;
+        let cache = caches.responses(name).near(options.near).open()?;
         let max_body = options.largest_body(cache.limits());
         let metrics = Arc::new(Metrics::new(if caches.is_in_metrics(name) { name } else { "other" }));
         let (reads, ignored) = (SharedReads::default(), IgnoredParameters::default());
@@ -110,6 +112,19 @@ impl HttpCacheLayer {
         let (reads, ignored) = (SharedReads::default(), IgnoredParameters(names.into_iter().map(Into::into).collect()));
         let (cache, metrics) = (cache.clone(), Arc::clone(metrics));
         Self { store: Arc::new(ResponseStore { cache, options: *options, max_body: *max_body, reads, ignored, metrics }) }
+    }
+
+    /// The cache that has the responses, for tools that count or compare its entries. Their format is not stable.
+    #[must_use]
+    pub fn cache(&self) -> &Cache {
+        &self.store.cache
+    }
+
+    /// Whether the value of an entry is a response. A tool tells by this that a cache is an HTTP cache.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_response(value: &Bytes) -> bool {
+        matches!(Entry::read(value), Entry::Response(_))
     }
 
     /// Ends all stored responses that have this tag in their header `Cache-Tag` or `Surrogate-Key`, with one request to the store. Once this

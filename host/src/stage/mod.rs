@@ -106,7 +106,7 @@ pub trait Serializer: fmt::Debug + Send + Sync + 'static {
 
 /// Compresses bytes.
 pub trait Compressor: fmt::Debug + Send + Sync + 'static {
-    /// Returns the compressed bytes, or `None` to store the bytes uncompressed.
+    /// Returns the compressed bytes, or `None` to store the bytes uncompressed. The bytes are stored even if they are longer.
     fn compress(&self, bytes: Bytes) -> MaybeReady<'_, Option<Bytes>>;
 
     /// Returns the compressed bytes even if they are not smaller, for entries that do not record whether they are compressed.
@@ -116,8 +116,16 @@ pub trait Compressor: fmt::Debug + Send + Sync + 'static {
         MaybeReady::later(async move { compressed.await?.ok_or(StageFault::Declined) })
     }
 
-    /// Decompresses bytes. An error if the result is larger than `max_size` bytes.
+    /// Decompresses bytes. The error is [`StageFault::Output`] if the result is larger than `max_size` bytes, and
+    /// [`StageFault::Refused`] for bytes in another format. A cache without an envelope may read those as they are.
     fn decompress(&self, bytes: Bytes, max_size: u64) -> MaybeReady<'_, Bytes>;
+
+    /// Fails with [`StageFault::Output`] if `decompress` has refused these bytes only because of `max_size`. Components need this,
+    /// because their errors are only texts. A stage that wraps a component has to pass the call on.
+    fn check_refused_size(&self, bytes: Bytes, max_size: u64) -> MaybeReady<'_, ()> {
+        let _ = (bytes, max_size);
+        MaybeReady::done(Ok(()))
+    }
 
     /// Whether `decompress` always returns exactly what was compressed, so that the output needs no check by a trusted [`Serializer`].
     fn trusted(&self) -> bool {
@@ -134,6 +142,12 @@ pub trait Compressor: fmt::Debug + Send + Sync + 'static {
         let _ = tenant;
         None
     }
+}
+
+/// The most bytes that a compressor can make of values up to this size. Bytes that cannot be compressed grow by headers, and a cipher
+/// adds a tag.
+pub(crate) fn largest_payload(value_bytes: usize) -> usize {
+    value_bytes.saturating_add(value_bytes / 128).saturating_add(60 * 1024)
 }
 
 /// The result of a stage. Most stages have it at once. It comes later if the work was moved to another thread.

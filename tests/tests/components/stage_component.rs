@@ -69,7 +69,7 @@ async fn stages_of_all_types_return_results() {
     assert_eq!(compressor.compress(Bytes::from_static(b"none")).await.unwrap(), None);
     assert_eq!(compressor.compress(Bytes::from_static(b"echo x")).await.unwrap().unwrap(), "x");
     assert_eq!(compressor.decompress(Bytes::from_static(b"max-size"), 77).await.unwrap(), "77");
-    assert_eq!(compressor.decompress(Bytes::from_static(b"max-size"), u64::MAX).await.unwrap(), (16 << 20).to_string());
+    assert_eq!(compressor.decompress(Bytes::from_static(b"max-size"), u64::MAX).await.unwrap(), (17 << 20).to_string());
     assert_eq!(identity.generate("c", "args", None).await.unwrap(), "c/args/None");
     assert_eq!(identity.generate("c", "args", Some(&[1, 2])).await.unwrap(), "c/args/Some([1, 2])");
 }

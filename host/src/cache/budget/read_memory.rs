@@ -17,8 +17,9 @@ use crate::account::Account;
 use crate::cache::Cache;
 use crate::cache::pipeline::stage_id;
 use crate::envelope::{EntryOrigin, StageId};
-use crate::error::{Error, Limit};
+use crate::error::{Error, Limit, StageKind};
 use crate::stage::builtin::Lz4Stage;
+use crate::stage::largest_payload;
 use crate::store::{ClaimOutcome, ClaimRequest, StaleValue};
 
 /// The memory that all reads of one guest, or of one tenant, can use together.
@@ -80,8 +81,8 @@ const MAX_UNITS: u32 = u32::MAX >> 3;
 /// How much of an entry is read without knowing its size, if there is no memory for the largest one. Joined gets read no more.
 pub(in crate::cache) const SHORT: usize = 16 * 1024;
 
-/// How much larger than its value an entry can be: the header, the tags, and compressed bytes that became larger.
-const ENTRY_OVERHEAD: usize = 64 * 1024;
+/// Room for the header and the tags of an entry.
+const ENVELOPE: usize = 4 * 1024;
 
 /// The most bytes to which `zlib` unpacks one byte is 1,032. Its buffer doubles as it grows, so it can be twice as large.
 const ZLIB_EXPANSION: usize = 2 * 1032;
@@ -266,6 +267,7 @@ impl Cache {
         let origin = if pipeline.formats.bare { None } else { EntryOrigin::at(stored) };
         let (serializer, compressor) = match origin {
             Some(origin) => (origin.serializer, if origin.compressed { origin.compressor } else { StageId::NONE }),
+            None if pipeline.formats.bare && !pipeline.formats.ids(StageKind::Compressor).is_empty() => return max,
             None => (stage_id(pipeline.serializer.as_ref()), stage_id(pipeline.compressor.as_ref())),
         };
         match (serializer, compressor) {
@@ -285,7 +287,7 @@ impl Cache {
 
     /// The most bytes that an entry of this cache can have.
     pub(in crate::cache) fn largest_entry(&self) -> usize {
-        self.inner.pipeline.limits.value_bytes.saturating_add(ENTRY_OVERHEAD)
+        largest_payload(self.inner.pipeline.limits.value_bytes).saturating_add(ENVELOPE)
     }
 }
 

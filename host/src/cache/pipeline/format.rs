@@ -46,7 +46,8 @@ pub(in crate::cache) fn choices(defaults: &CacheOptions, pins: Pins, request: &C
         let defaults: Vec<_> = defaults.iter().map(resolve).collect();
         let request = request.map_or_else(|| defaults.clone(), |request| request.iter().map(resolve).collect());
         pinned(part, pin, &defaults, &request, |choices| list_names(choices))?;
-        if envelope.is_none() && !request.is_empty() {
+        // Compressors recognise their output. The same bytes can be a value for two serializers.
+        if envelope.is_none() && kind == StageKind::Serializer && !request.is_empty() {
             return Err(Error::from(Invalid::NeedsEnvelope { what: part }));
         }
         Ok(request)
@@ -78,9 +79,9 @@ fn list_names(choices: &[StageChoice]) -> String {
     format!("[{}]", names.join(", "))
 }
 
-/// The envelope, serializer and compressor with which entries are written: whether they are bare, the ids of both stages, and
-/// the set of stages that the ids belong to.
-pub(in crate::cache) type EntryFormat = (bool, [StageId; 2], u64);
+/// What decides which value the bytes of an entry stand for: the further compressors if entries are bare, the ids of the serializer
+/// and the compressor that write, and the set of stages that the ids belong to.
+pub(in crate::cache) type EntryFormat = (Option<Vec<StageId>>, [StageId; 2], u64);
 
 /// The formats that one cache reads, in addition to the stages with which it writes.
 #[derive(Debug)]
@@ -119,6 +120,20 @@ impl Formats {
         wrote: StageId,
     ) -> Option<Option<&'a Registered<dyn Compressor>>> {
         find(own, &self.compressors, wrote)
+    }
+
+    /// All compressors that the cache reads, beginning with its own.
+    pub(in crate::cache) fn all_compressors<'a>(
+        &'a self,
+        own: Option<&'a Registered<dyn Compressor>>,
+    ) -> Vec<&'a Registered<dyn Compressor>> {
+        let others = self.compressors.iter().flatten().filter(|other| other.id() != stage_id(own));
+        own.into_iter().chain(others).collect()
+    }
+
+    /// Whether `none` is among the further compressors.
+    pub(in crate::cache) fn reads_uncompressed(&self) -> bool {
+        self.compressors.iter().any(Option::is_none)
     }
 
     /// The ids of the further stages of a kind.

@@ -9,7 +9,6 @@ use tokio::runtime::Handle;
 
 use self::format::{EntryFormat, Formats};
 use self::named_keys::NamedKeys;
-use super::faults::is_refusal;
 use super::foreign_layout::{ForeignLayout, unusable};
 use super::options::CacheLimits;
 use super::version::split_version;
@@ -19,9 +18,11 @@ use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageF
 use crate::glob::Glob;
 use crate::names::{escape, escape_char, escape_last, is_tag, unescape};
 use crate::stage::{
-    Compressor, Identity, MaybeReady, Registered, Serializer, Stages, in_operation, one_build, run_large, use_present_builds,
+    Compressor, Identity, MaybeReady, Registered, Serializer, Stages, in_operation, largest_payload, one_build, run_large,
+    use_present_builds,
 };
 
+mod bare;
 pub(super) mod format;
 pub(super) mod named_keys;
 
@@ -255,35 +256,25 @@ impl Pipeline {
             }
         };
         let format = self.serializer.as_ref().and_then(|stage| stage.stage().format());
-        let Some(stage) = &self.compressor else {
-            return Ok(EncodedValue { bytes: serialized, compressed: false, formats: [format, None] });
-        };
-        let failed = stage_error(stage, StageKind::Compressor, "compress a value");
         if self.formats.bare {
-            let bytes = self.compress_bare(stage.stage(), serialized).await.map_err(failed)?;
-            return Ok(EncodedValue { bytes, compressed: false, formats: [None; 2] });
+            return Ok(EncodedValue { bytes: self.compress_bare(serialized).await?, compressed: false, formats: [None; 2] });
         }
-        let smaller = self.stages.charged(stage.stage().compress(serialized.clone())).await.map_err(failed)?;
-        let smaller = smaller.filter(|compressed| compressed.len() < serialized.len());
-        let compressed = smaller.is_some();
-        let formats = [format, stage.stage().format().filter(|_| compressed)];
-        Ok(EncodedValue { bytes: smaller.unwrap_or(serialized), compressed, formats })
+        if let Some(stage) = &self.compressor
+            && let Some(bytes) = self.compress(stage, serialized.clone()).await?
+        {
+            return Ok(EncodedValue { bytes, compressed: true, formats: [format, stage.stage().format()] });
+        }
+        Ok(EncodedValue { bytes: serialized, compressed: false, formats: [format, None] })
     }
 
-    /// The payload of an entry that does not record whether it is compressed.
-    async fn compress_bare(&self, stage: &dyn Compressor, bytes: Bytes) -> Result<Bytes, StageFault> {
-        if self.layout.optional_compression {
-            let compressed = self.stages.charged(stage.compress(bytes.clone())).await?;
-            if let Some(smaller) = compressed.filter(|compressed| compressed.len() < bytes.len()) {
-                return Ok(smaller);
-            }
-            // A reader would decompress a value that only looks compressed, so such a value is compressed after all.
-            let decompressed = self.stages.charged(stage.decompress(bytes.clone(), self.limits.value_bytes as u64));
-            if let Err(StageFault::Refused(_)) = decompressed.await {
-                return Ok(bytes);
-            }
-        }
-        self.stages.charged(stage.compress_always(bytes)).await
+    /// Only the stage decides whether a value stays as it is. A longer output is stored too, because the stage may be a cipher.
+    async fn compress(&self, stage: &Registered<dyn Compressor>, bytes: Bytes) -> Result<Option<Bytes>, Error> {
+        let compressed = self.stages.charged(stage.stage().compress(bytes)).await.map_err(compression_error(stage))?;
+        compressed.map(|compressed| self.check_payload(stage, &compressed).map(|()| compressed)).transpose()
+    }
+
+    fn check_payload(&self, stage: &Registered<dyn Compressor>, compressed: &[u8]) -> Result<(), Error> {
+        check_output(compressed.len(), largest_payload(self.limits.value_bytes)).map_err(compression_error(stage))
     }
 
     /// Puts the envelope around a value, if the cache has envelopes. `key` is the store's.
@@ -370,29 +361,14 @@ impl Pipeline {
         Corrupt::OtherStage { key: key.to_owned(), kind, wrote: self.stages.describe(kind, wrote), reads: reads.join(", ") }
     }
 
-    /// The value of an entry without an envelope, which any program may have written.
-    async fn decode_bare(&self, key: &str, stored: Bytes) -> Result<Bytes, Error> {
-        self.decode_payload(stored.clone()).await.map_err(|why| match Envelope::open(key, stored) {
-            Ok(_) if !is_refusal(&why) => Corrupt::Enveloped { key: key.to_owned() }.into(),
-            _ => why,
-        })
-    }
-
-    async fn decode_payload(&self, stored: Bytes) -> Result<Bytes, Error> {
-        let bytes = match &self.compressor {
-            None => stored,
-            Some(stage) => match self.decompress(stage, stored.clone()).await {
-                Err(Error::Stage(StageError { why: StageFault::Refused(_), .. })) if self.layout.optional_compression => stored,
-                decompressed => decompressed?,
-            },
-        };
-        self.deserialize(self.serializer.as_ref(), bytes, Origin::Unknown).await
-    }
-
+    /// A value over the limit is [`StageFault::Output`] with every compressor, so that it is not taken for one in another format.
     async fn decompress(&self, stage: &Registered<dyn Compressor>, bytes: Bytes) -> Result<Bytes, Error> {
-        let max = self.limits.value_bytes;
-        let failed = decompression_error(stage);
-        let bytes = self.stages.charged(stage.stage().decompress(bytes, max as u64)).await.map_err(failed)?;
+        let (max, failed) = (self.limits.value_bytes, decompression_error(stage));
+        let decompressed = self.stages.charged(stage.stage().decompress(bytes.clone(), max as u64)).await;
+        if let Err(StageFault::Refused(_)) = decompressed {
+            self.stages.charged(stage.stage().check_refused_size(bytes, max as u64)).await.map_err(failed)?;
+        }
+        let bytes = decompressed.map_err(failed)?;
         check_output(bytes.len(), max).map_err(failed)?;
         Ok(bytes)
     }
@@ -454,6 +430,10 @@ fn validate_value<'a>(
     }
 }
 
+fn compression_error(stage: &Registered<dyn Compressor>) -> impl Fn(StageFault) -> Error + Copy {
+    stage_error(stage, StageKind::Compressor, "compress a value")
+}
+
 fn decompression_error(stage: &Registered<dyn Compressor>) -> impl Fn(StageFault) -> Error + Copy {
     stage_error(stage, StageKind::Compressor, "decompress a value")
 }
@@ -473,7 +453,8 @@ impl Pipeline {
         let reads = [StageKind::Serializer, StageKind::Compressor].into_iter().flat_map(|kind| self.formats.ids(kind));
         let mut all = reads.chain(writes).chain([stage_id(self.identity.as_ref())]);
         // Built-in stages are the same in every set.
-        (self.formats.bare, writes, if all.all(|id| id == StageId::NONE || id.is_built_in()) { 0 } else { self.stage_set })
+        let stage_set = if all.all(|id| id == StageId::NONE || id.is_built_in()) { 0 } else { self.stage_set };
+        (self.formats.bare.then(|| self.formats.ids(StageKind::Compressor)), writes, stage_set)
     }
 
     /// The name of the stage of a kind, `none` without one.

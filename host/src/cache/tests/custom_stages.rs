@@ -153,9 +153,10 @@ async fn compressor_output_that_is_not_cbor_is_an_error() {
     assert!(matches!(failed(&error).why, StageFault::NotCbor(_)), "{error}");
     assert_eq!((failed(&error).kind, failed(&error).doing), (StageKind::Compressor, "decompress a value"));
     assert_eq!(compressor.get_many_cbor(&["a".into()], None).await.unwrap_err(), error);
-    // An uncompressed value does not pass through the compressor, and any output that is CBOR counts as a value.
+    // A short value passes through the compressor too.
     compressor.set("b", &1, None).await.unwrap();
-    assert_eq!(compressor.get::<u8>("b").await.unwrap(), Some(1));
+    assert_eq!(compressor.get_cbor("b", None).await.unwrap_err(), error);
+    // Any output that is CBOR counts as a value.
     let [_, compressor] = with(Ok(vec![0x07]));
     compressor.set("a", "compressed", None).await.unwrap();
     assert_eq!(compressor.get::<u8>("a").await.unwrap(), Some(7));
@@ -166,20 +167,13 @@ async fn stage_outputs_are_limited() {
     let limits = CacheLimits { value_bytes: 1000, ..CacheLimits::default() };
     let stage = Arc::new(Always(Ok(vec![0; 1001])));
     let stages = Stages::builtin().with_serializer("odd", stage.clone()).unwrap().with_compressor("odd", stage).unwrap();
-    let store = Arc::new(MemoryStore::new());
-    let caches = Caches::new(store.clone()).with_stages(stages).with_policy(CachePolicy { limits, ..Default::default() });
+    let caches = caches().with_stages(stages).with_policy(CachePolicy { limits, ..Default::default() });
     let cache = caches.open("pages", options("default", "odd", "none")).unwrap();
     let error = cache.set("a", &1, None).await.unwrap_err();
     assert_eq!(failed(&error).why, StageFault::Output { size: 1001, max: 1000 });
-    // The output of a compressor that enlarges the value is ignored.
+    // A compressor can make a value a little longer, but the decompressed value is limited.
     let cache = caches.open("pages", options("default", "cbor", "odd")).unwrap();
     cache.set("a", &1, None).await.unwrap();
-    assert_eq!(cache.get::<u8>("a").await.unwrap(), Some(1));
-    // The decompressed value is limited, too.
-    let key = cache.entry_key("a").await.unwrap();
-    let (envelope, payload) = Envelope::open(&key, store.get(&key).await.unwrap().unwrap()).unwrap();
-    let bytes = Envelope { compressed: true, ..envelope }.seal(&payload).unwrap();
-    store.set(&Entry { key, bytes }, None).await.unwrap();
     let error = cache.get::<u8>("a").await.unwrap_err();
     assert_eq!(failed(&error).why, StageFault::Output { size: 1001, max: 1000 });
     assert_eq!(failed(&error).doing, "decompress a value");

@@ -174,7 +174,6 @@ fn options_that_need_an_envelope_are_refused_without_one() {
     let herd = Herd { herd_timeout: Duration::from_secs(1), extend_timeout: Duration::from_secs(1) };
     assert_eq!(needs(CacheOptions { herd: Some(herd), ..plain("json", "none") }), "herd");
     assert_eq!(needs(CacheOptions { reads_serializers: choices(&["cbor"]), ..plain("json", "none") }), "reads-serializers");
-    assert_eq!(needs(CacheOptions { reads_compressors: choices(&["none"]), ..plain("json", "zlib") }), "reads-compressors");
     let tuned = |tuning| CacheOptions { tuning: Some(tuning), ..plain("json", "none") };
     let second = Some(Duration::from_secs(1));
     assert_eq!(needs(tuned(Tuning { failures: second, ..Tuning::default() })), "failures");
@@ -246,4 +245,83 @@ async fn typed_values_have_a_form_that_their_serializer_reads_back() {
     let bare = caches().open("pages", Some(plain("json", "none"))).unwrap();
     bare.set("peer", &peer, None).await.unwrap();
     assert_eq!(bare.get::<String>("peer").await.unwrap().unwrap(), "192.0.2.1");
+}
+
+/// Stands in for a cipher: it hides the bytes, and puts this many others before them. It accepts whatever is long enough.
+#[derive(Debug)]
+struct Mask(usize);
+
+impl Compressor for Mask {
+    fn compress(&self, bytes: Bytes) -> MaybeReady<'_, Option<Bytes>> {
+        MaybeReady::done(Ok(Some(std::iter::repeat_n(0, self.0).chain(bytes.iter().map(|byte| !byte)).collect())))
+    }
+
+    fn decompress(&self, bytes: Bytes, _: u64) -> MaybeReady<'_, Bytes> {
+        let plain = bytes.get(self.0..).map(|masked| masked.iter().map(|byte| !byte).collect());
+        MaybeReady::done(plain.ok_or_else(|| StageFault::Refused("it is cut off".to_owned())))
+    }
+}
+
+fn with_masks(store: &Arc<MemoryStore>) -> Caches {
+    let masks = [("mask", 8), ("other", 4), ("wide", 100_000)];
+    let stages =
+        masks.into_iter().try_fold(Stages::builtin(), |stages, (name, size)| stages.with_compressor(name, Arc::new(Mask(size))));
+    Caches::new(store.clone()).with_stages(stages.unwrap())
+}
+
+#[tokio::test]
+async fn compressor_output_is_stored_even_if_it_is_longer() {
+    let store = Arc::new(MemoryStore::new());
+    let optional = CacheSettings::default().layout(ForeignLayout::default().optional_compression(true));
+    let limits = CacheSettings::default().limits(CacheLimits { value_bytes: 1_000, ..CacheLimits::default() });
+    let caches = with_masks(&store).with_defaults(limits).unwrap().with_settings("optional", optional).unwrap();
+    for (name, options) in [("kept", with as fn(&str, &str) -> CacheOptions), ("bare", plain), ("optional", plain)] {
+        let cache = caches.open(name, Some(options("none", "mask"))).unwrap();
+        for value in [&b""[..], b"secret", &[b's'; 997]] {
+            cache.set_bytes("a", value, None).await.unwrap();
+            assert_eq!(cache.get_bytes("a").await.unwrap().unwrap(), value);
+            let masked = Mask(8).compress(Bytes::copy_from_slice(value)).await.unwrap().unwrap();
+            assert!(store.get(&format!("cache:{name}:a")).await.unwrap().unwrap().ends_with(&masked), "{name}");
+        }
+        let too_long = caches.open(name, Some(options("none", "wide"))).unwrap().set_bytes("b", b"secret", None).await;
+        assert!(
+            matches!(&too_long, Err(Error::Stage(failed)) if matches!(failed.why, StageFault::Output { .. })),
+            "{too_long:?}"
+        );
+        assert_eq!(cache.exists("b").await, Ok(false));
+    }
+}
+
+#[tokio::test]
+async fn bare_cache_changes_its_compressor_without_a_failed_read() {
+    let caches = caches();
+    let names = ["none", "zlib", "lz4"];
+    for (from, to) in names.into_iter().flat_map(|from| names.map(|to| (from, to))) {
+        let open = |writes, reads| {
+            caches.open("pages", Some(CacheOptions { reads_compressors: choices(reads), ..plain("json", writes) })).unwrap()
+        };
+        let both = [from, to];
+        let steps = [open(from, &[][..]), open(from, &both), open(to, &both), open(to, &[])];
+        for (older, newer) in steps.iter().zip(&steps[1..]) {
+            for (writer, reader) in [(older, newer), (newer, older)] {
+                for value in [String::new(), "again ".repeat(100)] {
+                    writer.set("a", &value, None).await.unwrap();
+                    assert_eq!(reader.get("a").await, Ok(Some(value)), "from {from} to {to}");
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn bare_entry_that_two_compressors_accept_is_an_error() {
+    let caches = with_masks(&Arc::new(MemoryStore::new()));
+    let open = |writes, reads| {
+        caches.open("pages", Some(CacheOptions { reads_compressors: choices(&[reads]), ..plain("none", writes) })).unwrap()
+    };
+    open("mask", "other").set_bytes("a", b"secret", None).await.unwrap();
+    let (read, written) = (open("other", "mask").get_bytes("a").await, open("none", "mask").set_bytes("b", &[1; 9], None).await);
+    for why in [read.unwrap_err(), written.unwrap_err()] {
+        assert!(why.to_string().contains("no envelope tells the two apart"), "{why}");
+    }
 }

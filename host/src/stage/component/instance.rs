@@ -196,7 +196,10 @@ impl Blueprint {
             Ok(answer) => {
                 let answer = match answer {
                     Ok(value) => within(output, size(&value) as u64).map(|()| value),
-                    Err(why) => Err(StageFault::Refused(bounded(why, MAX_ERROR_TEXT))),
+                    // A refusal says that the input is wrong. After a denial of memory, nobody knows that.
+                    Err(why) => {
+                        Err(instance.store.data().denied().unwrap_or_else(|| StageFault::Refused(bounded(why, MAX_ERROR_TEXT))))
+                    }
                 };
                 (answer, memory <= instance.replace_at)
             }

@@ -87,7 +87,7 @@ pub struct StageLimits {
     pub memory: u64,
     /// The elements of all tables of one instance together. 100,000 by default.
     pub table: usize,
-    /// The output of one call, in bytes. 16 MiB by default.
+    /// The output of one call, in bytes. 17 MiB by default, because a compressor can make the largest value a little longer.
     pub output: u64,
     /// The largest number of instances at once for each tenant, at least 1. 8 by default.
     pub instances: usize,
@@ -103,9 +103,25 @@ impl Default for StageLimits {
             wait: Duration::from_secs(1),
             memory: 64 << 20,
             table: 100_000,
-            output: 16 << 20,
+            output: 17 << 20,
             instances: 8,
             fresh: false,
+        }
+    }
+}
+
+impl StageLimits {
+    /// The default limits for caches whose values have up to this many bytes. The defaults suit 16 MiB. For larger values, `deadline`,
+    /// `memory` and `output` grow in proportion.
+    #[must_use]
+    pub fn for_values(bytes: usize) -> Self {
+        // No entry has over 4 GiB.
+        let (limits, factor) = (Self::default(), u32::try_from(bytes).unwrap_or(u32::MAX).div_ceil(16 << 20).max(1));
+        Self {
+            deadline: limits.deadline * factor,
+            memory: limits.memory * u64::from(factor),
+            output: limits.output * u64::from(factor),
+            ..limits
         }
     }
 }

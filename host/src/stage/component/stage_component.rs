@@ -19,6 +19,9 @@ use crate::stage::{Compressor, Identity, MaybeReady, Serializer, binding};
 /// The longest entry name that a component can return, in bytes.
 const MAX_IDENTITY: u64 = 64 * 1024;
 
+/// The most bytes that a compressor is assumed to make of one. It is the bound of Zstandard, and far above those of zlib and LZ4.
+const MAX_EXPANSION: u64 = 32 * 1024;
+
 /// A component that exports one or more stages.
 ///
 /// Cheap to clone. All clones and stages share one pool of instances for each tenant:
@@ -243,7 +246,23 @@ impl Compressor for Component {
     }
 
     fn decompress(&self, bytes: Bytes, max_size: u64) -> MaybeReady<'_, Bytes> {
-        self.call(Decompress(bytes, max_size))
+        self.call(Decompress { bytes, max_size, lifts_limit: false })
+    }
+
+    /// Asks again with a `max-size` that the value cannot exceed. The sandbox still limits the call.
+    fn check_refused_size(&self, bytes: Bytes, max_size: u64) -> MaybeReady<'_, ()> {
+        let max = self.builds.of_operation().map_or(max_size, |build| build.stage.limits.output.min(max_size));
+        if largest_expansion(&bytes) <= max {
+            return MaybeReady::done(Ok(()));
+        }
+        let again = self.call(Decompress { bytes, max_size, lifts_limit: true });
+        MaybeReady::later(async move {
+            match again.await {
+                Ok(_) | Err(StageFault::Memory { .. }) => Err(StageFault::Output { size: max.saturating_add(1), max }),
+                Err(StageFault::Refused(_)) => Ok(()),
+                Err(fault) => Err(fault),
+            }
+        })
     }
 
     fn format(&self) -> Option<Digest> {
@@ -267,7 +286,16 @@ struct Deserialize(Bytes);
 
 struct Compress(Bytes);
 
-struct Decompress(Bytes, u64);
+struct Decompress {
+    bytes: Bytes,
+    max_size: u64,
+    /// Whether only the sandbox knows `max_size`.
+    lifts_limit: bool,
+}
+
+fn largest_expansion(compressed: &[u8]) -> u64 {
+    (compressed.len() as u64).saturating_mul(MAX_EXPANSION)
+}
 
 /// The error for a stage that the component does not export. It never occurs: see [`Component`].
 fn absent() -> wasmtime::Error {
@@ -331,7 +359,11 @@ impl Call for Compress {
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         blueprint.call(instance, blueprint.limits.output, size, |functions, store| {
             let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
-            Ok(compressor.compress.call(store, (self.0.clone(),))?.0)
+            match (compressor.compress.call(&mut *store, (self.0.clone(),))?.0, store.data().denied()) {
+                // The stage has given up for lack of memory, which is no decision to store the value as it is.
+                (Ok(None), Some(denial)) => Err(denial.into()),
+                (answer, _) => Ok(answer),
+            }
         })
     }
 }
@@ -340,14 +372,15 @@ impl Call for Decompress {
     type Output = Bytes;
 
     fn input_size(&self) -> usize {
-        self.0.len()
+        self.bytes.len()
     }
 
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
-        let max = blueprint.limits.output.min(self.1);
+        let max = blueprint.limits.output.min(self.max_size);
+        let stated = if self.lifts_limit { largest_expansion(&self.bytes) } else { max };
         blueprint.call(instance, max, Bytes::len, |functions, store| {
             let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
-            Ok(compressor.decompress.call(store, (self.0.clone(), max))?.0)
+            Ok(compressor.decompress.call(store, (self.bytes.clone(), stated))?.0)
         })
     }
 }

@@ -54,6 +54,9 @@ impl serializer::Guest for Misbehaving {
 
 impl compressor::Guest for Misbehaving {
     fn compress(bytes: Vec<u8>) -> Result<Option<Vec<u8>>, String> {
+        if let Some(command) = bytes.strip_prefix(b"or-none ") {
+            return Ok(run_command(command).ok());
+        }
         if bytes == b"none" { Ok(None) } else { run_command(&bytes).map(Some) }
     }
 
@@ -109,6 +112,11 @@ fn run_command(input: &[u8]) -> Result<Vec<u8>, String> {
         }
         // New memory contains zeros already, so even a gigabyte is fast.
         b"zeros" => Ok(vec![0; number()]),
+        b"reserve" => {
+            let mut room = Vec::new();
+            room.try_reserve(number()).map_err(|why| why.to_string())?;
+            Ok(std::hint::black_box(room))
+        }
         b"hoard" => loop {
             KEPT.with_borrow_mut(|kept| kept.push(vec![1; 1 << 20]));
         },

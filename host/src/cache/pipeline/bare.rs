@@ -1,0 +1,90 @@
+//! Entries without an envelope. Nothing records which compressor wrote one, or whether any did, so the bytes have to show it.
+
+use bytes::Bytes;
+
+use super::{Origin, Pipeline, compression_error, stage_error};
+use crate::cache::faults::is_refusal;
+use crate::envelope::Envelope;
+use crate::error::{Corrupt, Error, StageError, StageFault, StageKind};
+use crate::stage::{Compressor, Registered};
+
+impl Pipeline {
+    /// The bytes of the entry for a serialized value.
+    pub(super) async fn compress_bare(&self, plain: Bytes) -> Result<Bytes, Error> {
+        let Some(stage) = &self.compressor else {
+            return match self.mistaken_for_compressed(&plain).await? {
+                Some(reader) => Err(ambiguous(reader, "an uncompressed value")),
+                None => Ok(plain),
+            };
+        };
+        if self.layout.optional_compression {
+            if let Some(compressed) = self.compress(stage, plain.clone()).await? {
+                return Ok(compressed);
+            }
+            if self.mistaken_for_compressed(&plain).await?.is_none() {
+                return Ok(plain);
+            }
+        }
+        let compressed = self.stages.charged(stage.stage().compress_always(plain)).await.map_err(compression_error(stage))?;
+        self.check_payload(stage, &compressed)?;
+        Ok(compressed)
+    }
+
+    /// The compressor that a reader would apply to these bytes, although they are not compressed.
+    async fn mistaken_for_compressed(&self, plain: &Bytes) -> Result<Option<&Registered<dyn Compressor>>, Error> {
+        for stage in self.formats.all_compressors(self.compressor.as_ref()) {
+            match self.decompress(stage, plain.clone()).await {
+                Err(why) if is_other_format(&why) => {}
+                Ok(_) | Err(Error::Stage(StageError { why: StageFault::Output { .. }, .. })) => return Ok(Some(stage)),
+                Err(why) => return Err(why),
+            }
+        }
+        Ok(None)
+    }
+
+    /// The value of an entry, which any program may have written.
+    pub(super) async fn decode_bare(&self, key: &str, stored: Bytes) -> Result<Bytes, Error> {
+        let value = async {
+            let bytes = self.decompress_bare(&stored).await?;
+            self.deserialize(self.serializer.as_ref(), bytes, Origin::Unknown).await
+        };
+        value.await.map_err(|why| match Envelope::open(key, stored.clone()) {
+            Ok(_) if !is_refusal(&why) => Corrupt::Enveloped { key: key.to_owned() }.into(),
+            _ => why,
+        })
+    }
+
+    /// Every compressor is asked, so that processes which list them in another order get the same value.
+    async fn decompress_bare(&self, stored: &Bytes) -> Result<Bytes, Error> {
+        let (mut read, mut failure, mut refusal) = (None, None, None);
+        for stage in self.formats.all_compressors(self.compressor.as_ref()) {
+            match self.decompress(stage, stored.clone()).await {
+                Ok(bytes) if read.as_ref().is_some_and(|earlier| *earlier != bytes) => {
+                    return Err(ambiguous(stage, "the output of another compressor"));
+                }
+                Ok(bytes) => read = Some(bytes),
+                Err(why) if is_other_format(&why) => refusal = refusal.or(Some(why)),
+                Err(why) => failure = failure.or(Some(why)),
+            }
+        }
+        let may_be_plain = self.layout.optional_compression || self.compressor.is_none() || self.formats.reads_uncompressed();
+        // A compressor that hit a limit has not said that the bytes are uncompressed.
+        match (read, failure.or(refusal.filter(|_| !may_be_plain))) {
+            (Some(bytes), _) => Ok(bytes),
+            (None, Some(why)) => Err(why),
+            (None, None) => Ok(stored.clone()),
+        }
+    }
+}
+
+/// Whether a compressor has answered that it did not write the bytes.
+fn is_other_format(error: &Error) -> bool {
+    matches!(error, Error::Stage(StageError { why: StageFault::Refused(_), .. }))
+}
+
+fn ambiguous(stage: &Registered<dyn Compressor>, what: &str) -> Error {
+    let why = format!(
+        "it also accepts {what}, and no envelope tells the two apart: empty `reads_compressors`, and change to a cache with a new name"
+    );
+    stage_error(stage, StageKind::Compressor, "recognise its entries")(StageFault::Refused(why))
+}
