@@ -1,16 +1,19 @@
 //! The Protobuf serializer beside Python's `protobuf`.
 
 use std::process::Command;
+use std::time::Duration;
 
-use bellwether::Runtime;
 use bellwether::cache::{Cache, EnvelopeChoice};
-use bellwether::runtime::{StageOptions, StageSettings};
-use bellwether_tests::{component, python_with};
+use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, StageSettings};
+use bellwether::{Error, Runtime};
+use bellwether_tests::{Cluster, component, python_with};
 use ciborium::{Value, cbor};
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::support::{redis, run};
+
+mod typed;
 
 const SCHEMA: &str = r#"
 syntax = "proto3";
@@ -45,7 +48,8 @@ for number in range(1000):
 fn order(number: u64) -> Value {
     let order = cbor!({
         "id" => u64::MAX - number, "balance" => i64::MIN, "lines" => [{ "item" => "tea ☕", "count" => number, "weight" => 0.5 }],
-        "states" => { -1 => "PAID", 2 => "OPEN" }, "note" => null, "signature" => Value::Bytes(vec![0, 255]), "card" => null, "cash" => false,
+        "states" => { -1 => "PAID", 2 => "OPEN" }, "note" => null, "signature" => Value::Bytes(vec![0, 255]),
+        "payment" => "cash", "cash" => false, "card" => null,
         "placed" => { "seconds" => 7, "nanos" => 0 }, "replaces" => null,
     });
     order.unwrap()
@@ -58,9 +62,9 @@ fn python(folder: &TempDir, args: &[&str]) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-fn compiled_schema() -> TempDir {
+fn compiled(schema: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("shop.proto"), SCHEMA).unwrap();
+    std::fs::write(folder.path().join("shop.proto"), schema).unwrap();
     python(
         &folder,
         &["-m", "grpc_tools.protoc", "-I.", "--include_imports", "--descriptor_set_out=shop.pb", "--python_out=.", "shop.proto"],
@@ -68,16 +72,33 @@ fn compiled_schema() -> TempDir {
     folder
 }
 
-async fn orders(store: &str, folder: &TempDir) -> Cache {
+/// The default limits, with time for a build that is not optimised.
+fn options(folder: &TempDir, more: &[(&str, &str)]) -> StageOptions {
     let settings = StageSettings::default().file("descriptor_set", folder.path().join("shop.pb")).text("message", "shop.Order");
-    let options = StageOptions::default().settings(settings).by_default(true);
-    let runtime = Runtime::builder().store(store).stage_with("orders", component("stage-protobuf").unwrap(), options);
-    runtime.build().await.unwrap().caches().cache("orders").compressor("none").envelope(EnvelopeChoice::None).open().unwrap()
+    let settings = more.iter().fold(settings, |settings, (name, text)| settings.text(*name, *text));
+    let limits = StageLimits { deadline: Duration::from_mins(2), ..StageLimits::default() };
+    StageOptions::default().settings(settings).limits(limits).by_default(true)
+}
+
+async fn loaded(store: &str, folder: &TempDir, more: &[(&str, &str)]) -> Result<Runtime, Error> {
+    Runtime::builder()
+        .store(store)
+        .stage_with("orders", component("stage-protobuf").unwrap(), options(folder, more))
+        .build()
+        .await
+}
+
+fn bare(runtime: &Runtime) -> Cache {
+    runtime.caches().cache("orders").compressor("none").envelope(EnvelopeChoice::None).open().unwrap()
+}
+
+async fn orders(store: &str, folder: &TempDir) -> Cache {
+    bare(&loaded(store, folder, &[]).await.unwrap())
 }
 
 #[tokio::test]
 async fn protobuf_entries_are_shared_with_python() {
-    let (server, folder) = (redis(), compiled_schema());
+    let (server, folder) = (redis(), compiled(SCHEMA));
     let orders = orders(&server.url(), &folder).await;
     orders.set_many((0..1000).map(|number| (format!("ours{number}"), order(number))), None).await.unwrap();
     python(&folder, &["-c", SCRIPT, &server.port().to_string()]);
@@ -90,7 +111,7 @@ async fn protobuf_entries_are_shared_with_python() {
 
 #[tokio::test]
 async fn protobuf_value_that_does_not_fit_names_its_field() {
-    let orders = orders("memory:", &compiled_schema()).await;
+    let orders = orders("memory:", &compiled(SCHEMA)).await;
     for (value, expected) in [
         (json!("order"), "the value is a text, and the schema needs a map for shop.Order"),
         (json!({ "lines": [{}, { "count": "2" }] }), "the field `lines[1].count` is a text, and the schema needs uint32"),
@@ -100,7 +121,8 @@ async fn protobuf_value_that_does_not_fit_names_its_field() {
         (json!({ "colour": 1 }), "the field `colour` is not in shop.Order"),
         (json!({ "id": null }), "the field `id` is null, and not `optional`"),
         (json!({ "card": "1", "cash": true }), "the field `cash` is in one `oneof` with `card`"),
-        ((0..60).fold(json!({}), |inner, _| json!({ "replaces": inner })), "is nested in more than 48 messages"),
+        (json!({ "payment": "card", "cash": true }), "the field `payment` names a member that is not set"),
+        ((0..101).fold(json!({}), |inner, _| json!({ "replaces": inner })), "is nested in more than 100 messages"),
     ] {
         let why = orders.set("a", &value, None).await.unwrap_err().to_string();
         assert!(why.contains(expected), "{why}");
@@ -109,7 +131,7 @@ async fn protobuf_value_that_does_not_fit_names_its_field() {
 
 #[test]
 fn protobuf_passes_check_and_is_measured_with_a_value() {
-    let (folder, stage) = (compiled_schema(), component("stage-protobuf").unwrap());
+    let (folder, stage) = (compiled(SCHEMA), component("stage-protobuf").unwrap());
     let descriptors = format!("descriptor_set={}", folder.path().join("shop.pb").display());
     let with = |args: &[&str]| run(&[args, &[stage.to_str().unwrap(), "--setting-file", &descriptors]].concat());
     let (message, value) = ("--setting=message=shop.Order", r#"--value={"id": 7, "lines": [{"item": "tea"}]}"#);
