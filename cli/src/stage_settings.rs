@@ -19,6 +19,13 @@ pub(crate) struct SettingOptions {
     files: Vec<String>,
 }
 
+/// A setting as it was given.
+pub(crate) struct Setting<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) value: &'a str,
+    pub(crate) is_file: bool,
+}
+
 impl SettingOptions {
     /// The settings of each of these components, in their order.
     ///
@@ -26,12 +33,7 @@ impl SettingOptions {
     /// For an option that belongs to none of them, and a file that cannot be read. No message contains a value.
     pub(crate) fn of(&self, components: &[&str]) -> Result<Vec<StageSettings>, Failure> {
         let mut all = vec![StageSettings::default(); components.len()];
-        let given = self.texts.iter().map(|text| (text, false)).chain(self.files.iter().map(|file| (file, true)));
-        for (option, is_file) in given {
-            let form = if is_file { "--setting-file NAME=FILE" } else { "--setting NAME=TEXT" };
-            let (name, value) =
-                option.split_once('=').ok_or_else(|| Failure::usage(format!("a setting has no `=`: write {form}")))?;
-            let (at, name) = owner(name, components)?;
+        for (at, Setting { name, value, is_file }) in self.with_owners(components)? {
             let settings = std::mem::take(&mut all[at]);
             all[at] = if is_file {
                 stages::check(value.as_ref())?;
@@ -41,6 +43,22 @@ impl SettingOptions {
             };
         }
         Ok(all)
+    }
+
+    /// Each setting, with the place of the component that it belongs to.
+    ///
+    /// # Errors
+    /// For an option that belongs to none of them.
+    pub(crate) fn with_owners(&self, components: &[&str]) -> Result<Vec<(usize, Setting<'_>)>, Failure> {
+        let given = self.texts.iter().map(|text| (text, false)).chain(self.files.iter().map(|file| (file, true)));
+        let settings = given.map(|(option, is_file)| {
+            let form = if is_file { "--setting-file NAME=FILE" } else { "--setting NAME=TEXT" };
+            let (name, value) =
+                option.split_once('=').ok_or_else(|| Failure::usage(format!("a setting has no `=`: write {form}")))?;
+            let (at, name) = owner(name, components)?;
+            Ok((at, Setting { name, value, is_file }))
+        });
+        settings.collect()
     }
 
     /// The settings of the only component.

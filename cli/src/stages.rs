@@ -11,7 +11,7 @@ use clap::Args;
 
 use crate::failure::{Failure, status};
 use crate::settings::PROBE;
-use crate::stage_settings::SettingOptions;
+use crate::stage_settings::{Setting, SettingOptions};
 
 const KINDS: [StageKind; 3] = [StageKind::Identity, StageKind::Serializer, StageKind::Compressor];
 
@@ -87,6 +87,14 @@ impl Stages {
     /// The same stages with further components.
     pub(crate) fn with_components(&self, others: impl IntoIterator<Item = PathBuf>) -> Self {
         Self { others: others.into_iter().collect(), ..self.clone() }
+    }
+
+    /// The file and the settings of the component with this name, if it is one of these.
+    pub(crate) fn component(&self, name: &str) -> Result<Option<(PathBuf, Vec<Setting<'_>>)>, Failure> {
+        let components = self.components()?;
+        let settings = self.settings.with_owners(&components.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>())?;
+        let found = components.into_iter().enumerate().find(|(_, (known, _))| known == name);
+        Ok(found.map(|(at, (_, file))| (file, settings.into_iter().filter_map(|(of, own)| (of == at).then_some(own)).collect())))
     }
 
     /// The failure of a component that is no stage of this kind. The message says which kinds it is.

@@ -28,6 +28,8 @@ pub(super) struct Dictionary {
     /// The name of its stage, and of its file. It comes from the content, so that two dictionaries can be used side by side.
     pub(super) name: String,
     bytes: Bytes,
+    /// False if the configuration has a stage with this dictionary already.
+    pub(super) is_new: bool,
 }
 
 impl Dictionary {
@@ -50,14 +52,14 @@ impl Dictionary {
         let trained = trained.map_err(|why| Failure::system("cannot train a dictionary", &why))?;
         Ok(trained.map_err(|why| why.to_string()).map(|bytes| {
             let id = zstd::zstd_safe::get_dict_id_from_dict(&bytes).map_or(0, u32::from);
-            Self { name: format!("zstd-{id:08x}"), bytes: bytes.into() }
+            let name = format!("zstd-{id:08x}");
+            Self { is_new: !stages.names(StageKind::Compressor).contains(&name.as_str()), name, bytes: bytes.into() }
         }))
     }
 
     /// Adds a compressor with this dictionary: the component, or else the native library.
     pub(super) async fn register(&self, stages: Stages, component: Option<(&Path, Bytes)>) -> Result<Stages, Failure> {
-        // The cache has this dictionary already.
-        if stages.names(StageKind::Compressor).contains(&self.name.as_str()) {
+        if !self.is_new {
             return Ok(stages);
         }
         let compressor = match component {

@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
+use bellwether::Runtime;
 use bellwether::cache::Cache;
 use bellwether::error::StageKind;
+use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
 use bellwether::stage::Stages as Registry;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -28,7 +30,8 @@ mod trial;
 ///
 /// It changes no entry. Half of the sample trains the dictionary, and all figures come from the other half. It tries each serializer with
 /// the present compressor, and each compressor with the present serializer: those that are built in, configured, or given with --try.
-/// Then it prints how to switch to the stage that needs the least memory.
+/// Then it prints how to switch to the stage that needs the least memory. An HTTP cache, and a cache without an envelope, can change only
+/// their compressor.
 ///
 /// A dictionary contains pieces of the values. Protect its file as you protect the cache.
 ///
@@ -79,13 +82,10 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
     }
     let given = options.stages.with_components(options.tried.iter().cloned());
     let runtime = settings.shared_store(&given).await?;
-    let cache = entry::open_in(&runtime, &options.cache, &given)?;
-    if !cache.has_envelope() {
-        let why =
-            "has no envelope, so its entries do not record their stages, and these cannot change: tune a cache that has one";
-        return Err(Failure::usage(format!("the cache {:?} {why}", cache.name())));
-    }
-    let sample = Sample::take(&cache, options.sample as usize).await?;
+    let http = http_cache(settings, &runtime, &options.cache).await?;
+    let is_http = http.is_some();
+    let cache = http.map_or_else(|| entry::open_in(&runtime, &options.cache, &given), Ok)?;
+    let sample = Sample::take(&cache, &*runtime.store(), options.sample as usize).await?;
     check_size(&cache, &sample)?;
 
     let mut registry = runtime.caches().stages().clone();
@@ -99,20 +99,38 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
             None
         }
     };
-    let candidates = candidates(&cache, &registry);
+    let candidates = candidates(&cache, &registry, is_http);
     let bar = progress("trying stages", candidates.len());
     let mut trials = Vec::new();
     for candidate in candidates {
-        trials.push(Trial::run(candidate, &registry, cache.limits(), &sample).await);
+        trials.push(Trial::run(candidate, &registry, &cache, &sample).await);
         bar.inc(1);
     }
     drop(bar);
 
-    let report = Report::new(options, &cache, &sample, trials, dictionary);
+    let mut report = Report::new(options, &cache, &sample, trials, dictionary);
+    report.plan(&given, settings.config().map(PathBuf::as_path))?;
     if let Some(dictionary) = report.chosen_dictionary() {
         dictionary.write(&options.output)?;
     }
     report.print().map(|()| 0)
+}
+
+/// The cache as `serve` opens it, if the configuration or the entries show that it has responses.
+async fn http_cache(settings: &Settings, runtime: &Runtime, name: &str) -> Result<Option<Cache>, Failure> {
+    /// Enough to find a response among the other entries of an HTTP cache.
+    const PROBES: usize = 32;
+    let (http, layer) = (settings.http()?, HttpCacheLayer::open(&runtime.caches(), name, HttpCacheOptions::default()));
+    if http.caches.contains_key(name) || http.routes.iter().any(|route| route.cache() == Some(name)) {
+        return Ok(Some(layer?.cache().clone()));
+    }
+    let Ok(layer) = layer else { return Ok(None) };
+    for entry in layer.cache().list("*", PROBES).await?.entries {
+        if layer.cache().peek_entry(&entry).await.ok().flatten().is_some_and(|read| HttpCacheLayer::is_response(&read.value)) {
+            return Ok(Some(layer.cache().clone()));
+        }
+    }
+    Ok(None)
 }
 
 fn check_size(cache: &Cache, sample: &Sample) -> Result<(), Failure> {
@@ -124,6 +142,9 @@ fn check_size(cache: &Cache, sample: &Sample) -> Result<(), Failure> {
         _ if sample.entries == 0 => {
             format!("the cache {name:?} is empty: check its name and the prefix, or tune it when it has {MIN_ENTRIES} entries")
         }
+        read if read < MIN_ENTRIES as usize && sample.unreadable.as_ref().is_some_and(|(count, _)| *count > read) => format!(
+            "most entries of the cache {name:?} cannot be read with these settings: give the --config or the stages of its writers"
+        ),
         read if read < MIN_ENTRIES as usize => {
             format!("only {read} entries of the cache {name:?} could be sampled, and tuning needs {MIN_ENTRIES}: keep its stages")
         }
@@ -133,11 +154,13 @@ fn check_size(cache: &Cache, sample: &Sample) -> Result<(), Failure> {
 }
 
 /// The present stages, and then all that differ from them in one stage.
-fn candidates(cache: &Cache, registry: &Registry) -> Vec<Candidate> {
+fn candidates(cache: &Cache, registry: &Registry, is_http: bool) -> Vec<Candidate> {
     let present = Candidate::of(cache);
     let mut all = vec![present.clone()];
-    // A cache without a serializer has byte strings, which every serializer makes longer.
-    let serializers = registry.names(StageKind::Serializer).into_iter().filter(|_| present.serializer != "none");
+    // A cache without a serializer has byte strings, which every serializer makes longer. Responses have one serializer only, and
+    // without an envelope no reader could tell two serializers apart.
+    let can_change = present.serializer != "none" && !is_http && cache.has_envelope();
+    let serializers = registry.names(StageKind::Serializer).into_iter().filter(|_| can_change);
     let serializers = serializers.map(|name| Candidate { serializer: name.to_owned(), ..present.clone() });
     let compressors = ["none"].into_iter().chain(registry.names(StageKind::Compressor));
     for candidate in serializers.chain(compressors.map(|name| Candidate { compressor: name.to_owned(), ..present.clone() })) {

@@ -1,26 +1,30 @@
 //! Chooses among the trials, and prints them with the steps to switch.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bellwether::cache::Cache;
 use bellwether::error::StageKind;
+use bellwether::oci::Reference;
 use serde_json::json;
 
 use super::Options;
 use super::dictionary::Dictionary;
 use super::sample::Sample;
-use super::steps::{Change, Component, Step};
+use super::steps::{Change, Component, Setting, Step};
 use super::trial::{Candidate, Figures, Trial};
 use crate::failure::Failure;
-use crate::{output, stages};
+use crate::output;
+use crate::stages::Stages;
 
 /// How much memory a change has to save, in percent. Less is within the error of a sample.
 const MIN_SAVING: u64 = 5;
 
 const NOTES: &str = "\
-In each step, set these keys in bellwether.toml, and keep all others. Its paths are relative to it. Give a stage the settings that it had here.
-The steps concern every tenant of that configuration, and each can use the new stage. For one tenant alone, use `Tenant::add_stage`.";
+Keep the present stage if it does more than save memory, as a cipher does.
+In each step, set these keys in bellwether.toml, and keep all others. Its paths are relative to it.
+The steps concern every tenant of that configuration, and each can use the new stage. For one tenant alone, use `Tenant::add_stage`.
+A program that names a stage when it opens the cache has to name the new one in step 2. A bucket of wasi:keyvalue has no stages.";
 
 pub(super) struct Report<'a> {
     options: &'a Options,
@@ -31,6 +35,7 @@ pub(super) struct Report<'a> {
     dictionary: Option<Dictionary>,
     /// `None`: no candidate saves enough memory to advise a change.
     best: Option<Candidate>,
+    steps: Vec<Step>,
 }
 
 impl<'a> Report<'a> {
@@ -49,7 +54,7 @@ impl<'a> Report<'a> {
             trials.iter().filter(|trial| is_json(&trial.candidate.serializer) == is_json(cache.stage(StageKind::Serializer)));
         let best = safe.min_by_key(|trial| memory(trial)).filter(|trial| memory(trial) <= most);
         let best = best.map(|trial| trial.candidate.clone());
-        Self { options, cache, sample, trials, dictionary, best }
+        Self { options, cache, sample, trials, dictionary, best, steps: Vec::new() }
     }
 
     pub(super) fn chosen_dictionary(&self) -> Option<&Dictionary> {
@@ -60,27 +65,30 @@ impl<'a> Report<'a> {
         Some(self.chosen_dictionary()?.file(&self.options.output))
     }
 
-    fn steps(&self) -> Vec<Step> {
-        let Some(best) = &self.best else { return Vec::new() };
+    /// Works out the steps to the best candidate. `config` is the file that they are for.
+    pub(super) fn plan(&mut self, given: &Stages, config: Option<&Path>) -> Result<(), Failure> {
+        let Some(best) = &self.best else { return Ok(()) };
         let (kind, to) = if best.serializer == self.cache.stage(StageKind::Serializer) {
             (StageKind::Compressor, &best.compressor)
         } else {
             (StageKind::Serializer, &best.serializer)
         };
-        let dictionary = self.dictionary_file();
-        let file = match &dictionary {
-            Some(_) => Some(self.options.zstd.clone().unwrap_or_else(|| "zstd.wasm".into())),
-            None => self.options.tried.iter().find(|file| stages::name_of(file) == *to).cloned(),
+        let component = match self.dictionary_file().filter(|_| self.chosen_dictionary().is_some_and(|chosen| chosen.is_new)) {
+            Some(dictionary) => Some(Component {
+                file: self.options.zstd.as_ref().map_or_else(|| "zstd.wasm".into(), |file| as_seen_from(config, file)),
+                settings: [("dictionary".to_owned(), Setting::File(as_seen_from(config, &dictionary)))].into(),
+            }),
+            None => given.component(to)?.map(|(file, settings)| {
+                let settings = settings.into_iter().map(|given| {
+                    let file = given.is_file.then(|| Setting::File(as_seen_from(config, given.value.as_ref())));
+                    (given.name.to_owned(), file.unwrap_or_else(|| Setting::Text(given.value.to_owned())))
+                });
+                Component { file: as_seen_from(config, &file), settings: settings.collect() }
+            }),
         };
-        let change = Change {
-            cache: self.cache.name(),
-            kind,
-            from: self.cache.stage(kind),
-            to,
-            reads: self.cache.read_stages(kind),
-            component: file.map(|file| Component { file, dictionary }),
-        };
-        change.steps()
+        let (cache, from, reads) = (self.cache.name(), self.cache.stage(kind), self.cache.read_stages(kind));
+        self.steps = Change { cache, kind, from, to, reads, component, has_envelope: self.cache.has_envelope() }.steps();
+        Ok(())
     }
 
     pub(super) fn print(&self) -> Result<(), Failure> {
@@ -105,7 +113,7 @@ impl<'a> Report<'a> {
             ))?;
         }
         output::line(NOTES)?;
-        for (number, Step { text, configuration }) in (1..).zip(self.steps()) {
+        for (number, Step { text, configuration }) in (1..).zip(&self.steps) {
             let lines: Vec<_> = configuration.lines().map(|line| format!("   {line}").trim_end().to_owned()).collect();
             output::line(&format!("\n{number}. {text}\n\n{}", lines.join("\n")))?;
         }
@@ -146,7 +154,7 @@ impl<'a> Report<'a> {
             }
             object
         };
-        let step = |Step { text, configuration }| json!({ "text": text, "configuration": configuration });
+        let step = |Step { text, configuration }: &Step| json!({ "text": text, "configuration": configuration });
         json!({
             "entries": self.sample.entries,
             "trained_on": self.sample.training.len(),
@@ -154,9 +162,18 @@ impl<'a> Report<'a> {
             "candidates": self.trials.iter().map(trial).collect::<Vec<_>>(),
             "best": self.best.as_ref().map(names),
             "dictionary": self.dictionary_file().map(|file| file.display().to_string()),
-            "steps": self.steps().into_iter().map(step).collect::<Vec<_>>(),
+            "steps": self.steps.iter().map(step).collect::<Vec<_>>(),
         })
     }
+}
+
+/// A path of the command line as a configuration has to write it, whose paths are relative to its own folder.
+fn as_seen_from(config: Option<&Path>, file: &Path) -> PathBuf {
+    let is_here = config.and_then(Path::parent).is_none_or(|folder| folder.components().all(|part| part.as_os_str() == "."));
+    if is_here || Reference::is_meant_by(file) {
+        return file.to_owned();
+    }
+    std::path::absolute(file).unwrap_or_else(|_| file.to_owned())
 }
 
 fn micros(time: Duration) -> f64 {

@@ -3,7 +3,9 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use bellwether::Error;
-use bellwether::cache::{Cache, EntryForm, FoundEntry};
+use bellwether::cache::{Cache, FoundEntry};
+use bellwether::envelope::{self, Digest, Envelope, Tag};
+use bellwether::store::Store;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 
@@ -30,10 +32,19 @@ pub(super) struct Entry {
     pub(super) found: FoundEntry,
     /// As CBOR.
     pub(super) value: Bytes,
+    /// `None` without an envelope.
+    wrapping: Option<Wrapping>,
+}
+
+/// The parts of an envelope that stay when the serializer or the compressor changes. They decide how large it is.
+struct Wrapping {
+    envelope: Envelope,
+    tags: Vec<Tag>,
+    key: Option<Digest>,
 }
 
 impl Sample {
-    pub(super) async fn take(cache: &Cache, size: usize) -> Result<Self, Failure> {
+    pub(super) async fn take(cache: &Cache, store: &dyn Store, size: usize) -> Result<Self, Failure> {
         let bar = progress("counting entries", size);
         let entries = cache.stats(0).await?.entries;
         let mut listed = cache.list("*", size).await?.entries;
@@ -44,16 +55,16 @@ impl Sample {
         bar.set_message("reading entries");
         bar.set_length(listed.len() as u64);
 
-        let mut reads = stream::iter(listed).map(async |found| (cache.peek_entry(&found).await, found)).buffered(AT_ONCE);
+        let mut reads = stream::iter(listed).map(|found| Entry::read(cache, store, found)).buffered(AT_ONCE);
         let (mut all, mut bytes, mut unreadable) = (Vec::new(), 0, None);
         while bytes < MAX_BYTES
-            && let Some((read, found)) = reads.next().await
+            && let Some(read) = reads.next().await
         {
             bar.inc(1);
             match read {
-                Ok(Some(peeked)) => {
-                    bytes += peeked.value.len();
-                    all.push(Entry { found, value: peeked.value });
+                Ok(Some(entry)) => {
+                    bytes += entry.value.len();
+                    all.push(entry);
                 }
                 // It has expired meanwhile.
                 Ok(None) => {}
@@ -67,11 +78,24 @@ impl Sample {
 }
 
 impl Entry {
-    pub(super) fn tags(&self) -> &[String] {
-        match self.found.about.as_ref().map(|about| &about.form) {
-            Some(EntryForm::Enveloped { tags, .. }) => tags,
-            _ => &[],
+    async fn read(cache: &Cache, store: &dyn Store, found: FoundEntry) -> Result<Option<Self>, Error> {
+        let Some(peeked) = cache.peek_entry(&found).await? else { return Ok(None) };
+        let mut wrapping = None;
+        if cache.has_envelope() {
+            let Some(stored) = store.get(&found.stored).await? else { return Ok(None) };
+            let (tags, key) = (envelope::tags(&stored), envelope::digests(&stored).key);
+            wrapping = Some(Wrapping { envelope: Envelope::open(&found.stored, stored)?.0, tags, key });
         }
+        Ok(Some(Self { found, value: peeked.value, wrapping }))
+    }
+
+    /// The size that this entry would have with other stages. `trial` is its value as those have stored it.
+    pub(super) fn size_as(&self, trial: Bytes) -> Result<u64, Error> {
+        let Some(Wrapping { envelope, tags, key }) = &self.wrapping else { return Ok(trial.len() as u64) };
+        let mut digests = envelope::digests(&trial);
+        digests.key = *key;
+        let (_, payload) = Envelope::open(&self.found.stored, trial)?;
+        Ok(envelope.seal_with_digests(digests, tags, &payload)?.len() as u64)
     }
 
     pub(super) fn expires(&self) -> bool {

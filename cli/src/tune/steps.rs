@@ -1,6 +1,6 @@
 //! The steps by which a fleet changes a stage without a failed read.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use bellwether::error::StageKind;
@@ -15,11 +15,17 @@ pub(super) struct Change<'a> {
     pub(super) reads: Vec<&'a str>,
     /// The new stage, if the configuration does not have it yet.
     pub(super) component: Option<Component>,
+    pub(super) has_envelope: bool,
 }
 
 pub(super) struct Component {
     pub(super) file: PathBuf,
-    pub(super) dictionary: Option<PathBuf>,
+    pub(super) settings: BTreeMap<String, Setting>,
+}
+
+pub(super) enum Setting {
+    Text(String),
+    File(PathBuf),
 }
 
 pub(super) struct Step {
@@ -34,8 +40,13 @@ impl Change<'_> {
         // Both new and old are listed throughout, for programs that name their own stage.
         let all: BTreeSet<&str> = self.reads.iter().copied().chain([self.from, self.to]).collect();
         let all = Vec::from_iter(all);
+        let first = if self.has_envelope {
+            "Let every process read the new entries:"
+        } else {
+            "Let every process read the new entries, and also every other program that shares them:"
+        };
         vec![
-            step("Let every process read the new entries:", self.from, &all),
+            step(first, self.from, &all),
             step("When all processes have that, let them write the new entries:", self.to, &all),
             step("When no entry and no program has another stage any more, stop reading those:", self.to, &[]),
         ]
@@ -43,12 +54,19 @@ impl Change<'_> {
 
     fn configuration(&self, writes: &str, reads: &[&str]) -> String {
         let mut lines = Vec::new();
-        if let Some(Component { file, dictionary }) = &self.component {
+        if let Some(Component { file, settings }) = &self.component {
             let path = |file: &PathBuf| quoted(&file.to_string_lossy());
             lines.extend(["[[stage]]".to_owned(), format!("name = {}", quoted(self.to)), format!("file = {}", path(file))]);
             // With a name, a later build of the component reads the entries of this one.
             lines.push("format = \"1\"".to_owned());
-            lines.extend(dictionary.iter().map(|file| format!("settings = {{ dictionary = {{ file = {} }} }}", path(file))));
+            let settings = settings.iter().map(|(name, setting)| match setting {
+                Setting::Text(text) => format!("{name} = {}", quoted(text)),
+                Setting::File(file) => format!("{name} = {{ file = {} }}", path(file)),
+            });
+            let settings: Vec<_> = settings.collect();
+            if !settings.is_empty() {
+                lines.push(format!("settings = {{ {} }}", settings.join(", ")));
+            }
             lines.push(String::new());
         }
         let is_bare_key = self.cache.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));

@@ -1,16 +1,17 @@
 //! Stores the sample with one choice of stages, in a cache in memory.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bellwether::cache::{Cache, CacheLimits, CacheSettings, Caches};
+use bellwether::Error;
+use bellwether::cache::{Cache, CacheSettings, Caches, EnvelopeChoice, ForeignLayout};
 use bellwether::cbor::canonical;
 use bellwether::error::StageKind;
 use bellwether::stage::Stages;
+use bellwether::store::Store;
 use bellwether::store::memory::MemoryStore;
 
-use super::sample::Sample;
+use super::sample::{Entry, Sample};
 use super::server_memory;
 
 /// The stages of a cache by their names.
@@ -45,51 +46,93 @@ pub(super) struct Figures {
 }
 
 impl Trial {
-    pub(super) async fn run(candidate: Candidate, stages: &Stages, limits: CacheLimits, sample: &Sample) -> Self {
-        let caches = Caches::new(Arc::new(MemoryStore::new())).with_stages(stages.clone());
-        let cache = caches
-            .cache("trial")
-            .settings(CacheSettings::default().limits(limits))
-            .serializer(&*candidate.serializer)
-            .compressor(&*candidate.compressor);
-        let figures = async { measure(&cache.open()?, sample).await }.await.map_err(|why| why.to_string());
+    /// Tries the candidate in the place of the stages of `real`.
+    pub(super) async fn run(candidate: Candidate, stages: &Stages, real: &Cache, sample: &Sample) -> Self {
+        let figures = async {
+            let model = Model::of(real, stages)?;
+            let figures = model.measure(&candidate, sample).await?;
+            if !real.has_envelope() {
+                model.check_change(&Candidate::of(real), &candidate, sample).await?;
+            }
+            anyhow::Ok(figures)
+        };
+        let figures = figures.await.map_err(|why| why.to_string());
         Self { candidate, figures }
     }
 }
 
-async fn measure(cache: &Cache, sample: &Sample) -> anyhow::Result<Figures> {
-    let (mut write, mut read) = (Duration::ZERO, Duration::ZERO);
-    let entries: HashMap<String, _> = sample.measured.iter().enumerate().map(|(at, entry)| (at.to_string(), entry)).collect();
-    // The first call of a component starts an instance, which is no part of a usual call.
-    if let Some(first) = sample.measured.first() {
-        cache.set_cbor("0", first.value.clone(), None, None).await?;
-    }
-    for (key, entry) in &entries {
-        let tagged = if entry.tags().is_empty() { cache.clone() } else { cache.with_tags(entry.tags())? };
-        let began = Instant::now();
-        tagged.set_cbor(key, entry.value.clone(), None, None).await?;
-        write += began.elapsed();
-    }
-    for (key, entry) in &entries {
-        let began = Instant::now();
-        let value = cache.get_cbor(key, None).await?.unwrap_or_default();
-        read += began.elapsed();
-        let is_same = value == entry.value || canonical(&value).ok().is_some_and(|read| canonical(&entry.value) == Ok(read));
-        anyhow::ensure!(is_same, "it changes the value of {:?}", entry.found.key);
+/// The name of the cache in memory.
+const MODEL: &str = "trial";
+
+/// A cache in memory that has the limits and the kind of entries of the real one.
+struct Model {
+    store: Arc<dyn Store>,
+    caches: Caches,
+}
+
+impl Model {
+    fn of(real: &Cache, stages: &Stages) -> Result<Self, Error> {
+        let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+        let settings = CacheSettings::default()
+            .limits(real.limits())
+            .envelope(if real.has_envelope() { EnvelopeChoice::Standard } else { EnvelopeChoice::None })
+            .layout(ForeignLayout::default().optional_compression(real.layout().optional_compression));
+        let caches = Caches::new(Arc::clone(&store)).with_stages(stages.clone()).with_settings(MODEL, settings)?;
+        Ok(Self { store, caches })
     }
 
-    let (mut bytes, mut memory) = (0, 0);
-    for stored in cache.list("*", entries.len()).await?.entries {
-        let (Some(entry), Some(about)) = (entries.get(&stored.key), stored.about) else { continue };
-        bytes += about.bytes;
-        memory += server_memory::of_entry(entry.found.stored.len() as u64, about.bytes, entry.expires());
+    fn open(&self, writes: &Candidate, reads: Option<&Candidate>) -> Result<Cache, Error> {
+        let cache = self.caches.cache(MODEL).serializer(&*writes.serializer).compressor(&*writes.compressor);
+        cache.reads_compressors(reads.map(|other| &*other.compressor)).open()
     }
-    let count = u32::try_from(entries.len())?.max(1);
-    let mean = |total: u64| (total + u64::from(count / 2)) / u64::from(count);
-    Ok(Figures {
-        bytes: mean(bytes),
-        write: write / count,
-        read: read / count,
-        memory: mean(memory).saturating_mul(sample.entries),
-    })
+
+    async fn measure(&self, candidate: &Candidate, sample: &Sample) -> anyhow::Result<Figures> {
+        let cache = self.open(candidate, None)?;
+        // The first call of a component starts an instance, which is no part of a usual call.
+        if let Some(first) = sample.measured.first() {
+            cache.set_cbor(KEY, first.value.clone(), None, None).await?;
+        }
+        let (key, mut write, mut read) = (cache.entry_key(KEY).await?, Duration::ZERO, Duration::ZERO);
+        let (mut bytes, mut memory) = (0, 0);
+        for entry in &sample.measured {
+            let (writing, reading) = write_and_read(&cache, &cache, entry).await?;
+            (write, read) = (write + writing, read + reading);
+            let size = entry.size_as(self.store.get(&key).await?.unwrap_or_default())?;
+            bytes += size;
+            memory += server_memory::of_entry(entry.found.stored.len() as u64, size, entry.expires());
+        }
+        let count = u32::try_from(sample.measured.len())?.max(1);
+        let mean = |total: u64| (total + u64::from(count / 2)) / u64::from(count);
+        Ok(Figures {
+            bytes: mean(bytes),
+            write: write / count,
+            read: read / count,
+            memory: mean(memory).saturating_mul(sample.entries),
+        })
+    }
+
+    /// Without an envelope, the two compressors have to tell their entries apart while a fleet changes from one to the other.
+    async fn check_change(&self, from: &Candidate, to: &Candidate, sample: &Sample) -> anyhow::Result<()> {
+        let (older, newer) = (self.open(from, Some(to))?, self.open(to, Some(from))?);
+        for entry in &sample.measured {
+            write_and_read(&older, &newer, entry).await?;
+            write_and_read(&newer, &older, entry).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The key of the one entry that a model has at a time.
+const KEY: &str = "entry";
+
+/// Returns how long the write and the read took.
+async fn write_and_read(writer: &Cache, reader: &Cache, entry: &Entry) -> anyhow::Result<(Duration, Duration)> {
+    let began = Instant::now();
+    writer.set_cbor(KEY, entry.value.clone(), None, None).await?;
+    let written = Instant::now();
+    let value = reader.get_cbor(KEY, None).await?.unwrap_or_default();
+    let times = (written - began, written.elapsed());
+    let is_same = value == entry.value || canonical(&value).ok().is_some_and(|read| canonical(&entry.value) == Ok(read));
+    anyhow::ensure!(is_same, "it changes the value of {:?}", entry.found.key);
+    Ok(times)
 }

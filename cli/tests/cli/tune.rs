@@ -9,7 +9,7 @@ use bellwether::config::Config;
 use bellwether_tests::{Cluster, component};
 use serde_json::{Value, json};
 
-use crate::support::{on, redis};
+use crate::support::{bellwether, finish, on, redis};
 
 fn record(number: u32) -> Value {
     let pick = |words: &[&'static str], step: u32| words[(number / step) as usize % words.len()];
@@ -99,7 +99,11 @@ async fn tune_explains_an_empty_or_tiny_cache() {
     assert!(on(&server.url(), &["cache", "tune", "items"]).failed(1).contains("the cache \"items\" is empty"));
     filled(&server.url(), 7).await;
     assert!(on(&server.url(), &["cache", "tune", "items"]).failed(1).contains("only 7 entries"));
-    assert!(on(&server.url(), &["cache", "tune", "items", "--envelope", "none"]).failed(2).contains("has no envelope"));
+    assert!(
+        on(&server.url(), &["cache", "tune", "items", "--envelope", "none"])
+            .failed(1)
+            .contains("cannot be read with these settings")
+    );
 }
 
 #[tokio::test]
@@ -110,4 +114,72 @@ async fn tune_keeps_the_stages_that_the_cache_reads() {
     std::fs::write(&config, "version = 1\n[cache]\nreads_compressors = [\"lz4\", \"none\"]").unwrap();
     let tuned = on(&server.url(), &["cache", "tune", "items", "--config", config.to_str().unwrap(), "--output", folder]).ok();
     assert_eq!(tuned.matches(r#"reads_compressors = ["lz4", "none", "zlib", "zstd-"#).count(), 2, "{tuned}");
+}
+
+fn tuned(url: &str, args: &[&str]) -> Value {
+    serde_json::from_str(&on(url, &[&["cache", "tune", "items", "--json"], args].concat()).ok()).unwrap()
+}
+
+#[tokio::test]
+async fn tune_measures_the_envelope_that_computed_entries_with_tags_have() {
+    let (server, folder) = (redis(), tempfile::tempdir().unwrap());
+    let cache = filled(&server.url(), 0).await;
+    let computed = |number: u32| async move {
+        // The envelope records the time in milliseconds, and is shorter if there is none.
+        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+        record(7 + number * 6)
+    };
+    let tagged = cache.with_tags(["shop"]).unwrap();
+    for cache in [&cache, &tagged] {
+        for number in 0..120 {
+            cache.get_or_insert_with(number.to_string(), || computed(number)).await.unwrap();
+        }
+        let measured =
+            tuned(&server.url(), &["--output", folder.path().to_str().unwrap()])["candidates"][0]["bytes"].as_u64().unwrap();
+        let stored = cache.stats(120).await.unwrap().bytes / 120;
+        assert!(stored.abs_diff(measured) <= 3, "{stored} bytes are stored, and {measured} were measured");
+        cache.clear().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn tune_changes_the_compressor_of_a_cache_without_an_envelope() {
+    let (server, folder, zstd) = (redis(), tempfile::tempdir().unwrap(), component("stage-zstd").unwrap());
+    let (url, config) = (server.url(), folder.path().join("etc/bellwether.toml"));
+    let bare = "version = 1\n[cache]\nenvelope = \"none\"\nserializer = \"json\"\n";
+    std::fs::create_dir(config.parent().unwrap()).unwrap();
+    let open = async |step: &str| {
+        std::fs::write(&config, format!("{bare}{step}")).unwrap();
+        let runtime = Config::load(&config).unwrap().with_store(&url).into_builder().unwrap().build().await.unwrap();
+        runtime.caches().cache("items").open().unwrap()
+    };
+    let mut older = open("").await;
+    older.set_many((0..400).map(|number| (number.to_string(), record(number))), None).await.unwrap();
+    let before = older.stats(400).await.unwrap().bytes;
+    // The dictionary is written here, and the configuration is in another folder.
+    let args = [
+        "cache",
+        "tune",
+        "items",
+        "--json",
+        "--store",
+        &url,
+        "--config",
+        "etc/bellwether.toml",
+        "--zstd",
+        zstd.to_str().unwrap(),
+    ];
+    let report: Value = serde_json::from_str(&finish(bellwether(&args).current_dir(&folder).spawn().unwrap()).ok()).unwrap();
+    assert!(report["candidates"].as_array().unwrap().iter().all(|candidate| candidate["serializer"] == "json"), "{report}");
+    let steps = report["steps"].as_array().unwrap();
+    for (at, step) in steps.iter().enumerate() {
+        let newer = open(step["configuration"].as_str().unwrap()).await;
+        for number in 0..400 {
+            assert_eq!(newer.get(number.to_string()).await, Ok(Some(record(number))), "step {at}");
+            newer.set(number.to_string(), &record(number), None).await.unwrap();
+            assert_eq!(older.get(number.to_string()).await, Ok(Some(record(number))), "step {at}");
+        }
+        older = newer;
+    }
+    assert!(older.stats(400).await.unwrap().bytes * 2 < before, "{report}");
 }
