@@ -80,7 +80,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Run(command) => run::run(settings, command).await,
         Command::Serve(command) => serve::serve(settings, command).await,
         Command::Call(command) => call::call(settings, command).await,
-        Command::Dev(command) => dev::dev(command).await,
+        Command::Dev(_) => dev::dev().await,
         Command::Get(command) => entry::get(settings, command).await,
         Command::Set(command) => entry::set(settings, command).await,
         Command::Delete(command) => entry::delete(settings, command).await,

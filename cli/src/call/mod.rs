@@ -173,16 +173,15 @@ fn print_turn(caller: u32, after: Duration, result: Option<&Val>, json: bool) ->
 }
 
 fn list(world: &World, json: bool) -> Result<(), Failure> {
-    let functions = world.functions(world.exports());
-    let callable = || functions.iter().filter(|function| function.special_type().is_none());
+    let functions = world.callable();
     if json {
-        let rows = callable().map(|it| json!({ "name": it.name(), "signature": it.signature(), "example": it.example() }));
+        let rows = functions.iter().map(|it| json!({ "name": it.name(), "signature": it.signature(), "example": it.example() }));
         return output::json(&rows.collect());
     }
-    for function in callable() {
+    for function in &functions {
         output::line(&function.description().join("\n"))?;
     }
-    output::note(&match callable().next() {
+    output::note(&match functions.first() {
         Some(first) => format!("add a call to the command, such as {}", quoted(&first.example())),
         None => "the plugin exports no function whose values can be written as text".to_owned(),
     });

@@ -7,7 +7,7 @@ use bellwether::runtime::{ComponentInfo, Host, Plugins};
 use wasmtime::component::types::ComponentFunc;
 use wasmtime::component::wasm_wave::untyped::UntypedValue;
 use wasmtime::component::{Linker, LinkerInstance, ResourceType, Val};
-use wit_bindgen_core::wit_parser::{TypeDefKind, WorldItem, WorldKey};
+use wit_bindgen_core::wit_parser::{WorldItem, WorldKey};
 
 use super::{invocation, values};
 use crate::failure::Failure;
@@ -59,16 +59,9 @@ pub(super) fn imports(runtime: &Runtime, info: &ComponentInfo, world: &World, an
 fn define_resources(linker: &mut Linker<Host>, world: &World, items: &[(&WorldKey, &WorldItem)]) -> wasmtime::Result<()> {
     let mut defined = 0;
     for (key, item) in items {
-        let (interface, types) = match item {
-            WorldItem::Interface { id, .. } => {
-                (Some(world.resolve.name_world_key(key)), world.resolve.interfaces[*id].types.values().copied().collect())
-            }
-            WorldItem::Type { id, .. } => (None, vec![*id]),
-            WorldItem::Function(_) => continue,
-        };
-        for ty in types.into_iter().map(|id| &world.resolve.types[id]).filter(|ty| ty.kind == TypeDefKind::Resource) {
+        let interface = matches!(item, WorldItem::Interface { .. }).then(|| world.resolve.name_world_key(key));
+        for name in world.resources(item) {
             defined += 1;
-            let name = ty.name.as_deref().unwrap_or_default();
             instance(linker, interface.as_deref())?.resource(name, ResourceType::host_dynamic(defined), |_, _| Ok(()))?;
         }
     }

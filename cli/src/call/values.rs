@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use wasmtime::component::wasm_wave::ast::Node;
-use wasmtime::component::wasm_wave::parser::ParserError;
+use wasmtime::component::wasm_wave::parser::{ParserError, ParserErrorKind};
 use wasmtime::component::{Type, Val};
 
 /// Reads a value of a plain type. An error says which part of `source` does not fit.
@@ -16,6 +16,12 @@ pub(super) fn of_wave(node: &Node, source: &str, ty: &Type) -> Result<Val, Strin
 
 /// The text of an error, with the part of the source in the place of its position.
 pub(super) fn explain(error: &ParserError, source: &str) -> String {
+    // The details of these errors are the names of the parser's tokens.
+    if let (ParserErrorKind::UnexpectedToken | ParserErrorKind::InvalidToken, Some(rest)) =
+        (error.kind(), source.get(error.span().start..))
+    {
+        return format!("it cannot be read from `{rest}` on; a text needs double quotes");
+    }
     let cause = std::error::Error::source(error).map(ToString::to_string).or_else(|| error.detail().map(str::to_owned));
     let what = cause.unwrap_or_else(|| error.kind().to_string());
     source.get(error.span()).filter(|part| !part.is_empty()).map_or_else(|| what.clone(), |part| format!("{what} at `{part}`"))

@@ -87,7 +87,7 @@ Examples:
 pub(crate) async fn check(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     let fetched = settings.fetch(&options.file, options.sha256).await?;
     let info = ComponentInfo::read(fetched.clone())?;
-    let platform = options.world.read()?;
+    let platform = options.world.read(true)?;
     // A platform can give imports to a program or a handler too.
     if let Some(why) = settings.refusal(&info).filter(|_| platform.is_none() || info.kind() == ComponentKind::CoreModule) {
         return Err(Failure::new(status::UNUSABLE, format!("{}: it {why}", options.file.display())));

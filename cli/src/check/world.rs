@@ -2,7 +2,7 @@
 
 use bellwether::Runtime;
 use bellwether::runtime::{ComponentInfo, FetchedComponent, GuestPolicy};
-use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, WorldItem, WorldKey};
+use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeOwner, WorldItem, WorldKey};
 
 use super::report::Report;
 use crate::call;
@@ -77,9 +77,13 @@ fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, off
     let name = needs.resolve.name_canonicalized_world_key(key);
     let counterpart = offered.iter().find(|(other, _)| offers.resolve.name_canonicalized_world_key(other) == name);
     let (wanted, present) = (needs.functions([(key, item)]), offers.functions(counterpart));
+    let missing_resources: Vec<_> = {
+        let offered = counterpart.map(|(_, item)| offers.resources(item)).unwrap_or_default();
+        needs.resources(item).into_iter().filter(|name| is_import && !offered.contains(name)).collect()
+    };
     if counterpart.is_none() && matches!(item, WorldItem::Interface { .. }) {
-        // The linker does not ask for an import that has only types.
-        if is_import && wanted.is_empty() {
+        // The linker does not ask for an import that has only plain types.
+        if is_import && wanted.is_empty() && missing_resources.is_empty() {
             return Vec::new();
         }
         let similar = offered.keys().find(|other| offers.short_name(other) == needs.short_name(key));
@@ -100,7 +104,13 @@ fn gaps(needs: &World, (key, item): (&WorldKey, &WorldItem), offers: &World, off
             is_missing: present.is_none(),
         })
     };
-    wanted.iter().filter_map(gap).collect()
+    let resource = |name: &str| Gap {
+        name: name.to_owned(),
+        wanted: format!("resource {name}"),
+        present: NOTHING.to_owned(),
+        is_missing: true,
+    };
+    missing_resources.into_iter().map(resource).chain(wanted.iter().filter_map(gap)).collect()
 }
 
 fn same_types(one: &Function<'_>, other: &Function<'_>) -> bool {
@@ -116,7 +126,7 @@ fn all_same((world, types): (&World, &[Type]), (other_world, others): (&World, &
         })
 }
 
-/// All that matters of a type, except for its parts. Its own name does not matter, unless it is a resource.
+/// All that matters of a type, except for its parts. Only for a resource do its name and its interface matter.
 fn outline(world: &World, ty: Type) -> (&'static str, Vec<String>) {
     let Some(kind) = world.kind(ty) else { return ("", vec![world.type_name(ty)]) };
     let members = match kind {
@@ -128,7 +138,14 @@ fn outline(world: &World, ty: Type) -> (&'static str, Vec<String>) {
         TypeDefKind::Flags(flags) => flags.flags.iter().map(|flag| flag.name.clone()).collect(),
         TypeDefKind::Result(result) => vec![result.ok.is_some().to_string()],
         TypeDefKind::FixedLengthList(_, length) => vec![length.to_string()],
-        TypeDefKind::Handle(Handle::Own(resource) | Handle::Borrow(resource)) => vec![world.type_name(Type::Id(*resource))],
+        TypeDefKind::Handle(Handle::Own(resource) | Handle::Borrow(resource)) => {
+            let Type::Id(resource) = world.dealias(Type::Id(*resource)) else { return ("", Vec::new()) };
+            let interface = match world.resolve.types[resource].owner {
+                TypeOwner::Interface(id) => world.resolve.canonicalized_id_of(id),
+                _ => None,
+            };
+            [world.type_name(ty)].into_iter().chain(interface).collect()
+        }
         _ => Vec::new(),
     };
     (kind.as_str(), members)
@@ -165,6 +182,22 @@ mod tests {
         for (from, to) in changes {
             assert_eq!(after(from, to), [""; 0], "{to}");
         }
+    }
+
+    #[test]
+    fn world_tells_resources_of_two_interfaces_apart() {
+        let world = |of: &str| {
+            let interfaces = "package my:shop; interface cash { resource account; } interface card { resource account; }";
+            World::of_text(&format!(
+                "{interfaces} world shop {{ use {of}.{{account}}; export pay: func(account: borrow<account>); }}"
+            ))
+        };
+        let found = |of| {
+            differences(&world("cash"), &world(of), &["my:shop/cash", "my:shop/card", "account"]).into_iter().map(|it| it.what)
+        };
+        assert_eq!(found("cash").count(), 0);
+        let expected = ["exports `pay` with another type", "imports `my:shop/card`, which the world does not offer"];
+        assert_eq!(found("card").collect::<Vec<_>>(), expected);
     }
 
     #[test]

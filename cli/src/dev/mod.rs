@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use bellwether::runtime::{ComponentInfo, ComponentKind};
 use clap::{Args, Parser as _};
 use futures_util::FutureExt as _;
+use rustix::process::Signal;
 use tokio::process::Command;
+use tokio::time::timeout;
 
 use self::project::Project;
 use self::sources::Sources;
@@ -31,7 +33,7 @@ mod sources;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {
-    /// Builds only once, and ends with the status of the command. It comes before ARGS.
+    /// Builds only once, and ends with the status of the command.
     #[arg(long)]
     once: bool,
 
@@ -50,23 +52,29 @@ Examples:
 /// How long a build or a guest has to end by itself. A guest releases its locks in that time.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Performs [`Options`].
-pub(crate) async fn dev(options: &Options) -> Result<u8, Failure> {
+/// Performs [`Options`], which it takes from the command line as that was typed.
+pub(crate) async fn dev() -> Result<u8, Failure> {
     let mut signals = Signals::listen()?;
-    let command_line = CommandLine::of(std::env::args_os().collect(), options.once);
-    let mut session = Session { project: Project::here()?, command_line, once: options.once, using: None };
-    let status = tokio::select! {
-        status = session.run() => status,
-        signal = signals.next() => Ok(signals::exit_status(signal.as_raw())),
+    let mut session = Session { project: Project::here()?, command_line: CommandLine::of(std::env::args_os()), using: None };
+    let signal = tokio::select! {
+        status = session.run() => return status,
+        signal = signals.next() => signal,
     };
-    tokio::join!(session.project.end_build(), Use::end(session.using.take()));
-    status
+    let end_use = async {
+        let Some(Use { process, .. }) = &mut session.using else { return };
+        // The terminal has sent the signal to a program in its foreground too. A second signal would cut off the release of its locks.
+        if process.group().is_none() && signal != Signal::TERM {
+            let _ = timeout(GRACE, process.ended()).await;
+        }
+        process.end(GRACE).await;
+    };
+    tokio::join!(session.project.end_build(), end_use);
+    Ok(signals::exit_status(signal.as_raw()))
 }
 
 struct Session {
     project: Project,
     command_line: CommandLine,
-    once: bool,
     using: Option<Use>,
 }
 
@@ -77,17 +85,9 @@ struct Use {
     process: Running,
 }
 
-impl Use {
-    async fn end(this: Option<Self>) {
-        if let Some(mut this) = this {
-            this.process.end(GRACE).await;
-        }
-    }
-}
-
 impl Session {
     async fn run(&mut self) -> Result<u8, Failure> {
-        if self.once {
+        if self.command_line.once {
             self.build_and_use().await?;
             return self.ended().await.map(|(_, status)| status);
         }
@@ -108,6 +108,12 @@ impl Session {
                 }
             };
             output::note(&format!("{} has changed", changed.display()));
+            if sources.changes_with_each_build() {
+                output::note(&format!(
+                    "if the build or the component writes {}, put that file into .gitignore",
+                    changed.display()
+                ));
+            }
         }
     }
 
@@ -122,8 +128,11 @@ impl Session {
             _ => "check",
         };
         output::note(&format!("built {} in {:.1} s", component.display(), began.elapsed().as_secs_f64()));
-        // The server loads the new build itself, so it keeps its connections and its store in memory.
-        if command == "serve" && self.is_using().is_some_and(|old| (old.command, &old.component) == (command, &component)) {
+        // A reload takes the new build and the configuration. The server keeps its connections and its store in memory.
+        if let Some(old) =
+            self.is_using().filter(|old| command == "serve" && (old.command, &old.component) == (command, &component))
+        {
+            old.process.send(Signal::HUP);
             return Ok(());
         }
         if let Some(old) = &mut self.using {
@@ -136,11 +145,7 @@ impl Session {
     fn start(&self, command: &str, component: &Path) -> Result<Running, Failure> {
         let program = std::env::current_exe().map_err(|why| Failure::system("cannot find this program", &why))?;
         let mut process = Command::new(program);
-        process.args(&self.command_line.before).arg(command).arg(component);
-        if command == "serve" && !self.once && !self.command_line.after.iter().any(|arg| arg == "--watch") {
-            process.arg("--watch");
-        }
-        process.args(&self.command_line.after);
+        process.args(&self.command_line.before).arg(command).arg(component).args(&self.command_line.after);
         // Only a program reads the terminal. The others would get Ctrl-C twice if they were in its foreground.
         let is_program = command == "run";
         if !is_program {
@@ -169,11 +174,12 @@ impl Session {
 struct CommandLine {
     before: Vec<OsString>,
     after: Vec<OsString>,
+    once: bool,
 }
 
 impl CommandLine {
     /// `all` begins with the name of the program.
-    fn of(all: Vec<OsString>, once: bool) -> Self {
+    fn of(all: impl IntoIterator<Item = OsString>) -> Self {
         let (mut before, mut after) = (Vec::new(), all.into_iter());
         for arg in after.by_ref() {
             // The word can also be the value of an option, as in `--prefix dev`.
@@ -184,10 +190,9 @@ impl CommandLine {
             before.push(arg);
         }
         let mut after: Vec<_> = after.collect();
-        if let Some(own) = after.iter().position(|arg| once && arg == "--once") {
-            after.remove(own);
-        }
-        Self { before: before.into_iter().skip(1).collect(), after }
+        let own = after.iter().take_while(|arg| *arg != "--").position(|arg| arg == "--once");
+        let once = own.map(|own| after.remove(own)).is_some();
+        Self { before: before.into_iter().skip(1).collect(), after, once }
     }
 }
 
@@ -198,7 +203,7 @@ mod tests {
     #[test]
     fn dev_passes_on_all_arguments_but_its_own() {
         let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
-        let found = CommandLine::of(words("bellwether --prefix dev dev -v --once --dir dev -- --once"), true);
-        assert_eq!(found, CommandLine { before: words("--prefix dev"), after: words("-v --dir dev -- --once") });
+        let found = CommandLine::of(words("bellwether --prefix dev dev -v --dir dev --once -- --once"));
+        assert_eq!(found, CommandLine { before: words("--prefix dev"), after: words("-v --dir dev -- --once"), once: true });
     }
 }

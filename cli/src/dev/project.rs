@@ -99,19 +99,12 @@ impl Project {
 
     /// The component that a script has written. A script that finds nothing to do writes none.
     fn written_since(&self, before: &Components) -> Result<PathBuf, &'static str> {
-        let rank = |(file, time): &(PathBuf, Option<SystemTime>)| {
-            (
-                before.get(file) != Some(time),
-                self.built.as_ref() == Some(file),
-                file.file_stem() == self.folder.file_name(),
-                *time,
-            )
-        };
-        components()
-            .into_iter()
-            .max_by_key(rank)
-            .map(|(file, _)| file)
-            .ok_or("left no .wasm file in this folder: let it write one")
+        let ranked = components().into_iter().map(|(file, time)| {
+            let is_own = self.built.as_ref() == Some(&file) || file.file_stem() == self.folder.file_name();
+            (before.get(&file) != Some(&time), is_own, time, file)
+        });
+        let best = ranked.filter(|(is_written, is_own, ..)| *is_written || *is_own).max();
+        best.map(|(.., file)| file).ok_or("written no .wasm file into this folder: let it write the component there")
     }
 
     /// The component that cargo's messages name.

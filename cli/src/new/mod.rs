@@ -87,7 +87,7 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
     if ["bellwether", "bellwether-cbor", "bellwether-guest"].contains(&name) {
         return Err(Failure::usage(format!("{name} is the name of a package of the SDK: give another one")));
     }
-    let platform = world.read()?;
+    let platform = world.read(false)?;
     if platform.is_some() && *kind != Kind::Plugin {
         return Err(Failure::usage("only a plugin has the world of a platform: write `new plugin`, or leave --world out"));
     }

@@ -1,5 +1,7 @@
 //! What a new plugin has because of the world of its platform.
 
+use wit_bindgen_core::wit_parser::Resolve;
+
 use super::{Language, stubs, templates};
 use crate::failure::Failure;
 use crate::world::{WitFiles, World, quoted};
@@ -17,23 +19,41 @@ impl OwnWorld {
     /// For a world that has no stubs in this language.
     pub(super) fn new(language: Language, platform: &World, files: WitFiles) -> Result<Self, Failure> {
         // The project has a world of its own around the platform's, so the platform's files stay as they are.
-        let (mut lines, mut package) = (vec![format!("include {};", platform.name())], Vec::new());
+        let (mut lines, mut package) = (vec![format!("include {};", escaped(&platform.name()))], Vec::new());
         // The SDK for Rust brings its imports along. The others use those of the world.
         if language != Language::Rust {
-            if !platform.imports().keys().any(|key| platform.resolve.name_world_key(key).starts_with("bellwether:sync/")) {
-                lines.push("include bellwether:sync/imports@1.0.0;".to_owned());
-            }
+            // The SDKs work with one version at a time.
+            let used =
+                platform.resolve.package_names.keys().find(|package| package.namespace == "bellwether" && package.name == "sync");
+            let imports =
+                used.map_or_else(|| "bellwether:sync/imports@1.0.0".to_owned(), |package| package.interface_id("imports"));
+            lines.push(format!("include {imports};"));
             if !platform.resolve.package_names.keys().any(|package| package.namespace == "wasi" && package.name == "config") {
                 lines.push("import wasi:config/store@0.2.0-rc.1;".to_owned());
                 package.push(("config.wit".into(), templates::text("wit/plugin/config.wit").to_owned()));
             }
         }
+        // The world can be that of another plugin's project.
+        let mut own = "plugin".to_owned();
+        while platform.resolve.package_names.keys().any(|package| package.namespace == "local" && package.name == own) {
+            own += "-too";
+        }
         package
-            .push(("plugin.wit".into(), format!("package local:plugin;\n\nworld plugin {{\n    {}\n}}\n", lines.join("\n    "))));
+            .push(("plugin.wit".into(), format!("package local:{own};\n\nworld plugin {{\n    {}\n}}\n", lines.join("\n    "))));
         let (world, wit) = files.below(package)?;
         let mut files = stubs::generate(language, &world)?;
         files.extend(wit.layout()?.into_iter().map(|(path, text)| (format!("wit/{path}"), text.to_owned())));
-        let callable = world.functions(world.exports()).into_iter().find(|function| function.special_type().is_none());
-        Ok(Self { files, example: callable.map(|function| quoted(&function.example())).unwrap_or_default() })
+        let example = world.callable().first().map(|function| quoted(&function.example()));
+        Ok(Self { files, example: example.unwrap_or_default() })
     }
+}
+
+/// The name of a world, with `%` before each part that is a keyword of WIT.
+fn escaped(name: &str) -> String {
+    let is_keyword = |word: &str| Resolve::default().push_source("", &format!("package a:{word};")).is_err();
+    let parts = name.split_inclusive([':', '/', '@']).enumerate().map(|(number, part)| {
+        // The fourth part is the version.
+        if number < 3 && is_keyword(part.trim_end_matches([':', '/', '@'])) { format!("%{part}") } else { part.to_owned() }
+    });
+    parts.collect()
 }

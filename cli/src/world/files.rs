@@ -27,20 +27,21 @@ pub(crate) struct WorldOptions {
 pub(crate) struct WitFiles {
     /// The package of the world is the first.
     packages: Vec<Package>,
+    unstable: bool,
 }
 
 /// The paths and texts of a package's files.
 pub(crate) type Package = Vec<(PathBuf, String)>;
 
 impl WorldOptions {
-    /// `None` without the option.
+    /// `None` without the option. `unstable` says whether items with `@unstable` count: `bindgen!` has them, the tools for guests do not.
     ///
     /// # Errors
     /// If a file cannot be read or is no valid WIT, and if it is not clear which world is meant.
-    pub(crate) fn read(&self) -> Result<Option<(World, WitFiles)>, Failure> {
+    pub(crate) fn read(&self, unstable: bool) -> Result<Option<(World, WitFiles)>, Failure> {
         let Some(path) = &self.world else { return Ok(None) };
         let folder = if path.is_dir() { path } else { path.parent().unwrap_or(Path::new("")) };
-        let (mut files, deps) = (WitFiles { packages: vec![read_package(path)?] }, folder.join("deps"));
+        let (mut files, deps) = (WitFiles { packages: vec![read_package(path)?], unstable }, folder.join("deps"));
         if deps.is_dir() {
             for entry in entries(&deps)?.iter().filter(|entry| entry.is_dir() || is_wit(entry)) {
                 files.packages.push(read_package(entry)?);
@@ -91,6 +92,7 @@ impl WitFiles {
             }
         }
         let (main, mut resolve) = (groups.remove(0), Resolve::default());
+        resolve.all_features = self.unstable;
         let package = resolve.push_groups(main, groups).map_err(|why| {
             let remedy =
                 "If the package has several files, give --world their folder. Other packages belong in `deps` beside them";

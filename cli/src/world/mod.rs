@@ -67,6 +67,24 @@ impl World {
         found
     }
 
+    /// The names of the resources that an import or export defines. Those that it only uses are left out.
+    pub(crate) fn resources(&self, item: &WorldItem) -> Vec<&str> {
+        let types = match item {
+            WorldItem::Interface { id, .. } => self.resolve.interfaces[*id].types.values().copied().collect(),
+            WorldItem::Type { id, .. } => vec![*id],
+            WorldItem::Function(_) => Vec::new(),
+        };
+        let types = types.into_iter().map(|id| &self.resolve.types[id]);
+        types.filter(|ty| ty.kind == TypeDefKind::Resource).filter_map(|ty| ty.name.as_deref()).collect()
+    }
+
+    /// The exports that are worth showing to a user of the shell.
+    pub(crate) fn callable(&self) -> Vec<Function<'_>> {
+        let mut functions = self.functions(self.exports());
+        functions.retain(|function| function.special_type().is_none() && function.wit.kind.resource().is_none());
+        functions
+    }
+
     /// The name of an interface, without its package.
     pub(crate) fn short_name<'a>(&'a self, key: &'a WorldKey) -> &'a str {
         match key {

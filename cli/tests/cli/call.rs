@@ -129,6 +129,7 @@ fn call_shows_the_signature_for_a_wrong_argument() {
         ("echo({total: 1, weight: 1, not: some(none)})", "the field `not` is unknown"),
         ("echo({total: 1", "the call is no WAVE"),
         ("echo(“ä”)", "the call is no WAVE"),
+        ("echo(Hamlet)", "a text needs double quotes"),
     ];
     for (call, why) in mistakes {
         // The first call is right, and must not be made.

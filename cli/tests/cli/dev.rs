@@ -16,6 +16,7 @@ mkdir -p build && echo >>build/runs && date +%N >Cargo.lock
 [ "$(cat source)" != slow ] || { echo $$ >build/pid; echo "building slowly"; exec sleep 600; }
 cp "$(cat source)" build/app.wasm
 mv build/app.wasm app.wasm
+[ ! -e late-failure ]
 "#;
 
 struct Project(TempDir);
@@ -77,7 +78,7 @@ impl Drop for Dev {
 #[test]
 fn dev_calls_a_plugin_again_after_each_edit() {
     let project = Project::of("example-tickets");
-    project.write(".gitignore", "notes.txt\n");
+    project.write(".gitignore", "notes.txt\n/build/\n");
     let mut dev = project.dev(&[r#"sell("Hamlet")"#]);
     project.shows("ok(40)", 1);
     for no_source in ["notes.txt", ".source.swp", "source~"] {
@@ -108,13 +109,37 @@ fn dev_serves_the_last_good_build() {
     project.shows("the last good build keeps running", 1);
     project.write("source", "build.sh");
     project.shows("the last good build keeps running", 2);
+    project.write("late-failure", "");
+    project.shows("the last good build keeps running", 3);
+    project.write("source", &built("test-http"));
+    project.shows("the last good build keeps running", 4);
+    project.write("unrelated", "");
+    project.shows("the last good build keeps running", 5);
     assert!(first());
 
-    project.write("source", &built("test-http"));
-    project.shows("loaded app.wasm again", 1);
+    fs::remove_file(project.0.path().join("late-failure")).unwrap();
+    project.shows("new or changed: the guest app.wasm", 1);
     assert!(!first() && get(address, "/hello").starts_with("HTTP/1.1 200 OK"));
     assert_eq!(dev.end(), Some(143));
     assert!(std::net::TcpStream::connect(address).is_err());
+}
+
+#[test]
+fn dev_watches_what_git_would_commit() {
+    let repository = Project::of("example-tickets");
+    for folder in [".git", "app/types", "app/dist"] {
+        fs::create_dir_all(repository.0.path().join(folder)).unwrap();
+    }
+    repository.write(".gitignore", "dist/\n");
+    repository.write("app/.gitignore", "");
+    repository.write("app/build.sh", "date +%N >dist/out; [ ! -e types/loop ] || date +%N >stamp; exit 3");
+    let output = fs::File::create(repository.0.path().join("output")).unwrap();
+    let _dev = Dev(bellwether(&["dev"]).current_dir(repository.0.path().join("app")).stderr(output).spawn().unwrap());
+    repository.shows("waiting for an edit", 1);
+    repository.write("app/types/loop", "");
+    repository.shows("if the build or the component writes stamp, put that file into .gitignore", 1);
+    let output = repository.read("output");
+    assert!(output.contains("types/loop has changed") && !output.contains("dist/out"), "{output}");
 }
 
 #[test]
@@ -143,5 +168,6 @@ fn dev_says_what_a_folder_lacks() {
     let project = Project(tempfile::tempdir().unwrap());
     assert!(project.once(&[]).failed(66).contains("create one with `bellwether new`"));
     project.write("build.sh", "true");
-    assert!(project.once(&[]).failed(127).contains("left no .wasm file"));
+    project.write("another.wasm", "");
+    assert!(project.once(&[]).failed(127).contains("written no .wasm file"));
 }

@@ -46,6 +46,8 @@ fn world_shows_what_a_plugin_lacks() {
     ] {
         assert!(checked.stdout.contains(expected), "{expected} in {}", checked.stdout);
     }
+    let unstable = SHOP.replace("  export", "@unstable(feature = refunds) export refund: func(); export");
+    assert!(check("example-tickets", &unstable).stdout.contains("It lacks the export `refund`"));
     assert!(check("test-plugin", SHOP).stdout.contains("It imports `price`, which the world does not offer"));
 }
 
@@ -70,12 +72,21 @@ fn world_is_read_as_people_save_it() {
         assert!(read("README.md").contains("bellwether dev 'sales.sell()'") && !read("README.md").contains("{{"));
         assert_eq!(read("wit/deps/my-shop-1.0.0/shop.wit"), world.trim_start_matches('\u{feff}'));
         assert!(
-            read("wit/deps/bellwether-sync-0.2.1/lock.wit").contains("@0.2.1") && !read("wit/plugin.wit").contains("bellwether")
+            read("wit/deps/bellwether-sync-0.2.1/lock.wit").contains("@0.2.1") && !read("wit/plugin.wit").contains("imports@1")
         );
         // The project's own copy is complete.
         let checked = run_in(&files.path().join(language), &["check", &built("example-tickets"), "--world", "wit"]);
         assert!(checked.stdout.contains("It lacks the export `my:shop/sales@1.0.0`"), "{checked:?}");
     }
+}
+
+#[test]
+fn world_of_any_name_gets_locks_and_caches() {
+    let world = "package local:plugin; world %stream { use bellwether:sync/types@1.0.0.{error}; export sell: func() -> result<_, error>; }";
+    let files = folder(&[("shop.wit", world.as_bytes())]);
+    run_in(&files, &["new", "plugin", "app", "--language", "python", "--world", "shop.wit"]).ok();
+    let own = fs::read_to_string(files.path().join("app/wit/plugin.wit")).unwrap();
+    assert!(own.contains("include local:plugin/%stream;\n    include bellwether:sync/imports@1.0.0;"), "{own}");
 }
 
 #[test]

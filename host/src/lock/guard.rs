@@ -161,9 +161,9 @@ impl Guard {
     /// [`Error::NotHeld`] if the lock was lost or released before; [`Error::Unavailable`] if the store cannot be reached.
     pub async fn release(&self) -> Result<(), Error> {
         let held = &self.held;
-        let hold = held.give_up(LossReason::Released)?;
+        let hold_span = held.give_up(LossReason::Released)?;
         let _unless_settled = ReleaseOnDrop { held };
-        let span = tracing::debug_span!(parent: &hold, "release", lock = self.name(), fence = self.fence());
+        let span = tracing::debug_span!(parent: &hold_span, "release", lock = self.name(), fence = self.fence());
         match release_and_hand_off(&held.shared.queues, &held.lock, &held.token, None).instrument(span).await? {
             ReleaseOutcome::Now | ReleaseOutcome::Passed { .. } | ReleaseOutcome::Before => {
                 held.mark_released();

@@ -39,7 +39,7 @@ pub(super) fn generate(language: Language, world: &World) -> Result<Files, Failu
     }
     match language {
         Language::Rust => Ok(rust::generate(world)),
-        Language::Python => Ok(python::generate(world)),
+        Language::Python => python::generate(world),
         Language::TypeScript => typescript::generate(world),
         Language::C => Err(refused("there are no stubs for C".to_owned())),
     }

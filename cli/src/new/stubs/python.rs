@@ -1,5 +1,7 @@
 //! Stubs in Python, with the names that componentize-py gives.
 
+use std::fmt::Write as _;
+
 use heck::{ToShoutySnakeCase as _, ToSnakeCase as _, ToUpperCamelCase as _};
 use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeId, WorldKey};
 
@@ -7,6 +9,7 @@ use super::{
     Files, Home, Names, comment, escaped, has_empty_value, home_of, indented, interface_id, is_constructor, is_method, original,
     params, platform_comment, returned, scopes, wit_name,
 };
+use crate::failure::Failure;
 use crate::world::{Function, World};
 
 const KEYWORDS: &str = "False None True and as assert async await break class continue def del elif else except finally for from global \
@@ -17,10 +20,15 @@ const HEAD: &str = r#""""A plugin: it exports the functions of the world in `wit
 Locks and caches: `from bellwether_guest import Cache, lock`.
 """"#;
 
+/// A class can use a name before that is defined, and a method called `list` does not hide the type.
+const LATE_ANNOTATIONS: &str = "from __future__ import annotations";
+
+const SDK: &str = "bellwether_guest";
+
 /// The module of `Ok`, `Err`, `Result` and `Some`.
 const TYPES: &str = "componentize_py_types";
 
-pub(super) fn generate(world: &World) -> Files {
+pub(super) fn generate(world: &World) -> Result<Files, Failure> {
     let (scopes, mut files) = (scopes(world), Vec::new());
     // componentize-py finds the classes by their names, so no import may take one.
     let class_of =
@@ -34,24 +42,23 @@ pub(super) fn generate(world: &World) -> Files {
         // It looks for the resources of an interface in a module of that name.
         let names: Vec<_> = scope.resources.iter().map(|(id, _)| camel(wit_name(world, *id))).collect();
         let (mut module, name) = (Writer::new(world, &names), snake(&unique_name(world, Home::Export(key))));
+        if name == "app" {
+            return Err(Failure::usage(
+                "the resources of the interface `app` would need a second app.py: give the interface another name",
+            ));
+        }
         (module.in_interface, module.resources_of) = (true, Some(key));
         let code: String =
             names.iter().zip(&scope.resources).map(|(name, (_, functions))| module.class(name, functions)).collect();
-        let head = format!(
-            "\"\"\"The resources of the interface `{}`.\"\"\"\n\nfrom __future__ import annotations",
-            world.short_name(key)
-        );
+        let head = format!("\"\"\"The resources of the interface `{}`.\"\"\"\n\n{LATE_ANNOTATIONS}", world.short_name(key));
         files.push((format!("{name}.py"), format!("{head}\n{}{code}", module.imports())));
     }
-    let platform = platform_comment(world, "#", |function| {
-        format!(
-            "from {} import {}",
-            module(world, function.interface.map_or(Home::World, Home::Import)),
-            snake(&function.wit.name)
-        )
+    let platform = platform_comment(world, "#", |function| match function.interface {
+        Some(WorldKey::Name(_)) => format!("{}, which componentize-py cannot import from an inline interface", function.name()),
+        key => format!("from {} import {}", module(world, key.map_or(Home::World, Home::Import)), snake(&function.wit.name)),
     });
-    files.push(("app.py".to_owned(), format!("{HEAD}\n{}{platform}{classes}", app.imports())));
-    files
+    files.push(("app.py".to_owned(), format!("{HEAD}\n\n{LATE_ANNOTATIONS}\n{}{platform}{classes}", app.imports())));
+    Ok(files)
 }
 
 struct Writer<'a> {
@@ -68,10 +75,13 @@ impl<'a> Writer<'a> {
     }
 
     fn imports(&self) -> String {
-        let lines =
-            self.names.imports().into_iter().map(|(module, items)| format!("from {module} import {}\n", items.join(", ")));
-        let lines: String = lines.collect();
-        if lines.is_empty() { lines } else { format!("\n{lines}") }
+        // Linters expect the modules of the project itself after the others.
+        let mut blocks = [String::new(), String::new()];
+        for (module, items) in self.names.imports() {
+            let is_own = ![SDK, TYPES, "wit_world"].contains(&module.split('.').next().unwrap_or_default());
+            let _ = writeln!(blocks[usize::from(is_own)], "from {module} import {}", items.join(", "));
+        }
+        blocks.map(|block| if block.is_empty() { block } else { format!("\n{block}") }).concat()
     }
 
     fn class(&mut self, name: &str, functions: &[Function<'_>]) -> String {
@@ -95,7 +105,7 @@ impl<'a> Writer<'a> {
         let name = if is_constructor(function) { "__init__".to_owned() } else { snake(function.wit.item_name()) };
         let mut decorators = if is_static { "@classmethod\n".to_owned() } else { String::new() };
         if has_error_text && !function.wit.kind.is_async() {
-            decorators = format!("{decorators}@{}.fallible\n", self.names.import("bellwether_guest", "exports"));
+            decorators = format!("{decorators}@{}.fallible\n", self.names.import(SDK, "exports"));
         }
         let (asynchronous, result) = (if function.wit.kind.is_async() { "async " } else { "" }, self.optional_ty(result));
         format!(
