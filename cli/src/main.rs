@@ -19,6 +19,7 @@ mod entry;
 mod failure;
 mod held_locks;
 mod http_cache;
+mod http_client;
 mod inspect;
 mod install;
 mod json_log;

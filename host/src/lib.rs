@@ -66,6 +66,8 @@ mod compat;
 mod component_info;
 #[cfg(feature = "component")]
 pub mod config;
+#[cfg(any(feature = "redis", feature = "http", feature = "oci"))]
+mod crypto_provider;
 #[doc(hidden)]
 pub mod envelope;
 pub mod error;

@@ -1,6 +1,5 @@
 //! Fetches the metrics of processes again and again.
 
-use std::error::Error;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
@@ -12,6 +11,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::exposition::{self, Values};
 use crate::failure::Failure;
+use crate::http_client;
 
 /// How long a process has for its whole page.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -77,15 +77,9 @@ impl Scraper {
                 addresses.push(address.clone());
             }
         }
-        // reqwest needs a provider even without TLS. The error only says that there is one already.
-        #[allow(deprecated, reason = "the other provider compiles C for minutes")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let needs_tls = addresses.iter().any(|address| address.0.scheme() == "https");
         // Prometheus does not use the proxies of the environment either.
-        let mut client = Client::builder().timeout(TIMEOUT).no_proxy().redirect(Policy::none());
-        if addresses.iter().all(|address| address.0.scheme() == "http") {
-            // A small container has no certificates.
-            client = client.tls_certs_only([]);
-        }
+        let client = http_client::builder(needs_tls).timeout(TIMEOUT).no_proxy().redirect(Policy::none());
         let client = client.build().map_err(|why| Failure::system("cannot read metrics", &cause(&why)))?;
         Ok(Self { client, addresses })
     }
@@ -128,13 +122,8 @@ impl Scraper {
     }
 }
 
-/// The innermost error. The outer ones only say that a request has failed.
 fn cause(error: &reqwest::Error) -> String {
-    if error.is_timeout() {
-        return format!("no answer within {}s", TIMEOUT.as_secs());
-    }
-    let chain = std::iter::successors(Some(error as &dyn Error), |&error| error.source());
-    chain.last().map(ToString::to_string).unwrap_or_default()
+    if error.is_timeout() { format!("no answer within {}s", TIMEOUT.as_secs()) } else { http_client::cause(error) }
 }
 
 #[cfg(test)]

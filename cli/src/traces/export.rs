@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use opentelemetry::KeyValue;
-use opentelemetry_otlp::{Protocol, RetryPolicy, WithExportConfig as _, WithHttpConfig as _};
+use opentelemetry_otlp::{OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT, Protocol, RetryPolicy, WithExportConfig as _, WithHttpConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use tracing::Metadata;
 
-use crate::output;
+use crate::{http_client, output};
 
 /// How long the end of the program waits for the collector.
 const LAST_EXPORT: Duration = Duration::from_secs(2);
@@ -37,12 +37,14 @@ impl Export {
     }
 
     fn connect() -> Result<Self, String> {
-        // The HTTP client needs this. It fails if there is a default already.
-        #[allow(deprecated, reason = "the other provider compiles C for minutes")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let needs_tls = otlp_setting(variable, "ENDPOINT").is_some_and(|(url, _)| url.starts_with("https:"));
+        let timeout = otlp_setting(variable, "TIMEOUT").and_then(|(millis, _)| millis.parse().ok()).map(Duration::from_millis);
+        let client = reqwest::blocking::ClientBuilder::from(http_client::builder(needs_tls));
+        let client = client.timeout(timeout.unwrap_or(OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT)).build();
+        let client = client.map_err(|why| http_client::cause(&why))?;
         // Retries would keep the end of every run waiting for a collector that is not there.
         let otlp = opentelemetry_otlp::SpanExporter::builder().with_http().with_retry_policy(RetryPolicy::disabled());
-        let otlp = otlp.with_protocol(Protocol::HttpBinary).build().map_err(|why| why.to_string())?;
+        let otlp = otlp.with_http_client(client).with_protocol(Protocol::HttpBinary).build().map_err(|why| why.to_string())?;
         let has_failed = Arc::<AtomicBool>::default();
         let exporter = Exporter { otlp, has_failed: Arc::clone(&has_failed) };
         let provider = SdkTracerProvider::builder().with_resource(resource()).with_batch_exporter(exporter).build();
@@ -66,14 +68,17 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
+/// A setting of the exporter in lower case, and the name of its variable. The variable for traces takes precedence over that for
+/// all signals.
+fn otlp_setting(variable: impl Fn(&str) -> Option<String>, setting: &str) -> Option<(String, String)> {
+    let names = [format!("OTEL_EXPORTER_OTLP_TRACES_{setting}"), format!("OTEL_EXPORTER_OTLP_{setting}")];
+    names.into_iter().find_map(|name| Some((variable(&name)?.to_ascii_lowercase(), name)))
+}
+
 /// Whether these variables ask for an export. An error says what this program cannot do of that.
 fn is_wanted(variable: impl Fn(&str) -> Option<String>) -> Result<bool, String> {
     let word = |name: &str| variable(name).map(|value| value.to_ascii_lowercase());
-    // The variable for traces takes precedence over that for all signals.
-    let of_otlp = |setting: &str| {
-        let names = [format!("OTEL_EXPORTER_OTLP_TRACES_{setting}"), format!("OTEL_EXPORTER_OTLP_{setting}")];
-        names.into_iter().find_map(|name| Some((word(&name)?, name)))
-    };
+    let of_otlp = |setting| otlp_setting(&variable, setting);
     let (exporters, endpoint) = (word("OTEL_TRACES_EXPORTER"), of_otlp("ENDPOINT"));
     let is_off = word("OTEL_SDK_DISABLED").as_deref() == Some("true") || exporters.as_deref() == Some("none");
     if is_off || (exporters.is_none() && endpoint.is_none()) {
@@ -122,7 +127,7 @@ impl SpanExporter for Exporter {
         let sent = self.otlp.export(batch).await;
         match (self.has_failed.swap(sent.is_err(), Relaxed), sent) {
             (false, Err(why)) => {
-                output::warn(&format!("spans are lost until the collector at the OTLP endpoint takes them: {why}"))
+                output::warn(&format!("spans are lost until the collector at the OTLP endpoint takes them: {why}"));
             }
             (true, Ok(())) => output::note("the collector takes spans again"),
             _ => {}

@@ -13,7 +13,6 @@ use oci_client::client::{ClientConfig, ClientProtocol};
 use oci_client::errors::{OciDistributionError, OciErrorCode};
 use oci_client::secrets::RegistryAuth;
 use oci_client::{Client, RegistryOperation};
-use rustls::crypto::{CryptoProvider, ring};
 
 use super::layout::{ACCEPTED, Layer, MANIFEST};
 use super::registries::Progress;
@@ -90,11 +89,7 @@ impl Session {
 }
 
 fn client(registry: &Registry) -> Result<Client, RegistryFault> {
-    // The client cannot be given a provider. This fails only if another thread was faster.
-    if CryptoProvider::get_default().is_none() {
-        #[allow(deprecated, reason = "the other provider compiles C for minutes, and a program can install it as its default")]
-        let _ = ring::default_provider().install_default();
-    }
+    crate::crypto_provider::install();
     let mut config = ClientConfig {
         protocol: if registry.is_plain() { ClientProtocol::Http } else { ClientProtocol::Https },
         // Not all registries take a blob in several parts.

@@ -15,7 +15,6 @@ use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use rustls::crypto::{CryptoProvider, ring};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tower_service::Service;
@@ -141,8 +140,7 @@ fn tls() -> Option<rustls::ClientConfig> {
         tracing::warn!("a certificate of the system cannot be read: {why}");
     }
     trusted.add_parsable_certificates(found.certs);
-    #[allow(deprecated, reason = "the other provider compiles C for minutes, and a program can install it as its default")]
-    let provider = CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()));
+    let provider = crate::crypto_provider::get();
     let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.inspect_err(|why| tracing::warn!("guests cannot send HTTP requests: {why}")).ok()?;
     Some(config.with_root_certificates(trusted).with_no_client_auth())

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -120,8 +120,7 @@ impl std::fmt::Debug for TlsConnector {
 
 /// Reads the certificates. The error continues a sentence about the address.
 fn client_config(settings: &Encryption) -> Result<Arc<ClientConfig>, String> {
-    #[allow(deprecated, reason = "the other provider compiles C for minutes, and a program can install it as its default")]
-    let provider = CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()));
+    let provider = crate::crypto_provider::get();
     let verifier: Arc<dyn ServerCertVerifier> = if settings.verify == Verify::Nothing {
         Arc::new(NoVerification(provider.clone()))
     } else {
