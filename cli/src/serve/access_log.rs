@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Uri, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
-use tracing::Level;
+use tracing::{Level, Span};
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 
 use crate::{json_log, output};
@@ -81,6 +81,8 @@ pub(super) type AnyBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send 
 pub(super) struct LoggedBody {
     pub(super) body: AnyBody,
     pub(super) log: Option<Entry>,
+    /// That of the request, so that the warning about a body that breaks off is in its trace.
+    pub(super) span: Span,
 }
 
 impl Body for LoggedBody {
@@ -88,8 +90,9 @@ impl Body for LoggedBody {
     type Error = <AnyBody as Body>::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
-        let frame = ready!(pin!(&mut self.body).poll_frame(cx));
-        if let (Some(Ok(frame)), Some(log)) = (&frame, &mut self.log) {
+        let Self { body, log, span } = &mut *self;
+        let frame = ready!(span.in_scope(|| pin!(body).poll_frame(cx)));
+        if let (Some(Ok(frame)), Some(log)) = (&frame, log) {
             log.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
         }
         Poll::Ready(frame)

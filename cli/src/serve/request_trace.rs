@@ -9,6 +9,8 @@ use tracing::field::Empty;
 
 use crate::traces;
 
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+
 /// The span of a request, and its `traceparent`. The fields have the names of OpenTelemetry's conventions. The query and the
 /// headers are left out, because they can have secrets.
 pub(super) fn begin<B>(request: &mut Request<B>) -> (Span, HeaderValue) {
@@ -20,6 +22,10 @@ pub(super) fn begin<B>(request: &mut Request<B>) -> (Span, HeaderValue) {
         http.response.status_code = Empty,
         otel.status_code = Empty,
     );
+    if request.headers().get(TRACEPARENT).is_some_and(|given| !is_valid(given.as_bytes())) {
+        request.headers_mut().remove(TRACEPARENT);
+        request.headers_mut().remove("tracestate");
+    }
     if traces::are_exported() {
         traces::continue_trace(&span, &HeaderExtractor(request.headers()));
         // So the spans of a handler that exports its own are below this one.
@@ -40,13 +46,50 @@ pub(super) fn end(span: &Span, status: StatusCode) {
 
 /// The request's `traceparent`. If it has none, it gets one, by which its log entries and those of further services can be found.
 fn traceparent<B>(request: &mut Request<B>) -> HeaderValue {
-    const NAME: HeaderName = HeaderName::from_static("traceparent");
-    if let Some(given) = request.headers().get(NAME).filter(|given| given.to_str().is_ok()) {
+    if let Some(given) = request.headers().get(TRACEPARENT) {
         return given.clone();
     }
     // Each state has other keys, which come from the system once for each thread. Only zero is not allowed.
     let random = RandomState::new();
     let [high, low, parent] = [0, 1, 2].map(|part| random.hash_one(part) | 1);
     let trace = HeaderValue::try_from(format!("00-{high:016x}{low:016x}-{parent:016x}-00"));
-    trace.inspect(|trace| drop(request.headers_mut().insert(NAME, trace.clone()))).unwrap_or(HeaderValue::from_static("-"))
+    trace.inspect(|trace| drop(request.headers_mut().insert(TRACEPARENT, trace.clone()))).unwrap_or(HeaderValue::from_static("-"))
+}
+
+/// Whether W3C Trace Context lets a trace go on with this header. The parser of OpenTelemetry also takes ids that are too short, and
+/// it allocates, which requests should not pay for while traces are off.
+fn is_valid(traceparent: &[u8]) -> bool {
+    let mut fields = traceparent.split(|byte| *byte == b'-');
+    let is_hex = |field: &[u8]| field.iter().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+    let next = |digits: usize| fields.next().filter(|field| field.len() == digits && is_hex(field));
+    let [Some(version), Some(trace), Some(parent), Some(_flags)] = [2, 32, 16, 2].map(next) else { return false };
+    let has_ids = [trace, parent].iter().all(|id| id.iter().any(|digit| *digit != b'0'));
+    // A later version can have more fields.
+    has_ids && version != b"ff" && fields.all(|field| version != b"00" && field.iter().all(u8::is_ascii_graphic))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn traceparent_is_valid_as_the_standard_says() {
+        let (trace, parent) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
+        let valid = format!("00-{trace}-{parent}-01");
+        let later = format!("01-{trace}-{parent}-01-more");
+        assert!(is_valid(valid.as_bytes()) && is_valid(later.as_bytes()));
+        for wrong in [
+            String::new(),
+            "00-abc-1-01".to_owned(),
+            valid.to_uppercase(),
+            valid.replace(trace, &"0".repeat(32)),
+            valid.replace(parent, &"0".repeat(16)),
+            format!("ff-{trace}-{parent}-01"),
+            format!("00-{trace}-{parent}"),
+            format!("{valid}-more"),
+            format!("{later} and more"),
+        ] {
+            assert!(!is_valid(wrong.as_bytes()), "{wrong}");
+        }
+    }
 }

@@ -191,7 +191,7 @@ impl Connection {
         if let Some(began) = began {
             request_metrics::count(app.map(|app| &app.name), response.status(), began.elapsed());
         }
-        Ok(response.map(|body| watch.over(LoggedBody { body, log })))
+        Ok(response.map(|body| watch.over(LoggedBody { body, log, span })))
     }
 }
 

@@ -18,6 +18,7 @@ use tracing::{Metadata, Span};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::registry::LookupSpan as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
@@ -49,13 +50,13 @@ impl Traces {
     pub(crate) fn install(&self, log: impl Layer<Registry> + Send + Sync, of_log: EnvFilter) {
         let spans = tracing_opentelemetry::layer().with_tracer(self.provider.tracer("bellwether"));
         let spans = spans.with_location(false).with_threads(false).with_target(false).with_tracked_inactivity(false);
-        let of_spans = filter_fn(if self.export.is_some() { is_exported } else { is_root });
-        // Events that the log cannot want are refused for both layers at once. That is faster, and a library that only asks whether
-        // a level is on would otherwise leave its answer behind for the next span.
+        let is_traced = if self.export.is_some() { is_exported } else { is_root };
+        // What neither layer can want is refused for both at once. That is faster, and a library that only asks whether a level is
+        // on would otherwise leave its answer behind for the next span.
         let logged = of_log.max_level_hint().unwrap_or(LevelFilter::TRACE);
-        let of_both = filter_fn(move |it| it.is_span() || (*it.level() <= logged && !export::is_repeated_warning(it)));
+        let of_both = filter_fn(move |it| is_traced(it) || (*it.level() <= logged && !export::is_repeated_warning(it)));
         let of_both = of_both.with_max_level_hint(logged.max(LevelFilter::DEBUG));
-        let spans = spans.with_filter(of_spans.with_max_level_hint(LevelFilter::DEBUG));
+        let spans = spans.with_filter(filter_fn(is_traced).with_max_level_hint(LevelFilter::DEBUG));
         tracing_subscriber::registry().with(log.with_filter(of_log)).with(spans).with(of_both).init();
     }
 }
@@ -109,10 +110,13 @@ pub(crate) fn add_headers(headers: &mut HeaderMap) {
     }
 }
 
-/// The ids of this span, or else those of the current one.
+/// The ids of this span, or else those of the current one. A span that only the log has gets those of its nearest ancestor.
 pub(crate) fn ids(span: Option<&Id>) -> Option<SpanContext> {
-    let of_span = |span| tracing::dispatcher::get_default(|dispatch| tracing_opentelemetry::get_otel_context(span, dispatch));
-    let context = span.and_then(of_span).unwrap_or_else(Context::current);
+    let context = tracing::dispatcher::get_default(|dispatch| {
+        let current = dispatch.current_span();
+        let span = dispatch.downcast_ref::<Registry>()?.span(span.or(current.id())?)?;
+        span.scope().find_map(|span| tracing_opentelemetry::get_otel_context(&span.id(), dispatch))
+    })?;
     Some(context.span().span_context().clone()).filter(SpanContext::is_valid)
 }
 

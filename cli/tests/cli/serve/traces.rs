@@ -216,6 +216,22 @@ fn collector_that_is_absent_or_hangs_holds_nothing_up() {
 }
 
 #[test]
+fn export_needs_certificates_only_for_https() {
+    let (collector, probe) = (Collector::start(), component::component("test-probe").unwrap());
+    let mut command = bellwether(&["run", probe.to_str().unwrap(), "--", "cache", "set", "pages", "key", "value"]);
+    // As in a small container.
+    let empty = tempfile::tempdir().unwrap();
+    collector.of(&mut command).env("SSL_CERT_DIR", empty.path()).env_remove("SSL_CERT_FILE");
+    let ended = finish(command.env("TRACEPARENT", format!("00-{}-{CALLER}-01", trace(1))).spawn().unwrap());
+    assert!(!ended.stderr.contains("not exported"), "{ended:?}");
+    assert!(collector.paths(&trace(1)).contains(&"command guest cache".to_owned()));
+    if cfg!(target_os = "linux") {
+        let ended = finish(command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("https://{}", collector.address)).spawn().unwrap());
+        assert!(ended.status == 0 && ended.stderr.contains("not exported") && ended.stderr.contains("certificates"), "{ended:?}");
+    }
+}
+
+#[test]
 fn export_by_another_protocol_is_named_and_the_guest_runs() {
     let probe = component::component("test-probe").unwrap();
     let mut command = bellwether(&["run", probe.to_str().unwrap(), "--", "cache", "set", "pages", "key", "value"]);
@@ -226,10 +242,12 @@ fn export_by_another_protocol_is_named_and_the_guest_runs() {
 
 #[test]
 fn json_log_has_the_trace_in_every_line_of_a_request() {
-    let collector = Collector::start();
+    let (collector, config) = (Collector::start(), tempfile::NamedTempFile::new().unwrap());
+    let guest = component::component("test-http-0-2").unwrap();
+    std::fs::write(&config, format!("version = 1\nguests.shop.component = {:?}", guest.to_str().unwrap())).unwrap();
     for exports in [false, true] {
-        let (port, mut command) = (free_port(), bellwether(&["serve", "--access-log"]));
-        command.arg(component::component("test-http-0-2").unwrap()).args(["--listen", &format!("127.0.0.1:{port}")]);
+        let (port, mut command) = (free_port(), bellwether(&["serve", "shop", "--access-log", "--config"]));
+        command.arg(config.path()).args(["--listen", &format!("127.0.0.1:{port}")]);
         if exports {
             collector.of(&mut command).env("BELLWETHER_LOG_FORMAT", "json")
         } else {
@@ -241,6 +259,9 @@ fn json_log_has_the_trace_in_every_line_of_a_request() {
         let mut serving = Serving { child, address: format!("127.0.0.1:{port}"), notes: None };
         serving.get("/trap", &traceparent(1));
         serving.get("/log", "");
+        serving.get("/nothing", "traceparent: 00-abc-1-01\r\n");
+        serving.get("/log-later", &traceparent(2));
+        let _ = serving.send("GET", "/trap-later", &traceparent(3)).read_to_end(&mut Vec::new());
         terminate(&serving.child);
         let notes = objects(&notes.collect::<Vec<_>>().join("\n"));
         let requests = objects(&std::io::read_to_string(serving.child.stdout.take().unwrap()).unwrap());
@@ -252,6 +273,11 @@ fn json_log_has_the_trace_in_every_line_of_a_request() {
         let of_log = [request("/log"), note("message", "WARN stock: it is low".into())];
         let ids: BTreeSet<_> = of_log.iter().map(|line| line["trace_id"].as_str().unwrap()).collect();
         assert!(ids.len() == 1 && !ids.contains(&*trace(1)), "{of_log:#?}");
+        assert_eq!(note("message", "INFO afterwards".into())["trace_id"], trace(2), "the handler has moved to another task");
+        let broke_off = notes.iter().find(|line| line["message"].as_str().unwrap().contains("broke off")).unwrap();
+        assert_eq!(broke_off["trace_id"], trace(3));
+        let restarted = &request("/nothing")["trace_id"];
+        assert!(*restarted != trace(0xabc) && notes.iter().any(|line| line["trace_id"] == *restarted), "{restarted}: {notes:#?}");
     }
     let failure = objects(&run(&["get", "pages", "a", "--log-format", "json"]).failed(2));
     assert_eq!((failure.len(), &failure[0]["level"]), (1, &"ERROR".into()));

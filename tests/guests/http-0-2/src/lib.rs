@@ -147,6 +147,11 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 logging::logging::log(logging::logging::Level::Warn, "stock", "it is low");
                 respond(out, b"logged");
             }
+            ["log-later"] => {
+                respond(out, b"answered");
+                sleep(Duration::from_millis(50));
+                logging::logging::log(logging::logging::Level::Info, "", "afterwards");
+            }
             ["nap", millis] => {
                 sleep(Duration::from_millis(millis.parse().unwrap()));
                 respond(out, b"awake");
