@@ -1,5 +1,6 @@
 //! `--metrics`: serves the metrics of locks and caches to Prometheus while the program runs, and answers probes.
 
+use std::collections::VecDeque;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,13 +16,16 @@ use hyper_util::rt::TokioIo;
 use metrics::{describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::failure::Failure;
 use crate::listen::{address, next_connection};
 
 const READY: &str = "bellwether_ready";
+
+/// The most connections at once. Clients that leave theirs open would otherwise use up the files of the process.
+const CONNECTIONS: usize = 32;
 
 /// The option of commands that may run for a long time.
 #[derive(Debug, Args)]
@@ -102,11 +106,20 @@ struct Endpoints {
 
 impl Endpoints {
     async fn accept(self, listener: TcpListener) {
+        let mut open = VecDeque::<JoinHandle<_>>::new();
         loop {
             let (stream, _) = next_connection(&listener).await;
+            open.retain(|connection| !connection.is_finished());
+            // The oldest one makes room, because a probe that had to wait would get the process killed.
+            if open.len() == CONNECTIONS
+                && let Some(oldest) = open.pop_front()
+            {
+                oldest.abort();
+                let _ = oldest.await;
+            }
             let endpoints = self.clone();
             let service = service_fn(move |request: Request<Incoming>| endpoints.clone().answer(request));
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+            open.push_back(tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service)));
         }
     }
 

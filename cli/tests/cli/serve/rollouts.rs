@@ -59,6 +59,17 @@ fn serve_is_ready_from_its_load_until_sigterm_whatever_the_store_does() {
 }
 
 #[test]
+fn connections_that_are_left_open_at_the_metrics_address_take_nothing_from_probes_and_requests() {
+    let port = free_port();
+    let serving = Serving::of(clients::limited("-n 96").args(["--metrics", &format!("127.0.0.1:{port}")]));
+    let left_open: Vec<_> = (0..120).map(|_| TcpStream::connect(("127.0.0.1", port)).unwrap()).collect();
+    left_open[0].set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    assert_eq!((&left_open[0]).read(&mut [0]).ok(), Some(0), "the oldest connection is closed");
+    assert_eq!(probe(port, "/ready"), 200);
+    assert_eq!(body(&serving.get("/hello", "")), "hello from example.com");
+}
+
+#[test]
 fn serve_ends_by_itself_after_its_delay() {
     let mut serving = Serving::start(&["--shutdown-delay", "1500ms"]);
     let began = Instant::now();
