@@ -135,6 +135,8 @@ impl<'a> Apps<'a> {
             }
         }
         server.set_routes(routes);
+        let removed = former.keys().filter(|name| !self.guests.contains_key(*name));
+        let removed: Vec<_> = removed.map(|name| format!("the guest {name}")).collect();
         self.retired.extend(former);
 
         let mut unapplied = self.fixed.changed_in(&plan.fixed);
@@ -146,8 +148,8 @@ impl<'a> Apps<'a> {
         if !unapplied.is_empty() {
             output::warn(&format!("these settings need a restart: {}", unapplied.join(", ")));
         }
-        let changed = if changed.is_empty() { String::new() } else { format!("; new or changed: {}", changed.join(", ")) };
-        output::note(&format!("reloaded the configuration{changed}"));
+        let list = |what, all: &[String]| if all.is_empty() { String::new() } else { format!("; {what}: {}", all.join(", ")) };
+        output::note(&format!("reloaded the configuration{}{}", list("removed", &removed), list("new or changed", &changed)));
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use bellwether::error::{Error, Invalid};
 use bellwether::oci::Reference;
-use bellwether::runtime::{Capture, ComponentSource, GuestPolicy, GuestRun, HttpGuest, Output};
+use bellwether::runtime::{Capture, ComponentSource, FetchedComponent, GuestPolicy, GuestRun, HttpGuest, Output};
 use bellwether::{Runtime, Tenant};
 use futures_util::FutureExt as _;
 
@@ -62,7 +62,7 @@ impl Guest {
         }
         tenant.check_policy(&plan.policy).map_err(|why| refused_setting(&plan, why))?;
         // The build has to start within its new limits, which its own tenant does not have yet. This also keeps its code compiled.
-        let _tried = runtime.unlisted_tenant(tenant.id(), plan.policy.clone())?.load_http(component.clone()).await?;
+        let _tried = try_start(tenant.id(), &plan, component.clone(), runtime).await.map_err(|why| of_guest(&plan, why))?;
         let handler = match kept {
             Some(handler) => handler,
             None => load_handler(&tenant, &plan, ComponentSource::from(component).without_trial_start(), options).await?,
@@ -147,6 +147,23 @@ pub(super) fn add_tenant(plan: &PlannedGuest, runtime: &Runtime) -> Result<Tenan
     settings::add_tenant(runtime, &plan.file, plan.configured.as_ref(), plan.policy.clone())
 }
 
+/// Starts a build once within the planned limits. A load would accept it untried while all instances are in use, and a replacement
+/// does not.
+async fn try_start(name: &str, plan: &PlannedGuest, component: FetchedComponent, runtime: &Runtime) -> Result<HttpGuest, Error> {
+    let tenant = runtime.unlisted_tenant(name, plan.policy.clone())?;
+    let handler = tenant.load_http(ComponentSource::from(component.clone()).without_trial_start()).await?;
+    handler.replace_async(component).await?;
+    Ok(handler)
+}
+
+/// Names the guest, because several can have the same component.
+fn of_guest(plan: &PlannedGuest, why: Error) -> Failure {
+    match &plan.configured {
+        Some(guest) => Failure::new(status::CONFIG, format!("the guest {}: {why}", guest.name())),
+        None => why.into(),
+    }
+}
+
 async fn load_handler(
     tenant: &Tenant,
     plan: &PlannedGuest,
@@ -171,7 +188,7 @@ fn keep_prefix(plan: &mut PlannedGuest, present: &GuestPolicy) -> Result<(), Fai
     let why = if plan.policy.prefix != present.prefix {
         "the guest's locks and entries are under the former one"
     } else if plan.policy.shared_prefix != present.shared_prefix {
-        "another guest's prefix now overlaps it"
+        "another guest's prefix is now empty or overlaps it: give that guest a prefix of its own"
     } else {
         return Ok(());
     };

@@ -11,6 +11,9 @@ use crate::failure::Failure;
 use crate::settings::{self, Settings};
 use crate::{output, run};
 
+/// The fewest instances that are reserved, if the address space has room.
+const LEAST_RESERVED: usize = 1000;
+
 pub(super) struct Plan {
     /// With the routes that are served.
     pub(super) http: HttpConfig,
@@ -58,9 +61,11 @@ impl Plan {
         Ok(Self { http, guests, fixed: config.map(Config::fixed_settings).cloned().unwrap_or_default(), concurrency })
     }
 
-    /// How many requests all guests together can handle at once.
+    /// How many instances to reserve: one for each request that can be handled at once. A low concurrency gets more, because a
+    /// reload needs room for its trial starts, for new guests, and for a new build beside the requests of the former one.
     pub(super) fn instances(&self) -> usize {
-        self.concurrency.saturating_mul(self.guests.len())
+        let least = capacity::instances().map_or(LEAST_RESERVED, |fitting| fitting.min(LEAST_RESERVED));
+        self.concurrency.saturating_mul(self.guests.len()).max(least)
     }
 }
 

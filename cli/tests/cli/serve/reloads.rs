@@ -90,7 +90,8 @@ fn reload_applies_routes_guests_and_quotas_and_keeps_what_is_unchanged() {
     assert_eq!([server.served("same"), server.get("limited", "/count/a"), server.get("new", "/hello")], ["1", "1", "404"]);
     server.write("next.wasm", build(b"howdy"));
     let new = guest("new", "").replace("app.wasm", "next.wasm");
-    server.reload(&(same.clone() + &guest("limited", "") + &new));
+    let notes = server.reload(&(same.clone() + &guest("limited", "") + &new));
+    assert!(notes.ends_with("; removed: the guest gone; new or changed: the guest new\n"), "{notes}");
     assert_eq!(
         [server.served("same"), server.get("gone", "/hello"), server.get("new", "/hello")],
         ["2", "404", "howdy from new"]
@@ -139,6 +140,37 @@ fn reload_lets_requests_keep_their_locks_and_their_build() {
 }
 
 #[test]
+fn reload_has_room_for_new_builds_and_guests_while_all_turns_are_taken() {
+    let server = Reloading::start(&guest("a", ""), &["--concurrency", "1", "--timeout", "1h"]);
+    server.write("next.wasm", build(b"howdy"));
+    let mut nap = TcpStream::connect(&server.serving.address).unwrap();
+    nap.write_all(b"GET /nap/3600000 HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+    until("its only turn is taken", || metric(server.metrics, "bellwether_guests_running") == 1);
+    server.reload(&(guest("a", "").replace("app.wasm", "next.wasm") + &guest("b", "")));
+    assert_eq!([server.get("a", "/hello"), server.get("b", "/hello")], ["howdy from a", "hello from b"]);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
+fn reload_is_refused_if_there_is_no_room_to_try_it() {
+    let (config, port) = (tempfile::NamedTempFile::new().unwrap(), free_port());
+    fs::write(&config, "version = 1").unwrap();
+    // This is room for one instance.
+    let mut command = clients::limited("-v 12000000");
+    command.args(["--timeout", "1h", "--metrics", &format!("127.0.0.1:{port}"), "--config"]).arg(config.path());
+    let serving = Serving::of(&mut command);
+    let nap = serving.send("GET", "/nap/3600000", "");
+    until("the instance is in use", || metric(port, "bellwether_guests_running") == 1);
+    fs::write(&config, "version = 1\nguest.memory = \"64KiB\"").unwrap();
+    signal(&serving.child, Signal::HUP);
+    let reloads = || ["applied", "failed"].map(|it| metric(port, &format!("bellwether_config_reloads_total{{outcome={it:?}}}")));
+    until("the reload has ended", || reloads() != [0, 0]);
+    assert_eq!(reloads(), [0, 1]);
+    drop(nap);
+    until("the guest answers as before", || serving.get("/hello", "").starts_with("HTTP/1.1 200"));
+}
+
+#[test]
 fn reload_that_fails_changes_nothing() {
     let first = guest("a", "reuse = 100\nprefix = \"a:\"");
     let server = Reloading::start(&first, &[]);
@@ -152,9 +184,10 @@ fn reload_that_fails_changes_nothing() {
         (of("missing.wasm"), "missing.wasm"),
         (of("text.wasm"), "text.wasm"),
         (of("stage.wasm"), "stage.wasm"),
-        (guest("z", "prefix = \"z:\"\nmemory = \"64KiB\""), "does not start"),
+        (guest("z", "prefix = \"z:\"\nmemory = \"64KiB\""), "the guest z: invalid: the component \"app.wasm\" does not start"),
         (guest("z", "prefix = \"z:\"\ndirectory = [{ host = \"missing\", guest = \"/\" }]"), "no directory"),
         (guest("z", "prefix = \"a:z:\""), "`guests.a.prefix` needs a restart"),
+        (guest("z", ""), "give that guest a prefix of its own"),
         ("[[stage]]\nname = \"text\"\nfile = \"text.wasm\"".to_owned(), "text"),
     ];
     let faults = faults.map(|(fault, told)| (valid.clone() + &fault, told));
