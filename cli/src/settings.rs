@@ -220,7 +220,7 @@ impl Settings {
     }
 
     async fn build(&self, builder: RuntimeBuilder, stages: &Stages) -> Result<Runtime, Failure> {
-        let runtime = builder.build().await.map_err(|why| self.blame(stages, why))?;
+        let runtime = Box::pin(builder.build()).await.map_err(|why| self.blame(stages, why))?;
         // These calls send nothing to the store. They find errors that every name of a cache or lock would cause, while it is known which
         // setting causes them.
         match runtime.caches().cache(PROBE).open() {

@@ -101,7 +101,7 @@ fn rust_project(steps: &Steps) -> Result<()> {
         write(&project.join(".cargo/config.toml"), &toml::to_string(&patch)?)?;
         let _there = shell.push_dir(project);
         // The templates have checked the same dependencies with these settings.
-        let _target = shell.push_env("CARGO_TARGET_DIR", steps.target().join("templates-target"));
+        let _target = shell.push_env("CARGO_TARGET_DIR", templates::rust_target(steps));
         let _profile = shell.push_env("CARGO_PROFILE_DEV_DEBUG", "false");
         templates::sh(steps, &format!("cargo check --quiet --target {WASM}"))
     })

@@ -182,7 +182,8 @@ impl Language {
     }
 }
 
-fn rust_target(steps: &Steps) -> PathBuf {
+/// The components in Rust have the same dependencies, so they share a target directory.
+pub(crate) fn rust_target(steps: &Steps) -> PathBuf {
     steps.target().join("templates-target")
 }
 
@@ -203,7 +204,6 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     // As its tests are built, with the same features.
     steps.step("building the program", || Ok(cmd!(shell, "cargo test --workspace --test cli --no-run").run()?))?;
     let _checkers = shell.push_env("CHECKERS", PYTHON_CHECKERS.join(" "));
-    // The components in Rust have the same dependencies.
     let _target = shell.push_env("CARGO_TARGET_DIR", rust_target(steps));
     let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
     let _faster = faster.map(|(name, value)| shell.push_env(name, value));

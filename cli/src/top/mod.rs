@@ -69,7 +69,7 @@ pub(crate) async fn top(settings: &Settings, options: &Options) -> Result<u8, Fa
 
     // A reader waits while its last result has not been drawn.
     let (to_locks, mut readings) = mpsc::channel(1);
-    let (to_metrics, mut scrapes) = mpsc::channel(1);
+    let (to_metrics, mut samples) = mpsc::channel(1);
     let (watched, to_read) = watch::channel(Vec::new());
     if view.locks.is_some() {
         tokio::spawn(lock_reader::run(runtime.locks(), *interval, to_read, to_locks));
@@ -96,8 +96,8 @@ pub(crate) async fn top(settings: &Settings, options: &Options) -> Result<u8, Fa
             Some(reading) = readings.recv() => if let Some(locks) = &mut view.locks {
                 locks.update(reading);
             },
-            Some(scraped) = scrapes.recv() => if let Some(history) = &mut view.metrics {
-                history.add(scraped);
+            Some(sample) = samples.recv() => if let Some(history) = &mut view.metrics {
+                history.add(sample);
             },
             () = sleep(REDRAW) => {}
         }

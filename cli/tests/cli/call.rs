@@ -81,7 +81,7 @@ fn call_lets_parallel_callers_of_two_processes_take_turns() {
     let turns: Vec<Value> = printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let mut prices: Vec<_> = turns.iter().map(|turn| turn["result"]["ok"].as_u64().unwrap()).collect();
     prices.sort_unstable();
-    assert_eq!(prices, Vec::from_iter(40..80));
+    assert_eq!(prices, (40..80).collect::<Vec<_>>());
     assert_eq!(turns.iter().filter(|turn| turn["caller"] == 10).count(), 4);
     let shown = run(&["call", &tickets, SELL, "--parallel", "1"]).ok();
     assert!(shown.starts_with("caller 1 ") && shown.ends_with(" ms  ok(40)\n"), "{shown}");

@@ -20,11 +20,11 @@ fn guest(name: &str, settings: &str) -> String {
     format!("{route}[guests.{name}]\ncomponent = \"app.wasm\"\nlocks = [\"*\"]\ncaches = [\"*\"]\n{settings}\n")
 }
 
-/// A component whose `/hello` begins with this word.
-fn build(word: &[u8; 5]) -> Vec<u8> {
+/// A component whose `/hello` begins with this word of five letters.
+fn build(word: &[u8]) -> Vec<u8> {
     let mut wasm = fs::read(component::component("test-http-0-2").unwrap()).unwrap();
     let at = wasm.windows(11).position(|bytes| bytes == b"hello from ").unwrap();
-    wasm[at..at + 5].copy_from_slice(word);
+    wasm[at..at + word.len()].copy_from_slice(word);
     wasm
 }
 
@@ -40,7 +40,8 @@ impl Reloading {
         let (lines, (sender, notes)) = (BufReader::new(child.stderr.take().unwrap()).lines(), channel());
         std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
         let mut this = Self { serving: Serving { child, address: String::new(), notes: None }, notes, metrics, folder };
-        this.serving.address = this.notes_until("listening on").rsplit("http://").next().unwrap().trim_end().to_owned();
+        let notes = this.notes_until("listening on");
+        notes.rsplit("http://").next().unwrap().trim_end().clone_into(&mut this.serving.address);
         this
     }
 
@@ -271,7 +272,9 @@ fn reload_under_load_loses_no_request() {
         }));
         is_over.store(true, Relaxed);
         reloads.unwrap();
-        clients.into_iter().for_each(|client| client.join().unwrap());
+        for client in clients {
+            client.join().unwrap();
+        }
     });
     server.write("app.wasm", build(b"howdy"));
     server.notes_until("app.wasm again");
