@@ -34,7 +34,7 @@ pub(super) enum Reading {
 
 /// Sends readings until nobody receives them.
 pub(super) async fn run(locks: Locks, interval: Duration, watched: watch::Receiver<Vec<LockId>>, to: mpsc::Sender<Reading>) {
-    let (mut scans, mut updates) = (Pace::new(interval), Pace::new(interval));
+    let (mut scans, mut updates) = (Pace::new(interval), Pace::of_short_work(interval));
     while !to.is_closed() {
         let round = async {
             let (held, pause) = scan(&locks, &mut scans).await;
@@ -92,6 +92,11 @@ impl Pace {
         Self { interval, last: None }
     }
 
+    /// For a work that is known to be short, so that a long first time is a stall too.
+    fn of_short_work(interval: Duration) -> Self {
+        Self { interval, last: Some(Duration::ZERO) }
+    }
+
     /// The shorter of the last two times counts, so that one stall of the store or of this process does not freeze the view.
     fn pause_after(&mut self, took: Duration) -> Duration {
         let cost = self.last.replace(took).map_or(took, |last| last.min(took));
@@ -118,5 +123,7 @@ mod tests {
     #[test]
     fn pause_ignores_a_single_stall() {
         assert_eq!(pauses([3, 2_000, 3]), [1_000; 3]);
+        let interval = Duration::from_secs(1);
+        assert_eq!(Pace::of_short_work(interval).pause_after(Duration::from_secs(3)), interval);
     }
 }
