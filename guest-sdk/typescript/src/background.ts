@@ -4,8 +4,11 @@
 
 import { reportOf } from "./text";
 
-/** Timers from this delay on are mostly time limits that nobody has cleared. Each would keep its instance from the next request. */
-const LONG_DELAY = 10_000;
+/**
+ * How many milliseconds of timers, one after the other, a call waits for at its end. A timer for work looks like a time limit that nobody
+ * has cleared, as in `Promise.race`, and each wait keeps the instance from the next request.
+ */
+const GRACE = 250;
 
 /**
  * For how many steps of all promises nothing has to happen until the work counts as done. A timer would show that for certain, but it
@@ -15,15 +18,17 @@ const QUIET_STEPS = 64;
 
 /** Promises, and the ids of timers. */
 const awaited = new Set<unknown>();
-/** The ids of intervals and of long timers. */
+/** The ids of intervals and of timers beyond the grace. */
 const notAwaited = new Set<unknown>();
 
 let onIdle: (() => void) | undefined;
-let [quietSteps, hasEnded] = [0, false];
+let [quietSteps, hasEnded, hasWarned] = [0, false, false];
+/** How much of the grace is used; `undefined` before its start. It counts delays, so the load of the machine does not decide what is dropped. */
+let spent: number | undefined;
 
 /** Begins a call that ends with `finishWork`. */
 export function beginWork(): void {
-  hasEnded = false;
+  [hasEnded, spent] = [false, undefined];
 }
 
 /** The same promise. `finishWork` waits for it. */
@@ -41,13 +46,16 @@ export function noteProgress(): void {
 
 /** Returns when no work is left. */
 export async function finishWork(): Promise<void> {
+  spent = 0;
   for (noteProgress(); quietSteps < QUIET_STEPS || awaited.size > 0; quietSteps++) {
     await (awaited.size > 0 ? new Promise<void>((resolve) => (onIdle = resolve)) : undefined);
   }
   hasEnded = true;
-  if (notAwaited.size === 0) return;
+  if (notAwaited.size > 0 && !hasWarned) {
+    hasWarned = true;
+    console.warn(`the call ends before an interval, or timers of over ${GRACE} ms: clear them, or await their work, as with \`waitUntil\``);
+  }
   notAwaited.clear();
-  console.warn(`the call ends before an interval, or a timer of ${LONG_DELAY} ms or more: clear it, or await its work, as with \`waitUntil\``);
 }
 
 /** Replaces the engine's timers with ones for which `finishWork` waits. */
@@ -57,7 +65,9 @@ export function trackTimers(): void {
   const { setTimeout: once, setInterval: repeat, clearTimeout: clear } = timers;
   const tracked = (start: Start): Start => {
     return (callback, delay = 0, ...args) => {
+      const due = (spent ?? 0) + (delay > 1 ? Math.ceil(delay) : 1);
       const id = start(() => {
+        if (spent !== undefined && awaited.has(id)) spent = Math.max(spent, due);
         if (start === once) forget(id);
         try {
           callback(...args);
@@ -67,7 +77,7 @@ export function trackTimers(): void {
           throw thrown;
         }
       }, delay);
-      remember(id, start === repeat || delay >= LONG_DELAY ? notAwaited : awaited);
+      remember(id, start === repeat || due > GRACE ? notAwaited : awaited);
       return id;
     };
   };

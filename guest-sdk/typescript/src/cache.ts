@@ -4,11 +4,10 @@ import { host } from "#host";
 
 import { cacheHandle } from "./cache-handles";
 import { call, checkText, checkTexts, milliseconds, optionalMilliseconds, unwrap } from "./calls";
-import { decode, encode } from "./cbor";
-import { DecodeError } from "./errors";
+import { encodeContent } from "./cbor";
 import type * as wit from "./host";
 import { type ComputedEntry, type Request, getOrCompute } from "./lookup";
-import { textOf } from "./text";
+import { Values } from "./values";
 
 /** Herd protection: when an entry expires, only one reader recomputes it, and the others get the stale value. */
 export interface Herd {
@@ -32,8 +31,8 @@ export interface CacheOptions<T = unknown> {
   /** A version with entries of its own, in place of the platform's. An empty text is no version. */
   version?: string | number;
   /**
-   * Checks a stored or computed value, and throws if it has another type. It has to accept what it returns. With it, an instance of a
-   * class is stored as its properties, from which it can make an instance again.
+   * Checks a stored or computed value, and throws if it has another type. It has to accept what it returns. It gets an instance
+   * of a class as its properties, from which it can make an instance again.
    */
   parse?: (value: unknown) => T;
 }
@@ -64,6 +63,7 @@ export class Cache<T = unknown> {
   readonly #options: CacheOptions<T>;
   readonly #id: string;
   readonly #open: () => wit.Cache;
+  readonly #values: Values<T>;
 
   constructor(name: string, options: CacheOptions<T> = {}) {
     const given = convert(options);
@@ -74,6 +74,7 @@ export class Cache<T = unknown> {
       checkText(given.version ?? "", "version");
       return host.Cache.open(checkText(name, "name of a cache"), given);
     };
+    this.#values = new Values(name, options.parse, () => this.#call((cache) => cache.valueForm()) === "any");
   }
 
   /** The same cache in another version. `invalidateTag`, `deletePattern` and `clear` reach all versions. */
@@ -157,13 +158,14 @@ export class Cache<T = unknown> {
 
   #get<V>(keys: readonly string[], options: EntryOptions | undefined): (V | undefined)[] {
     const results = this.#call((cache) => cache.get(checkKeys(keys), { content: contentOf(options), joined: false }));
-    return Array.from(results, unwrap).map((reading) => (reading.tag === "hit" ? (this.#read(reading.val) as V) : undefined));
+    return Array.from(results, unwrap).map((reading) => (reading.tag === "hit" ? (this.#values.read(reading.val) as unknown as V) : undefined));
   }
 
   #set(entries: Iterable<readonly [string, T]>, options: WriteOptions): void {
-    const encoded = Array.from(entries, ([key, value]): [string, Uint8Array] => [checkText(key, "key"), this.#write(value)]);
+    const encoded = Array.from(entries, ([key, value]) => ({ key: checkText(key, "key"), ...this.#values.writeGiven(value) }));
     const given = { content: contentOf(options), expire: expireOf(options), tags: checkTexts(options.tags, "tag") };
-    this.#call((cache) => cache.set(encoded, given));
+    this.#call((cache) => cache.set(encoded.map(({ key, cbor }) => [key, cbor]), given));
+    for (const value of encoded) this.#values.warnOf(value);
   }
 
   #ttl(key: string, options: EntryOptions | undefined): Ttl {
@@ -180,19 +182,6 @@ export class Cache<T = unknown> {
     return call(() => perform(cacheHandle(this.#id, this.#open)));
   }
 
-  #write(value: unknown): Uint8Array {
-    return encode(value, this.#options.parse === undefined ? "value" : "parsed");
-  }
-
-  #read(cbor: Uint8Array): unknown {
-    const [value, { parse }] = [decode(cbor), this.#options];
-    try {
-      return parse === undefined ? value : parse(value);
-    } catch (cause) {
-      throw new DecodeError(`an entry of the cache ${JSON.stringify(this.name)} has a value of another type: ${textOf(cause)}`, { cause });
-    }
-  }
-
   #request<V>(options: ComputeOptions): Request<V> {
     const { version, identity } = this.#options;
     const content = contentOf(options);
@@ -206,8 +195,7 @@ export class Cache<T = unknown> {
       expire: options.expire,
       failures: options.failures === undefined ? undefined : milliseconds(options.failures, "failures") || 1n,
       call: (perform) => this.#call(perform),
-      write: (value) => this.#write(value),
-      read: (cbor) => this.#read(cbor) as V,
+      values: this.#values as Values<unknown> as Values<V>,
     };
   }
 }
@@ -217,7 +205,7 @@ function checkKeys(keys: readonly string[]): string[] {
 }
 
 function contentOf(options: EntryOptions | undefined): Uint8Array | undefined {
-  return options?.content === undefined ? undefined : encode(options.content, "content");
+  return options?.content === undefined ? undefined : encodeContent(options.content);
 }
 
 function expireOf(options: WriteOptions): bigint | undefined {

@@ -2,7 +2,7 @@
 
 import { noteProgress } from "./background";
 import { CorruptError, DeniedError, InvalidError, LimitError, NotHeldError, StageError, UnavailableError } from "./errors";
-import type { Expiry, Failure, Result, Wait } from "./host";
+import type { Expiry, Failure, Result, Stage, ValueForm, Wait } from "./host";
 import { isWellFormed } from "./text";
 
 /** The longest duration. */
@@ -75,6 +75,7 @@ export function checkText(text: string, what: string): string {
 }
 
 export function checkTexts(texts: Iterable<string> | undefined, what: string): string[] {
+  if (typeof texts === "string") throw invalid(`the ${what} ${JSON.stringify(texts)} is given in place of a list: give an array`);
   return Array.from(texts ?? [], (text) => checkText(text, what));
 }
 
@@ -91,6 +92,12 @@ export function optionalMilliseconds(duration: number | undefined, what: string)
 export function waitFor(time: number): Wait {
   if (time <= 0) return { tag: "none" };
   return time === Infinity ? { tag: "forever" } : { tag: "up-to", val: milliseconds(time, "wait") };
+}
+
+/** The values of a cache, as far as its own options tell. */
+export function valueFormOf(serializer: Stage): ValueForm {
+  if (serializer.tag === "none") return "bytes";
+  return serializer.tag === "named" && serializer.val === "json" ? "json" : "any";
 }
 
 /** The time of a wait or an expiry, if its case has one. */

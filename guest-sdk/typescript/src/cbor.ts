@@ -1,6 +1,4 @@
 // Values as CBOR (RFC 8949), the format in which guest, host and stages exchange them.
-//
-// A value of a cache is read as it was written, or it is refused. Types that CBOR does not tell apart have their registered tags.
 
 import * as cborg from "cborg";
 import { Tagged, Token, Tokenizer, Type } from "cborg";
@@ -18,6 +16,17 @@ const MAX_DEPTH = 128;
 
 const TAG = { date: 0, bignum: 2, negativeBignum: 3, arrayBuffer: 64, set: 258, map: 259 };
 
+/** An object with the name of its class. */
+const OBJECT_TAG = 27;
+
+/**
+ * The start of version 1 of the exact form: `[simple(0), 29(0), "typescript", 1, …`, and the value follows. Other readers fail on it, where
+ * they would otherwise return its tags: those in TypeScript and Rust on the simple value, and Python on the reference to no shared value.
+ */
+const EXACT = Uint8Array.of(0x85, 0xe0, 0xd8, 0x1d, 0x00, 0x6a, ...Array.from("typescript", (letter) => letter.charCodeAt(0)), 0x01);
+
+const RESTORE = "convert it, or give the cache a `parse` that restores it";
+
 /** By their tags in RFC 8746, for little-endian machines. */
 const TYPED_ARRAYS = new Map<number, { new (buffer: ArrayBuffer): unknown; name: string; BYTES_PER_ELEMENT: number }>([
   [68, Uint8ClampedArray],
@@ -32,32 +41,61 @@ const TYPED_ARRAYS = new Map<number, { new (buffer: ArrayBuffer): unknown; name:
   [86, Float64Array],
 ]);
 
-/** The text of a `Date`. Other times stay `Tagged`, because a `Date` would lose their offset and their microseconds. */
+/** The text of a `Date`. */
 const DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}\+00:00$/;
 
 /**
  * What is encoded:
- * - `value` has to come back as it is.
- * - `parsed` is a value whose classes the cache's `parse` restores.
- * - `content` has the same bytes only as equal content, also that of other languages.
+ * - `plain` is a value in the form that all languages share.
+ * - `exact` is a value in which the types that CBOR does not tell apart have their registered tags.
+ * - `content` has the same bytes only as equal data, also that of other languages.
  * - `item` is what a stage returns. Its maps, integers and bytes are those of CBOR, without tags.
  */
-type Purpose = "value" | "parsed" | "content" | "item";
+type Purpose = "plain" | "exact" | "content" | "item";
 
 type Tokens = Token | Tokens[];
 
-export function encode(value: unknown, purpose: Purpose = "value"): Uint8Array {
+export interface Encoded {
+  cbor: Uint8Array;
+  /** The first place at which decoding gives something else, with the remedy. */
+  change: string | undefined;
+}
+
+export function encodeValue(value: unknown, form: "plain" | "exact"): Encoded {
+  const encoded = encode(value, form);
+  if (form === "plain") return encoded;
+  const cbor = new Uint8Array(EXACT.length + encoded.cbor.length);
+  cbor.set(EXACT);
+  cbor.set(encoded.cbor, EXACT.length);
+  return { ...encoded, cbor };
+}
+
+export function encodeContent(content: unknown): Uint8Array {
+  return encode(content, "content").cbor;
+}
+
+export function encodeItem(item: unknown): Uint8Array {
+  return encode(item, "item").cbor;
+}
+
+function encode(value: unknown, purpose: Purpose): Encoded {
   if (value === undefined) throw new EncodeError("undefined stands for a missing entry, and cannot be stored: use null");
   try {
-    return bytesOf(new Encoder(purpose).item(value, 0));
+    const encoder = new Encoder(purpose);
+    return { cbor: bytesOf(encoder.item(value, purpose === "exact" ? 1 : 0)), change: encoder.change };
   } catch (cause) {
     throw cause instanceof EncodeError ? cause : new EncodeError(`a value could not be encoded: ${textOf(cause)}`, { cause });
   }
 }
 
-/** The value of an entry. */
+/** The value of an entry, in either form. It refuses an exact one that a serializer has made plain, where it should have failed. */
 export function decode(cbor: Uint8Array): unknown {
-  return decodeWith(ownBytes(cbor), DECODING, true);
+  const isExact = EXACT.every((byte, at) => cbor[at] === byte);
+  const value = decodeWith(ownBytes(isExact ? cbor.subarray(EXACT.length) : cbor), DECODING, isExact);
+  if (!isExact && Array.isArray(value) && value.length === 5 && value[2] === "typescript" && value[3] === 1 && value[0] === null) {
+    throw new DecodeError("the serializer of the cache has dropped the types of a value: store plain data");
+  }
+  return value;
 }
 
 /** An item for a stage. Every tag is a `Tagged` and every whole float a `Float`, so that encoding it again changes nothing. */
@@ -73,21 +111,19 @@ export function ownBytes(bytes: ArrayBufferView): Uint8Array {
 
 /** Turns a value into the tokens of cborg, whose own conversion gives many types the same form. */
 class Encoder {
+  change: string | undefined;
   readonly #purpose: Purpose;
-  /** Whether an object may be written as its properties, without its class and its other data. */
-  readonly #flattens: boolean;
   /** The objects around the present item, and its key in each. */
   readonly #path: { parent: object; key?: unknown }[] = [];
 
   constructor(purpose: Purpose) {
     this.#purpose = purpose;
-    this.#flattens = purpose === "parsed" || purpose === "item";
   }
 
   item(value: unknown, depth: number): Tokens {
     switch (typeof value) {
       case "string":
-        if (!isWellFormed(value)) this.#refuse("a string with half of a surrogate pair, which UTF-8 does not have", "use `toWellFormed()`");
+        if (!isWellFormed(value)) this.#lose("a string with half of a surrogate pair, which UTF-8 does not have", "use `toWellFormed()`");
         return new Token(Type.string, value);
       case "number":
         if (!Number.isSafeInteger(value) || Object.is(value, -0)) return new Token(Type.float, value);
@@ -95,7 +131,8 @@ class Encoder {
       case "boolean":
         return new Token(value ? Type.true : Type.false, value);
       case "undefined":
-        return new Token(Type.undefined, undefined);
+        // Other languages have no `undefined`. As in JSON, null takes its place.
+        return this.#purpose === "item" || this.#isKept("undefined", "null") ? new Token(Type.undefined, undefined) : new Token(Type.null, null);
       case "bigint":
         return this.#bigint(value, depth);
       case "object":
@@ -107,9 +144,10 @@ class Encoder {
 
   #bigint(value: bigint, depth: number): Tokens {
     const [isNegative, size] = value < 0n ? [true, -1n - value] : [false, value];
-    // A safe integer without a tag is read as a number. As content, an id of 64 bits has to be the same in all languages.
-    const needsTag = Number.isSafeInteger(Number(value)) && (this.#purpose === "value" || this.#purpose === "parsed");
-    if (!needsTag && size < 2n ** 64n) return new Token(isNegative ? Type.negint : Type.uint, value);
+    const isLarge = size >= 2n ** 64n;
+    if (isLarge) this.#needTags("a bigint of over 64 bits");
+    const hasTag = isLarge || (Number.isSafeInteger(Number(value)) && this.#isKept("a bigint", "a number"));
+    if (!hasTag) return new Token(isNegative ? Type.negint : Type.uint, value);
     const hex = size.toString(16);
     const digits = Uint8Array.from((hex.length % 2 === 0 ? hex : `0${hex}`).match(/../g) ?? [], (pair) => parseInt(pair, 16));
     return this.#tagged(isNegative ? TAG.negativeBignum : TAG.bignum, digits, depth);
@@ -123,26 +161,40 @@ class Encoder {
     if (value instanceof Tagged) return this.#givenTag(value, depth);
     // Objects of the bindings belong to another realm, so types are known by their names.
     const type = Object.prototype.toString.call(value).slice(8, -1);
-    // The prototype of a plain object has no prototype and no data.
-    const isPlain = prototype === null || (Object.getPrototypeOf(prototype) === null && Object.keys(prototype).length === 0);
-    if (type === "Object" && (isPlain || (this.#flattens && Object.keys(value).length > 0))) return this.#properties(value, depth);
-    const name = (prototype?.constructor as { name: string } | undefined)?.name ?? "";
-    // Content is only compared, so it does not matter that a `Buffer` would be read as a `Uint8Array`.
-    const isKept = (name === type && type !== "DataView") || (name === "Buffer" && this.#purpose === "content");
-    const tokens = isKept || this.#flattens ? this.#builtIn(value, type, depth) : undefined;
-    if (tokens !== undefined) return tokens;
-    if (name === "Buffer") this.#refuse("a Buffer, which would be read as a Uint8Array", "give `new Uint8Array(buffer)`");
-    const what = name === "" || name === "Object" ? "an object with a prototype of its own" : `an instance of ${name}`;
-    const mayParse = type === "Object" && this.#purpose === "value";
-    return this.#refuse(what, `convert it to plain data${mayParse ? ", or give the cache a `parse` that restores it" : ""}`);
+    if (type === "Object" && isPlain(prototype)) return this.#properties(value, depth);
+    const { name = "", isBuffer } = (prototype?.constructor ?? {}) as { name?: string; isBuffer?: unknown };
+    const className = name === "Object" ? "" : name;
+    const what = className === "" ? "an object with a prototype of its own" : `an instance of ${className}`;
+    if (type === "Object" && Object.keys(value).length > 0) return this.#instance(value, className, what, depth);
+    // A bundler renames the class `Buffer`.
+    if (type === "DataView" || (type === "Uint8Array" && typeof isBuffer === "function")) {
+      if (this.#purpose !== "content") this.#lose(`${type === "DataView" ? "a DataView" : "a Buffer"}, which is read as a Uint8Array`, RESTORE);
+      return new Token(Type.bytes, ownBytes(value as ArrayBufferView));
+    }
+    const tokens = this.#builtIn(value, type, depth) ?? this.#refuse(what, "convert it to plain data");
+    if (name !== type) this.#lose(what, `convert it to a plain ${type}`);
+    return tokens;
+  }
+
+  #instance(value: object, className: string, what: string, depth: number): Tokens {
+    if (this.#purpose !== "content") {
+      this.#lose(`${what}, which is read as a plain object`, RESTORE);
+      return this.#properties(value, depth);
+    }
+    if (className === "") this.#refuse(what, "convert it to plain data");
+    if (hasPrivateFields(value)) this.#refuse(`${what}, which has private fields`, "give all its data as a plain object");
+    return [new Token(Type.tag, OBJECT_TAG), new Token(Type.array, 2), this.item(className, depth + 2), this.#properties(value, depth + 2)];
   }
 
   #builtIn(value: object, type: string, depth: number): Tokens | undefined {
     if (Array.isArray(value)) return this.#array(value, depth);
     if (ArrayBuffer.isView(value)) {
-      if (type === "Uint8Array" || type === "DataView" || this.#purpose === "item") return new Token(Type.bytes, ownBytes(value));
+      if (type === "Uint8Array") return new Token(Type.bytes, ownBytes(value));
       const tag = [...TYPED_ARRAYS].find(([, { name }]) => name === type)?.[0];
-      return tag === undefined ? undefined : this.#tagged(tag, ownBytes(value), depth);
+      if (tag === undefined) return undefined;
+      // The same bytes are other numbers in another type, and so other content.
+      const hasTag = this.#purpose === "content" || this.#isKept(`of the type ${type}`, "a Uint8Array");
+      return hasTag ? this.#tagged(tag, ownBytes(value), depth) : new Token(Type.bytes, ownBytes(value));
     }
     if (!["ArrayBuffer", "Date", "Map", "Set"].includes(type)) return undefined;
     this.#checkKeys(value, 0);
@@ -150,7 +202,7 @@ class Encoder {
     if (type === "Map") return this.#map(value as Map<unknown, unknown>, depth);
     if (type === "Set") return this.#set(value as Set<unknown>, depth);
     const bytes = new Uint8Array(value as ArrayBuffer);
-    return this.#purpose === "item" ? this.item(bytes, depth) : this.#tagged(TAG.arrayBuffer, bytes, depth);
+    return this.#isKept("an ArrayBuffer", "a Uint8Array") ? this.#tagged(TAG.arrayBuffer, bytes, depth) : new Token(Type.bytes, bytes);
   }
 
   #properties(object: object, depth: number): Tokens {
@@ -172,7 +224,7 @@ class Encoder {
     const [place, items] = [this.#enter(array, depth + 1), [] as Tokens[]];
     for (let at = 0; at < array.length; at++) {
       const value = array[(place.key = at)];
-      if (value === undefined && !(at in array) && !this.#flattens) this.#refuse("a hole of a sparse array", "fill it with null");
+      if (value === undefined && !(at in array)) this.#lose("a hole of a sparse array", "fill it with null");
       items.push(this.item(value, depth + 1));
     }
     const tokens = this.#leave(Type.array, items);
@@ -181,8 +233,7 @@ class Encoder {
   }
 
   #map(map: Map<unknown, unknown>, depth: number): Tokens {
-    // Without the tag, it would be read as an object.
-    const needsTag = this.#purpose !== "item" && [...map.keys()].every((key) => typeof key === "string");
+    const needsTag = [...map.keys()].every((key) => typeof key === "string") && this.#isKept("a Map", "an object");
     const inner = depth + (needsTag ? 2 : 1);
     const place = this.#enter(map, inner);
     const pairs = Array.from(map, ([key, value]): [Tokens, Tokens] => [this.item((place.key = key), inner), this.item(value, inner)]);
@@ -191,12 +242,14 @@ class Encoder {
   }
 
   #set(set: Set<unknown>, depth: number): Tokens {
+    this.#needTags("a Set");
     const place = this.#enter(set, depth + 2);
-    const items = Array.from(set, (value, at): [Tokens] => ((place.key = at), [this.item(value, depth + 2)]));
-    return [new Token(Type.tag, TAG.set), this.#leave(Type.array, this.#sorted(items))];
+    const items = Array.from(set, (value, at) => ((place.key = at), this.item(value, depth + 2)));
+    return [new Token(Type.tag, TAG.set), this.#leave(Type.array, items)];
   }
 
   #date(date: Date, depth: number): Tokens {
+    this.#needTags("a Date");
     const text = Number.isNaN(date.getTime()) ? "" : date.toISOString().replace("Z", "+00:00");
     if (!DATE.test(text)) this.#refuse("a Date that is invalid, or not of the years 0 to 9999", "give null or a number");
     return this.#tagged(TAG.date, text, depth);
@@ -204,7 +257,7 @@ class Encoder {
 
   #givenTag({ tag, value }: { tag: number; value: unknown }, depth: number): Tokens {
     const isOfType = tag === TAG.date ? dateOf(value) !== undefined : Object.values(TAG).includes(tag) || TYPED_ARRAYS.has(tag);
-    if (isOfType && this.#purpose === "value") this.#refuse(`a Tagged with the tag ${tag}, which is read as another type`, "give that type");
+    if (isOfType && this.#purpose === "exact") this.#refuse(`a Tagged with the tag ${tag}, which is read as another type`, "give that type");
     return this.#tagged(tag, value, depth);
   }
 
@@ -213,11 +266,13 @@ class Encoder {
     return [new Token(Type.tag, tag), this.item(value, depth + 1)];
   }
 
-  /** For content, by the bytes of the first part of each, so that the order of insertion does not count. */
-  #sorted<T extends [Tokens, ...Tokens[]]>(items: T[]): T[] {
-    if (this.#purpose !== "content" || items.length < 2) return items;
-    const keyed = items.map((item) => ({ item, bytes: bytesOf(item[0]) }));
-    return keyed.sort((a, b) => compare(a.bytes, b.bytes)).map(({ item }) => item);
+  /** For content, by the bytes of the keys, so that the order of insertion does not count. */
+  #sorted(pairs: [Tokens, Tokens][]): [Tokens, Tokens][] {
+    if (this.#purpose !== "content" || pairs.length < 2) return pairs;
+    const keyed = pairs.map((pair) => ({ pair, bytes: bytesOf(pair[0]) }));
+    // A sort has to compare all that end up as neighbours, so it meets equal keys.
+    keyed.sort((a, b) => compare(a.bytes, b.bytes) || this.#refuse("one of two equal keys of a Map", "give an array of pairs"));
+    return keyed.map(({ pair }) => pair);
   }
 
   #enter(parent: object, depth: number): { key?: unknown } {
@@ -243,16 +298,49 @@ class Encoder {
   }
 
   #checkKeys(object: object, written: number): void {
-    if (this.#flattens || Reflect.ownKeys(object).length === written) return;
+    if (Reflect.ownKeys(object).length === written) return;
     const type = Object.prototype.toString.call(object).slice(8, -1);
     const last = String(Reflect.ownKeys(object).reverse().find((key) => type !== "Object" || !Object.keys(object).includes(key as string)));
-    this.#refuse(`of the type ${type}, whose property \`${last}\` would be lost`, "copy its data into a new one");
+    this.#lose(`of the type ${type}, whose property \`${last}\` would be lost`, "copy its data into a new one");
+  }
+
+  /** Whether a type is told apart from another one with the same data. */
+  #isKept(what: string, readAs: string): boolean {
+    if (this.#purpose === "plain") this.change ??= this.#describe(`${what}, which is read as ${readAs}`, RESTORE);
+    return this.#purpose === "exact";
+  }
+
+  #needTags(what: string): void {
+    if (this.#purpose === "plain") this.#refuse(`${what}, which the serializer of the cache cannot store`, "convert it to plain data");
+  }
+
+  /** Notes what no form keeps. Two contents could differ in just that. */
+  #lose(what: string, remedy: string): void {
+    if (this.#purpose === "content") this.#refuse(what, remedy);
+    this.change ??= this.#describe(what, remedy);
   }
 
   #refuse(what: string, remedy: string): never {
-    const steps = this.#path.map(({ key }) => (typeof key === "string" ? `.${key}` : `[${typeof key === "number" ? key : "…"}]`));
-    throw new EncodeError(`\`${this.#purpose === "content" ? "content" : "value"}${steps.join("")}\` is ${what}: ${remedy}`);
+    throw new EncodeError(this.#describe(what, remedy));
   }
+
+  #describe(what: string, remedy: string): string {
+    const steps = this.#path.map(({ key }) => (typeof key === "string" ? `.${key}` : `[${typeof key === "number" ? key : "…"}]`));
+    return `\`${this.#purpose === "content" ? "content" : "value"}${steps.join("")}\` is ${what}: ${remedy}`;
+  }
+}
+
+/** Whether it is the `Object.prototype` of some realm, or gives an object nothing at all. */
+function isPlain(prototype: object | null): boolean {
+  if (prototype === null) return true;
+  if (Object.getPrototypeOf(prototype) !== null || Object.keys(prototype).length > 0) return false;
+  return Reflect.ownKeys(prototype).length === 0 || (prototype as { constructor?: { name?: string } }).constructor?.name === "Object";
+}
+
+/** Only the source of a class shows that. */
+function hasPrivateFields(object: object): boolean {
+  const prototype = Object.getPrototypeOf(object) as object | null;
+  return prototype !== null && (/\.#[\w$]/.test(String(prototype.constructor)) || hasPrivateFields(prototype));
 }
 
 const GIVEN_TOKENS: cborg.EncodeOptions = { typeEncoders: { Array: (tokens: Tokens[]) => tokens } };

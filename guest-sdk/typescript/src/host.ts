@@ -71,7 +71,10 @@ export type Outcome = { tag: "hit"; val: Bytes } | { tag: "vacant"; val: Vacancy
 
 export type Filling = "stored" | "outdated" | "without-store";
 
+export type ValueForm = "any" | "json" | "bytes";
+
 export interface Cache extends Disposable {
+  valueForm(): ValueForm;
   get(keys: string[], options: EntryOptions & { joined: boolean }): Result<Reading>[];
   lookup(keys: string[], options: LookupOptions): Outcome[];
   set(entries: [string, Bytes][], options: EntryOptions & FillOptions): void;

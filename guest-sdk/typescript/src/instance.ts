@@ -3,6 +3,7 @@
 // A call of the host blocks all of them. If one has a lock or a vacancy, a long wait of another could keep it from ever giving that back.
 // So a wait is then cut into slices, and the others run in between.
 
+import { track } from "./background";
 import type { Vacancy } from "./host";
 
 /** How long one slice of a wait blocks the instance, in milliseconds. */
@@ -18,7 +19,7 @@ export class Signal {
 
   /** Returns at the next `notify`, or after `timeout`. Leaves no timer behind, which would outlive the call of the component. */
   wait(timeout = Infinity): Promise<void> {
-    return new Promise((resolve) => {
+    const woken = new Promise<void>((resolve) => {
       const wake = () => {
         if (timer !== undefined) clearTimeout(timer);
         this.#waiters.delete(wake);
@@ -28,6 +29,8 @@ export class Signal {
       const timer = timeout === Infinity ? undefined : setTimeout(wake, Math.min(Math.ceil(timeout), 2 ** 31 - 1));
       this.#waiters.add(wake);
     });
+    // A wait with an end is work, however long its timer is.
+    return timeout === Infinity ? woken : track(woken);
   }
 
   notify(): void {
@@ -70,5 +73,5 @@ export function holdsAnything(): boolean {
 
 /** Lets the other promises run, also those that wait for a timer or for the network. */
 export function pause(time: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, time));
+  return track(new Promise((resolve) => setTimeout(resolve, time)));
 }

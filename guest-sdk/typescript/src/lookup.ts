@@ -8,6 +8,7 @@ import { BellwetherError, ComputationFailedError, CorruptError, DeniedError, Inv
 import type * as wit from "./host";
 import { type Flight, SLICE, Signal, holdsAnything, instance, pause } from "./instance";
 import { textOf } from "./text";
+import type { Values, Written } from "./values";
 
 /** How often one lookup asks the host, while others keep storing values of another type. */
 const MAX_LOOKUPS = 3;
@@ -33,10 +34,7 @@ export interface Request<T> {
   readonly expire: number | undefined;
   readonly failures: bigint | undefined;
   call<R>(perform: (cache: wit.Cache) => R): R;
-  /** Throws if the value would not come back as it is. */
-  write(value: T): Uint8Array;
-  /** Throws if the value has another type. */
-  read(cbor: Uint8Array): T;
+  readonly values: Values<T>;
 }
 
 type Compute<T> = (missing: string[], entry: ComputedEntry) => readonly T[] | PromiseLike<readonly T[]>;
@@ -48,6 +46,15 @@ type Found<T> = { tag: "hit"; value: T } | { tag: "missing"; vacancy?: wit.Vacan
 interface Part {
   key: string;
   flight: Flight;
+}
+
+/** A computed value on its way into the store. */
+interface Fill<T> {
+  readonly flight: Flight;
+  readonly computed: T;
+  written?: Written<T>;
+  /** Why it cannot be stored. */
+  refusal?: string;
 }
 
 export async function getOrCompute<T>(request: Request<T>, keys: readonly string[], compute: Compute<T>): Promise<T[]> {
@@ -173,7 +180,7 @@ function convert<T>(request: Request<T>, outcome: wit.Outcome): Found<T> | undef
 }
 
 function tryRead<T>(request: Request<T>, cbor: Uint8Array): { tag: "hit"; value: T } | undefined {
-  return orUndefined(() => ({ tag: "hit", value: request.read(cbor) }));
+  return orUndefined(() => ({ tag: "hit", value: request.values.read(cbor) }));
 }
 
 /** Computes one value for each key, and stores those that have a vacancy. */
@@ -220,30 +227,46 @@ async function computeBatch<T>(
 /** Stores the values that have a vacancy, and returns all in the form that a hit will have. */
 function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[], { expire, tags }: ComputedEntry): T[] {
   const options = { expire: optionalMilliseconds(expire, "expire"), tags: checkTexts(tags, "tag") };
-  let refusal: string | undefined;
-  const values = flights.map((flight, at) => {
-    try {
-      const cbor = request.write(computed[at] as T);
-      const value = request.read(cbor);
-      flight.shared = cbor;
-      return value;
-    } catch (error) {
-      refusal ??= textOf(error);
-      return computed[at] as T;
-    }
-  });
-  const fills = flights.flatMap((flight) => (flight.vacancy === undefined ? [] : [{ flight, vacancy: flight.vacancy }]));
-  // The host counts what it cannot store. That includes no bytes, for a value that was refused here.
-  const pairs = fills.map(({ flight, vacancy }): [wit.Vacancy, Uint8Array] => [vacancy, flight.shared ?? new Uint8Array()]);
-  const outcome = pairs.length === 0 ? undefined : attempt(() => host.Vacancy.fill(pairs, options));
-  for (const [at, { flight }] of fills.entries()) {
-    const result = outcome?.tag === "ok" ? outcome.val[at] : outcome;
-    // The entry was changed during the computation, so the waiters must not get the value.
-    if (result?.val === "outdated") flight.shared = undefined;
-    if (result?.tag === "err" && !result.val.transient) refusal ??= result.val.message;
-  }
+  const fills = flights.map((flight, at): Fill<T> => ({ flight, computed: computed[at] as T }));
+  const unfit = fill(fills, (value) => request.values.writeComputed(value), options);
+  // The host does not know what a serializer of the platform's own can store, and 0.2.1 tells nothing of any.
+  fill(unfit.filter(({ written }) => written?.isExact), (value) => request.values.writePlain(value), options);
+  const refusal = fills.find(({ refusal }) => refusal !== undefined)?.refusal;
   if (refusal !== undefined) console.warn(`the cache ${JSON.stringify(request.cache)} cannot store a value, so each call computes it: ${refusal}`);
-  return values;
+  return fills.map(({ flight, computed, written, refusal }) => {
+    if (written !== undefined && (refusal === undefined || written.change === undefined)) {
+      request.values.warnOf(written);
+      return written.value;
+    }
+    // There will be no hit, so nobody has to get a changed value.
+    flight.shared = undefined;
+    return computed;
+  });
+}
+
+/** Returns those whose form the serializer has refused. Their vacancies can be filled again. */
+function fill<T>(fills: Fill<T>[], write: (value: T) => Written<T>, options: wit.FillOptions): Fill<T>[] {
+  for (const fill of fills) {
+    try {
+      [fill.written, fill.refusal] = [write(fill.computed), undefined];
+    } catch (error) {
+      [fill.written, fill.refusal] = [undefined, textOf(error)];
+    }
+    fill.flight.shared = fill.written?.cbor;
+  }
+  const claimed = fills.flatMap((fill) => (fill.flight.vacancy === undefined ? [] : [{ fill, vacancy: fill.flight.vacancy }]));
+  if (claimed.length === 0) return [];
+  // The host counts what it cannot store. That includes no bytes, for a value that was refused here.
+  const pairs = claimed.map(({ fill, vacancy }): [wit.Vacancy, Uint8Array] => [vacancy, fill.written?.cbor ?? new Uint8Array()]);
+  const outcome = attempt(() => host.Vacancy.fill(pairs, options));
+  return claimed.flatMap(({ fill }, at) => {
+    const result = outcome.tag === "ok" ? outcome.val[at] : outcome;
+    // The entry was changed during the computation, so the waiters must not get the value.
+    if (result?.val === "outdated") fill.flight.shared = undefined;
+    if (result?.tag !== "err" || result.val.transient) return [];
+    fill.refusal ??= result.val.message;
+    return result.val.kind === "stage" || result.val.kind === "invalid" ? [fill] : [];
+  });
 }
 
 /** Reports a failed computation. Returns the old value, if the platform serves it in place of the error. */

@@ -1,6 +1,6 @@
 // For stages. They may import nothing from the host, so this is a module of its own.
 
-import { decodeItem, encode, ownBytes } from "./cbor";
+import { decodeItem, encodeItem, ownBytes } from "./cbor";
 import { withErrorText } from "./exports";
 
 export { Float, Tagged } from "./cbor";
@@ -22,6 +22,6 @@ export interface Serializer {
 export function defineSerializer(format: Format): Serializer {
   return {
     serialize: withErrorText((cbor: Uint8Array) => format.serialize(decodeItem(cbor))),
-    deserialize: withErrorText((bytes: Uint8Array) => encode(format.deserialize(ownBytes(bytes)), "item")),
+    deserialize: withErrorText((bytes: Uint8Array) => encodeItem(format.deserialize(ownBytes(bytes)))),
   };
 }

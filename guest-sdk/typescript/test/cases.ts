@@ -1,5 +1,7 @@
 // The cases that run both in memory and in a component on a real store. Each gets a name of its own for its locks and caches.
 
+import { Buffer } from "node:buffer";
+
 import * as sdk from "../src/index";
 import { Cache, Lock, MultiLock, RwLock, Semaphore, withLock, withPermit, withReadLock, withWriteLock } from "../src/index";
 import { equal, rejects } from "./assert";
@@ -14,6 +16,13 @@ const unexpected = () => Promise.reject(new Error("this was not to be called"));
 function text(value: unknown): string {
   if (typeof value !== "string") throw new Error("not a text");
   return value;
+}
+
+async function warningsOf(work: () => Promise<void>): Promise<string[]> {
+  const [{ warn }, warnings] = [console, [] as string[]];
+  console.warn = (warning: string) => warnings.push(warning);
+  await work().finally(() => (console.warn = warn));
+  return warnings;
 }
 
 /** The most callers that are in their work at once, of six. */
@@ -35,9 +44,9 @@ export const CASES: Record<string, Case> = {
     await cache.set("value", value);
     await cache.set("null", null);
     await cache.set("holes", { gone: undefined, list: [undefined] });
-    equal(await cache.getMany(["value", "null", "missing", "holes"]), [value, null, undefined, { list: [undefined] }]);
+    equal(await cache.getMany(["value", "null", "missing", "holes"]), [value, null, undefined, { list: [null] }]);
     equal(await cache.getOrCompute("null", unexpected), null);
-    for (const bad of [undefined, new Date(NaN), new URL("https://example.com"), "\ud83d"]) await rejects(cache.set("bad", bad), sdk.EncodeError);
+    for (const bad of [undefined, new Date(NaN), new URL("https://example.com")]) await rejects(cache.set("bad", bad), sdk.EncodeError);
   },
 
   async "hit and miss have the types of the computed value"(name) {
@@ -46,9 +55,43 @@ export const CASES: Record<string, Case> = {
     equal([await cache.getOrCompute("key", () => value), await cache.getOrCompute("key", unexpected)], [value, value]);
   },
 
-  async "contents of different types have entries of their own"(name) {
-    const contents = [{ a: 1 }, new Map([["a", 1]]), [null], [undefined], new Set([null]), Uint8Array.of(1), Int8Array.of(1)];
-    equal(await times(7, (at) => new Cache(name).getOrCompute("key", () => at, { content: contents[at] })), [0, 1, 2, 3, 4, 5, 6]);
+  async "contents with different data have entries of their own"(name) {
+    class Author {
+      text = "a";
+    }
+    class Title {
+      text = "a";
+    }
+    const sets = [new Set(["name", "age"]), new Set(["age", "name"]), ["age", "name"]];
+    const contents = [{ text: "a" }, new Author(), new Title(), ...sets, Uint8Array.of(255), Int8Array.of(-1)];
+    equal(await times(8, (at) => new Cache(name).getOrCompute("key", () => at, { content: contents[at] })), [0, 1, 2, 3, 4, 5, 6, 7]);
+  },
+
+  async "contents with equal data share an entry, as in other languages"(name) {
+    const cache = new Cache(name);
+    await cache.set("key", 1, { content: { data: [Uint8Array.of(1), null] } });
+    const { buffer } = Uint8Array.of(1);
+    for (const bytes of [buffer, new DataView(buffer), Buffer.from(buffer)]) {
+      equal(await cache.get("key", { content: new Map([["data", [bytes, undefined]]]) }), 1);
+    }
+  },
+
+  async "content with private fields or with equal keys is refused"(name) {
+    class Session {
+      kind = "session";
+      #user = 1;
+      user() {
+        return this.#user;
+      }
+    }
+    await rejects(new Cache(name).get("key", { content: new Session() }), sdk.EncodeError, /private fields/);
+    await rejects(new Cache(name).get("key", { content: new Map<unknown, number>([[7, 1], [7n, 2]]) }), sdk.EncodeError, /two equal keys/);
+  },
+
+  async "string in place of a list is refused"(name) {
+    const [cache, list] = [new Cache(name), "user" as unknown as string[]];
+    const calls = [cache.set("key", 1, { tags: list }), cache.getMany(list), cache.deleteMany(list), cache.getOrComputeMany(list, unexpected)];
+    await Promise.all(calls.map((call) => rejects(call, sdk.InvalidError, /give an array/)));
   },
 
   async "key or name without bytes of its own is refused"(name) {
@@ -62,11 +105,26 @@ export const CASES: Record<string, Case> = {
 
   async "serializer refuses what its format lacks"(name) {
     const [json, bytes] = [new Cache(name, { serializer: "json" }), new Cache(name, { serializer: null })];
-    for (const bad of [new Date(0), 1n, NaN, [undefined], Uint8Array.of(1)]) await rejects(json.set("key", { bad }), sdk.StageError);
+    await rejects(json.set("key", { when: new Date(0) }), sdk.EncodeError, /`value.when` is a Date/);
+    for (const bad of [NaN, Uint8Array.of(1)]) await rejects(json.set("key", { bad }), sdk.StageError);
     await rejects(bytes.set("key", "text"), sdk.InvalidError);
     await json.set("json", { list: [1.5, null], note: undefined });
     await bytes.set("bytes", Uint8Array.of(1));
     equal([await json.get("json"), await bytes.get("bytes")], [{ list: [1.5, null] }, Uint8Array.of(1)]);
+  },
+
+  async "serializer stores the plain form of what it would change, with one warning"(name) {
+    const [value, plain] = [{ id: 7n, list: [undefined], stock: new Map([["a", 1]]) }, { id: 7, list: [null], stock: { a: 1 } }];
+    const forms = [["json", value, plain], [null, Uint8Array.of(1).buffer, Uint8Array.of(1)], [null, Buffer.from([1]), Uint8Array.of(1)]] as const;
+    const warnings = await warningsOf(async () => {
+      for (const [at, [serializer, given, read]] of forms.entries()) {
+        const cache = new Cache(`${name} ${at}`, { serializer });
+        equal(await cache.getOrCompute("computed", () => given), read);
+        await cache.set("set", given);
+        equal(await cache.getMany(["computed", "set"]), [read, read]);
+      }
+    });
+    equal(warnings.map((warning) => /bigint|ArrayBuffer|Buffer/.exec(warning)?.[0]), ["bigint", "ArrayBuffer", "Buffer"]);
   },
 
   async "entries expire and are deleted"(name, pass) {
@@ -164,15 +222,12 @@ export const CASES: Record<string, Case> = {
   },
 
   async "computation whose value cannot be stored returns it, with a warning"(name) {
-    const [cache, { warn }, warnings] = [new Cache(name), console, [] as string[]];
-    console.warn = (warning: string) => warnings.push(warning);
-    try {
+    const cache = new Cache(name);
+    const warnings = await warningsOf(async () => {
       equal(await times(2, () => cache.getOrCompute("key", () => sleep(1).then(() => /a/))), [/a/, /a/]);
-      equal(await new Cache(name, { serializer: "json" }).getOrCompute("key", () => new Set([1])), new Set([1]));
-    } finally {
-      console.warn = warn;
-    }
-    equal([await cache.exists("key"), warnings.map((warning) => /RegExp|json/.exec(warning)?.[0])], [false, ["RegExp", "RegExp", "json"]]);
+      for (const value of [new Set([1]), [7n, NaN]]) equal(await new Cache(name, { serializer: "json" }).getOrCompute("key", () => value), value);
+    });
+    equal([await cache.exists("key"), warnings.map((warning) => /RegExp|Set|json/.exec(warning)?.[0])], [false, ["RegExp", "RegExp", "Set", "json"]]);
   },
 
   async "computation from before a deletion is not shared"(name) {

@@ -1,7 +1,7 @@
 // `host/run.ts` tests a component that was built from the cache. These are the reasons not to use it.
 
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -29,6 +29,10 @@ test("engine is made again after a change of its inputs, or damage", (t) => {
     change();
     assert.notEqual(splice(), before);
   }
+  // Emacs leaves such a link beside a file that is being edited.
+  const kept = splice();
+  symlinkSync("nowhere", join(wit, ".#a.wit"));
+  assert.equal(splice(), kept);
   const stub = (code: number, data: number[]) => withCache(steps, cache, "1").stubWasi(moduleOf(code, data), [], undefined, wit);
   runs = 0;
   assert.deepEqual([stub(0, [1]), stub(0, [2, 3]), stub(1, [2, 3])], [moduleOf(1, [1]), moduleOf(1, [2, 3]), moduleOf(2, [2, 3])]);

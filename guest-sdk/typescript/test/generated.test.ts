@@ -5,17 +5,19 @@ import { beforeEach, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { runInNewContext } from "node:vm";
 
-import * as cborg from "cborg";
 import fc from "fast-check";
 
-import { decode, encode } from "../src/cbor";
+import { encodeContent } from "../src/cbor";
 import { Cache, Float, Tagged } from "../src/index";
+import { store } from "../src/memory/store";
 import { reset } from "../src/testing";
+import * as released from "./released-cbor";
 
 fc.configureGlobal({ seed: 1, numRuns: 500 });
 beforeEach(reset);
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
+const storedBytes = () => [...store.entries.values()][0].value?.cbor ?? assert.fail("nothing is stored");
 const text = fc.oneof(fc.string({ unit: "binary", maxLength: 5 }), fc.constantFrom("__proto__", "constructor", "0", "\ufeff"));
 const edge = fc.constantFrom(0n, 2n ** 53n, -(2n ** 53n), 2n ** 64n, -(2n ** 64n));
 const integer = fc.oneof(fc.bigInt(), edge.chain((middle) => fc.bigInt(middle - 2n, middle + 2n)));
@@ -59,24 +61,20 @@ class Account {
 const cycle: Record<string, unknown> = {};
 cycle.self = [cycle];
 
-/** Each with the words that its error needs. */
-const REFUSED: [unknown, string][] = [
-  [new Customer("Ann"), "an instance of Customer"],
+function outcomeOf<T>(work: () => T): T | undefined {
+  try {
+    return work();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Values that would lose something, and that only `set` stores. Each with the words that the error or the warning needs. */
+const CHANGED: [unknown, string][] = [
   [new Account(), "an instance of Account"],
   [new (class Stock extends Map {})(), "an instance of Stock"],
   [new (class Row extends Array {})(), "an instance of Row"],
-  [Object.create({ inherited: 1 }), "a prototype of its own"],
-  [new Response("page"), "Response"],
-  [new URL("https://example.com"), "URL"],
-  [new RangeError("down"), "RangeError"],
-  [/a/, "RegExp"],
-  [Promise.resolve(1), "Promise"],
-  [new DataView(new ArrayBuffer(1)), "DataView"],
-  [new String("a"), "String"],
-  [new Date(NaN), "a Date that is invalid"],
-  [new Date(8.64e15), "years 0 to 9999"],
-  [() => 1, "a function"],
-  [Symbol("a"), "a symbol"],
+  [Object.assign(Object.create({ inherited: 1 }), { own: 1 }), "a prototype of its own"],
   ["a\ud83d", "surrogate"],
   [{ "\udc11": 1 }, "surrogate"],
   [new Array(2), "sparse"],
@@ -84,6 +82,27 @@ const REFUSED: [unknown, string][] = [
   [{ [Symbol("owner")]: 1 }, "Symbol(owner)"],
   [Object.defineProperty({}, "secret", { value: 1 }), "`secret` would be lost"],
   [Object.assign(new Map(), { owner: 1 }), "`owner` would be lost"],
+];
+
+/** The same, but they are right as content. */
+const CHANGED_AS_VALUES: typeof CHANGED = [
+  [new Customer("Ann"), "an instance of Customer"],
+  [Buffer.of(1), "a Buffer"],
+  [new DataView(new ArrayBuffer(1)), "DataView"],
+];
+
+const REFUSED: typeof CHANGED = [
+  [Object.create({ inherited: 1 }), "a prototype of its own"],
+  [new Response("page"), "Response"],
+  [new URL("https://example.com"), "URL"],
+  [new RangeError("down"), "RangeError"],
+  [/a/, "RegExp"],
+  [Promise.resolve(1), "Promise"],
+  [new String("a"), "String"],
+  [new Date(NaN), "a Date that is invalid"],
+  [new Date(8.64e15), "years 0 to 9999"],
+  [() => 1, "a function"],
+  [Symbol("a"), "a symbol"],
   [cycle, ".self[0]` is a circular reference"],
   [JSON.parse("[".repeat(129) + "]".repeat(129)), "128 deep"],
 ];
@@ -97,75 +116,140 @@ test("hit and miss equal what was computed", () =>
     }),
   ));
 
-test("contents have the same bytes only if they are equal", () => {
+test("released reader gets the value that it got before, or an error", () =>
+  fc.assert(
+    fc.asyncProperty(valuesOf(leaf), async (value) => {
+      reset();
+      await new Cache("values").getOrCompute("key", () => value);
+      const [before, now] = [outcomeOf(() => released.encode(value)), storedBytes()];
+      if (before === undefined || hex(before) !== hex(now)) assert.throws(() => released.decode(now), { name: "DecodeError" });
+    }),
+  ));
+
+test("`set` and `get` do what released versions did, and keep the values that those refused", (t) => {
+  t.mock.method(console, "warn", () => undefined);
+  const odd = fc.constantFrom(...[...CHANGED, ...CHANGED_AS_VALUES].map(([value]) => value), new Tagged(258, []), new Tagged(2, Uint8Array.of(1)));
+  const property = fc.asyncProperty(fc.oneof(valuesOf(leaf), fc.array(odd)), async (value) => {
+    reset();
+    const [cache, before] = [new Cache("values"), outcomeOf(() => released.encode(value))];
+    await cache.set("key", value);
+    if (before === undefined) assert.throws(() => released.decode(storedBytes()), { name: "DecodeError" });
+    else assert.equal(hex(storedBytes()), hex(before));
+    assert.deepEqual(await cache.get("key"), before === undefined ? value : released.decode(new Uint8Array(before)));
+  });
+  return fc.assert(property);
+});
+
+test("exact form keeps its bytes", async () => {
+  await new Cache("values").getOrCompute("key", () => [10n, new Map([["a", 1]]), new Set([1]), Uint16Array.of(1), new ArrayBuffer(1), undefined]);
+  const head = `85e0d81d006a${hex(Buffer.from("typescript"))}01`;
+  assert.equal(hex(storedBytes()), `${head}86c2410ad90103a1616101d901028101d845420100d8404100f7`);
+  await new Cache("values").set("key", new Date(1));
+  assert.equal(hex(storedBytes()), `${head}c0781d${hex(Buffer.from("1970-01-01T00:00:00.001+00:00"))}`);
+});
+
+test("contents have the same bytes only if their data is equal", () => {
   // Few leaves that look alike, so that the same and similar contents are frequent.
   const alike = [null, 0, -0, "0", false, new Date(0), new Date(0).toISOString(), ...[Uint8Array, Int8Array, Uint16Array].map((type) => new type())];
+  const dataOf = (item: unknown): unknown => {
+    if (Array.isArray(item)) return item.map(dataOf);
+    if (item instanceof Set) return { set: dataOf([...item]) };
+    if (item instanceof Tagged) return { tagged: dataOf(item.value) };
+    if (item instanceof Map) return new Map(Array.from(item, ([key, value]) => [dataOf(key), dataOf(value)]));
+    return item?.constructor === Object ? dataOf(new Map(Object.entries(item))) : (item ?? null);
+  };
   const seen = new Map<string, unknown>();
-  const contents = valuesOf(fc.constantFrom<unknown>(...alike, new ArrayBuffer(0)), fc.constantFrom("0", "a"), 2);
+  const contents = valuesOf(fc.constantFrom<unknown>(...alike), fc.constantFrom("0", "a"), 2);
   const property = fc.property(contents, (content) => {
-    const key = hex(encode(content, "content"));
-    if (!seen.has(key)) seen.set(key, content);
-    assert.ok(isDeepStrictEqual(seen.get(key), content));
+    const bytes = outcomeOf(() => encodeContent(content));
+    if (bytes === undefined) return assert.throws(() => encodeContent(content), /two equal keys/);
+    if (!seen.has(hex(bytes))) seen.set(hex(bytes), dataOf(content));
+    assert.ok(isDeepStrictEqual(seen.get(hex(bytes)), dataOf(content)));
   });
   fc.assert(property, { numRuns: 5000 });
 });
 
-test("content does not depend on the order of insertion", () => {
+test("content does not depend on the order of keys", () => {
   const contentOf = (keys: string[]) => {
     const map = new Map(keys.map((key) => [key, 1]));
-    return encode([map, Object.fromEntries(map), new Set(keys)], "content");
+    return encodeContent([map, Object.fromEntries(map)]);
   };
   fc.assert(fc.property(fc.uniqueArray(text), (keys) => assert.deepEqual(contentOf(keys), contentOf([...keys].reverse()))));
 });
 
-test("plain data has the bytes that released versions gave it", () => {
-  // They called cborg, which sorts keys unless it is told not to.
-  const plain = fc.letrec((tie) => ({
-    value: fc.oneof(
+test("content has the bytes that released versions gave it", () => {
+  const binary = fc.uint8Array().chain((array) => fc.constantFrom<unknown>(array, array.buffer, Buffer.from(array), new DataView(array.buffer)));
+  const plain = fc.letrec((tie) => {
+    const item = fc.option(tie("value"), { nil: undefined });
+    const value = fc.oneof(
       { maxDepth: 3 },
-      fc.oneof(fc.constant(null), fc.boolean(), fc.maxSafeInteger(), fc.double().filter((number) => number !== 0), text, fc.uint8Array()),
-      fc.bigInt(2n ** 53n, 2n ** 64n - 1n),
-      fc.array(tie("value")),
-      fc.dictionary(text, fc.option(tie("value"), { nil: undefined })),
-      fc.array(fc.tuple(fc.integer(), tie("value")), { minLength: 1 }).map((pairs) => new Map(pairs)),
-    ),
-  })).value;
-  const property = fc.property(plain, (value) => {
-    assert.equal(hex(encode(value, "content")), hex(cborg.encode(value, { ignoreUndefinedProperties: true })));
-    assert.equal(hex(encode(value)), hex(cborg.encode(value, { ignoreUndefinedProperties: true, mapSorter: undefined })));
-  });
-  fc.assert(property);
-  assert.equal(hex(encode([7n, new Float(1), -0, Buffer.of(1), new Tagged(258, [])], "content")), "8507f93c00f980004101d9010280");
+      fc.oneof(fc.constant(null), fc.boolean(), fc.maxSafeInteger(), fc.double(), fc.bigInt(-(2n ** 64n), 2n ** 64n - 1n), text, binary),
+      fc.array(item),
+      fc.dictionary(text, item),
+      fc.oneof(fc.array(fc.tuple(fc.integer(), item)), fc.array(fc.tuple(text, item))).map((pairs) => new Map<unknown, unknown>(pairs)),
+    );
+    return { value };
+  }).value;
+  fc.assert(fc.property(plain, (value) => assert.equal(hex(encodeContent(value)), hex(released.encodeContent(value)))));
+  assert.equal(hex(encodeContent([7n, new Float(1), -0, Buffer.of(1), new Tagged(258, [])])), "8507f93c00f980004101d9010280");
 });
 
-test("types that CBOR does not tell apart have their registered tags", () => {
-  const value = [10n, new Map([["a", 1]]), new Set([1]), Uint16Array.of(1), new ArrayBuffer(1), undefined];
-  assert.equal(hex(encode(value)), "86c2410ad90103a1616101d901028101d845420100d8404100f7");
-  assert.equal(hex(encode(new Date(1))), `c0781d${hex(Buffer.from("1970-01-01T00:00:00.001+00:00"))}`);
-  const exact = new Tagged(0, "2020-01-01T00:00:00.000001+02:00");
-  assert.deepEqual(decode(encode(exact)), exact);
+test("content whose data is in a prototype is refused", () => {
+  const hidden = Object.create(Object.create(null, { id: { value: 1 } }));
+  assert.throws(() => encodeContent(hidden), /a prototype of its own/);
+  assert.equal(hex(encodeContent(Object.create(Object.create(null)))), "a0");
 });
 
-test("values of another realm are stored", () => {
+test("values of another realm are stored", async () => {
   const source = "({ list: [new Uint8Array(1), new Uint32Array(1)], map: new Map([[1, new Date(0)]]) })";
-  assert.deepEqual(decode(encode(runInNewContext(source))), { list: [new Uint8Array(1), new Uint32Array(1)], map: new Map([[1, new Date(0)]]) });
+  await new Cache("values").set("key", runInNewContext(source));
+  assert.deepEqual(await new Cache("values").get("key"), { list: [new Uint8Array(1), new Uint32Array(1)], map: new Map([[1, new Date(0)]]) });
 });
 
 test("other values and contents are refused, with their place and their type", async (t) => {
   const warn = t.mock.method(console, "warn", () => undefined);
   const cache = new Cache("values");
-  const onlyAsValues: typeof REFUSED = [[Buffer.of(1), "a Buffer"], [new Tagged(258, []), "the tag 258"]];
-  for (const [odd, words] of [...REFUSED, ...onlyAsValues]) {
-    const value = { rows: [odd] };
+  const onlyAsValues: typeof REFUSED = [...CHANGED_AS_VALUES, [new Tagged(258, []), "the tag 258"]];
+  for (const [odd, words] of [...REFUSED, ...CHANGED, ...onlyAsValues]) {
+    // With a `Date`, `set` has no released form to keep.
+    const value = { rows: [odd], when: new Date(0) };
     const isNamed = (error: Error) => error.name === "EncodeError" && error.message.includes(words);
     await assert.rejects(cache.set("key", value), isNamed, words);
     if (!onlyAsValues.some(([other]) => other === odd)) await assert.rejects(cache.get("key", { content: value }), isNamed, words);
-    warn.mock.resetCalls();
-    assert.equal(await cache.getOrCompute("key", () => value), value);
-    assert.ok(String(warn.mock.calls[0]?.arguments[0]).includes(words), words);
-    assert.equal(await cache.exists("key"), false);
+    for (const computed of odd instanceof Tagged ? [value] : [value, { rows: [odd] }]) {
+      warn.mock.resetCalls();
+      assert.equal(await cache.getOrCompute("key", () => computed), computed);
+      assert.ok(String(warn.mock.calls[0]?.arguments[0]).includes(words), words);
+      assert.equal(await cache.exists("key"), false);
+    }
   }
-  await assert.rejects(cache.set("key", { rows: [{ owner: new Account() }] }), /`value\.rows\[0\]\.owner` is an instance of Account/);
+  await assert.rejects(cache.get("key", { content: { rows: [{ owner: new Account() }] } }), /`content\.rows\[0\]\.owner` is an instance of Account/);
+});
+
+test("`parse` that does not restore a value does not change it", async (t) => {
+  const warn = t.mock.method(console, "warn", () => undefined);
+  const cache = new Cache("values", { parse: (value) => value });
+  for (const [odd, words] of [...CHANGED, ...CHANGED_AS_VALUES]) {
+    const value = { rows: [odd] };
+    assert.equal(await cache.getOrCompute("key", () => value), value, words);
+    assert.ok(String(warn.mock.calls.at(-1)?.arguments[0]).includes(words), words);
+  }
+  const rich = { id: 7n, stock: new Map([["apple", undefined]]) };
+  assert.deepEqual([await cache.getOrCompute("key", () => rich), await cache.get("key")], [rich, rich]);
+});
+
+test("`parse` that restores a value keeps its released bytes", async () => {
+  const stock = { items: new Map([["apple", 3]]), internal: 1 };
+  const cases: [unknown, (value: never) => unknown, unknown][] = [
+    [stock, ({ items }: typeof stock) => ({ items: new Map(Object.entries(items)) }), { items: stock.items }],
+    [7n, BigInt, 7n],
+    [new Customer("Ann"), ({ name }: Customer) => ({ name }), { name: "Ann" }],
+  ];
+  for (const [value, parse, expected] of cases) {
+    reset();
+    assert.deepEqual(await new Cache("values", { parse: (read) => parse(read as never) }).getOrCompute("key", () => value), expected);
+    assert.equal(hex(storedBytes()), hex(released.encode(value)));
+  }
 });
 
 test("parse restores a class, and also gets the computed value", async (t) => {

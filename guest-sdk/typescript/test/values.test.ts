@@ -3,11 +3,11 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { VALUES } from "../../../tests/languages/typescript/component";
-import { decode, encode } from "../src/cbor";
+import { decode, encodeContent, encodeValue } from "../src/cbor";
 import { crc32 } from "../src/crc32";
 import { Float, Tagged, defineSerializer, withErrorText } from "../src/stage";
 
-const encodeContent = (content: unknown) => encode(content, "content");
+const encode = (value: unknown) => encodeValue(value, "plain").cbor;
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
 const lines = readFileSync("../../../tests/languages/values.tsv", "utf8").trim().split("\n");
 const TABLE = Object.fromEntries(lines.map((line) => line.split("\t")));
@@ -24,6 +24,10 @@ test("values agree with the table of all SDKs", () => {
 test("values cannot change a prototype", () => {
   const value = decode(encode(JSON.parse('{ "__proto__": { "isAdmin": true } }'))) as { isAdmin?: boolean };
   assert.deepEqual([Object.keys(value), value.isAdmin], [["__proto__"], undefined]);
+});
+
+test("exact form that has lost its tags is no value", () => {
+  assert.throws(() => decode(encode([null, 0, "typescript", 1, "1970-01-01T00:00:00.000+00:00"])), { name: "DecodeError" });
 });
 
 test("checksum is CRC-32", () => assert.equal(crc32(Buffer.from("123456789")), 0xcbf43926));
@@ -48,7 +52,7 @@ test("serializer gets tags as they are, and returns maps, integers and bytes wit
     serialize: (value) => ((kept = value), new Uint8Array()),
     deserialize: () => [new Map([["a", 1n]]), Buffer.of(1), new ArrayBuffer(0), kept],
   });
-  assert.equal(hex(deserialize(serialize(encode([new Set(), undefined])))), "84a161610141014082d9010280f7");
+  assert.equal(hex(deserialize(serialize(Buffer.from("82d9010280f7", "hex")))), "84a161610141014082d9010280f7");
   assert.deepEqual(kept, [new Tagged(258, []), undefined]);
 });
 

@@ -131,5 +131,7 @@ function write(path, inputs, made) {
  */
 function textsIn(path) {
   if (!statSync(path).isDirectory()) return readFileSync(path, "utf8");
-  return readdirSync(path).sort().map((name) => [name, textsIn(join(path, name))]);
+  // Editors keep their locks as links to nothing.
+  const names = readdirSync(path).filter((name) => existsSync(join(path, name)));
+  return names.sort().map((name) => [name, textsIn(join(path, name))]);
 }

@@ -7,7 +7,7 @@ import { ReadWriteLock } from "bellwether:sync/read-write-lock@0.2.1";
 import { Semaphore } from "bellwether:sync/semaphore@0.2.1";
 import type { Error as OldFailure } from "bellwether:sync/types@0.2.1";
 
-import { ENDLESS, attempt, fail, failure, timeOf } from "../calls";
+import { ENDLESS, attempt, fail, failure, timeOf, valueFormOf } from "../calls";
 import type * as wit from "../host";
 
 export const contract: wit.Contract = {
@@ -38,6 +38,7 @@ function openCache(name: string, { version, expire, herd, identity, serializer, 
   const open = () => (version === undefined ? caches.Cache.open(name, options) : caches.Cache.openVersion(name, version, options));
   const cache = call(open);
   return {
+    valueForm: () => valueFormOf(serializer),
     get: (keys, { content }) =>
       Array.from(
         call(() => cache.getMany(keys, content)),

@@ -1,6 +1,6 @@
 // Caches in memory. They have no stages, but refuse the values that the serializer `json` or no serializer would.
 
-import { attempt, fail, failure, timeOf } from "../calls";
+import { attempt, fail, failure, timeOf, valueFormOf } from "../calls";
 import { Float, Tagged, decodeItem } from "../cbor";
 import { crc32 } from "../crc32";
 import type * as wit from "../host";
@@ -23,19 +23,23 @@ export const caches: Pick<wit.Contract, "Cache" | "Vacancy"> = {
 class Cache implements wit.Cache {
   readonly #name: string;
   readonly #version: string;
-  readonly #serializer: wit.Stage;
+  readonly #form: wit.ValueForm;
   readonly #expire: bigint | undefined;
   readonly #herd: { herdTimeout: bigint; extendTimeout: bigint } | undefined;
 
   constructor(name: string, { version = "", expire, herd, serializer }: wit.CacheOptions) {
     this.#name = name;
     this.#version = version;
-    this.#serializer = serializer;
+    this.#form = valueFormOf(serializer);
     this.#expire = timeOf(expire);
     this.#herd = herd.tag === "on" ? herd.val : undefined;
     checkName("cache name", name);
     if (version !== "") checkName("version", version);
     checkTime("expiry", this.#expire);
+  }
+
+  valueForm(): wit.ValueForm {
+    return this.#form;
   }
 
   get(keys: string[], { content }: wit.EntryOptions): wit.Result<wit.Reading>[] {
@@ -119,7 +123,7 @@ class Cache implements wit.Cache {
     checkTags(tags);
     checkTime("expiry", expire);
     if (cbor.length === 0) refuse("the value is not CBOR");
-    checkFormat(this.#serializer, cbor);
+    checkFormat(this.#form, cbor);
     const expires = store.now + Number(expire ?? this.#expire ?? Infinity);
     remove(entry);
     entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: expires + Number(this.#herd?.herdTimeout ?? 0) };
@@ -175,9 +179,9 @@ function remove(entry: Entry): boolean {
   return existed;
 }
 
-function checkFormat(serializer: wit.Stage, cbor: Uint8Array): void {
-  if (serializer.tag === "none" && !(decodeItem(cbor) instanceof Uint8Array)) refuse("a cache without a serializer takes only a Uint8Array");
-  if (serializer.tag === "named" && serializer.val === "json" && !isJson(decodeItem(cbor))) {
+function checkFormat(form: wit.ValueForm, cbor: Uint8Array): void {
+  if (form === "bytes" && !(decodeItem(cbor) instanceof Uint8Array)) refuse("a cache without a serializer takes only a Uint8Array");
+  if (form === "json" && !isJson(decodeItem(cbor))) {
     fail(failure("stage", "the serializer json takes only null, booleans, finite numbers, strings, and arrays and objects of these"));
   }
 }

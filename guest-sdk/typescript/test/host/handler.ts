@@ -59,6 +59,14 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
     if (name === "interval") setInterval(() => undefined, 60_000);
     return new Response("accepted");
   },
+  async race() {
+    await Promise.race([counters.get("none"), sleep(5000)]);
+    return Response.json(requests);
+  },
+  async types(name) {
+    const load = (id: bigint) => new Cache(name).getOrCompute("key", () => ({ id }));
+    return Response.json([await load(7n), await load(8n)].map(({ id }) => `${typeof id} ${id}`));
+  },
   noted: async (name) => new Response((await new Cache<string>("later").get(name)) ?? ""),
   async case(name) {
     const outcome = await (CASES[name] ?? OUTAGE_CASES[name])(name, sleep).then(() => "passed", String);

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readdirSync, statSync } from "node:fs";
+import { readdirSync, statSync, writeFileSync } from "node:fs";
 import { connect } from "node:http2";
 import { type AddressInfo, createServer } from "node:net";
 import { text } from "node:stream/consumers";
@@ -84,7 +84,9 @@ before(async () => {
   const address = `127.0.0.1:${await freePort()}`;
   const serve = ["serve", `../${COMPONENT}`, "--listen", address, "--store", `redis://127.0.0.1:${primary}`, "--reuse", "10000"];
   const given = ["--env", "CURRENCY=NOK", "--env", "EARLY=1", "--env", "BOTH=env", "--config-value", "BOTH=config", "--allow", new URL(web.url).host];
-  const host = await start(process.env.BELLWETHER ?? "bellwether", [...serve, ...given], /listening on/);
+  const caches = ["json", "postcard"].map((name) => `[caches.${name}]\nserializer = "${name}"\n`);
+  writeFileSync("build/platform.toml", `version = 1\n[guest]\nlocks = ["*"]\ncaches = ["*"]\n${caches.join("")}`);
+  const host = await start(process.env.BELLWETHER ?? "bellwether", [...serve, ...given, "--config", "platform.toml"], /listening on/);
   host.stderr?.on("data", (chunk) => (log += chunk));
   url = `http://${address}`;
 });
@@ -101,6 +103,18 @@ test("instance is used again, for a thousand requests with locks and computation
   let instances = 0;
   for (let count = 0; count < 1000; count++) if (JSON.parse(await get("/requests/key")) === 1) instances++;
   assert.ok(instances < 50, `${instances} instances were created`);
+});
+
+test("time limit that nobody clears does not keep an instance", async () => {
+  let instances = 0;
+  for (let count = 0; count < 100; count++) if (JSON.parse(await get("/race")) === 1) instances++;
+  assert.ok(instances < 25, `${instances} instances were created`);
+});
+
+test("computed value is stored with the serializer that the platform has chosen", async () => {
+  assert.deepEqual(JSON.parse(await get("/types/json")), ["number 7", "number 7"]);
+  await logged(/"json" stores a value that comes back changed: `value\.id` is a bigint/);
+  assert.deepEqual(JSON.parse(await get("/types/postcard")), ["bigint 7", "bigint 7"]);
 });
 
 test("handler gets the method, URL, headers and body, and sends a large body", async () => {
