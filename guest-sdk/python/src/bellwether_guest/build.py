@@ -16,13 +16,13 @@ import shutil
 import signal
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from importlib import metadata
 from pathlib import Path
 
 import componentize_py  # type: ignore[import-untyped]
-from pathspec import GitIgnoreSpec
 
+from ._project import project_files
 from ._snapshot.files import PROJECT, pack
 
 __all__: list[str] = []
@@ -42,32 +42,8 @@ from bellwether_guest._snapshot import load_app
 sys.modules[__name__] = load_app("{PROJECT}/build/entry/files.pickle")
 """
 
-# These patterns come after those of `.gitignore`. Templates and static files are often generated, and then ignored by Git.
-_PATTERNS = ["!**/static/**", "!**/templates/**", "__pycache__/", "node_modules/", "/build/", "/vendor/", "/wit/", "/*.wasm"]
-_TESTS = ["/tests/", "test_*.py", "*_test.py", "conftest.py"]
-
 # A quarter of the memory that a guest has by default.
 _MAX_PROJECT_BYTES = 64 << 20
-
-
-def _lines(file: Path) -> list[str]:
-    return file.read_text(encoding="utf-8-sig", errors="surrogateescape").splitlines() if file.is_file() else []
-
-
-def _project_files(root: Path) -> list[Path]:
-    """Hidden and ignored files stay out, because they often have secrets."""
-    left_out = GitIgnoreSpec.from_lines([".*", *_lines(root / ".gitignore"), *_PATTERNS, *_TESTS, *_lines(root / ".componentignore")])
-
-    def walk(folder: Path, parents: tuple[Path, ...]) -> Iterator[Path]:
-        for path in sorted(folder.iterdir()):
-            name = path.relative_to(root).as_posix()
-            if path.is_file() and not left_out.match_file(name):
-                yield path
-            # A link can lead in a circle, and a virtual environment can have any name.
-            elif path.is_dir() and not (left_out.match_file(f"{name}/") or path.resolve() in parents or (path / "pyvenv.cfg").exists()):
-                yield from walk(path, (*parents, path.resolve()))
-
-    return list(walk(root, (root.resolve(),)))
 
 
 def _imports(files: Iterable[Path]) -> set[str]:
@@ -105,7 +81,7 @@ def _package_files(site: Path, imports: set[str]) -> list[Path]:
 
 
 def _write_entry() -> None:
-    project, site = _project_files(Path()), Path(sysconfig.get_path("purelib"))
+    project, site = project_files(Path()), Path(sysconfig.get_path("purelib"))
     if sum(file.stat().st_size for file in project) > _MAX_PROJECT_BYTES:
         largest = max(project, key=lambda file: file.stat().st_size)
         sys.exit(f"the project's files have over {_MAX_PROJECT_BYTES >> 20} MiB, and {largest} is the largest: name some in .componentignore")
