@@ -1,5 +1,7 @@
+import ssl
+import subprocess
 import threading
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import hypothesis
@@ -41,10 +43,32 @@ class Echo(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
-@pytest.fixture(scope="session")
-def upstream():
-    """The address of a server that returns the body of a POST."""
+@contextmanager
+def echoing(tls=None):
     with ThreadingHTTPServer(("127.0.0.1", 0), Echo) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever).start()
         yield f"127.0.0.1:{server.server_port}"
         server.shutdown()
+
+
+@pytest.fixture(scope="session")
+def upstream():
+    """The address of a server that returns the body of a POST."""
+    with echoing() as address:
+        yield address
+
+
+@pytest.fixture
+def secure_upstream(tmp_path, monkeypatch):
+    """The same with TLS. This process and its children trust the certificate."""
+    certificate, key = tmp_path / "certificate.pem", tmp_path / "key.pem"
+    request = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=upstream"
+    extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
+    subprocess.run([*request.split(), *extensions.split(), "-out", certificate, "-keyout", key], check=True)
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate, key)
+    with echoing(tls) as address:
+        yield address

@@ -105,11 +105,18 @@ def build(folder):
 def new_component(tmp_path_factory):
     folder = tmp_path_factory.mktemp("new")
     create_project(folder, "1.0.0")
-    files = {".env": "", ".gitignore": "*.pem\n*.css\n*.csv\n", ".componentignore": "\ufeff!rates.csv\r\n", "key.pem": "", "rates.csv": ""}
+    files = {
+        ".env": "",
+        ".gitignore": "*.css\n*.csv\n",
+        ".componentignore": "!rates.csv\n!static/\n",
+        "key.pem": "",
+        "rates.csv": "",
+        "static/.env": "",
+    }
     for name, text in files.items():
         (folder / name).write_text(text, encoding="utf-8")
     built = build(folder)
-    assert built.returncode == 0, built.stderr
+    assert built.returncode == 0 and "Warning" not in built.stderr, built.stderr
     return folder / "tests.wasm"
 
 
@@ -143,7 +150,7 @@ def run(component, redis, case, options=()):
         return guest.wait(), guest.stderr.read()
 
 
-@pytest.mark.parametrize("case", [*CASES, "damaged_entry_is_replaced", "closure_of_a_call_is_refused_if_it_captures_an_object"])
+@pytest.mark.parametrize("case", [*CASES, "damaged_entry_is_replaced", "closure_with_an_object_is_cached_only_if_all_instances_have_it_alone"])
 def test_case(component, redis, case):
     status, errors = run(component, redis, case)
     assert status == 0, errors
@@ -286,7 +293,7 @@ def test_flask_has_templates_static_files_sessions_and_the_address(shop):
     assert (body, response.headers["content-type"]) == (b"h1 {}\n", "text/css; charset=utf-8")
     assert shop("GET", "/static/site.css", [("If-None-Match", response.headers["etag"])])[0].status == 304
     assert shop("GET", "/static/site.css", [("Range", "bytes=1-3")])[1] == b"1 {"
-    assert [shop("GET", f"/static/{name}")[0].status for name in ("other.css", "../shop.py")] == [404, 404]
+    assert [shop("GET", f"/static/{name}")[0].status for name in ("other.css", "../shop.py", ".env")] == [404] * 3
 
 
 def test_flask_receives_a_large_upload(shop):
@@ -314,6 +321,12 @@ def test_client_does_not_wait_for_the_work_after_its_response(shop, redis):
         assert held.stdout.readline() == b"held\n"
         assert shop("GET", "/afterwards")[1] == b"not yet"
     wait_until(lambda: redis.ask("KEYS", "cache:cases:afterwards"))
+
+
+def test_component_sends_a_request_by_https(new_component, redis, secure_upstream):
+    with serving(new_component, redis, "--allow", secure_upstream) as send:
+        response, body = send("POST", f"/shop/forward?url=https://{secure_upstream}/ok", body=[b"sent"])
+    assert (response.status, body) == (200, b"sent")
 
 
 def test_component_sends_requests(shop, upstream):

@@ -4,8 +4,10 @@ import copy
 import functools
 import inspect
 import itertools
+import logging
 import re
-from collections import OrderedDict
+import threading
+from collections import Counter, OrderedDict, defaultdict, namedtuple
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
 from datetime import date, datetime, timedelta, timezone
@@ -23,8 +25,10 @@ from hypothesis import strategies as st
 from mypy import api as mypy
 from werkzeug.datastructures import MultiDict
 
-from bellwether_guest import EncodeError, InvalidError, testing
+from bellwether_guest import Cache, EncodeError, InvalidError, testing
 from bellwether_guest._memory import store
+
+pytestmark = pytest.mark.filterwarnings("error")
 
 
 def shown(declared=Any):
@@ -100,9 +104,72 @@ def test_classes_and_hidden_data_of_arguments_count(declared):
 
 def test_equal_arguments_share_an_entry():
     show, account = shown(), Account("a")
-    for value in ({"a": 1, "b": {8, 0}}, {"b": {0, 8}, "a": 1}, account):
+    for value in ({"a": 1, "b": {8, 0}, "c": Counter("ab")}, {"b": {0, 8}, "a": 1, "c": Counter("ba")}, account):
         show(value)
     assert (account.title, show.delete(account), len(store.entries)) == ("A", True, 1)
+
+
+@pytest.mark.parametrize("declared", [Any, list, list[dict[str, Any]], list[Payment], Sequence[dict[str, Color]]], ids=str)
+def test_long_argument_is_told_apart_as_a_short_one(declared):
+    values = [[{"a": "a"}] * 50 + [last] for last in ({"a": "a"}, {"a": Color.RED}, Payment("a"), {"a": [1]}, {"a": (1,)})]
+    values += [[Payment("a")] * 51, [{"a": Color.RED}] * 51]
+    assert list(map(shown(declared), values)) == list(map(repr, values))
+
+
+def priced(factor):
+    @dataclass
+    class Price:
+        amount: int
+
+        def total(self):
+            return self.amount * factor
+
+    return Price(10)
+
+
+def rated(factor):
+    return type("Rated", (), {"total": classmethod(lambda cls: cls.factor * 10), "factor": factor})
+
+
+def row(factor):
+    return namedtuple("Row", "total other" if factor == 2 else "other total")(20, 30)
+
+
+@pytest.mark.parametrize("make", [priced, rated, row])
+def test_classes_of_one_name_have_their_own_entries(make):
+    total = cache.cached()(lambda thing: thing.total() if callable(thing.total) else thing.total)
+    assert [total(make(factor)) for factor in (2, 3, 2, 3)] == [20, 30, 20, 30]
+    assert len(store.entries) == 2
+
+
+@dataclass
+class Service:
+    name: str
+    helper: InitVar[object]
+
+    def __post_init__(self, helper):
+        self._helper = helper
+
+    @cache.cached()
+    def title(self):
+        return self.name.title()
+
+
+def test_logger_counts_by_its_name():
+    def view(log):
+        return cache.cached()(lambda: log.name)
+
+    assert [(Service(name, logging.getLogger()).title(), view(logging.getLogger(name))()) for name in "aba"] == [("A", "a"), ("B", "b"), ("A", "a")]
+    assert len(store.entries) == 4
+
+
+def test_argument_with_a_hidden_object_is_computed_with_a_warning():
+    service = Service("a", threading.Lock())
+    with pytest.warns(RuntimeWarning, match="title is not cached.*`self`.*lock.*`key=`"):
+        assert (service.title(), service.title.delete()) == ("A", False)
+    with pytest.warns(RuntimeWarning, match="show is not cached"):
+        assert shown()(defaultdict(lambda: 1)).startswith("defaultdict")
+    assert not store.entries
 
 
 def test_hidden_data_of_a_content_counts():
@@ -112,7 +179,7 @@ def test_hidden_data_of_a_content_counts():
 
 def test_argument_without_data_is_refused_by_its_name():
     circle = []
-    circle.append(circle)
+    circle += [circle] * 50
     for value in (object(), [lambda: 1], circle, "\ud800"):
         with pytest.raises(EncodeError, match="show cannot be a part of a key"):
             shown()(value)
@@ -258,12 +325,35 @@ def test_functions_of_one_name_have_their_own_entries(make):
     assert len(store.entries) == 2
 
 
-class Region:
-    def __init__(self, percent):
-        self.percent = percent
+def test_key_does_not_depend_on_the_order_of_functions():
+    def entries(*factors):
+        own = Cache("order" + "".join(map(str, factors)))
+        functions = [own.cached()(scaled(factor)(identity)) for factor in factors]
+        return [(function(10), list(store.entries)[-1].content) for function in functions]
 
-    def tax(self, amount):
-        return amount * self.percent
+    assert entries(2, 3) == entries(3, 2)[::-1] == entries(2) + entries(3)
+
+
+def test_name_that_a_module_defines_again_has_its_own_entries():
+    module = {"cache": cache, "scaled": scaled, "results": [], "__name__": "rates"}
+    source = """for factor in (2, 3):
+        @cache.cached()
+        @scaled(factor)
+        @cache.cached()
+        def convert(amount): return amount
+        results.append(convert(10))"""
+    exec(source, module)  # noqa: S102 - as the top of a module
+    assert module["results"] == [20, 30]
+
+
+@scaled(2)
+@cache.cached()
+def doubled(amount):
+    return amount
+
+
+def test_function_that_is_cached_within_and_around_a_decorator_has_two_entries():
+    assert (doubled(10), cache.cached()(doubled)(10)) == (20, 20)
 
 
 def filled_later(percent):
@@ -273,13 +363,68 @@ def filled_later(percent):
     return tax
 
 
-@pytest.mark.parametrize(("make", "variable"), [(lambda percent: cache.cached()(Region(percent).tax), "self"), (filled_later, "rates")])
-def test_second_function_with_another_object_is_refused(make, variable):
-    assert make(19)(1) == 19
-    with pytest.raises(InvalidError, match=f"captures `{variable}`.*`key=`"):
-        make(25)
+def bound_later(percent):
+    rate = 1
+    tax = cache.cached()(lambda amount: amount * rate)
+    rate = percent
+    return tax
+
+
+def configured_later(percent):
+    rate = Rate(0)
+    tax = cache.cached()(rate.__call__)
+    rate.factor = percent
+    return tax
+
+
+def named_as_its_variable(rate):
+    class Tax:
+        @staticmethod
+        @cache.cached()
+        def rate(amount):
+            return amount * rate
+
+    return Tax.rate
+
+
+@pytest.mark.parametrize("make", [filled_later, bound_later, configured_later, named_as_its_variable])
+def test_captured_data_counts_as_it_is_at_the_first_call(make):
+    assert [function(1) for function in [make(19), make(25), make(19)]] == [19, 25, 19]
+    assert len(store.entries) == 2
+
+
+class Region:
+    def __init__(self, percent):
+        self.percent = percent
+
+    def tax(self, amount):
+        return amount * self.percent
+
+
+def with_a_class(percent):
+    class Local:
+        region = Region(percent)
+
+    return cache.cached()(lambda amount: Local.region.tax(amount))
+
+
+@pytest.mark.parametrize(("make", "variable"), [(lambda percent: cache.cached()(Region(percent).tax), "self"), (with_a_class, "Local")])
+def test_functions_that_only_an_object_tells_apart_are_computed_with_a_warning(make, variable):
+    def assert_not_cached(function, result):
+        with pytest.warns(RuntimeWarning, match=f"captures `{variable}`.*`key=`"):
+            assert function(1) == result
+
+    first = make(19)
+    assert first(1) == 19 and len(store.entries) == 1
+    assert_not_cached(make(25), 25)
     testing.reset()
     assert make(25)(1) == 25
+    assert_not_cached(first, 19)
+    testing.reset()
+    # Neither may take the entries, because another instance could call the other one first.
+    for function, result in [(make(19), 19), (make(25), 25)]:
+        assert_not_cached(function, result)
+    assert not store.entries
 
 
 def test_key_or_ignore_settles_what_functions_share():
@@ -293,17 +438,28 @@ class Pages:
     def wrapped(self, number=1):
         return number
 
+    @logged
+    @cache.cached(ignore=["this"])
+    def renamed(this, number=1):
+        return number
+
     @cache.cached(ignore=["self"])
     def page(self, number=1, size=10):
+        return number
+
+    @staticmethod
+    @cache.cached(ignore=["source"])
+    def static(source, number=1):
         return number
 
 
 def test_delete_finds_its_entry_with_and_without_the_object():
     pages = Pages()
-    forms = [(pages.page, pages.page), (pages.page, Pages.page), (pages.wrapped, pages.wrapped)]
+    forms = [(pages.page, pages.page), (pages.page, Pages.page), (pages.wrapped, pages.wrapped), (pages.renamed, pages.renamed)]
     for (method, owner), arguments in itertools.product(forms, [(2,), (pages, 2)]):
         method(1), method(2)
         assert owner.delete(*arguments) and not owner.delete(*arguments) and owner.delete(1)
+    assert pages.static("source") == 1 and pages.static.delete("source")
 
 
 def test_cached_method_looks_like_a_method():

@@ -24,6 +24,10 @@ def test_request_goes_to_the_network(upstream):
             http.request("POST", url, timeout=timeout)
 
 
+def test_request_goes_by_https(secure_upstream):
+    assert http.request("POST", f"https://{secure_upstream}/ok", body=b"sent").body == b"sent"
+
+
 def test_request_can_be_answered_by_a_test(upstream):
     testing.answer_requests(lambda request: http.Response(200, [("Content-Type", "text/plain; charset=latin-1")], request.body))
     assert http.request("PUT", f"https://{upstream}", body=b"\xe9").text == "é"

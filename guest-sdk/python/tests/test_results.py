@@ -1,6 +1,7 @@
 """A hit equals a miss, and both equal what was computed."""
 
 import threading
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
 from datetime import date, datetime, timedelta, timezone
@@ -12,6 +13,7 @@ import cbor2
 import flask
 import pytest
 from cases import ORDER, Item, Order, Size, cache, never
+from flask.typing import ResponseReturnValue
 from generated import LEAVES, Pair, Payment, Refund, nested
 from hypothesis import given, settings
 from markupsafe import Markup
@@ -90,6 +92,20 @@ def test_type_converts_plain_data():
         assert repr(cache.get_or_compute("a", compute, type=tuple[Item, float, set[int]])) == repr((Item("a"), 2.0, {1}))
 
 
+def test_defaultdict_with_a_function_is_stored_as_the_dictionary_that_its_type_names():
+    for compute in (lambda: defaultdict(lambda: 1, a=2), never):
+        assert repr(cache.get_or_compute("a", compute, type=dict[str, int])) == "{'a': 2}"
+
+
+@pytest.mark.parametrize("declared", [ResponseReturnValue, "ResponseReturnValue"], ids=["alias", "text"])
+def test_view_can_have_the_annotation_of_flask(declared):
+    def view():
+        return "gone", 404
+
+    view.__annotations__["return"] = declared
+    assert [cache.get_or_compute("a", view) for _ in range(2)] == [("gone", 404)] * 2 and cache.exists("a")
+
+
 def test_dataclass_keeps_its_hidden_data():
     assert vars(assert_comes_back(Scaled(2, 3, "note"), Scaled)) == {"size": 2, "note": "note", "_scaled": 6}
 
@@ -127,7 +143,14 @@ def circular():
 
 @pytest.mark.parametrize(
     ("wanted", "compute"),
-    [(Any, lambda: Name("a")), (Offer, locked), (Any, circular), (Any, lambda: flask.Response(iter([b"a"]))), (Any, lambda: iter([1]))],
+    [
+        (Any, lambda: Name("a")),
+        (Offer, locked),
+        (Any, circular),
+        (Any, lambda: flask.Response(iter([b"a"]))),
+        (Any, lambda: iter([1])),
+        (list[int], lambda: {1}),
+    ],
 )
 def test_other_value_is_returned_with_a_warning_and_not_stored(wanted, compute):
     value = compute()

@@ -5,18 +5,17 @@ from __future__ import annotations
 import functools
 import inspect
 import types
+import warnings
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
 
-import cbor2
-
 from ._arguments import Duration, text
 from ._contents import describe
 from ._errors import EncodeError, InvalidError
-from ._keys import captured_names, function_name, mark
+from ._keys import Mark, NoKey, captured_names, encode_described, function_name, holder
 from ._types import annotation, return_type
-from ._values import MISSING
+from ._values import MISSING, encode
 
 if TYPE_CHECKING:
     from ._cache import Cache
@@ -98,18 +97,20 @@ class _Entries:
             raise InvalidError(f"{self._name} has no known parameters ({why}): cache a function that calls it") from None
         if unknown := [name for name in options.ignored if name not in self._signature.parameters and name not in captured_names(function)]:
             raise InvalidError(f"{self._name} has no parameter `{unknown[0]}`: remove it from `ignore`")
-        self._mark = mark(function, cache._namespace, options.ignored) if options.key is None else None
+        self._mark = Mark(function, cache._namespace, options.ignored) if options.key is None else None
         self._first = next(iter(self._signature.parameters), None)
 
     def call(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         given = self._bind(args, kwargs)
-        lookup = self._cache._lookup(self._content(given), [self._fill(tag, given) for tag in self._options.tags], self._wanted, self._options.expire)
+        if (content := self._content(given)) is None:
+            return self.function(*args, **kwargs)
+        lookup = self._cache._lookup(content, [self._fill(tag, given) for tag in self._options.tags], self._wanted, self._options.expire)
         return lookup.run([self._key(given)], lambda _: [self.function(*args, **kwargs)])[0]
 
     def delete(self, /, *args: Any, **kwargs: Any) -> bool:
         """Deletes the entry for these arguments. Returns false if there was none."""
         # `classmethod` and other decorators around a method pass `delete` on without binding it.
-        if self._first in ("self", "cls") and self._owner is not None and self._first not in kwargs and not self._has_receiver(args, kwargs):
+        if self._is_method and self._first not in kwargs and not self._has_receiver(args, kwargs):
             if self._first not in self._options.ignored:
                 raise InvalidError(f"`delete` of {self._name} does not know `{self._first}`: give it as the first argument")
             args = (None, *args)
@@ -122,7 +123,8 @@ class _Entries:
 
     def _delete(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
         given = self._bind(args, kwargs)
-        return self._cache._delete([self._key(given)], self._content(given)) > 0
+        content = self._content(given)
+        return content is not None and self._cache._delete([self._key(given)], content) > 0
 
     def _has_receiver(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
         """Whether the first argument is an object of the method's class, that class, or `None` in their place."""
@@ -152,22 +154,36 @@ class _Entries:
         except (AttributeError, LookupError, ValueError) as why:
             raise InvalidError(f"{pattern!r} does not fit the arguments of {self._name} ({why!r}): name its parameters in the braces") from why
 
-    def _content(self, given: dict[str, Any]) -> bytes:
-        content = {} if self._mark is None else {_MARK: self._mark}
-        for name, value in given.items():
-            if name not in self._options.ignored:
-                is_receiver = name == self._first and type(value).__qualname__ == self._owner
-                try:
-                    content[name] = describe(value, type(value) if is_receiver else self._declared[name])
-                except (EncodeError, TypeError, ValueError) as why:
-                    raise EncodeError(
-                        f"the argument `{name}` of {self._name} cannot be a part of a key: {why}. "
-                        f'If the result does not depend on it, give `ignore=["{name}"]`'
-                    ) from why
+    def _content(self, given: dict[str, Any]) -> bytes | None:
+        """`None` for a call that cannot have an entry."""
         try:
-            return cbor2.dumps(content, canonical=True)
+            mark = self._mark and self._mark.digest()
+            content = {name: self._described(name, value) for name, value in given.items() if name not in self._options.ignored}
+            return encode_described(content | {_MARK: mark} if mark else content)
+        except NoKey as why:
+            warnings.warn(f"{self._name} is not cached: {why}", RuntimeWarning)
+            return None
         except ValueError as why:
             raise EncodeError(f"the arguments of {self._name} cannot be a part of a key: {why}") from why
+
+    def _described(self, name: str, value: Any) -> Any:
+        is_receiver = name == self._first and type(value).__qualname__ == self._owner
+        try:
+            return describe(value, type(value) if is_receiver else self._declared[name])
+        except (EncodeError, TypeError, ValueError) as why:
+            remedy = f'Give `ignore=["{name}"]`, and a `key=` that names the parts of it that count, as in "{{{name}.id}}"'
+            try:
+                encode(value)
+            except EncodeError:
+                raise EncodeError(f"the argument `{name}` of {self._name} cannot be a part of a key: {why}. {remedy}") from why
+            raise NoKey(f"its argument `{name}` has data that cannot be a part of a key: {why}. {remedy}") from why
+
+    @functools.cached_property
+    def _is_method(self) -> bool:
+        if self._owner is None or self._first in ("self", "cls"):
+            return self._owner is not None
+        # A local class cannot be asked which of its methods are static.
+        return self._first in self._options.ignored and "<locals>" not in self._owner and not isinstance(holder(self.function), staticmethod)
 
     @functools.cached_property
     def _owner(self) -> str | None:

@@ -9,7 +9,10 @@ import importlib
 import re
 import sys
 import types
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
+from itertools import chain
+from operator import methodcaller
 from typing import Any, NamedTuple
 
 # The tag of CBOR for an object: an array of the name of its class, and its parts.
@@ -17,6 +20,7 @@ OBJECT_TAG = 27
 
 # CBOR tells these apart, and holds all of each.
 SCALARS = frozenset({type(None), bool, int, float, str, bytes})
+PLAIN = SCALARS | {list, dict}
 
 # A value that contains itself must end in an error before the stack of a component does in a trap.
 MAX_DEPTH = 100
@@ -126,6 +130,11 @@ def split(value: Any) -> list[Any] | None:
     return [attributes(value)] if dataclasses.is_dataclass(kind) else None
 
 
+def has_own_factory(value: Any) -> bool:
+    """Whether it is a `defaultdict` that cannot be put together again."""
+    return type(value) is defaultdict and value.default_factory not in (None, *_FACTORIES.values())
+
+
 def attributes(value: Any) -> dict[str, Any]:
     """What an object has in its dictionary and its slots, without what its class can compute again."""
     kind = type(value)
@@ -156,8 +165,7 @@ def can_build(kind: type) -> bool:
 def build(name: str, parts: list[Any], named: Mapping[str, type]) -> Any:
     """The opposite of `split`. An entry must not choose code to run, so nothing else is imported, and dataclasses have to be in `named`."""
     if recipe := _RECIPES.get(name):
-        module, _, own = name.rpartition(".")
-        return recipe.build(getattr(importlib.import_module(module), own), parts)
+        return recipe.build(_imported_class(name), parts)
     kind: Any = named.get(name) or _loaded_class(name)
     if issubclass(kind, enum.Enum):
         return kind(parts[0]) if issubclass(kind, enum.Flag) else kind[parts[0]]
@@ -173,6 +181,19 @@ def build(name: str, parts: list[Any], named: Mapping[str, type]) -> Any:
     return value
 
 
+def is_plain(value: Any) -> bool:
+    """Whether it consists of scalars, lists and dictionaries. It takes a whole level at a time, which keeps most of the work out of Python."""
+    level: list[Any] = [value]
+    for _ in range(MAX_DEPTH):
+        kinds = set(map(type, level))
+        if kinds <= SCALARS or not kinds <= PLAIN:
+            return kinds <= SCALARS
+        # Each once, or the levels of a value that contains itself would grow without a bound.
+        lists, maps = ({id(item): item for item in level if type(item) is kind}.values() if kind in kinds else () for kind in (list, dict))
+        level = list(chain.from_iterable(chain(lists, maps, map(methodcaller("values"), maps))))
+    return False
+
+
 def is_same(one: Any, other: Any) -> bool:
     """Stricter than `==`: classes, the order of dictionaries and hidden data count, and NaN is itself."""
     kind = type(one)
@@ -180,13 +201,21 @@ def is_same(one: Any, other: Any) -> bool:
         return False
     if kind in SCALARS:
         return repr(one) == repr(other) if kind is float else bool(one == other)
-    if kind is list:
+    if kind is dict:
+        return len(one) == len(other) and all(map(is_same, one, other)) and all(map(is_same, one.values(), other.values()))
+    if kind is list or kind is tuple:
         return len(one) == len(other) and all(map(is_same, one, other))
     if one is other:
         return True
     parts = split(one)
     # `==` of an unknown class, such as an array, need not return a truth value.
     return (one == other) is True if parts is None else is_same(parts, split(other))
+
+
+@functools.cache
+def _imported_class(name: str) -> Any:
+    module, _, own = name.rpartition(".")
+    return getattr(importlib.import_module(module), own)
 
 
 def _known_base(kind: type) -> type | None:

@@ -10,16 +10,16 @@ import dataclasses
 import enum
 import re
 import typing
-from collections import OrderedDict, defaultdict
+from collections import Counter, OrderedDict, defaultdict
 from contextlib import suppress
 from datetime import datetime, timezone, tzinfo
 from typing import Any
 
 import cbor2
 
-from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, attributes, hidden_attributes, name_of, split
+from ._classes import MAX_DEPTH, OBJECT_TAG, PLAIN, SCALARS, attributes, hidden_attributes, is_plain, name_of, split
 from ._errors import InvalidError
-from ._types import LISTS, MAPS, SETS, choices, field_types, is_record, substitute, tuple_types
+from ._types import LISTS, MAPS, SETS, choices, field_types, is_record, named_classes, substitute, tuple_types
 from ._values import encode
 
 # For each class, the built-in one that has the same form in CBOR.
@@ -31,20 +31,31 @@ _TAGGED = {"builtins.complex", "datetime.date", "fractions.Fraction", "ipaddress
 
 
 def describe(value: Any, declared: Any = Any, depth: int = 0) -> Any:
-    """What cbor2 is to encode for an argument. It is hashable, because it can be a key of a map."""
+    """What `encode_described` is to encode for an argument. It is hashable where it can be within a key of a map."""
     kind = type(value)
     if kind in SCALARS and (declared is kind or declared is Any):
         return value
     if depth > MAX_DEPTH:
         raise ValueError("it is nested too deeply, or contains itself")
-    if _has_own_tag(value):
+    # A search at each level would repeat the work. Level 1 has the members of `*args` and `**kwargs`.
+    if (depth <= 1 and kind in PLAIN and is_plain(value) and _is_plain_type(declared)) or _has_own_tag(value):
         return value
     shape = _shape_of(value)
     rivals = [choice for choice in choices(declared) if shape in _shapes(choice)]
     classes = {_class(choice) for choice in rivals}
-    if shape is not None and kind is (classes.pop() if len(classes) == 1 else shape) and not _hides_data(value):
+    # A factory makes many classes of one name, and as many functions with that annotation.
+    is_local = "<locals>" in kind.__qualname__
+    if shape is not None and kind is (classes.pop() if len(classes) == 1 else shape) and not is_local and not _hides_data(value):
         return _plain(value, shape, rivals[0] if len(rivals) == 1 else Any, depth + 1)
-    return cbor2.CBORTag(OBJECT_TAG, (name_of(kind), _parts(value, depth + 1)))
+    return cbor2.CBORTag(OBJECT_TAG, (kind, _parts(value, depth + 1)))
+
+
+def _is_plain_type(declared: Any) -> bool:
+    """Whether it names no class that could claim the form of a built-in one."""
+    try:
+        return declared is Any or PLAIN.issuperset(map(_class, named_classes(declared).values()))
+    except InvalidError:
+        return False
 
 
 def _has_own_tag(value: Any) -> bool:
@@ -127,10 +138,12 @@ def _whole(described: Any, original: Any) -> Any:
 
 def _parts(value: Any, depth: int) -> Any:
     if isinstance(value, type):
-        return name_of(value)
-    if type(value) in _SHAPES:
+        return value
+    if name_of(type(value)) in ("logging.Logger", "logging.RootLogger"):
+        return value.name
+    if type(value) in _SHAPES or type(value) is Counter:
         # With `split`, the order of a dictionary would count.
-        return _plain(value, _SHAPES[type(value)], Any, depth)
+        return _plain(value, _SHAPES.get(type(value), dict), Any, depth)
     parts = split(value)
     if parts is None:
         # The time zones of other libraries have no data in common. cbor2 knows some more classes, and refuses the rest.

@@ -1,6 +1,6 @@
-"""Tells cached functions apart that have the same name: lambdas, closures, partials, bound methods, and a name that is defined twice.
+"""Tells functions and classes apart that have the same name: lambdas, closures, partials, bound methods, and the products of a factory.
 
-A function whose name is its own has no mark. The others have a digest of what differs, which becomes a part of each content.
+What its name leads to has no mark. The others have a digest of their code and their data, which becomes a part of each content.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import hashlib
 import inspect
 import sys
 import types
+import weakref
 from collections.abc import Iterator
 from typing import Any
 
@@ -18,13 +19,24 @@ import cbor2
 from ._bindings import IN_COMPONENT
 from ._classes import name_of
 from ._contents import describe
-from ._errors import EncodeError, InvalidError
+from ._errors import EncodeError
+from ._settings import is_building
 
 _FUNCTIONS = (types.FunctionType, types.MethodType, types.BuiltinFunctionType, functools.partial)
-_WRAPPERS = ("bellwether_guest._cached._Bound", "bellwether_guest._cached._Cached", "functools._lru_cache_wrapper")
+_CACHED = "bellwether_guest._cached._Cached"
+_WRAPPERS = (_CACHED, "bellwether_guest._cached._Bound", "functools._lru_cache_wrapper")
 
-# For each cache, name and mark, the functions that have been decorated with them: their full digests, in order, with the objects they capture.
-_decorated: dict[object, dict[bytes | None, dict[str, object] | None]] = {}
+# For each cache and name, the functions that all instances have.
+_families: dict[object, set[Mark]] = {}
+
+# What each name led to first. Outside a component, a module can call a function and then define its name again.
+_first_holders: dict[str, object] = {}
+
+_class_labels: weakref.WeakKeyDictionary[type, object] = weakref.WeakKeyDictionary()
+
+
+class NoKey(Exception):
+    """No key tells a call from all others, so it has to be computed."""
 
 
 def function_name(function: Any) -> str:
@@ -34,71 +46,104 @@ def function_name(function: Any) -> str:
 
 
 def captured_names(function: Any) -> set[str]:
-    return _Trace(function, [], is_full=True).names
+    return _Trace([]).of_function(function).names
 
 
-def mark(function: Any, namespace: object, ignored: list[str]) -> bytes | None:
-    """Registers a function, and returns its mark. Raises `InvalidError` if it cannot be told from another one."""
-    name, own, full = function_name(function), _Trace(function, ignored, is_full=False), _Trace(function, ignored, is_full=True)
-    family = (namespace, name, own.digest())
-    if _is_seen_by_all():
-        known = _decorated.setdefault(family, {})
-        objects = full.objects | full.unfilled
-        earlier = known.get(full.digest()) or objects
-        if differing := [variable for variable in objects if earlier.get(variable) is not objects[variable]]:
-            raise _ambiguous(name, differing[0])
-        known[full.digest()] = objects
-    else:
-        known = _decorated.get(family, {})
-        trace = full if own.has_wrappers else own
-        if trace.objects:
-            raise _ambiguous(name, next(iter(trace.objects)))
-        if not known:
-            return trace.digest()
-    return own.digest() if next(iter(known)) == full.digest() else full.digest()
+def encode_described(described: object) -> bytes:
+    """Encodes what `describe` returns, which has classes in it."""
+    return cbor2.dumps(described, canonical=True, default=lambda encoder, kind: encoder.encode(_label(kind)))
 
 
-def forget_objects() -> None:
+class Mark:
+    """The mark of a cached function. Its first call takes it, because a factory can fill its variables after the decoration."""
+
+    def __init__(self, function: Any, namespace: object, ignored: list[str]) -> None:
+        self._function, self._ignored, self._family = function, ignored, (namespace, function_name(function))
+        # Outside a component, one process has all entries.
+        self._is_in_all_instances = not IN_COMPONENT or is_building()
+        self._taken: _Trace | None = None
+        self._doubt: str | None = None
+        self._join()
+
+    def digest(self) -> bytes | None:
+        """Raises `NoKey` if another function can differ from this one in nothing but an object."""
+        if self._taken is None:
+            self._join()
+            self._taken = self._trace()
+            self._doubt = next(self._doubts(self._taken), None)
+        if self._doubt is not None:
+            variable = self._doubt.rpartition("/")[2]
+            raise NoKey(
+                f"it captures `{variable}`, which is no plain data, and so cannot be told from other functions of its name. "
+                f'Give each its own `key=`, or `ignore=["{variable}"]` if the result does not depend on it'
+            )
+        return self._taken.digest
+
+    def _join(self) -> None:
+        if self._is_in_all_instances:
+            _families.setdefault(self._family, set()).add(self)
+
+    def _trace(self) -> _Trace:
+        return self._taken or _Trace(self._ignored).of_function(self._function)
+
+    def _doubts(self, own: _Trace) -> Iterator[str]:
+        if not self._is_in_all_instances:
+            yield from own.objects
+        elif own.objects:
+            for other in map(Mark._trace, _families[self._family]):
+                if other.digest == own.digest:
+                    yield from (path for path, value in own.objects.items() if other.objects.get(path) is not value)
+
+
+def forget_functions() -> None:
     """When all entries are gone, a new function can take the place of an old one, as in the application that each test creates."""
-    for known in _decorated.values():
-        known.update(dict.fromkeys(known))
+    for family in _families.values():
+        for mark in family:
+            mark._taken = None
+    _families.clear()
+    _first_holders.clear()
 
 
-def _ambiguous(name: str, path: str) -> InvalidError:
-    variable = path.rpartition("/")[2]
-    return InvalidError(
-        f"{name} cannot be told from other functions of that name, because it captures `{variable}`, which is no plain data: "
-        f'give each its own `key=`, or `ignore=["{variable}"]` if the result does not depend on it'
-    )
-
-
-def _is_seen_by_all() -> bool:
-    """Whether each instance decorates this function too, as at the top of a module. Outside a component, one process has all entries."""
-    frame: types.FrameType | None = sys._getframe()
-    while IN_COMPONENT and frame is not None and frame.f_code.co_name != "<module>":
-        frame = frame.f_back
-    return frame is not None
+def _label(kind: type) -> object:
+    """The name of a class, with a digest if that name does not lead to it."""
+    if kind not in _class_labels:
+        # At once, because a class can have objects of its own, as an enum does.
+        _class_labels[kind] = name_of(kind)
+        if holder(kind) is not kind and kind.__module__ != "builtins":
+            _class_labels[kind] = (name_of(kind), _Trace([]).of_class(kind).digest)
+    return _class_labels[kind]
 
 
 class _Trace:
-    """What a function has besides its name. Only a full trace has all code, and what the decorators around a named function capture."""
+    """What a function or a class has besides its name."""
 
-    def __init__(self, function: Any, ignored: list[str], *, is_full: bool) -> None:
-        self._ignored, self._is_full = ignored, is_full
+    def __init__(self, ignored: list[str]) -> None:
+        self._ignored = ignored
         self._seen: list[object] = []
         self._data: list[bytes] = []
         self.names: set[str] = set()
-        self.has_wrappers = False
-        # By the path of their variables: what has no data to compare, and what is filled later, such as an empty list.
+        # What has no data to compare, by the path of its variable.
         self.objects: dict[str, object] = {}
-        self.unfilled: dict[str, object] = {}
-        self._function("", function)
 
+    def of_function(self, function: Any) -> _Trace:
+        self._function("", function)
+        return self
+
+    def of_class(self, kind: type) -> _Trace:
+        for base in kind.__mro__:
+            self._add("", name_of(base))
+            for name, value in vars(base).items() if holder(base) is not base else ():
+                # Python has its own data under such names, and adds to it later.
+                if not name.startswith("__") or inspect.isfunction(value):
+                    self._variable("", name, _undecorated(value))
+        return self
+
+    @functools.cached_property
     def digest(self) -> bytes | None:
         return hashlib.sha256(b"".join(self._data)).digest() if self._data else None
 
     def _add(self, path: str, data: object) -> None:
-        self._data.append(cbor2.dumps((path, data), canonical=True))
+        self._data.append(encode_described((path, data)))
 
     def _function(self, path: str, function: Any) -> None:
         if any(function is seen for seen in self._seen):
@@ -113,30 +158,33 @@ class _Trace:
                 self._variable(path, "self", function.__self__)
             if inspect.ismethod(function):
                 self._function(path, function.__func__)
-        elif hasattr(function, "__wrapped__") and not (self._is_full and inspect.isfunction(function)):
-            self.has_wrappers = True
-            self._function(path, function.__wrapped__)
+        elif isinstance(function, (types.MethodDescriptorType, types.WrapperDescriptorType)) or _holds_its_name(function):
+            return
         elif inspect.isfunction(function):
             self._closure(path, function)
-        elif not isinstance(function, type) and not inspect.ismethoddescriptor(function):
-            self._variable(path, "self", function)
+        else:
+            if name_of(type(function)) not in _WRAPPERS:
+                self._variable(path, "self", function)
+            if hasattr(function, "__wrapped__"):
+                self._function(path, function.__wrapped__)
 
     def _closure(self, path: str, function: Any) -> None:
-        code = function.__code__
-        if self._is_full or not _has_own_name(function):
+        code, is_wrapper = function.__code__, hasattr(function, "__wrapped__")
+        if is_wrapper or not _is_only_local_of_its_name(function):
             self._add(path, _instructions(code))
         # The defaults of the cached function itself are among its arguments.
-        if path or hasattr(function, "__wrapped__"):
+        if path or is_wrapper:
             defaults = zip(reversed(code.co_varnames[: code.co_argcount]), reversed(function.__defaults__ or ()))
             for name, value in [*defaults, *(function.__kwdefaults__ or {}).items()]:
                 self._variable(path, name, value)
         for name, cell in zip(code.co_freevars, function.__closure__ or ()):
-            if name not in (code.co_name, "__class__"):
-                try:
-                    value = cell.cell_contents
-                except ValueError:
-                    # The variable gets its value after the function.
-                    value = cell
+            try:
+                value = cell.cell_contents
+            except ValueError:
+                # The variable has no value yet.
+                value = cell
+            is_recursion = name == code.co_name and _is_function(value) and inspect.unwrap(value) is function
+            if name != "__class__" and not is_recursion:
                 self._variable(path, name, value)
 
     def _variable(self, parent: str, name: str, value: Any) -> None:
@@ -144,38 +192,65 @@ class _Trace:
         path, kind = f"{parent}/{name}", type(value)
         if name in self._ignored:
             return
-        if kind in (list, dict, set) and not value:
-            self.unfilled[path] = value
-        elif kind is types.ModuleType:
+        if kind is types.ModuleType:
             self._add(path, value.__name__)
         elif name_of(kind) == "bellwether_guest._cache.Cache":
             self._add(path, value._namespace)
-        elif issubclass(kind, _FUNCTIONS) or name_of(kind) in _WRAPPERS:
+        elif _is_function(value):
             self._add(path, function_name(value))
             self._function(path, value)
+        elif issubclass(kind, type) and holder(value) is not value:
+            self.objects[path] = value
         else:
             try:
                 self._add(path, describe(value))
             # A proxy such as Flask's `request` raises `RuntimeError` outside its context.
             except (EncodeError, TypeError, ValueError, RuntimeError):
                 self.objects[path] = value
-            if issubclass(kind, type) and "<locals>" in value.__qualname__:
-                self.unfilled[path] = value
 
 
-def _has_own_name(function: Any) -> bool:
-    """Whether no other code has this qualified name. Of a module's top, `_decorated` knows that instead."""
-    outermost, *inner = function.__qualname__.split(".<locals>.")
-    if function.__name__ == "<lambda>":
+def _is_function(value: object) -> bool:
+    return issubclass(type(value), _FUNCTIONS) or name_of(type(value)) in _WRAPPERS
+
+
+def holder(thing: Any) -> Any:
+    """What the qualified name of a function or a class leads to. Of a local one, that is the outermost function around it."""
+    first, *rest = getattr(thing, "__qualname__", "").partition(".<locals>.")[0].split(".")
+    own = None if isinstance(thing, type) else getattr(inspect.unwrap(thing), "__globals__", None)
+    found = (own or getattr(sys.modules.get(getattr(thing, "__module__", "")), "__dict__", {})).get(first)
+    for name in rest:
+        found = vars(found).get(name) if isinstance(found, type) else None
+    return found
+
+
+def _undecorated(member: Any) -> Any:
+    """The function of a class's member."""
+    kind = type(member)
+    if issubclass(kind, (classmethod, staticmethod)):
+        return member.__func__
+    return member.fget if issubclass(kind, property) else member.func if issubclass(kind, functools.cached_property) else member
+
+
+def _holds_its_name(function: Any) -> bool:
+    """Whether its name leads to this function, or to the outermost `cached` around it. Then the decorators within count as its code."""
+    found = _undecorated(holder(function))
+    inner = inspect.unwrap(found, stop=lambda outer: name_of(type(outer)) == _CACHED)
+    if getattr(inner, "__wrapped__", found) is not function:
         return False
-    if not inner:
-        return True
-    first, *rest = outermost.split(".")
-    outer = functools.reduce(lambda owner, name: getattr(owner, name, None), rest, function.__globals__.get(first))
+    is_bare = inspect.isfunction(function) and not (function.__closure__ or function.__defaults__ or function.__kwdefaults__)
+    definition = function.__code__ if is_bare else function
+    return bool(_first_holders.setdefault(name_of(function), definition) == definition)
+
+
+def _is_only_local_of_its_name(function: Any) -> bool:
+    inner = function.__qualname__.split(".<locals>.")[1:]
+    outer = _undecorated(holder(function))
+    if not inner or function.__name__ == "<lambda>" or not _is_function(outer):
+        return False
     codes = [getattr(inspect.unwrap(outer), "__code__", None)]
     for name in ".".join(inner).split("."):
         codes = [child for code in codes if code is not None for child in _children(code) if child.co_name == name]
-    return len(codes) == 1
+    return codes == [function.__code__]
 
 
 def _children(code: types.CodeType) -> Iterator[types.CodeType]:

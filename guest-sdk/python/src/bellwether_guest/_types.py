@@ -12,7 +12,7 @@ from collections import abc
 from contextlib import suppress
 from typing import Any, Final
 
-from ._classes import is_same, name_of
+from ._classes import has_own_factory, is_same, name_of
 from ._errors import InvalidError
 
 _CONTAINERS = (list, tuple, set, frozenset, dict)
@@ -30,6 +30,9 @@ def return_type(function: abc.Callable[..., Any]) -> Any:
     try:
         return annotation(function, "return")
     except NameError as why:
+        # Flask's type for all that a view can return names classes that it imports for the type checker only.
+        if why.name in ("Response", "ResponseReturnValue"):
+            return Any
         raise InvalidError(f"the annotations of {label(function)} cannot be resolved ({why}): give `type=`") from why
 
 
@@ -129,7 +132,8 @@ def convert(value: Any, wanted: Any, is_exact: bool = False) -> Any:
             if hasattr(origin, attribute):
                 return convert(value, getattr(origin, attribute), is_exact)
         raise InvalidError(f"{wanted!r} is no type that a value can be read as: give another `type=`")
-    if is_exact and type(value) not in (bool, *_CONTAINERS) and not hasattr(origin, "__required_keys__") and isinstance(value, origin):
+    is_special = is_exact and type(value) not in (bool, *_CONTAINERS) and not (origin in MAPS and has_own_factory(value))
+    if is_special and not hasattr(origin, "__required_keys__") and isinstance(value, origin):
         return value
     if origin is float:
         # Languages with one type of number write 2.0 as 2.
@@ -145,7 +149,8 @@ def convert(value: Any, wanted: Any, is_exact: bool = False) -> Any:
         keys, values = arguments or (Any, Any)
         return {convert(key, keys, is_exact): convert(item, values, is_exact) for key, item in _expect(value, dict, abc.Mapping).items()}
     if origin in LISTS:
-        kinds = (list, tuple, set, frozenset) if is_exact else (list,)
+        # A set has no order to give to a list.
+        kinds = (list, tuple, *(kind for kind in (set, frozenset) if issubclass(kind, origin))) if is_exact else (list,)
         items = [convert(item, item_type(wanted), is_exact) for item in _expect(value, *kinds)]
         kind: Any = type(value)
         return kind(items) if is_exact and issubclass(kind, origin) else items

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import cbor2
 
-from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, UnnamedClass, build, can_build, hidden_attributes, is_same, name_of, split
+from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, UnnamedClass, build, can_build, hidden_attributes, is_plain, is_same, name_of, split
 from ._errors import DecodeError, EncodeError, InvalidError
 from ._types import convert, label, named_classes
 
@@ -79,7 +79,7 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
     try:
         plain = encode(value)
         read = decode(plain, wanted)
-        if is_same(read, value):
+        if (wanted is Any and is_plain(value)) or is_same(read, value):
             return plain, read
     except (EncodeError, DecodeError):
         pass
@@ -100,7 +100,7 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
 
 def decode(data: bytes, wanted: Any = Any) -> Any:
     if data.startswith(_EXACT):
-        return _checked(lambda: convert(_restore(cbor2.loads(data[len(_EXACT) :]), named_classes(wanted)), wanted, is_exact=True), wanted)
+        return _checked(lambda: convert(_load_exact(data[len(_EXACT) :], named_classes(wanted)), wanted, is_exact=True), wanted)
     return _checked(lambda: convert(_load_shared(data), wanted), wanted)
 
 
@@ -114,7 +114,7 @@ def decode_plain(data: bytes) -> Any:
 def _load_shared(data: bytes) -> Any:
     """Leaves out what only the SDK for TypeScript tells apart."""
     value = cbor2.loads(data, tag_hook=lambda _, tag: tag.value if tag.tag in _TYPESCRIPT_TAGS else tag)
-    return _without_undefined(value) if _UNDEFINED in data else value
+    return _without_undefined(value) if _UNDEFINED in data and not is_plain(value) else value
 
 
 def _without_undefined(item: Any) -> Any:
@@ -157,12 +157,8 @@ def _tagged(value: Any, depth: int) -> Any:
     return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(split(value), depth + 1)])
 
 
-def _restore(item: Any, named: Mapping[str, type]) -> Any:
-    if isinstance(item, list):
-        return [_restore(part, named) for part in item]
-    if isinstance(item, dict):
-        return {key: _restore(part, named) for key, part in item.items()}
-    return build(item.value[0], _restore(item.value[1:], named), named) if isinstance(item, cbor2.CBORTag) else item
+def _load_exact(data: bytes, named: Mapping[str, type]) -> Any:
+    return cbor2.loads(data, tag_hook=lambda _, tag: build(tag.value[0], tag.value[1:], named))
 
 
 def _no_form(kind: type) -> str:

@@ -19,7 +19,7 @@ __all__ = ["advance", "answer_requests", "break_lock", "outage", "reset", "set_s
 def reset() -> None:
     """Removes all entries, locks, settings and answers. Call it before each test. Objects such as a global `Cache` stay usable."""
     store.reset()
-    _keys.forget_objects()
+    _keys.forget_functions()
     _settings.in_memory.clear()
     answer_requests(None)
 

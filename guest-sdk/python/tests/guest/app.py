@@ -4,13 +4,14 @@ import json
 import os
 import sys
 import time
+import warnings
 from contextlib import contextmanager
 
 import shop
 from cases import CASES, broken, cache, fails, never, stale
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
-from bellwether_guest import Cache, CorruptError, InvalidError, UnavailableError, exports, lock, setting, wsgi
+from bellwether_guest import Cache, CorruptError, UnavailableError, exports, lock, setting, wsgi
 
 os.environ.setdefault("CURRENCY", "EUR")
 os.environ.setdefault("REGION", "north")
@@ -69,11 +70,31 @@ def overlapping_batch(_):
     assert cache.get_or_compute_many(sys.argv[2:], compute) == sys.argv[2:]
 
 
-def closure_of_a_call_is_refused_if_it_captures_an_object(_):
-    """Another instance could make it with another object, and this one would not notice."""
-    source = object()
-    assert "`source`" in fails(InvalidError, cache.cached(), lambda: source)
-    assert cache.cached(ignore=["source"])(lambda: bool(source))()
+def reader(source, **options):
+    return cache.cached(**options)(lambda: source.name)
+
+
+def other_reader(source):
+    return cache.cached()(lambda: source.name)
+
+
+class Source:
+    def __init__(self, name):
+        self.name = name
+
+
+ALONE, RIVALS = other_reader(Source("a")), [reader(Source(name)) for name in "ab"]
+
+
+def closure_with_an_object_is_cached_only_if_all_instances_have_it_alone(_):
+    assert (ALONE(), ALONE.delete()) == ("a", True)
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        # Another instance could make the last one with another object, and this one would not notice.
+        assert [function() for function in (*RIVALS, other_reader(Source("c")))] == ["a", "b", "c"]
+    assert ["`source`" in str(warning.message) for warning in caught] == [True] * 3
+    ignoring = reader(Source("d"), ignore=["source"])
+    assert (ignoring(), ignoring.delete()) == ("d", True)
 
 
 def environment_has_settings(_):

@@ -192,9 +192,31 @@ def functions_of_one_factory_have_their_own_entries(_):
     assert [converter(rate).delete(10) for rate in (2, 2, 3)] == [True, False, True]
 
 
+@case
+def captured_data_counts_when_the_function_is_called(_):
+    def converter(rate):
+        options = {}
+        convert = cache.cached()(lambda amount: amount * options["rate"])
+        options["rate"] = rate
+        return convert
+
+    @dataclass
+    class Local:
+        amount: int
+
+    assert [converter(rate)(10) for rate in (2, 3)] == [20, 30] and converter(2).delete(10)
+    amount = cache.cached()(lambda local: local.amount)
+    assert amount(Local(1)) == 1 and amount.delete(Local(1))
+
+
 class Catalogue:
     @cache.cached(ignore=["self"])
     def page(self, number=1):
+        return number
+
+    @classmethod
+    @cache.cached(ignore=["klass"])
+    def renamed(klass, number=1):
         return number
 
     @classmethod
@@ -215,7 +237,7 @@ class Catalogue:
 
 @case
 def method_deletes_the_entry_of_its_arguments(_):
-    for method in (Catalogue().page, Catalogue.outer, Catalogue().outer, Catalogue.inner, Catalogue().inner, Catalogue().static):
+    for method in (Catalogue().page, Catalogue.outer, Catalogue().outer, Catalogue.renamed, Catalogue.inner, Catalogue().inner, Catalogue().static):
         assert (method(), method(2), method(3)) == (1, 2, 3)
         assert [method.delete(2), method.delete(2), method.delete(number=3), method.delete(), method.delete(1)] == [True, False, True, True, False]
 
