@@ -168,7 +168,7 @@ def test_value_with_its_type_has_the_form_that_other_languages_read(wanted, valu
 
 
 def test_exact_form_has_its_version_and_is_unreadable_for_others():
-    stored = bytes.fromhex("d81b8466707974686f6e01d81d00d81b836e6275696c74696e732e7475706c65016161")
+    stored = bytes.fromhex("d81b8566707974686f6e01e0d81d00d81b836e6275696c74696e732e7475706c65016161")
     assert (encode_computed((1, "a"), Any)[0], decode(stored)) == (stored, (1, "a"))
     # Releases without this form give all bytes to cbor2, and compute a value that it refuses.
     with pytest.raises(cbor2.CBORDecodeError):
@@ -179,6 +179,6 @@ def test_exact_form_has_its_version_and_is_unreadable_for_others():
 
 @pytest.mark.parametrize("name", ["os.system", "subprocess.Popen", "cases.Item", "this.x"])
 def test_entry_cannot_choose_a_class(name):
-    prefix = encode_computed((), Any)[0][:14]
+    prefix = encode_computed((), Any)[0][:15]
     with pytest.raises(DecodeError, match="without its type"):
         decode(prefix + cbor2.dumps(cbor2.CBORTag(27, [name, "true"])))

@@ -17,9 +17,9 @@ from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, UnnamedClass, build, can_b
 from ._errors import DecodeError, EncodeError, InvalidError
 from ._types import convert, label, named_classes
 
-# The start of version 1 of the exact form: `27(["python", 1, 29(0), …`, and the value follows. Tag 29 refers to a shared value that does not
-# exist. So a release without this form fails to decode it and computes its own value, where it would otherwise return the tags.
-_EXACT = bytes.fromhex("d81b 84 66") + b"python" + bytes.fromhex("01 d81d00")
+# The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Other readers have to fail on it, or
+# they would return the tags. Those of Rust and TypeScript refuse the simple value, and cbor2 the reference to a shared value that does not exist.
+_EXACT = bytes.fromhex("d81b 85 66") + b"python" + bytes.fromhex("01 e0 d81d00")
 
 # The tags around the bytes of an `ArrayBuffer` and the entries of a `Map`, and the byte for `undefined`.
 _TYPESCRIPT_TAGS, _UNDEFINED = (64, 259), b"\xf7"
