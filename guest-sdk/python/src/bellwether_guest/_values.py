@@ -21,9 +21,6 @@ from ._types import convert, label, named_classes
 # they would return the tags. Those of Rust and TypeScript refuse the simple value, and cbor2 the reference to a shared value that does not exist.
 _EXACT = bytes.fromhex("d81b 85 66") + b"python" + bytes.fromhex("01 e0 d81d00")
 
-# The tags around the bytes of an `ArrayBuffer` and the entries of a `Map`, and the byte for `undefined`.
-_TYPESCRIPT_TAGS, _UNDEFINED = (64, 259), b"\xf7"
-
 
 class Missing(enum.Enum):
     """The type of `MISSING`."""
@@ -101,7 +98,7 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
 def decode(data: bytes, wanted: Any = Any) -> Any:
     if data.startswith(_EXACT):
         return _checked(lambda: convert(_load_exact(data[len(_EXACT) :], named_classes(wanted)), wanted, is_exact=True), wanted)
-    return _checked(lambda: convert(_load_shared(data), wanted), wanted)
+    return _checked(lambda: convert(cbor2.loads(data), wanted), wanted)
 
 
 def decode_plain(data: bytes) -> Any:
@@ -109,20 +106,6 @@ def decode_plain(data: bytes) -> Any:
     if data.startswith(_EXACT):
         raise DecodeError("the value has classes of Python, which this serializer cannot keep: name its type in the guest")
     return _checked(lambda: cbor2.loads(data), Any)
-
-
-def _load_shared(data: bytes) -> Any:
-    """Leaves out what only the SDK for TypeScript tells apart."""
-    value = cbor2.loads(data, tag_hook=lambda _, tag: tag.value if tag.tag in _TYPESCRIPT_TAGS else tag)
-    return _without_undefined(value) if _UNDEFINED in data and not is_plain(value) else value
-
-
-def _without_undefined(item: Any) -> Any:
-    if type(item) in (list, tuple, set, frozenset):
-        return type(item)(map(_without_undefined, item))
-    if type(item) is dict:
-        return {_without_undefined(key): _without_undefined(value) for key, value in item.items()}
-    return None if item is cbor2.undefined else item
 
 
 def _checked(read: Callable[[], Any], wanted: Any) -> Any:
