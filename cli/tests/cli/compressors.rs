@@ -14,7 +14,7 @@ use bellwether::stage::builtin::ZlibStage;
 use bellwether::store::memory::MemoryStore;
 use bellwether_tests::{Cluster, component};
 
-use crate::support::run;
+use crate::support::{on, redis, run};
 
 /// The default limits, with time for a build that is not optimised.
 fn patient() -> StageOptions {
@@ -94,21 +94,87 @@ async fn compressor_that_lacks_memory_neither_declines_nor_refuses() {
     let stage = runtime.caches().stages().compressor(&"odd".into()).unwrap().unwrap();
     let denial = StageFault::Memory { max: StageLimits::default().memory };
     assert_eq!(stage.stage().compress("or-none reserve 1000000000".into()).await, Err(denial.clone()));
-    assert_eq!(stage.stage().decompress("reserve 1000000000".into(), 100).await, Err(denial));
+    assert_eq!(stage.stage().decompress("reserve 1000000000".into(), 100).await, Err(denial.clone()));
+    assert_eq!(stage.stage().check_refused_size("reserve 1000000000".into(), 100).await, Err(denial));
     assert_eq!(stage.stage().compress("or-none refuse".into()).await, Ok(None));
 }
 
+/// The `memory` and the `output` of the stage `odd`, in MiB.
+async fn limits_in(caches: &Caches) -> (u64, u64) {
+    let stage = caches.stages().compressor(&"odd".into()).unwrap().unwrap();
+    let denial = stage.stage().decompress("reserve 1000000000".into(), 100).await;
+    let Err(StageFault::Memory { max }) = denial else { panic!("{denial:?}") };
+    let output = stage.stage().decompress("max-size".into(), u64::MAX).await.unwrap();
+    (max >> 20, str::from_utf8(&output).unwrap().parse::<u64>().unwrap() >> 20)
+}
+
+#[tokio::test]
+async fn stage_limits_grow_with_the_largest_value() {
+    let odd = component("test-misbehaving").unwrap();
+    for (more, expected) in [
+        ("[cache]\nmax_value = \"1MiB\"", (64, 17)),
+        ("[cache]\nmax_value = \"40MiB\"", (192, 51)),
+        ("memory = \"64MiB\"\n[cache]\nmax_value = \"40MiB\"", (64, 51)),
+    ] {
+        let stage = format!("[[stage]]\nname = \"odd\"\nfile = '{}'\ndeadline = \"2m\"", odd.display());
+        let builder = Config::parse(&format!("version = 1\n{stage}\n{more}")).unwrap().into_builder().unwrap();
+        assert_eq!(limits_in(&builder.build().await.unwrap().caches()).await, expected, "{more}");
+    }
+    let large = CacheSettings::default().limits(CacheLimits { value_bytes: 40 << 20, ..CacheLimits::default() });
+    let runtime = Runtime::builder().cache_settings("large", large).build().await.unwrap();
+    let (tenant, mut options) = (runtime.tenant("a", GuestPolicy::default()).unwrap(), patient());
+    options.limits.output = 2 << 20;
+    tenant.add_stage("odd", odd, options).await.unwrap();
+    assert_eq!(limits_in(&tenant.caches()).await, (192, 2));
+}
+
+#[tokio::test]
+async fn compressor_stores_only_what_it_may_return() {
+    let mut options = patient();
+    options.limits.output = 1_000;
+    let runtime = Runtime::builder().stage_with("zstd", component("stage-zstd").unwrap(), options).build().await.unwrap();
+    let cache = runtime.caches().cache("files").serializer("none").compressor("zstd").open().unwrap();
+    cache.set_bytes("a", &[0; 1_000], None).await.unwrap();
+    let written = cache.set_bytes("a", &[0; 1_001], None).await;
+    assert!(matches!(written, Err(Error::Stage(StageError { why: StageFault::Output { max: 1_000, .. }, .. }))), "{written:?}");
+    assert_eq!(cache.get_bytes("a").await.unwrap().unwrap().len(), 1_000);
+}
+
 #[test]
-fn stage_limits_grow_with_the_largest_value() {
-    let limits = |more: &str| {
-        let config = Config::parse(&format!("version = 1\n[[stage]]\nname = \"a\"\nfile = \"a.wasm\"\n{more}")).unwrap();
-        let builder = config.into_builder().unwrap();
-        let (_, _, limits) = builder.stages().next().unwrap();
-        (limits.deadline.as_secs(), limits.memory >> 20, limits.output >> 20)
-    };
-    assert_eq!(limits("[cache]\nmax_value = \"1MiB\""), (1, 64, 17));
-    assert_eq!(limits("[cache]\nmax_value = \"40MiB\""), (3, 192, 51));
-    assert_eq!(limits("memory = \"100MiB\"\n[cache]\nmax_value = \"40MiB\""), (3, 100, 51));
+fn bucket_opens_and_warns_once_of_a_compressor_that_it_leaves_out() {
+    let (server, folder) = (redis(), tempfile::tempdir().unwrap());
+    let (config, guest) = (folder.path().join("bellwether.toml"), component("test-keyvalue").unwrap());
+    let stage = format!("[[stage]]\nname = \"cipher\"\nfile = '{}'", component("example-lz4").unwrap().display());
+    for (at, (settings, warnings)) in [
+        ("[cache]\ncompressor = \"cipher\"", 1),
+        ("[caches.b]\ncompressor = \"cipher\"", 1),
+        ("[cache]\ncompressor = \"cipher\"\n[caches.b]\ncompressor = \"none\"", 0),
+        ("[cache]\ncompressor = \"lz4\"", 0),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        std::fs::write(&config, format!("version = 1\n{stage}\n[guest]\ncaches = [\"*\"]\n{settings}")).unwrap();
+        let prefix = format!("{at}:");
+        // This command of the guest opens the bucket twice.
+        let args =
+            ["--config", config.to_str().unwrap(), "--prefix", &prefix, "run", guest.to_str().unwrap(), "--", "drafts", "b"];
+        let ended = on(&server.url(), &args);
+        assert_eq!(
+            (ended.status, ended.stderr.matches("without the compressor").count()),
+            (0, warnings),
+            "{settings}: {ended:?}"
+        );
+        assert_eq!(server.command::<String>(&["GET", &format!("{prefix}cache:b:a")]).unwrap(), "5");
+    }
+}
+
+#[test]
+fn http_cache_with_a_list_of_its_own_stops_reading_plain_entries() {
+    let settings = CacheSettings::default().compressor("lz4").reads_compressors(["zlib"]);
+    let caches = Caches::new(Arc::new(MemoryStore::new())).with_settings("pages", settings).unwrap();
+    let layer = HttpCacheLayer::open(&caches, "pages", HttpCacheOptions::default()).unwrap();
+    assert_eq!(layer.cache().read_stages(StageKind::Compressor), ["zlib"]);
 }
 
 #[test]

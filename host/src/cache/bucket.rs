@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::sync::PoisonError;
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -12,7 +13,7 @@ use super::metrics::Operation;
 use super::pipeline::check_size;
 use super::version::split_version;
 use super::{Cache, Caches, EnvelopeChoice, StageChoice};
-use crate::error::{Error, Invalid, limited};
+use crate::error::{Error, limited};
 use crate::glob::Glob;
 use crate::store::Entry;
 use crate::store::browse::{Browse, ScannedEntry};
@@ -40,17 +41,15 @@ struct FirstKeys {
 /// The most bytes of the keys of one page, unless a single key has more.
 const PAGE_BYTES: usize = 4 << 20;
 
+/// The most buckets of a tenant that the log names. Guests choose the names.
+const MAX_WARNINGS: usize = 100;
+
 impl Caches {
     /// Opens a cache of which keys and values are stored as they are. Of its other settings, those for its name apply.
     pub(crate) fn bucket(&self, name: &str) -> Result<Cache, Error> {
-        if let Some(compressor) = self.own_compressor(name).filter(|choice| self.is_custom_compressor(choice)) {
-            let why = format!(
-                "has the compressor {compressor}, and a bucket stores values as they are: open it as a cache, or remove the compressor"
-            );
-            return Err(Invalid::Config { what: format!("the bucket {name:?}"), why }.into());
-        }
         let none: [StageChoice; 0] = [];
-        self.cache(name)
+        let bucket = self
+            .cache(name)
             // A bucket holds data that nobody computes again, so a new release must not hide it.
             .version("")
             .herd(None)
@@ -60,7 +59,21 @@ impl Caches {
             .reads_serializers(none.clone())
             .reads_compressors(none)
             .envelope(EnvelopeChoice::None)
-            .open()
+            .open()?;
+        // An error would lock guests out of the plain values that the bucket has.
+        if let Some(compressor) = self.meant_compressor(name)
+            && self.is_first_warning(name)
+        {
+            tracing::warn!(
+                "the bucket {name:?} stores its values as they are, without the compressor {compressor}: let the guest open it as a cache, or accept that with `compressor = \"none\"` in [caches.{name:?}]"
+            );
+        }
+        Ok(bucket)
+    }
+
+    fn is_first_warning(&self, bucket: &str) -> bool {
+        let mut named = self.warnings.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        named.len() < MAX_WARNINGS && named.insert(bucket.to_owned())
     }
 }
 
@@ -168,10 +181,9 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use super::super::{CacheOptions, CacheSettings, Pins, Ttl};
+    use super::super::{CacheOptions, Pins, Ttl};
     use super::*;
-    use crate::stage::Stages;
-    use crate::stage::builtin::ZlibStage;
+    use crate::error::Invalid;
     use crate::store::memory::MemoryStore;
 
     fn caches() -> Caches {
@@ -235,14 +247,6 @@ mod tests {
         assert!(bucket.replace("a", seen.as_ref(), Bytes::from_static(b"2")).await.unwrap());
         assert!(!bucket.replace("a", seen.as_ref(), Bytes::from_static(b"3")).await.unwrap());
         assert_eq!(bucket.get_bytes("a").await.unwrap().unwrap(), "2");
-    }
-
-    #[test]
-    fn bucket_with_a_compressor_of_its_own_is_refused() {
-        let stages = Stages::builtin().with_compressor("cipher", Arc::new(ZlibStage)).unwrap();
-        let caches = caches().with_stages(stages).with_settings("b", CacheSettings::default().compressor("cipher")).unwrap();
-        assert!(caches.bucket("b").unwrap_err().to_string().contains("has the compressor `cipher`"));
-        caches.bucket("other").unwrap();
     }
 
     #[tokio::test]

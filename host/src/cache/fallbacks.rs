@@ -28,6 +28,9 @@ pub(super) struct Warnings {
     unreadable: RateLimit,
     not_stored: RateLimit,
     pub(super) long_waits: MentionedNames,
+    /// The buckets of which the log has said that they leave out a compressor.
+    #[cfg(any(test, feature = "component"))]
+    pub(super) buckets: Mutex<std::collections::BTreeSet<String>>,
     /// For outages, which all tenants have at once.
     of_store: Option<Arc<Self>>,
 }

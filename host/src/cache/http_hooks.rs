@@ -14,14 +14,16 @@ impl Caches {
         // Responses know for how long they can be served when they are stale. Without a version, an invalidation reaches the responses
         // of all releases.
         let (cache, policy) = (self.cache(name).version("").herd(None).serializer("cbor"), self.policy_of(name));
-        let is_meant = self.own_compressor(name).is_some() || policy.pins.compressor;
-        if !is_meant && !self.is_custom_compressor(&policy.defaults.compressor) {
+        if self.meant_compressor(name).is_none() {
             // Most responses are compressed already, or small.
             return cache.compressor(StageChoice::None);
         }
-        let mut reads = policy.defaults.reads_compressors.clone().unwrap_or_default();
+        if policy.pins.reads_compressors || self.settings.get(name).is_some_and(|own| own.reads_compressors.is_some()) {
+            return cache;
+        }
         // Other releases store responses without a compressor, whatever the settings say.
-        if !policy.pins.reads_compressors && !reads.contains(&StageChoice::None) {
+        let mut reads = policy.defaults.reads_compressors.clone().unwrap_or_default();
+        if !reads.contains(&StageChoice::None) {
             reads.push(StageChoice::None);
         }
         cache.reads_compressors(reads)

@@ -275,16 +275,15 @@ impl Caches {
         self.policy.in_metrics.iter().any(|listed| listed == name)
     }
 
-    /// The compressor that the platform has chosen for the cache with this name alone.
+    /// The compressor that the platform means for an HTTP cache or a bucket, which have none by default: one that is chosen for this
+    /// name, is pinned, or is not built in. Such a compressor may do more than save memory, as a cipher does.
     #[cfg(any(test, feature = "component", feature = "http-cache"))]
-    fn own_compressor(&self, name: &str) -> Option<&StageChoice> {
-        self.settings.get(name)?.compressor.as_ref().filter(|choice| **choice != StageChoice::Default)
-    }
-
-    /// Whether a compressor may do more than save memory, such as encrypt, so that it must not be left out.
-    #[cfg(any(test, feature = "component", feature = "http-cache"))]
-    fn is_custom_compressor(&self, choice: &StageChoice) -> bool {
-        self.stages.compressor(choice).is_ok_and(|stage| stage.is_some_and(|stage| !stage.id().is_built_in()))
+    fn meant_compressor(&self, name: &str) -> Option<StageChoice> {
+        let policy = self.policy_of(name);
+        let (choice, own) = (&policy.defaults.compressor, self.settings.get(name).and_then(|own| own.compressor.as_ref()));
+        let is_own = own.is_some_and(|own| *own != StageChoice::Default);
+        let is_custom = self.stages.compressor(choice).is_ok_and(|stage| stage.is_some_and(|stage| !stage.id().is_built_in()));
+        (*choice != StageChoice::None && (is_own || policy.pins.compressor || is_custom)).then(|| choice.clone())
     }
 
     /// Opens a cache with a value for each option. `None`: with those of the platform.

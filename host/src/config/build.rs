@@ -80,9 +80,11 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         let settings = settings_of_one(own, &cache).map_err(|why| why.within(format!("caches.{name}")))?;
         runtime = runtime.cache_settings(name, settings);
     }
-    let value_bytes = runtime.configured_caches.limits.unwrap_or_default().value_bytes;
     for stage in stages {
-        let options = StageOptions::default().limits(stage_limits(&stage, value_bytes)?).shared(stage.shared);
+        let mut options = StageOptions::default().limits(stage_limits(&stage)?).shared(stage.shared);
+        options.stated.deadline = stage.deadline.is_some();
+        options.stated.memory = stage.memory.is_some();
+        options.stated.output = stage.output.is_some();
         let mut options = options.settings(stage_settings(stage.settings, resolve));
         if let Some(format) = stage.format {
             options = options.format(format);
@@ -197,8 +199,8 @@ fn quorum(lock: &file::Lock) -> Quorum {
     }
 }
 
-fn stage_limits(stage: &file::Stage, value_bytes: usize) -> Result<StageLimits, Refused> {
-    let mut limits = StageLimits::for_values(value_bytes);
+fn stage_limits(stage: &file::Stage) -> Result<StageLimits, Refused> {
+    let mut limits = StageLimits::default();
     set_time(&mut limits.deadline, stage.deadline);
     set_time(&mut limits.wait, stage.wait);
     set_size(&mut limits.memory, stage.memory);

@@ -292,6 +292,13 @@ impl RuntimeBuilder {
         (&self.code_cache, &self.compile_limits, self.unknown_imports)
     }
 
+    /// The size of the largest value that the settings of any cache allow.
+    fn largest_value(&self) -> usize {
+        let of_all = self.cache_defaults.limits.or(self.configured_caches.limits).unwrap_or_default();
+        let own = self.cache_settings.values().filter_map(|settings| settings.limits);
+        own.map(|limits| limits.value_bytes).fold(of_all.value_bytes, usize::max)
+    }
+
     /// Opens the store and loads the stages.
     ///
     /// # Errors
@@ -300,7 +307,7 @@ impl RuntimeBuilder {
     pub async fn build(self) -> Result<Runtime, Error> {
         let prefix = Prefix::new(&self.prefix)?;
         let loader = self.loader();
-        let loaded_stages = LoadedStages::new(self.code_cache.clone(), self.compile_limits.clone());
+        let loaded_stages = LoadedStages::new(self.code_cache.clone(), self.compile_limits.clone(), self.largest_value());
         let (stages, defaults) = loaded_stages.load(&loader, self.native_stages, self.stages).await?;
         let with_stages = defaults
             .into_iter()

@@ -33,6 +33,8 @@ pub(super) struct LoadedStages(Arc<Loaded>);
 struct Loaded {
     code_cache: CodeCache,
     compile_limits: CompileLimits,
+    /// The size of the largest value that a cache of the runtime allows.
+    value_bytes: usize,
     /// Created for the first component, because it has a thread.
     engine: Mutex<Option<StageEngine>>,
     stages: Mutex<Vec<LoadedStage>>,
@@ -51,9 +53,9 @@ struct LoadedStage {
 type Defaults = Vec<(StageKind, String)>;
 
 impl LoadedStages {
-    pub(super) fn new(code_cache: CodeCache, compile_limits: CompileLimits) -> Self {
+    pub(super) fn new(code_cache: CodeCache, compile_limits: CompileLimits, value_bytes: usize) -> Self {
         let (engine, stages, replacing, turns) = Default::default();
-        Self(Arc::new(Loaded { code_cache, compile_limits, engine, stages, replacing, turns }))
+        Self(Arc::new(Loaded { code_cache, compile_limits, value_bytes, engine, stages, replacing, turns }))
     }
 
     /// Loads the platform's components, and adds them to the other stages.
@@ -97,19 +99,19 @@ impl LoadedStages {
         let (settings, engine) = turns.work(prepare).await?;
         // A later build gets the same bytes, even if a file has changed.
         options.settings = settings.clone().into();
+        let limits = options.limits_for_values(self.0.value_bytes);
         let _place = turns.place_for(&source).await;
         let fetched = loader.fetch(turns, source).await?;
         let compile = {
-            let (engine, owner, name, limits) = (engine.clone(), owner.clone(), name.clone(), options.limits.clone());
+            let (engine, owner, name, limits) = (engine.clone(), owner.clone(), name.clone(), limits.clone());
             let bytes = fetched.bytes.clone();
             move || engine.code_for(owner.as_ref(), &name, &bytes, &limits)
         };
-        let in_use = || engine.code_in_use(fetched.digest, &options.limits);
+        let in_use = || engine.code_in_use(fetched.digest, &limits);
         let code = loader.compile(turns, CodeKey::Stage(fetched.digest), in_use, compile).await?;
         // The stage's own code decides how long its start takes, so that must not keep a turn of the compiler.
         let start = move || {
-            let mut component =
-                engine.start(owner.as_ref(), &name, &fetched.bytes, code, options.limits.clone(), Some(settings))?;
+            let mut component = engine.start(owner.as_ref(), &name, &fetched.bytes, code, limits, Some(settings))?;
             if let Some(format) = &options.format {
                 component = component.format(format);
             }

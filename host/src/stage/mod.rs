@@ -86,6 +86,13 @@ pub trait Serializer: fmt::Debug + Send + Sync + 'static {
     /// compressor of the bytes, if any, are both `trusted`.
     fn deserialize(&self, bytes: Bytes) -> MaybeReady<'_, Bytes>;
 
+    /// Whether `deserialize` may exceed its limits for a value and a serialized form of these sizes. The cache then reads the bytes back
+    /// before it stores them. A stage that wraps a component has to pass the call on.
+    fn may_exceed_limits(&self, value_bytes: usize, serialized_bytes: usize) -> bool {
+        let _ = (value_bytes, serialized_bytes);
+        false
+    }
+
     /// Whether the output of `deserialize` needs no check, given exactly the bytes that `serialize` returned.
     fn trusted(&self) -> bool {
         false

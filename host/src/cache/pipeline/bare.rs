@@ -35,7 +35,9 @@ impl Pipeline {
         for stage in self.formats.all_compressors(self.compressor.as_ref()) {
             match self.decompress(stage, plain.clone()).await {
                 Err(why) if is_other_format(&why) => {}
-                Ok(_) | Err(Error::Stage(StageError { why: StageFault::Output { .. }, .. })) => return Ok(Some(stage)),
+                Ok(_) | Err(Error::Stage(StageError { why: StageFault::Output { .. } | StageFault::Memory { .. }, .. })) => {
+                    return Ok(Some(stage));
+                }
                 Err(why) => return Err(why),
             }
         }

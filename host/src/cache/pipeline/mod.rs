@@ -250,8 +250,13 @@ impl Pipeline {
             None => cbor::unwrap_bytes(&value).ok_or(Invalid::NotByteString)?,
             Some(stage) => {
                 let failed = stage_error(stage, StageKind::Serializer, "serialize a value");
+                let value_bytes = value.len();
                 let serialized = self.stages.charged(stage.stage().serialize(value)).await.map_err(failed)?;
                 check_output(serialized.len(), self.limits.value_bytes).map_err(failed)?;
+                if stage.stage().may_exceed_limits(value_bytes, serialized.len()) {
+                    let failed = stage_error(stage, StageKind::Serializer, "read back the value that is to be stored");
+                    self.stages.charged(stage.stage().deserialize(serialized.clone())).await.map_err(failed)?;
+                }
                 serialized
             }
         };

@@ -14,7 +14,8 @@ use crate::runtime::{StageLimits, StageSettings};
 #[must_use = "options do nothing until a stage is registered with them"]
 #[non_exhaustive]
 pub struct StageOptions {
-    /// The limits of its instances and calls.
+    /// The limits of its instances and calls. Those that have their default [grow](StageLimits::for_values) with the largest value that
+    /// the runtime's caches allow.
     pub limits: StageLimits,
     /// The name of its format: see [`StageComponent::format`](crate::stage::component::StageComponent::format).
     pub format: Option<String>,
@@ -25,9 +26,32 @@ pub struct StageOptions {
     pub by_default: bool,
     /// What it needs besides values, such as a dictionary or a schema.
     pub settings: StageSettings,
+    pub(crate) stated: StatedLimits,
+}
+
+/// The limits that a configuration states. They stay as they are, even if they equal their defaults.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct StatedLimits {
+    pub(crate) deadline: bool,
+    pub(crate) memory: bool,
+    pub(crate) output: bool,
 }
 
 impl StageOptions {
+    /// The limits in a runtime whose values have up to this many bytes.
+    pub(super) fn limits_for_values(&self, bytes: usize) -> StageLimits {
+        fn choose<T: PartialEq + Copy>(is_stated: bool, [own, default, grown]: [T; 3]) -> T {
+            if is_stated || own != default { own } else { grown }
+        }
+        let all = [&self.limits, &StageLimits::default(), &StageLimits::for_values(bytes)];
+        StageLimits {
+            deadline: choose(self.stated.deadline, all.map(|limits| limits.deadline)),
+            memory: choose(self.stated.memory, all.map(|limits| limits.memory)),
+            output: choose(self.stated.output, all.map(|limits| limits.output)),
+            ..self.limits
+        }
+    }
+
     /// Sets the limits.
     pub fn limits(self, limits: StageLimits) -> Self {
         Self { limits, ..self }

@@ -22,6 +22,9 @@ const MAX_IDENTITY: u64 = 64 * 1024;
 /// The most bytes that a compressor is assumed to make of one. It is the bound of Zstandard, and far above those of zlib and LZ4.
 const MAX_EXPANSION: u64 = 32 * 1024;
 
+/// The most bytes of a value that a serializer is assumed to take from its settings for one stored byte.
+const MAX_FROM_SETTINGS: usize = 2048;
+
 /// A component that exports one or more stages.
 ///
 /// Cheap to clone. All clones and stages share one pool of instances for each tenant:
@@ -231,6 +234,16 @@ impl Serializer for Component {
         self.call(Deserialize(bytes))
     }
 
+    /// A value can come back in a longer form. A serializer can also add parts of its settings, such as the defaults of a schema.
+    fn may_exceed_limits(&self, value_bytes: usize, serialized_bytes: usize) -> bool {
+        self.builds.of_operation().is_some_and(|build| {
+            let settings: usize =
+                build.stage.settings.iter().flat_map(|settings| &settings.0).map(|(_, value)| value.len()).sum();
+            let added = (serialized_bytes + 1).saturating_mul(settings.min(MAX_FROM_SETTINGS));
+            value_bytes.saturating_mul(2).saturating_add(added) as u64 > build.stage.limits.output
+        })
+    }
+
     fn format(&self) -> Option<Digest> {
         Some(self.builds.of_operation()?.format)
     }
@@ -258,7 +271,7 @@ impl Compressor for Component {
         let again = self.call(Decompress { bytes, max_size, lifts_limit: true });
         MaybeReady::later(async move {
             match again.await {
-                Ok(_) | Err(StageFault::Memory { .. }) => Err(StageFault::Output { size: max.saturating_add(1), max }),
+                Ok(_) => Err(StageFault::Output { size: max.saturating_add(1), max }),
                 Err(StageFault::Refused(_)) => Ok(()),
                 Err(fault) => Err(fault),
             }
@@ -356,7 +369,8 @@ impl Call for Compress {
     }
 
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Option<Bytes>, StageFault>, bool) {
-        let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        // The input is the output of a later call, which decompresses it.
+        let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len().max(self.0.len()));
         blueprint.call(instance, blueprint.limits.output, size, |functions, store| {
             let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
             match (compressor.compress.call(&mut *store, (self.0.clone(),))?.0, store.data().denied()) {
