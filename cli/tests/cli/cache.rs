@@ -154,7 +154,8 @@ fn custom_serializer_reads_its_values() {
     on(store, &[&["cache", "set", "c", "k", "{\"a\":[1,null]}"], &serializer[..]].concat()).ok();
     assert_eq!(on(store, &[&["cache", "get", "c", "k"], &serializer[..]].concat()).ok(), "{\"a\":[1,null]}\n");
     let name = msgpack.file_stem().unwrap().to_str().unwrap();
-    assert!(on(store, &["cache", "get", "c", "k"]).failed(65).contains("not registered here"));
+    let why = on(store, &["cache", "get", "c", "k"]).failed(65);
+    assert!(why.contains("not registered here") && why.contains("list it in `reads_serializers`"), "{why}");
     let stats = on(store, &[&["cache", "stats", "c", "--json"], &serializer[..]].concat());
     assert_eq!(parsed(stats)["serializers"], json!({ name: 1 }));
     assert_eq!(parsed(on(store, &["cache", "stats", "c", "--json"]))["serializers"], json!({ "unknown": 1 }));

@@ -121,12 +121,42 @@ async fn protobuf_value_that_does_not_fit_names_its_field() {
         (json!({ "colour": 1 }), "the field `colour` is not in shop.Order"),
         (json!({ "id": null }), "the field `id` is null, and not `optional`"),
         (json!({ "card": "1", "cash": true }), "the field `cash` is in one `oneof` with `card`"),
-        (json!({ "payment": "card", "cash": true }), "the field `payment` names a member that is not set"),
+        (json!({ "payment": "card" }), "the field `payment` names a member that is not set"),
         ((0..101).fold(json!({}), |inner, _| json!({ "replaces": inner })), "is nested in more than 100 messages"),
     ] {
         let why = orders.set("a", &value, None).await.unwrap_err().to_string();
         assert!(why.contains(expected), "{why}");
     }
+}
+
+#[tokio::test]
+async fn protobuf_value_is_changed_by_a_program_that_knows_only_the_members_of_a_oneof() {
+    let folder = compiled(SCHEMA);
+    for (oneof_key, named) in [("true", Some(&json!("cash"))), ("false", None)] {
+        let orders = bare(&loaded("memory:", &folder, &[("oneof_key", oneof_key)]).await.unwrap());
+        orders.set("a", &json!({ "card": "1" }), None).await.unwrap();
+        for (cash, named) in [(json!(true), named), (json!(null), None)] {
+            let mut order = orders.get::<Value>("a").await.unwrap().unwrap().into_map().unwrap();
+            order.retain(|(name, _)| !matches!(name.as_text(), Some("card" | "cash" | "signature")));
+            order.extend([("card".into(), Value::Null), ("cash".into(), Value::serialized(&cash).unwrap())]);
+            orders.set("a", &Value::Map(order), None).await.unwrap();
+            let read = serde_json::to_value(orders.get::<Value>("a").await.unwrap().unwrap()).unwrap();
+            assert_eq!((&read["card"], &read["cash"], read.get("payment")), (&json!(null), &cash, named));
+        }
+    }
+}
+
+#[tokio::test]
+async fn protobuf_stores_only_what_it_may_return_with_all_defaults() {
+    let folder = compiled(SCHEMA);
+    let mut options = options(&folder, &[]);
+    options.limits.output = 10_000;
+    let runtime = Runtime::builder().stage_with("orders", component("stage-protobuf").unwrap(), options).build().await.unwrap();
+    let (orders, with_lines) = (bare(&runtime), |count| json!({ "lines": vec![json!({}); count] }));
+    orders.set("a", &with_lines(100), None).await.unwrap();
+    let why = orders.set("a", &with_lines(1_000), None).await.unwrap_err().to_string();
+    assert!(why.contains("read back the value") && why.contains("`output`"), "{why}");
+    orders.get::<Value>("a").await.unwrap().unwrap();
 }
 
 #[test]

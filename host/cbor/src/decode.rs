@@ -279,7 +279,7 @@ type Names = &'static [&'static str];
 impl<'de> Deserializer<'de> for &mut Reader<'de> {
     type Error = Fault;
 
-    integers!(visit_i64: deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64);
+    integers!(visit_i64: deserialize_i8 deserialize_i16 deserialize_i64);
     integers!(visit_u64: deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64);
     integers!(visit_i128: deserialize_i128);
     integers!(visit_u128: deserialize_u128);
@@ -334,6 +334,13 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
             return self.deserialize_str(visitor);
         }
         if self.next_is(BYTES) { self.deserialize_bytes(visitor) } else { self.scalar(visitor) }
+    }
+
+    #[inline]
+    fn deserialize_i32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        let is_text = self.next_is(TEXT);
+        let integer = self.integer(&visitor).map_err(|why| if is_text { for_protobuf(&why, "an enum", PROST) } else { why })?;
+        visitor.visit_i64(integer)
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
@@ -417,14 +424,25 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, name: &'static str, _: Names, visitor: V) -> Result<V::Value, Fault> {
+    fn deserialize_enum<V: Visitor<'de>>(self, name: &'static str, variants: Names, visitor: V) -> Result<V::Value, Fault> {
         if name == TAG_ENUM {
             return self.nested(|reader| visitor.visit_enum(Tagged::read(reader)?));
         }
         match self.untagged_head()? {
-            Header::Text(length) => visitor.visit_enum(StrDeserializer::new(&self.text(length)?)),
+            Header::Text(length) => {
+                let variant = self.text(length)?;
+                visitor.visit_enum(StrDeserializer::new(&variant)).map_err(|why| match decode_compact::<&str>(self.rest) {
+                    // The name of a `oneof`'s member is followed by that member.
+                    Some((next, _)) if next == variant => for_protobuf(&why, "a `oneof`", PROST),
+                    _ => why,
+                })
+            }
             Header::Map(length @ (Some(1) | None)) => {
+                let start = self.rest;
                 self.items(length, |items| de::value::MapAccessDeserializer::new(items).deserialize_enum(name, &[], visitor))
+                    .map_err(
+                        |why| if has_other_case(start, variants) { for_protobuf(&why, "a `oneof`", "variants") } else { why },
+                    )
             }
             other => Err(unexpected(other, &visitor)),
         }
@@ -579,6 +597,22 @@ fn unexpected(head: Header, expected: &dyn de::Expected) -> Fault {
         Header::Map(_) => Unexpected::Map,
     };
     Fault::invalid_type(found, expected)
+}
+
+const PROST: &str = "form = \"prost\"";
+
+/// Only this crate sees the type of a reader, so the Protobuf stage cannot say that it has the wrong form.
+#[cold]
+fn for_protobuf(why: &Fault, what: &str, setting: &str) -> Fault {
+    Fault::new(format_args!("{why} (if this is {what} of the Protobuf stage, give that stage the setting `{setting}`)"))
+}
+
+/// Whether the next item names one of the variants, but in another case.
+#[cold]
+fn has_other_case(rest: &[u8], variants: Names) -> bool {
+    let letters = |name: &str| name.replace('_', "").to_ascii_lowercase();
+    decode_compact::<&str>(rest)
+        .is_some_and(|(name, _)| !variants.contains(&name) && variants.iter().any(|variant| letters(variant) == letters(name)))
 }
 
 fn truncated() -> Fault {

@@ -66,7 +66,7 @@ pub enum Corrupt {
     },
     /// The entry was written with another stage.
     #[error(
-        "the entry {key:?} was written with {kind} {wrote}, and this cache reads with {reads}: open the cache with the former, or delete the entry"
+        "the entry {key:?} was written with {kind} {wrote}, and this cache reads with {reads}: use the configuration that has the former stage, or register it and list it in `reads_{kind}s`, or delete the entry"
     )]
     OtherStage {
         /// The store's key.
@@ -105,7 +105,9 @@ pub enum Corrupt {
         format: String,
     },
     /// A guest has reported that it cannot decode the value.
-    #[error("the value of the entry {key:?} does not fit the guest's type: delete the entry, or give the cache a new `version`")]
+    #[error(
+        "the value of the entry {key:?} does not fit the guest's type: delete the entry, or give the cache a new `version`. If that does not help, the serializer returns another form than the guest writes: the Protobuf stage needs `form = \"prost\"` for the structs of prost"
+    )]
     OtherType {
         /// The guest's key.
         key: String,

@@ -6,9 +6,20 @@ use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     /// The names of the schema, also for the values of enums. The members of a `oneof` stand among the other fields.
-    Plain,
+    Plain {
+        /// Whether a `oneof` also has a key, which names its member.
+        oneof_key: bool,
+    },
     /// What serde derives for the structs that prost generates.
-    Prost { snake_case_variants: bool, compiles_well_known_types: bool },
+    Prost { fields: Case, variants: Case, compiles_well_known_types: bool },
+}
+
+/// A value of serde's `rename_all`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Case {
+    Snake,
+    Camel,
+    Pascal,
 }
 
 /// The messages of which prost makes the type of their only field.
@@ -26,37 +37,52 @@ const WRAPPERS: [&str; 9] = [
 
 impl Form {
     pub(crate) fn of(settings: &mut Settings) -> Result<Self, String> {
-        let mut is_second = |name, [first, second]: [&str; 2]| match settings.parse::<String>(name)? {
-            Some(text) if text == second => Ok(true),
-            Some(text) if text != first => Err(format!("`{name}` is invalid: choose from `{first}`, `{second}`")),
-            _ => Ok(false),
-        };
-        let is_prost = is_second("form", ["plain", "prost"])?;
-        let snake_case_variants = is_second("variants", ["PascalCase", "snake_case"])?;
-        let compiles_well_known_types = is_second("well_known_types", ["builtin", "compiled"])?;
-        if is_prost {
-            Ok(Self::Prost { snake_case_variants, compiles_well_known_types })
-        } else if snake_case_variants || compiles_well_known_types {
-            Err("`variants` and `well_known_types` describe the structs of prost: add `form = \"prost\"`".to_owned())
-        } else {
-            Ok(Self::Plain)
+        let cases = [("PascalCase", Case::Pascal), ("snake_case", Case::Snake), ("camelCase", Case::Camel)];
+        let is_prost = choice(settings, "form", &[("plain", false), ("prost", true)])?.unwrap_or(false);
+        let oneof_key = choice(settings, "oneof_key", &[("true", true), ("false", false)])?;
+        let (fields, variants) = (choice(settings, "fields", &cases[1..])?, choice(settings, "variants", &cases)?);
+        let compiled = choice(settings, "well_known_types", &[("builtin", false), ("compiled", true)])?;
+        match (is_prost, oneof_key, (fields, variants, compiled)) {
+            (false, _, (None, None, None)) => Ok(Self::Plain { oneof_key: oneof_key.unwrap_or(true) }),
+            (false, ..) => {
+                Err("`fields`, `variants` and `well_known_types` describe the structs of prost: add `form = \"prost\"`"
+                    .to_owned())
+            }
+            (true, Some(_), _) => Err("`oneof_key` belongs to the plain form: remove it".to_owned()),
+            (true, None, _) => Ok(Self::Prost {
+                fields: fields.unwrap_or(Case::Snake),
+                variants: variants.unwrap_or(Case::Pascal),
+                compiles_well_known_types: compiled.unwrap_or(false),
+            }),
         }
+    }
+
+    #[inline]
+    pub(crate) fn is_plain(self) -> bool {
+        matches!(self, Self::Plain { .. })
     }
 
     /// The key of a field, or of a `oneof`.
     pub(crate) fn field_name(self, name: &str) -> String {
         match self {
-            Self::Plain => name.to_owned(),
+            Self::Plain { .. } => name.to_owned(),
+            Self::Prost { fields: Case::Camel, .. } => {
+                let field = identifier(name.to_snake_case());
+                let words = field.split('_').map(|word| with_first(word, char::to_ascii_uppercase));
+                with_first(&words.collect::<String>(), char::to_ascii_lowercase)
+            }
             Self::Prost { .. } => identifier(name.to_snake_case()),
         }
     }
 
     /// The key of a member of a `oneof`.
     pub(crate) fn member_name(self, name: &str) -> String {
-        let Self::Prost { snake_case_variants, .. } = self else { return name.to_owned() };
+        let Self::Prost { variants, .. } = self else { return name.to_owned() };
         let variant = identifier(name.to_upper_camel_case());
-        if !snake_case_variants {
-            return variant;
+        match variants {
+            Case::Pascal => return variant,
+            Case::Camel => return with_first(&variant, char::to_ascii_lowercase),
+            Case::Snake => {}
         }
         // The rule of serde differs from that of heck: each capital begins a word.
         let letters = variant.char_indices().map(|(at, letter)| [(at > 0 && letter.is_uppercase()).then_some('_'), Some(letter)]);
@@ -76,6 +102,19 @@ impl Form {
     fn built_in(self, message: &str) -> Option<&str> {
         message.strip_prefix("google.protobuf.").filter(|_| matches!(self, Self::Prost { compiles_well_known_types: false, .. }))
     }
+}
+
+/// The meaning of a setting, if it is given.
+fn choice<T: Copy>(settings: &mut Settings, name: &'static str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+    let Some(text) = settings.parse::<String>(name)? else { return Ok(None) };
+    let known: Vec<_> = choices.iter().map(|(known, _)| *known).collect();
+    let chosen = choices.iter().find(|(known, _)| *known == text).map(|(_, meaning)| Some(*meaning));
+    chosen.ok_or_else(|| format!("`{name}` is invalid: choose from `{}`", known.join("`, `")))
+}
+
+fn with_first(word: &str, change: fn(&char) -> char) -> String {
+    let mut letters = word.chars();
+    letters.next().as_ref().map(change).into_iter().chain(letters).collect()
 }
 
 /// What prost makes of a name that Rust does not allow. Other keywords become raw identifiers, whose `r#` serde leaves out.

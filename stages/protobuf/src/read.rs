@@ -96,7 +96,7 @@ impl Reader<'_> {
 
     fn count_keys(&self, message: Scanned<'_>) -> usize {
         let keys = |oneof: &Oneof| match self.schema.form {
-            Form::Plain => oneof.members.len() + usize::from(self.chosen(message, oneof).is_some()),
+            Form::Plain { oneof_key } => oneof.members.len() + usize::from(oneof_key && self.chosen(message, oneof).is_some()),
             Form::Prost { .. } => usize::from(!oneof.members.is_empty()),
         };
         let others = message.schema.fields.iter().filter(|field| field.oneof.is_none());
@@ -110,7 +110,7 @@ impl Reader<'_> {
 
     fn oneof(&mut self, message: Scanned<'_>, oneof: &Oneof) -> Result<(), Misfit> {
         let chosen = self.chosen(message, oneof);
-        if self.schema.form != Form::Plain {
+        if !self.schema.form.is_plain() {
             self.output.text(&oneof.name);
             let Some(chosen) = chosen else {
                 self.output.simple(simple::NULL);
@@ -121,7 +121,7 @@ impl Reader<'_> {
             return self.field(inner, chosen).map_err(|misfit| misfit.in_field(&oneof.name));
         }
         // A type that expects the whole `oneof` under its name fails on this text. Without it, that type would read no member.
-        if let Some(chosen) = chosen {
+        if let (Some(chosen), Form::Plain { oneof_key: true }) = (chosen, self.schema.form) {
             self.output.text(&oneof.name);
             self.output.text(&message.schema.fields[chosen].name);
         }
@@ -214,7 +214,7 @@ impl Reader<'_> {
             Kind::Bytes => self.output.string(Major::Bytes, item.bytes),
             Kind::Unit => self.output.simple(simple::NULL),
             Kind::Uint64 | Kind::Fixed64 => self.output.head(Major::Unsigned, item.bits),
-            Kind::Enum(place) if self.schema.form == Form::Plain => {
+            Kind::Enum(place) if self.schema.form.is_plain() => {
                 let number = low(item.bits).cast_signed();
                 // A newer schema can have added the number.
                 match self.schema.enums[place].names.get(&number) {

@@ -257,7 +257,7 @@ impl<'a> Builder<'a> {
                 keys.extend(oneof.members.is_empty().then(|| (oneof.name.clone(), Key::Oneof(at))));
                 oneof.members.push(place);
             }
-            if field.oneof.is_none() || self.form == Form::Plain {
+            if field.oneof.is_none() || self.form.is_plain() {
                 keys.push((field.name.clone(), Key::Field(place)));
             }
         }

@@ -6,7 +6,6 @@ use ciborium_ll::{Decoder, Header, simple};
 use prost::encoding::WireType;
 
 use crate::descriptor::Presence;
-use crate::form::Form;
 use crate::misfit::{Depth, Misfit};
 use crate::output::{Output, append_each};
 use crate::schema::{Field, Key, Kind, Label, Message, Oneof, Schema};
@@ -45,6 +44,7 @@ struct Begun<'a> {
 }
 
 const PROST: &str = "for the structs of prost, set `form = \"prost\"`";
+const NAMES: &str = "a `oneof` is one field there, and the setting `fields` chooses the case of names";
 
 /// Messages.
 impl Writer<'_> {
@@ -67,17 +67,20 @@ impl Writer<'_> {
                     self.given_field(message, place, head)
                 }
                 Some(Key::Oneof(_)) if is_null(head) => Ok(()),
-                Some(Key::Oneof(at)) if self.schema.form == Form::Plain => {
-                    self.named_member(schema, &schema.oneofs[at], head).map(|member| named.push((at, member)))
+                Some(Key::Oneof(at)) if self.schema.form.is_plain() => {
+                    self.named_member(schema, &schema.oneofs[at], head).map(|()| named.push(&schema.oneofs[at]))
                 }
                 Some(Key::Oneof(at)) => self.variant(message, &schema.oneofs[at], head),
-                None => Err(Misfit::new(format!("is not in {}", schema.name))),
+                None if self.schema.form.is_plain() => Err(Misfit::new(format!("is not in {}", schema.name))),
+                None => Err(Misfit::new(format!("is not in {} with `form = \"prost\"`: {NAMES}", schema.name))),
             };
             written.map_err(|misfit| misfit.in_field(&String::from_utf8_lossy(&name)))?;
         }
         let lacks = |place: usize| self.given[message.base + place] != Given::Value;
-        if let Some((at, _)) = named.into_iter().find(|(_, member)| lacks(*member)) {
-            return Err(Misfit::new("names a member that is not set").in_field(&schema.oneofs[at].name));
+        // The members decide, because a program that changes a value which it has read need not know the name of the `oneof`.
+        let is_absent = |member: &usize| self.given[message.base + member] == Given::Nothing;
+        if let Some(oneof) = named.into_iter().find(|oneof| oneof.members.iter().all(is_absent)) {
+            return Err(Misfit::new("names a member that is not set").in_field(&oneof.name));
         }
         let mut required = schema.fields.iter().enumerate().filter(|(_, field)| field.label == Label::Single(Presence::Required));
         if let Some((_, field)) = required.find(|(place, _)| lacks(*place)) {
@@ -97,11 +100,11 @@ impl Writer<'_> {
     }
 
     /// Reads the name of the member that a plain value has in a `oneof`.
-    fn named_member(&mut self, schema: &Message, oneof: &Oneof, head: Header) -> Result<usize, Misfit> {
+    fn named_member(&mut self, schema: &Message, oneof: &Oneof, head: Header) -> Result<(), Misfit> {
         let Header::Text(length) = head else {
             return Err(Misfit::new(format!("is a `oneof`, whose members stand among the other fields: {PROST}")));
         };
-        schema.member(oneof, &self.string(length)?).ok_or_else(|| no_member(schema, oneof))
+        schema.member(oneof, &self.string(length)?).map(drop).ok_or_else(|| no_member(schema, oneof, ""))
     }
 
     /// Writes a `oneof` that is one field: a map whose only key names the member.
@@ -109,7 +112,10 @@ impl Writer<'_> {
         let misfit = || wrong_type(head, "a map with one member of the `oneof`");
         let Header::Map(mut left) = head else { return Err(misfit()) };
         let Some(Header::Text(length)) = self.next(&mut left)? else { return Err(misfit()) };
-        let place = message.schema.member(oneof, &self.string(length)?).ok_or_else(|| no_member(message.schema, oneof))?;
+        let place = message
+            .schema
+            .member(oneof, &self.string(length)?)
+            .ok_or_else(|| no_member(message.schema, oneof, ", or change the setting `variants`"))?;
         let (inner, field, head) =
             (Begun { depth: message.depth.in_container(), ..message }, &message.schema.fields[place], self.head()?);
         self.set_field(inner, place, head).map_err(|misfit| misfit.in_field(&field.name))?;
@@ -219,7 +225,7 @@ impl Writer<'_> {
                 }
                 self.output.end_sized(content);
             }
-            (Kind::Enum(place), Header::Text(length)) if self.schema.form == Form::Plain => {
+            (Kind::Enum(place), Header::Text(length)) if self.schema.form.is_plain() => {
                 let known = &self.schema.enums[place];
                 let number = known.numbers.get(&*self.string(length)?);
                 let number = number.ok_or_else(|| Misfit::new(format!("names no value of {}", known.name)))?;
@@ -274,7 +280,7 @@ impl Writer<'_> {
     #[cold]
     fn describe(&self, kind: Kind) -> String {
         match kind {
-            Kind::Enum(place) if self.schema.form == Form::Plain => {
+            Kind::Enum(place) if self.schema.form.is_plain() => {
                 format!("a name or a number of {}", self.schema.enums[place].name)
             }
             Kind::Enum(place) => format!("a number of {}", self.schema.enums[place].name),
@@ -354,9 +360,9 @@ fn not_cbor() -> Misfit {
 }
 
 #[cold]
-fn no_member(schema: &Message, oneof: &Oneof) -> Misfit {
+fn no_member(schema: &Message, oneof: &Oneof, remedy: &str) -> Misfit {
     let members: Vec<_> = oneof.members.iter().map(|member| schema.fields[*member].name.as_str()).collect();
-    Misfit::new(format!("names no member of its `oneof`: choose from `{}`", members.join("`, `")))
+    Misfit::new(format!("names no member of its `oneof`: choose from `{}`{remedy}", members.join("`, `")))
 }
 
 #[cold]

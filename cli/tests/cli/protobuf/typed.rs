@@ -320,7 +320,8 @@ async fn protobuf_oneof_is_read_or_refused_in_each_form_of_two_tenants_on_a_clus
         prost.set("a", &one_field, None).await.unwrap();
         assert_eq!((plain.get("a").await, prost.get("a").await), (Ok(Some(flattened)), Ok(Some(one_field))));
     }
-    assert!(matches!(plain.get::<OneField>("a").await, Err(Error::Invalid(_))));
+    let read = plain.get::<OneField>("a").await;
+    assert!(matches!(&read, Err(Error::Invalid(why)) if why.to_string().contains("`form = \"prost\"`")), "{read:?}");
     let why = plain.set("a", &OneField { pay_by: Some(Pay::GiftVoucher(3)) }, None).await.unwrap_err().to_string();
     assert!(why.contains("set `form = \"prost\"`"), "{why}");
 
@@ -329,6 +330,39 @@ async fn protobuf_oneof_is_read_or_refused_in_each_form_of_two_tenants_on_a_clus
     let (signals, _tenant) = open("d", &[signal[0], signal[1], ("well_known_types", "compiled")]).await.unwrap();
     signals.set("a", &json!({ "stop": {} }), None).await.unwrap();
     assert_eq!(signals.get("a").await, Ok(Some(json!({ "stop": {} }))));
+}
+
+#[tokio::test]
+async fn protobuf_enum_as_a_number_and_names_in_camel_case_are_read_or_name_the_setting() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    enum Pay {
+        GiftVoucher(u32),
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Camel {
+        r#type: i32,
+        self_: Option<u32>,
+        pay_by: Option<Pay>,
+    }
+    let (folder, order) = (compiled(PROTO3), Camel { r#type: 1, self_: Some(2), pay_by: Some(Pay::GiftVoucher(3)) });
+    let camel = [("form", "prost"), ("fields", "camelCase"), ("variants", "camelCase")];
+    let camel = bare(&loaded("memory:", &folder, &camel).await.unwrap());
+    camel.set("a", &order, None).await.unwrap();
+    assert_eq!(camel.get::<Camel>("a").await.unwrap().as_ref(), Some(&order));
+
+    let pascal = bare(&loaded("memory:", &folder, &[("form", "prost"), ("fields", "camelCase")]).await.unwrap());
+    pascal.set("a", &json!({ "payBy": { "GiftVoucher": 3 } }), None).await.unwrap();
+    let (read, written) = (pascal.get::<Camel>("a").await, pascal.set("a", &order, None).await);
+    for why in [read.unwrap_err(), written.unwrap_err()] {
+        assert!(why.to_string().contains("the setting `variants`"), "{why}");
+    }
+
+    let plain = bare(&loaded("memory:", &folder, &[]).await.unwrap());
+    plain.set("a", &json!({ "type": 1 }), None).await.unwrap();
+    let why = plain.get::<Camel>("a").await.unwrap_err().to_string();
+    assert!(why.contains("an enum of the Protobuf stage") && why.contains("`form = \"prost\"`"), "{why}");
 }
 
 #[tokio::test]
