@@ -58,21 +58,26 @@ impl Dictionary {
     }
 
     /// Adds a compressor with this dictionary: the component, or else the native library.
-    pub(super) async fn register(&self, stages: Stages, component: Option<(&Path, Bytes)>) -> Result<Stages, Failure> {
+    pub(super) async fn register(
+        &self,
+        stages: Stages,
+        cache: &Cache,
+        component: Option<(&Path, Bytes)>,
+    ) -> Result<Stages, Failure> {
         if !self.is_new {
             return Ok(stages);
         }
         let compressor = match component {
-            Some((file, wasm)) => self.load(file, wasm).await?,
+            Some((file, wasm)) => self.load(file, wasm, StageLimits::for_values(cache.limits().value_bytes)).await?,
             None => Arc::new(Native::new(&self.bytes).map_err(|why| Failure::system("cannot use the dictionary", &why))?),
         };
         Ok(stages.with_compressor(&self.name, compressor)?)
     }
 
-    async fn load(&self, file: &Path, wasm: Bytes) -> Result<Arc<dyn Compressor>, Failure> {
+    async fn load(&self, file: &Path, wasm: Bytes, limits: StageLimits) -> Result<Arc<dyn Compressor>, Failure> {
         let (name, settings) = (file.display().to_string(), StageSettings::default().bytes("dictionary", self.bytes.clone()));
         let loading = tokio::task::spawn_blocking(move || {
-            StageEngine::new(&StageEngineOptions::default())?.load_with_settings(&name, &wasm, StageLimits::default(), &settings)
+            StageEngine::new(&StageEngineOptions::default())?.load_with_settings(&name, &wasm, limits, &settings)
         });
         let component = loading.await.map_err(|why| Failure::system("cannot load the component", &why))??;
         let no_compressor = || Failure::new(status::UNUSABLE, format!("{} does not export a compressor", file.display()));

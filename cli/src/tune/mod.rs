@@ -60,7 +60,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "DIR", default_value = ".")]
     output: PathBuf,
 
-    /// Prints an object with `entries`, `trained_on`, `measured_on`, `candidates`, `best`, `dictionary` and `steps`.
+    /// Prints an object with `entries`, `trained_on`, `measured_on`, `candidates`, `best`, `reason` (if there is no best), `dictionary` and `steps`.
     #[arg(long)]
     json: bool,
 
@@ -91,7 +91,7 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
     let mut registry = runtime.caches().stages().clone();
     let dictionary = match Dictionary::train(&registry, &cache, &sample.training).await? {
         Ok(dictionary) => {
-            registry = dictionary.register(registry, zstd).await?;
+            registry = dictionary.register(registry, &cache, zstd).await?;
             Some(dictionary)
         }
         Err(why) => {

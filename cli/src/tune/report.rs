@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether::cache::Cache;
 use bellwether::error::StageKind;
 use bellwether::oci::Reference;
+use bellwether::stage::Stages as Registry;
 use serde_json::json;
 
 use super::Options;
@@ -24,7 +25,7 @@ const NOTES: &str = "\
 Keep the present stage if it does more than save memory, as a cipher does.
 In each step, set these keys in bellwether.toml, and keep all others. Its paths are relative to it.
 The steps concern every tenant of that configuration, and each can use the new stage. For one tenant alone, use `Tenant::add_stage`.
-A program that names a stage when it opens the cache has to name the new one in step 2. A bucket of wasi:keyvalue has no stages.";
+A program that names a stage when it opens the cache has to name the new one in step 2.";
 
 pub(super) struct Report<'a> {
     options: &'a Options,
@@ -53,7 +54,7 @@ impl<'a> Report<'a> {
         let safe =
             trials.iter().filter(|trial| is_json(&trial.candidate.serializer) == is_json(cache.stage(StageKind::Serializer)));
         let best = safe.min_by_key(|trial| memory(trial)).filter(|trial| memory(trial) <= most);
-        let best = best.map(|trial| trial.candidate.clone());
+        let best = best.filter(|_| objection(cache, &trials).is_none()).map(|trial| trial.candidate.clone());
         Self { options, cache, sample, trials, dictionary, best, steps: Vec::new() }
     }
 
@@ -81,7 +82,7 @@ impl<'a> Report<'a> {
             None => given.component(to)?.map(|(file, settings)| {
                 let settings = settings.into_iter().map(|given| {
                     let file = given.is_file.then(|| Setting::File(as_seen_from(config, given.value.as_ref())));
-                    (given.name.to_owned(), file.unwrap_or_else(|| Setting::Text(given.value.to_owned())))
+                    (given.name.to_owned(), file.unwrap_or_else(|| Setting::of_text(given.value)))
                 });
                 Component { file: as_seen_from(config, &file), settings: settings.collect() }
             }),
@@ -89,6 +90,12 @@ impl<'a> Report<'a> {
         let (cache, from, reads) = (self.cache.name(), self.cache.stage(kind), self.cache.read_stages(kind));
         self.steps = Change { cache, kind, from, to, reads, component, has_envelope: self.cache.has_envelope() }.steps();
         Ok(())
+    }
+
+    /// Why no change is advised.
+    fn reason(&self) -> Option<String> {
+        let no_saving = || format!("No safe change saves {MIN_SAVING} % of the memory");
+        self.best.is_none().then(|| objection(self.cache, &self.trials).map_or_else(no_saving, str::to_owned))
     }
 
     pub(super) fn print(&self) -> Result<(), Failure> {
@@ -103,8 +110,8 @@ impl<'a> Report<'a> {
         output::line(
             "\nBytes and times are means for one entry, with its envelope and without the network. The memory is an estimate for all.\n",
         )?;
-        if self.best.is_none() {
-            return output::line(&format!("No safe change saves {MIN_SAVING} % of the memory: keep the present stages."));
+        if let Some(reason) = self.reason() {
+            return output::line(&format!("{reason}: keep the present stages."));
         }
         if let Some(file) = self.dictionary_file() {
             output::line(&format!(
@@ -161,10 +168,26 @@ impl<'a> Report<'a> {
             "measured_on": self.sample.measured.len(),
             "candidates": self.trials.iter().map(trial).collect::<Vec<_>>(),
             "best": self.best.as_ref().map(names),
+            "reason": self.reason(),
             "dictionary": self.dictionary_file().map(|file| file.display().to_string()),
             "steps": self.steps.iter().map(step).collect::<Vec<_>>(),
         })
     }
+}
+
+/// What speaks against every change, however much it saves. The first trial has the present stages.
+fn objection(cache: &Cache, trials: &[Trial]) -> Option<&'static str> {
+    let present = &trials.first()?.candidate;
+    let plain = Candidate { compressor: "none".to_owned(), ..present.clone() };
+    if *present == plain {
+        return (present.serializer == "none" && !cache.has_envelope()).then_some(
+            "The entries are plain bytes. A bucket of wasi:keyvalue would not decompress them, and some may look compressed already",
+        );
+    }
+    let bytes = |of: &Candidate| Some(trials.iter().find(|trial| trial.candidate == *of)?.figures.as_ref().ok()?.bytes);
+    let saves = bytes(present).zip(bytes(&plain)).is_some_and(|(present, plain)| present < plain);
+    let is_built_in = Registry::builtin().compressor(&present.compressor.as_str().into()).is_ok();
+    (!saves && !is_built_in).then_some("The present compressor saves no memory, so it may have another purpose, as a cipher has")
 }
 
 /// A path of the command line as a configuration has to write it, whose paths are relative to its own folder.

@@ -26,6 +26,15 @@ pub(super) struct Component {
 pub(super) enum Setting {
     Text(String),
     File(PathBuf),
+    /// A text that may be a secret.
+    Hidden,
+}
+
+impl Setting {
+    /// Only a level or a switch is surely no secret.
+    pub(super) fn of_text(text: &str) -> Self {
+        if text.parse::<i8>().is_ok() || text.parse::<bool>().is_ok() { Self::Text(text.to_owned()) } else { Self::Hidden }
+    }
 }
 
 pub(super) struct Step {
@@ -60,8 +69,10 @@ impl Change<'_> {
             // With a name, a later build of the component reads the entries of this one.
             lines.push("format = \"1\"".to_owned());
             let settings = settings.iter().map(|(name, setting)| match setting {
-                Setting::Text(text) => format!("{name} = {}", quoted(text)),
-                Setting::File(file) => format!("{name} = {{ file = {} }}", path(file)),
+                Setting::Text(text) => format!("{} = {}", key(name), quoted(text)),
+                // This is not TOML, so that it cannot become the key of a cipher by mistake.
+                Setting::Hidden => format!("{} = <the text that --setting gave it>", key(name)),
+                Setting::File(file) => format!("{} = {{ file = {} }}", key(name), path(file)),
             });
             let settings: Vec<_> = settings.collect();
             if !settings.is_empty() {
@@ -69,8 +80,7 @@ impl Change<'_> {
             }
             lines.push(String::new());
         }
-        let is_bare_key = self.cache.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
-        lines.push(format!("[caches.{}]", if is_bare_key { self.cache.to_owned() } else { quoted(self.cache) }));
+        lines.push(format!("[caches.{}]", key(self.cache)));
         lines.push(format!("{} = {}", self.kind, quoted(writes)));
         let reads: Vec<_> = reads.iter().map(|name| quoted(name)).collect();
         lines.push(format!("reads_{}s = [{}]", self.kind, reads.join(", ")));
@@ -78,7 +88,28 @@ impl Change<'_> {
     }
 }
 
+/// A name as a key of TOML.
+fn key(name: &str) -> String {
+    if name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)) { name.to_owned() } else { quoted(name) }
+}
+
 /// A string of JSON is one of TOML too.
 fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_quote_the_names_of_settings_and_hide_their_texts() {
+        let settings = [("key", "secret"), ("the level", "3")].map(|(name, text)| (name.to_owned(), Setting::of_text(text)));
+        let component = Some(Component { file: "new.wasm".into(), settings: settings.into() });
+        let (kind, reads) = (StageKind::Compressor, Vec::new());
+        for step in (Change { cache: "c", kind, from: "zlib", to: "new", reads, component, has_envelope: true }).steps() {
+            let expected = r#"settings = { key = <the text that --setting gave it>, "the level" = "3" }"#;
+            assert!(step.configuration.contains(expected), "{}", step.configuration);
+        }
+    }
 }

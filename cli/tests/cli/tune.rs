@@ -183,3 +183,24 @@ async fn tune_changes_the_compressor_of_a_cache_without_an_envelope() {
     }
     assert!(older.stats(400).await.unwrap().bytes * 2 < before, "{report}");
 }
+
+#[tokio::test]
+async fn tune_advises_nothing_for_a_bucket_or_a_compressor_that_saves_nothing() {
+    let (server, folder) = (redis(), tempfile::tempdir().unwrap());
+    let (url, config) = (server.url(), folder.path().join("bellwether.toml"));
+    let zstd = format!("[[stage]]\nname = \"own\"\nfile = '{}'\ndeadline = \"2m\"", component("stage-zstd").unwrap().display());
+    // A frame of Zstandard makes one word longer, as a cipher does.
+    for (settings, word, reason) in [
+        ("compressor = \"none\"\nenvelope = \"none\"".to_owned(), "again ".repeat(100), "A bucket"),
+        (format!("compressor = \"own\"\n{zstd}"), "word".to_owned(), "as a cipher"),
+    ] {
+        std::fs::write(&config, format!("version = 1\n[caches.items]\nserializer = \"none\"\n{settings}")).unwrap();
+        let runtime = Config::load(&config).unwrap().with_store(&url).into_builder().unwrap().build().await.unwrap();
+        let cache = runtime.caches().cache("items").open().unwrap();
+        for number in 0..120 {
+            cache.set_bytes(number.to_string(), word.as_bytes(), None).await.unwrap();
+        }
+        let report = tuned(&url, &["--config", config.to_str().unwrap(), "--output", folder.path().to_str().unwrap()]);
+        assert!(report["steps"] == json!([]) && report["reason"].as_str().unwrap().contains(reason), "{report}");
+    }
+}
