@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const NO_SOURCES: &str =
     "/target/ node_modules/ __pycache__/ *.egg-info/ /*.wasm Cargo.lock package-lock.json *~ \\#*# *.log nohup.out";
 
-/// After so many changes of one file in a row, each during a build, the build is probably their cause.
+/// If a file changes during this number of builds in a row, the build is probably the cause.
 const SUSPECT: u32 = 3;
 
 /// The files of the project, as they were when a change was last reported.

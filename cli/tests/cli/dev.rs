@@ -48,7 +48,7 @@ impl Project {
         Dev(command.current_dir(&self.0).stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap())
     }
 
-    /// Waits until the output has this text so many times.
+    /// Waits until the output has this text at least `times` times.
     fn shows(&self, text: &str, times: usize) {
         let began = Instant::now();
         while self.read("output").matches(text).count() < times {

@@ -8,6 +8,8 @@ use wasmtime::{FrameInfo, Module, WasmBacktrace};
 
 use crate::split::{Move, Needs, import_name};
 
+const IMAGE_ATTEMPTS: usize = 3;
+
 /// Other loads find the parts for as long as this lives.
 pub(crate) struct CompiledComponent {
     component: Arc<Component>,
@@ -25,6 +27,23 @@ impl CompiledComponent {
 
     pub(super) fn of_parts(rest: Arc<Component>, modules: Vec<Arc<Module>>, moves: Vec<Move>, needs: Needs) -> Self {
         Self { component: rest, modules, moves, needs: Some(needs) }
+    }
+
+    /// Creates the images of its memories, which the first instance would do otherwise.
+    ///
+    /// Linux can refuse to seal an image while the kernel still uses one of its new pages, so a failure is tried again. A lasting one, such
+    /// as a lack of file descriptors, is reported when an instance starts.
+    pub(super) fn create_images(&self) {
+        let create = || {
+            self.component.initialize_copy_on_write_image()?;
+            self.modules.iter().try_for_each(|module| module.initialize_copy_on_write_image())
+        };
+        for _ in 0..IMAGE_ATTEMPTS {
+            match create() {
+                Ok(()) => return,
+                Err(why) => tracing::debug!("the image of a memory was not created: {why:#}"),
+            }
+        }
     }
 
     /// If it is, all modules that it imports are its own.

@@ -42,7 +42,9 @@ impl PartCompiler {
             let modules = split.modules.iter().map(module).collect::<wasmtime::Result<_>>()?;
             Ok(CompiledComponent::of_parts(rest, modules, split.moves.clone(), split.needs))
         });
-        in_parts.unwrap_or_else(|| Component::from_binary(engine, wasm).map(CompiledComponent::whole))
+        in_parts
+            .unwrap_or_else(|| Component::from_binary(engine, wasm).map(CompiledComponent::whole))
+            .inspect(CompiledComponent::create_images)
     }
 }
 
