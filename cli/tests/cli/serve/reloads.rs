@@ -64,6 +64,21 @@ impl Reloading {
         self.notes_until("reloaded")
     }
 
+    /// The same, and checks that one instance of a guest answers before, during and after the reload. The requests keep that instance: an
+    /// idle one ends after 10 s, and a reload that compiles can take longer.
+    fn try_reload_keeping(&self, host: &str, config: &str) -> String {
+        let (mut served, began, mut notes) = (self.served(host).parse::<u64>().unwrap(), Instant::now(), String::new());
+        self.write("bellwether.toml", format!("version = 1\n{config}"));
+        signal(&self.serving.child, Signal::HUP);
+        while !notes.contains("reloaded") {
+            assert!(began.elapsed() < Duration::from_mins(3), "{notes}");
+            notes.extend(self.notes.recv_timeout(Duration::from_millis(500)).map(|line| line + "\n"));
+            served += 1;
+            assert_eq!(self.served(host), served.to_string(), "{notes}");
+        }
+        notes
+    }
+
     fn reload(&self, config: &str) -> String {
         let notes = self.try_reload(config);
         assert!(notes.contains("reloaded the configuration"), "{notes}");
@@ -91,18 +106,16 @@ fn reload_applies_routes_guests_and_quotas_and_keeps_what_is_unchanged() {
     assert_eq!([server.served("same"), server.get("limited", "/count/a"), server.get("new", "/hello")], ["1", "1", "404"]);
     server.write("next.wasm", build(b"howdy"));
     let new = guest("new", "").replace("app.wasm", "next.wasm");
-    let notes = server.reload(&(same.clone() + &guest("limited", "") + &new));
+    let notes = server.try_reload_keeping("same", &(same.clone() + &guest("limited", "") + &new));
     assert!(notes.ends_with("; removed: the guest gone; new or changed: the guest new\n"), "{notes}");
-    assert_eq!(
-        [server.served("same"), server.get("gone", "/hello"), server.get("new", "/hello")],
-        ["2", "404", "howdy from new"]
-    );
+    assert_eq!([server.get("gone", "/hello"), server.get("new", "/hello")], ["404", "howdy from new"]);
 
     let limited = guest("limited", "quotas.calls = 1\nconfig.word = \"a\"");
     let alias = "[[http.route]]\nhost = \"alias\"\nguest = \"same\"\n";
-    let notes = server.reload(&(same + &limited + &guest("gone", "") + alias));
+    let notes = server.try_reload_keeping("same", &(same + &limited + &guest("gone", "") + alias));
     assert!(notes.ends_with("new or changed: the guest gone, the guest limited\n") && !notes.contains("restart"), "{notes}");
-    assert_eq!([server.served("alias"), server.get("gone", "/count/a")], ["3", "2"]);
+    let next = (server.served("same").parse::<u64>().unwrap() + 1).to_string();
+    assert_eq!([server.served("alias"), server.get("gone", "/count/a")], [next.as_str(), "2"]);
     assert!(server.get("limited", "/config/word").starts_with("Some(\"a\")"));
     let mut nap = TcpStream::connect(&server.serving.address).unwrap();
     until("no request is handled", || metric(server.metrics, "bellwether_guests_running") == 0);
@@ -193,11 +206,11 @@ fn reload_that_fails_changes_nothing() {
     ];
     let faults = faults.map(|(fault, told)| (valid.clone() + &fault, told));
     let others = [(String::new(), "nothing to serve"), (first.replace("a:", "other:"), "`guests.a.prefix` needs a restart")];
-    for (served, (config, told)) in (1..).zip(faults.into_iter().chain(others)) {
-        let notes = server.try_reload(&config);
+    for (failed, (config, told)) in (1..).zip(faults.into_iter().chain(others)) {
+        let notes = server.try_reload_keeping("a", &config);
         assert!(notes.contains("nothing has changed") && notes.contains(told), "{told}: {notes}");
-        assert_eq!([server.served("a"), server.get("b", "/hello")], [served.to_string(), "404".to_owned()], "{told}");
-        assert_eq!(metric(server.metrics, "bellwether_config_reloads_total{outcome=\"failed\"}"), served);
+        assert_eq!(server.get("b", "/hello"), "404", "{told}");
+        assert_eq!(metric(server.metrics, "bellwether_config_reloads_total{outcome=\"failed\"}"), failed);
     }
     assert!(scrape(server.metrics).contains("\nbellwether_config_last_reload_successful 0\n"));
     // The tenants of the failed attempts are gone, so their names can have other prefixes.
