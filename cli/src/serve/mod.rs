@@ -152,7 +152,7 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     let address = listener.local_addr().map_err(cannot)?;
     let server = Server::start(listener, connections, routes, readiness, options);
     output::note(&format!("listening on http://{address}"));
-    // The other signals come from a person at a terminal, who has no load balancer to wait for.
+    // The other signals come from a terminal, so there is no load balancer to wait for.
     let is_rollout = tokio::select! {
         () = Box::pin(apps.follow(&server, &mut reloads)) => false,
         signal = signals.next() => signal == Signal::TERM,

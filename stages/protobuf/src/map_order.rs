@@ -40,7 +40,7 @@ pub(crate) fn sort(entries: &mut Vec<Entry>, kind: Kind, stored: &[u8]) -> Resul
     if entries.len() < 2 {
         return Ok(());
     }
-    // Each run has keys that agree in so many bytes.
+    // A run is a range of entries, with the number of bytes in which their keys agree.
     let mut runs = vec![(0..entries.len(), 0)];
     while let Some((places, skipped)) = runs.pop() {
         let (mut place, run) = (places.start, &mut entries[places]);
