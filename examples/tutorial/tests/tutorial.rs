@@ -11,9 +11,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
-use std::{env, fs, thread};
+use std::{env, fs, iter, thread};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bellwether_tests::component::{component, target};
 use bellwether_tests::process::{directory, free_port};
 
@@ -56,7 +56,9 @@ fn docs_tutorial_shows_what_its_commands_print() -> Result<()> {
             let continues = command.ends_with('&') || (name.is_some() && !shown.is_empty());
             let printed = if continues { terminal.start(command, shown.lines().count()) } else { terminal.run(command) };
             let printed = printed.with_context(|| format!("{}: {command}", block.location))?;
-            ensure!(matches(shown, &printed), "{}: {command}\nshown:\n{shown}\nprinted:\n{printed}", block.location);
+            if !matches(shown, &printed) {
+                bail!("{}: {command}\nshown:\n{shown}\nprinted:\n{printed}\n{}", block.location, terminal.later_output());
+            }
         }
     }
     ensure!(terminals.len() == 3, "the page has three terminals");
@@ -141,6 +143,12 @@ impl Terminal {
     fn start(&mut self, command: &str, count: usize) -> Result<String> {
         self.enter(&format!("{} &", command.trim_end_matches('&').replace("cargo run --quiet --", "desks")))?;
         self.read(|lines| lines.len() == count)
+    }
+
+    /// What follows the lines that were read. A panic's message begins with an empty line, so its first line explains nothing.
+    fn later_output(&self) -> String {
+        let lines = iter::from_fn(|| self.lines.recv_timeout(Duration::from_secs(2)).ok());
+        lines.take(100).collect::<Vec<_>>().join("\n")
     }
 
     fn enter(&mut self, line: &str) -> Result<()> {
