@@ -34,6 +34,7 @@ mod registries;
 mod rights;
 mod run;
 mod serve;
+mod session;
 mod settings;
 mod signals;
 mod stage_settings;

@@ -10,11 +10,12 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bellwether::store::StoreOptions;
-use rustix::process::{Signal, getpid, getsid};
+use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::sleep;
 
 use crate::failure::{Failure, status};
+use crate::session;
 
 /// Listens for the signals that ask a program to end. While it exists, they do not end this program by themselves.
 pub(crate) struct Signals {
@@ -38,7 +39,7 @@ impl Signals {
     /// # Errors
     /// If the system refuses a signal handler.
     pub(crate) fn listen_as_server() -> Result<(Self, Reloads), Failure> {
-        let ends_with_terminal = !stays_ignored(Signal::HUP) && has_terminal();
+        let ends_with_terminal = !stays_ignored(Signal::HUP) && session::terminal().is_some();
         // Also under `nohup`, which is only meant to keep the program alive.
         let hangup = Listener::even_if_ignored(Signal::HUP)?;
         Ok((Self::with_hangup(Listener { signal: Signal::HUP, handler: None })?, Reloads { hangup, ends_with_terminal }))
@@ -86,12 +87,8 @@ impl Reloads {
     /// again without missing one.
     pub(crate) async fn next(&mut self) -> bool {
         self.hangup.next().await;
-        !self.ends_with_terminal || has_terminal()
+        !self.ends_with_terminal || session::terminal().is_some()
     }
-}
-
-fn has_terminal() -> bool {
-    fs::File::open("/dev/tty").is_ok()
 }
 
 /// Listens for signals that do not ask a program to end.
@@ -177,7 +174,7 @@ fn stays_ignored(signal: Signal) -> bool {
     // A shell without job control starts background jobs with these two ignored, so that Ctrl-C and Ctrl-\ in the terminal do not reach them.
     // The leader of a session of its own has left that terminal, so for it they are meant.
     let by_terminal = matches!(signal, Signal::INT | Signal::QUIT);
-    is_in(*IGNORED, signal) && !(by_terminal && getsid(None).is_ok_and(|leader| leader == getpid()))
+    is_in(*IGNORED, signal) && !(by_terminal && session::is_leader())
 }
 
 /// The set of ignored signals in the text of `/proc/PID/status`.

@@ -13,9 +13,8 @@ use rustix::process::{
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
-use super::job_control;
 use crate::failure::{Failure, status};
-use crate::signals;
+use crate::{session, signals};
 
 /// The pause between checks whether a process group still has members.
 const GROUP_POLL: Duration = Duration::from_millis(20);
@@ -132,7 +131,7 @@ impl Running {
 /// If so, its command stays in the same process group: it can use the terminal, and Ctrl-C and Ctrl-Z reach both. Otherwise the command gets
 /// a group of its own, so that signals also reach the processes that it starts.
 pub(crate) fn in_foreground() -> bool {
-    job_control::terminal().is_some_and(|terminal| job_control::has_terminal(&terminal))
+    session::terminal().is_some_and(|terminal| session::is_in_foreground(&terminal))
 }
 
 /// Whether a process group still has members after the wait for its leader.

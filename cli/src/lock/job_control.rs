@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::select_all;
-use rustix::process::{Signal, getpgrp, getpid, kill_process};
-use rustix::termios::{tcgetpgrp, tcsetpgrp};
+use rustix::process::{Signal, getpid, kill_process};
+use rustix::termios::tcsetpgrp;
 use tokio::time::{Instant, sleep_until};
 
 use super::child::Running;
 use crate::failure::Failure;
+use crate::session::{is_in_foreground, terminal};
 use crate::signals::Listener;
 
 /// The signals that stop a process unless it handles them.
@@ -26,16 +27,6 @@ const STOP_TIME: Duration = Duration::from_millis(100);
 
 /// A command that stops this much later has ignored the signal, and stops for another reason.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
-
-/// The terminal of this program's session, also if the standard streams are redirected.
-pub(crate) fn terminal() -> Option<File> {
-    File::open("/dev/tty").ok()
-}
-
-/// Whether this program is in the terminal's foreground.
-pub(crate) fn has_terminal(terminal: &File) -> bool {
-    tcgetpgrp(terminal).is_ok_and(|group| group == getpgrp())
-}
 
 /// Stops and continues this program and its command. While it exists, only SIGSTOP stops this program alone.
 pub(crate) struct Job {
@@ -92,7 +83,7 @@ impl Job {
         if self.asked.is_none_or(|asked| asked.elapsed() > ANSWER_TIME) {
             // Unless the terminal stopped it, the signal was for the command alone. It can go on at any time, and needs its lock then.
             let Some(terminal) = self.terminal.as_ref().filter(|_| has_group && STOPS.contains(&by)) else { return false };
-            if by != Signal::TSTP && has_terminal(terminal) {
+            if by != Signal::TSTP && is_in_foreground(terminal) {
                 self.resume(command);
                 return false;
             }
@@ -114,7 +105,8 @@ impl Job {
 
     /// Continues the command, with the terminal if this program has it.
     pub(crate) fn resume(&self, command: &Running) {
-        if let (Some(terminal), Some(group)) = (self.terminal.as_ref().filter(|terminal| has_terminal(terminal)), command.group())
+        if let (Some(terminal), Some(group)) =
+            (self.terminal.as_ref().filter(|terminal| is_in_foreground(terminal)), command.group())
         {
             let _ = tcsetpgrp(terminal, group);
         }

@@ -29,6 +29,30 @@ fn ignored_signals_stay_ignored_by_program_and_command() {
     assert_eq!((finish(holder).ok().as_str(), rest.as_str()), ("", "done\n"));
 }
 
+/// Sandboxes start programs this way. The system then reports their session and their process group as 0.
+#[cfg(target_os = "linux")]
+#[test]
+fn background_job_runs_in_a_pid_namespace_without_its_session_leader() {
+    use std::io::Write as _;
+
+    let in_namespace = |rights: &[&str]| {
+        let mut unshare = Command::new("unshare");
+        unshare.args(rights).args(["--pid", "--fork", "sh", "-c"]).stdout(Stdio::piped()).stderr(Stdio::piped());
+        unshare
+    };
+    let is_allowed = |rights: &&[&str]| in_namespace(rights).arg("true").output().is_ok_and(|ended| ended.status.success());
+    let Some(rights) = [&[][..], &["--map-root-user"]].into_iter().find(is_allowed) else {
+        // The harness would capture `eprint!`.
+        std::io::stderr().write_all(b"\nnote: a test is left out, because `unshare --pid` is refused here\n").unwrap();
+        return;
+    };
+    let redis = redis();
+    // The shell starts a background job with SIGINT ignored, which only the leader of a session may undo.
+    let script = "\"$0\" lock job -- sh -c 'kill -INT $$; echo done' & wait $!";
+    let job = in_namespace(rights).args([script, PROGRAM]).env("BELLWETHER_STORE", redis.url()).spawn().unwrap();
+    assert_eq!(finish(job).ok(), "done\n");
+}
+
 /// The child processes of a process.
 fn children(of: u32) -> Vec<String> {
     let children = fs::read_to_string(format!("/proc/{of}/task/{of}/children")).unwrap_or_default();
