@@ -258,9 +258,14 @@ impl Caches {
     #[doc(hidden)]
     #[must_use]
     pub fn with_guest_memory(&self, bytes: u64) -> Self {
+        self.clone().for_guest(bytes)
+    }
+
+    /// The same without a clone, which each new instance would pay for.
+    pub(crate) fn for_guest(self, bytes: u64) -> Self {
         let tenant = self.tenant_memory.as_ref().and_then(|tenant| tenant.current());
         let memory = tenant.map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));
-        Self { store: self.store.taking_turns(), read_memory: Some(memory), ..self.clone() }
+        Self { store: self.store.taking_turns(), read_memory: Some(memory), ..self }
     }
 
     /// The stages to choose from.

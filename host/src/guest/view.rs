@@ -122,7 +122,12 @@ impl BellwetherCtx {
     /// instance. The limits of output and of HTTP need a [`Runtime`](crate::Runtime).
     #[must_use]
     pub fn with_limits(locks: Locks, caches: &Caches, grant: Grant, limits: &CallLimits) -> Self {
-        Self::with_own_caches(locks, caches.with_guest_memory(limits.memory), grant, limits).limit_writes(limits.write_bytes)
+        Self::taking_caches(locks, caches.clone(), grant, limits)
+    }
+
+    /// The same without a clone of the caches.
+    pub(crate) fn taking_caches(locks: Locks, caches: Caches, grant: Grant, limits: &CallLimits) -> Self {
+        Self::with_own_caches(locks, caches.for_guest(limits.memory).with_write_quota(limits.write_bytes), grant, limits)
     }
 
     /// The same for caches that have their limits already.

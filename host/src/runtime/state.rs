@@ -67,7 +67,7 @@ impl GuestState {
         let max = limits.resources.saturating_add(WASI_RESOURCES);
         table.set_max_capacity(usize::try_from(max).unwrap_or(usize::MAX));
         let bellwether =
-            BellwetherCtx::with_limits(tenant.locks(), &tenant.caches(), grant, &limits).account(&tenant.state.account);
+            BellwetherCtx::taking_caches(tenant.locks(), tenant.caches(), grant, &limits).account(&tenant.state.account);
         let state = Self {
             code: Arc::clone(code),
             network,

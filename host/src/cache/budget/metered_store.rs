@@ -68,8 +68,8 @@ impl MeteredStore {
 
     /// The same store for a guest, whose requests wait for their turn. Native code could leave futures that have all turns
     /// unpolled, and then wait for ever itself. The calls of guests are always polled.
-    pub(in crate::cache) fn taking_turns(&self) -> Self {
-        Self { takes_turns: true, ..self.clone() }
+    pub(in crate::cache) fn taking_turns(self) -> Self {
+        Self { takes_turns: true, ..self }
     }
 
     /// The tenant's account, if it is metered.

@@ -49,8 +49,8 @@ impl WriteQuota {
 
 impl Caches {
     /// The same caches for one guest, which may write this many bytes to the store within a day. Callers in Rust have no limit.
-    pub(crate) fn with_write_quota(&self, bytes: Option<u64>) -> Self {
-        Self { write_quota: bytes.map(|max| Arc::new(WriteQuota::new(max))), ..self.clone() }
+    pub(crate) fn with_write_quota(self, bytes: Option<u64>) -> Self {
+        Self { write_quota: bytes.map(|max| Arc::new(WriteQuota::new(max))), ..self }
     }
 
     /// Counts the writes of a guest that has no limit yet, so that it can get one while its caches are open.
