@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
+use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use opentelemetry_http::HeaderExtractor;
 use tracing::Span;
@@ -38,6 +39,10 @@ pub(super) fn begin<B>(request: &mut Request<B>) -> (Span, HeaderValue) {
 }
 
 pub(super) fn end(span: &Span, status: StatusCode) {
+    // Even a disabled span would search for its fields by name.
+    if span.is_disabled() {
+        return;
+    }
     span.record("http.response.status_code", i64::from(status.as_u16()));
     if status.is_server_error() {
         span.record("otel.status_code", "error");
@@ -49,11 +54,23 @@ fn traceparent<B>(request: &mut Request<B>) -> HeaderValue {
     if let Some(given) = request.headers().get(TRACEPARENT) {
         return given.clone();
     }
-    // Each state has other keys, which come from the system once for each thread. Only zero is not allowed.
-    let random = RandomState::new();
-    let [high, low, parent] = [0, 1, 2].map(|part| random.hash_one(part) | 1);
-    let trace = HeaderValue::try_from(format!("00-{high:016x}{low:016x}-{parent:016x}-00"));
+    let trace = HeaderValue::from_maybe_shared(Bytes::from_owner(new_traceparent()));
     trace.inspect(|trace| drop(request.headers_mut().insert(TRACEPARENT, trace.clone()))).unwrap_or(HeaderValue::from_static("-"))
+}
+
+/// Begins a trace that is not sampled. `format!` would take several times as long, and most requests need a new trace.
+fn new_traceparent() -> [u8; 55] {
+    let mut text = *b"00-00000000000000000000000000000000-0000000000000000-00";
+    // Each state has other keys, which come from the system once for each thread.
+    let random = RandomState::new();
+    for start in [3, 19, 36] {
+        // An id must not be zero.
+        let bits = random.hash_one(start) | 1;
+        for (place, digit) in text[start..start + 16].iter_mut().enumerate() {
+            *digit = b"0123456789abcdef"[usize::from((bits >> (4 * place)).to_le_bytes()[0] & 15)];
+        }
+    }
+    text
 }
 
 /// Whether W3C Trace Context lets a trace go on with this header. The parser of OpenTelemetry also takes ids that are too short, and
@@ -70,7 +87,18 @@ fn is_valid(traceparent: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+
     use super::*;
+
+    #[test]
+    fn new_traces_are_valid_and_differ() {
+        let traces: HashSet<_> = (0..1000).map(|_| new_traceparent()).collect();
+        assert!(traces.iter().all(|trace| is_valid(trace) && trace.ends_with(b"-00")));
+        for part in [3..19, 19..35, 36..52] {
+            assert_eq!(traces.iter().map(|trace| &trace[part.clone()]).collect::<HashSet<_>>().len(), 1000);
+        }
+    }
 
     #[test]
     fn traceparent_is_valid_as_the_standard_says() {

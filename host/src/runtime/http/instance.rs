@@ -54,7 +54,9 @@ impl Instance {
         // Dropped before the store, however this ends.
         let breaking = BreakOnDrop(Some(&progress));
         let scope = self.prepared.begin_call(loaded);
-        let has_responded = match scope.run(self.handle(request, head)).await? {
+        // Pinned here, because each function that it is passed through would keep room for a copy of its 2 KiB.
+        let end = scope.run(pin!(self.handle(request, head))).await?;
+        let has_responded = match end {
             Ok(has_responded) => has_responded,
             // A program that ends like this has said everything.
             Err(why) if matches!(why.downcast_ref(), Some(I32Exit(0))) => false,

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use http::uri::Scheme;
+use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body::Body;
 use http_body_util::Full;
@@ -356,17 +356,17 @@ fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Refusal> {
     let refuse = |why: &str| Refusal::new(StatusCode::BAD_REQUEST, why);
     let scheme = request.extensions().get::<Scheme>();
     if request.uri().authority().is_none() || scheme.is_some() {
-        let host = if let Some(authority) = request.uri().authority() {
-            authority.as_str()
-        } else {
+        let scheme = scheme.cloned().unwrap_or(Scheme::HTTP);
+        let mut uri = std::mem::take(request.uri_mut()).into_parts();
+        if uri.authority.is_none() {
             let host = request.headers().get(header::HOST).ok_or_else(|| refuse("the request has no `Host`"))?;
-            host.to_str().ok().filter(|host| !host.is_empty()).ok_or_else(|| refuse("the request has an invalid `Host`"))?
-        };
-        let path = request.uri().path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
+            uri.authority = Authority::try_from(host.as_bytes()).ok();
+        }
         // `OPTIONS *` is about the server as a whole.
-        let path = if path.starts_with('/') { path } else { "/" };
-        let uri = Uri::builder().scheme(scheme.cloned().unwrap_or(Scheme::HTTP)).authority(host).path_and_query(path).build();
-        *request.uri_mut() = uri.map_err(|_| refuse("the request has an invalid `Host`"))?;
+        uri.path_and_query.take_if(|path| !path.as_str().starts_with('/'));
+        uri.path_and_query.get_or_insert_with(|| PathAndQuery::from_static("/"));
+        uri.scheme = Some(scheme);
+        *request.uri_mut() = Uri::from_parts(uri).map_err(|_| refuse("the request has an invalid `Host`"))?;
     }
     Ok(request)
 }
@@ -439,5 +439,42 @@ where
 impl std::fmt::Debug for HttpGuest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("HttpGuest").field("name", &self.name()).field("limits", &self.limits()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use super::*;
+
+    fn completed(uri: &str, host: Option<&[u8]>, scheme: Option<Scheme>) -> Result<String, String> {
+        let mut request =
+            host.iter().fold(Request::get(uri), |request, host| request.header(header::HOST, *host)).body(()).unwrap();
+        if let Some(scheme) = scheme {
+            request.extensions_mut().insert(scheme);
+        }
+        with_host(request).map(|request| request.uri().to_string()).map_err(|refusal| refusal.why)
+    }
+
+    #[test]
+    fn uri_gets_its_scheme_and_its_host() {
+        for (uri, scheme, expected) in [
+            ("/a?b=1", None, "http://shop:80/a?b=1"),
+            ("/a", Some(Scheme::HTTPS), "https://shop:80/a"),
+            ("*", None, "http://shop:80/"),
+            ("https://own/a", None, "https://own/a"),
+            ("http://own", Some(Scheme::HTTPS), "https://own/"),
+            ("own:443", Some(Scheme::HTTPS), "https://own:443/"),
+        ] {
+            assert_eq!(completed(uri, Some(b"shop:80"), scheme).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn request_without_a_valid_host_is_refused() {
+        assert_eq!(completed("/", None, None).unwrap_err(), "the request has no `Host`");
+        for host in ["", "a b", "a/b", "a?b", "bücher", "a:1:2"] {
+            assert_eq!(completed("/", Some(host.as_bytes()), None).unwrap_err(), "the request has an invalid `Host`", "{host}");
+        }
     }
 }
