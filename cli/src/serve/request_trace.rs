@@ -66,7 +66,7 @@ fn new_traceparent() -> [u8; 55] {
     for start in [3, 19, 36] {
         // An id must not be zero.
         let bits = random.hash_one(start) | 1;
-        for (place, digit) in text[start..start + 16].iter_mut().enumerate() {
+        for (place, digit) in text[start..start + 16].iter_mut().rev().enumerate() {
             *digit = b"0123456789abcdef"[usize::from((bits >> (4 * place)).to_le_bytes()[0] & 15)];
         }
     }
@@ -98,6 +98,8 @@ mod tests {
         for part in [3..19, 19..35, 36..52] {
             assert_eq!(traces.iter().map(|trace| &trace[part.clone()]).collect::<HashSet<_>>().len(), 1000);
         }
+        // Samplers compare the number that begins here with their ratio.
+        assert_eq!(traces.iter().map(|trace| trace[19]).collect::<HashSet<_>>().len(), 16);
     }
 
     #[test]
