@@ -363,7 +363,7 @@ fn with_host<B>(mut request: Request<B>) -> Result<Request<B>, Refusal> {
             uri.authority = Authority::try_from(host.as_bytes()).ok();
         }
         // `OPTIONS *` is about the server as a whole.
-        uri.path_and_query.take_if(|path| !path.as_str().starts_with('/'));
+        uri.path_and_query.take_if(|path| path.as_str() == "*");
         uri.path_and_query.get_or_insert_with(|| PathAndQuery::from_static("/"));
         uri.scheme = Some(scheme);
         *request.uri_mut() = Uri::from_parts(uri).map_err(|_| refuse("the request has an invalid `Host`"))?;
@@ -464,6 +464,7 @@ mod tests {
             ("*", None, "http://shop:80/"),
             ("https://own/a", None, "https://own/a"),
             ("http://own", Some(Scheme::HTTPS), "https://own/"),
+            ("http://own?b=1", Some(Scheme::HTTPS), "https://own/?b=1"),
             ("own:443", Some(Scheme::HTTPS), "https://own:443/"),
         ] {
             assert_eq!(completed(uri, Some(b"shop:80"), scheme).unwrap(), expected);
