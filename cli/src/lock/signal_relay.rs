@@ -160,8 +160,12 @@ async fn ended(witness: &mut Option<Witness>) -> bool {
     }
 }
 
-/// Whether the witness has received a signal that has not ended it yet. False on systems without `/proc`.
+/// Whether the witness has received a signal that has not ended it yet. False without a `/proc` of this PID namespace.
 fn is_ending(witness: Option<&Witness>) -> bool {
+    // In the `/proc` of an outer namespace, the witness's id belongs to another process.
+    if !fs::read_link("/proc/self").is_ok_and(|own| own.as_os_str() == std::process::id().to_string().as_str()) {
+        return false;
+    }
     let status =
         witness.and_then(|witness| witness.process.id()).and_then(|id| fs::read_to_string(format!("/proc/{id}/status")).ok());
     status.is_some_and(|status| has_pending(&status))
