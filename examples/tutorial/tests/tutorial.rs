@@ -145,7 +145,7 @@ impl Terminal {
         self.read(|lines| lines.len() == count)
     }
 
-    /// What follows the lines that were read. A panic's message begins with an empty line, so its first line explains nothing.
+    /// The lines after those that were read. They can explain a failure: the first line of a panic is empty.
     fn later_output(&self) -> String {
         let lines = iter::from_fn(|| self.lines.recv_timeout(Duration::from_secs(2)).ok());
         lines.take(100).collect::<Vec<_>>().join("\n")

@@ -261,7 +261,7 @@ impl Caches {
         self.clone().for_guest(bytes)
     }
 
-    /// The same without a clone, which each new instance would pay for.
+    /// [`Caches::with_guest_memory`] without a clone, which each new instance would pay for.
     pub(crate) fn for_guest(self, bytes: u64) -> Self {
         let tenant = self.tenant_memory.as_ref().and_then(|tenant| tenant.current());
         let memory = tenant.map_or_else(|| ReadMemory::new(bytes), |tenant| tenant.part(bytes));

@@ -125,7 +125,7 @@ impl BellwetherCtx {
         Self::taking_caches(locks, caches.clone(), grant, limits)
     }
 
-    /// The same without a clone of the caches.
+    /// [`BellwetherCtx::with_limits`] without a clone of the caches.
     pub(crate) fn taking_caches(locks: Locks, caches: Caches, grant: Grant, limits: &CallLimits) -> Self {
         Self::with_own_caches(locks, caches.for_guest(limits.memory).with_write_quota(limits.write_bytes), grant, limits)
     }

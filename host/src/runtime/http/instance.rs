@@ -54,7 +54,7 @@ impl Instance {
         // Dropped before the store, however this ends.
         let breaking = BreakOnDrop(Some(&progress));
         let scope = self.prepared.begin_call(loaded);
-        // Pinned here, because each function that it is passed through would keep room for a copy of its 2 KiB.
+        // The future is pinned here. Otherwise each function on the way would keep room for a copy of about 2 KiB.
         let end = scope.run(pin!(self.handle(request, head))).await?;
         let has_responded = match end {
             Ok(has_responded) => has_responded,
