@@ -325,6 +325,14 @@ def test_functions_of_one_name_have_their_own_entries(make):
     assert len(store.entries) == 2
 
 
+def test_functions_with_the_same_instructions_differ_by_their_parameters():
+    forward, backward = cache.cached()(lambda a, b: a - b), cache.cached()(lambda b, a: b - a)
+    assert (forward(5, 3), backward(3, 5)) == (2, -2)
+    assert [cache.cached()(timed(function))(1) for function in (lambda a: a, lambda *a: a)] == [1, (1,)]
+    assert [cache.cached()(timed(function))() for function in (lambda *a: a, lambda **a: a)] == [(), {}]
+    assert [cache.cached()(timed(function))(1) for function in (lambda a: list(locals()), lambda b: list(locals()))] == [["a"], ["b"]]
+
+
 def test_key_does_not_depend_on_the_order_of_functions():
     def entries(*factors):
         own = Cache("order" + "".join(map(str, factors)))

@@ -25,6 +25,7 @@ from ._settings import is_building
 _FUNCTIONS = (types.FunctionType, types.MethodType, types.BuiltinFunctionType, functools.partial)
 _CACHED = "bellwether_guest._cached._Cached"
 _WRAPPERS = (_CACHED, "bellwether_guest._cached._Bound", "functools._lru_cache_wrapper")
+_VARIADIC = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS
 
 # For each cache and name, the functions that all instances have.
 _families: dict[object, set[Mark]] = {}
@@ -260,5 +261,10 @@ def _children(code: types.CodeType) -> Iterator[types.CodeType]:
 def _instructions(constant: Any) -> Any:
     """Code without its place in the file, so that an edit above it changes no key."""
     if isinstance(constant, types.CodeType):
-        return [constant.co_code, constant.co_names, constant.co_freevars, [_instructions(item) for item in constant.co_consts]]
+        # The instructions have only the numbers of variables, while a content has the names of the parameters.
+        names = [constant.co_names, constant.co_varnames, constant.co_cellvars, constant.co_freevars]
+        parameters = [constant.co_posonlyargcount, constant.co_argcount, constant.co_kwonlyargcount, constant.co_flags & _VARIADIC]
+        # From Python 3.11, the extent of a `try` is not among the instructions.
+        handlers = getattr(constant, "co_exceptiontable", b"")
+        return [constant.co_code, names, parameters, handlers, [_instructions(item) for item in constant.co_consts]]
     return sorted(map(repr, constant)) if isinstance(constant, frozenset) else repr(constant)
