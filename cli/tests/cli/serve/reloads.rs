@@ -234,6 +234,19 @@ fn reload_names_the_settings_that_need_a_restart() {
 }
 
 #[test]
+fn reload_is_refused_if_it_gives_an_unnamed_guest_its_first_quota() {
+    let limited = "[guest]\nquotas.calls = 1\n";
+    let server = Reloading::start("[guest]\n", &["app.wasm"]);
+    let notes = server.try_reload(limited);
+    assert!(notes.contains("nothing has changed") && notes.contains("`guest.quotas` needs a restart"), "{notes}");
+    assert_eq!(server.get("a", "/hello"), "hello from a");
+
+    let server = Reloading::start(limited, &["app.wasm"]);
+    let notes = server.reload(&limited.replace('1', "2"));
+    assert!(notes.contains("new or changed"), "{notes}");
+}
+
+#[test]
 fn reload_replaces_and_adds_stages_together_with_the_guests() {
     let (redis, [msgpack, lz4]) = (redis(), ["example-msgpack", "example-lz4"].map(|name| component::component(name).unwrap()));
     let stage = |name: &str, file: &std::path::Path, more: &str| format!("[[stage]]\nname = {name:?}\nfile = {file:?}\n{more}\n");
