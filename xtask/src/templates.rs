@@ -207,13 +207,19 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let _target = shell.push_env("CARGO_TARGET_DIR", rust_target(steps));
     let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
     let _faster = faster.map(|(name, value)| shell.push_env(name, value));
-    let tested = [RUST, PYTHON, TYPESCRIPT, C].map(|language| {
+    // The tools of Python and TypeScript mostly use one core.
+    let tested = steps.side_by_side([RUST, PYTHON, TYPESCRIPT, C], |steps, language| {
         let Language { name, install, test, build, .. } = language;
+        let shell = steps.shell();
         language.step(steps, &format!("new components in {name}"), || {
             for kind in KINDS {
                 let project = language.project(steps, kind);
                 cmd!(shell, "{program} new {kind} {project} --language {name}").quiet().ignore_stdout().run()?;
                 let _there = shell.push_dir(project);
+                if name == RUST.name {
+                    // All projects have the program's copy of the SDK. With the program's date, cargo compiles it for the first only.
+                    cmd!(shell, "find vendor -exec touch -r {program} '{}' +").quiet().run()?;
+                }
                 sh(steps, &format!("{install}\n{test}"))?;
                 // The engines of Python and JavaScript take some 20 s to compile.
                 if name == RUST.name || ALWAYS_BUILT.contains(&kind) || options.all {
