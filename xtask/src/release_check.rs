@@ -22,14 +22,19 @@ pub(crate) struct Options {
     /// Fails if a step is skipped.
     #[arg(long)]
     strict: bool,
+
+    /// Skips the checks that compile the workspace again for other features or systems: rustdoc, each published package alone, the
+    /// bench with its peers, the types for macOS and Windows, and the packed packages.
+    #[arg(long, conflicts_with = "strict")]
+    quick: bool,
 }
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
-    steps.finish(run_all(steps), options.strict)
+    steps.finish(run_all(steps, options), options.strict)
 }
 
-fn run_all(steps: &Steps) -> Result<()> {
+fn run_all(steps: &Steps, options: &Options) -> Result<()> {
     let mut jobs = Vec::new();
     let prepared = steps.step("building and installing what is needed", || {
         toolchain::ensure_lints(steps)?;
@@ -44,24 +49,38 @@ fn run_all(steps: &Steps) -> Result<()> {
             deploy::dashboard(steps).map(|job| jobs.extend(job)),
         ])
     });
+    let unless_quick = |steps: &Steps, title: &str, check: fn(&Steps) -> Result<()>| {
+        if options.quick {
+            steps.skip(title, "run `cargo xtask release-check` without --quick");
+            return Ok(());
+        }
+        check(steps)
+    };
     let checked = background::run_beside(steps, jobs, |steps| {
-        let shell = steps.shell();
-        let rustdoc = cmd!(shell, "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", "--deny warnings");
-        let peers = cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
         all([
             dependencies::check(steps),
             deploy::check_files(steps),
-            steps.step("rustdoc", || Ok(rustdoc.run()?)),
-            steps.step("each published package alone", || check_alone(steps)),
-            steps.step("the bench with its peers", || Ok(peers.args(["--", "--deny", "warnings"]).run()?)),
-            compatibility::run(steps),
-            systems::run(steps, &systems::Options::default()),
-            templates::run(steps, &templates::Options::default()),
             steps.step("the stage in Python", || stages::check_python(steps)),
-            package::run(steps),
+            compatibility::run(steps),
+            unless_quick(steps, "rustdoc, other features and other systems", check_other_builds),
+            templates::run(steps, &templates::Options::default()),
+            unless_quick(steps, "the packed packages", package::run),
         ])
     });
     all([prepared, checked])
+}
+
+/// Each of these checks has other features or another target than the tests, so cargo checks the dependencies again for it.
+fn check_other_builds(steps: &Steps) -> Result<()> {
+    let shell = steps.shell();
+    let rustdoc = cmd!(shell, "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", "--deny warnings");
+    let peers = cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
+    all([
+        steps.step("rustdoc", || Ok(rustdoc.run()?)),
+        steps.step("each published package alone", || check_alone(steps)),
+        steps.step("the bench with its peers", || Ok(peers.args(["--", "--deny", "warnings"]).run()?)),
+        systems::run(steps, &systems::Options::default()),
+    ])
 }
 
 /// The components of the tests have no interpreter, so `test` compiles them whole.
