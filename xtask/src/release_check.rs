@@ -63,11 +63,11 @@ fn run_all(steps: &Steps, options: &Options) -> Result<()> {
             steps.step("the stage in Python", || stages::check_python(steps)),
             compatibility::run(steps),
             unless_quick(steps, "rustdoc, other features and other systems", check_other_builds),
-            templates::run(steps, &templates::Options::default()),
-            unless_quick(steps, "the packed packages", package::run),
         ])
     });
-    all([prepared, checked])
+    // These steps run alone, because `bellwether check` gives each call of a stage one second of real time.
+    let built = templates::run(steps, &templates::Options::default());
+    all([prepared, checked, built, unless_quick(steps, "the packed packages", package::run)])
 }
 
 /// Each of these checks has other features or another target than the tests, so cargo checks the dependencies again for it.

@@ -207,10 +207,8 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let _target = shell.push_env("CARGO_TARGET_DIR", rust_target(steps));
     let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
     let _faster = faster.map(|(name, value)| shell.push_env(name, value));
-    // The tools of Python and TypeScript mostly use one core.
-    let tested = steps.side_by_side([RUST, PYTHON, TYPESCRIPT, C], |steps, language| {
+    let tested = [RUST, PYTHON, TYPESCRIPT, C].map(|language| {
         let Language { name, install, test, build, .. } = language;
-        let shell = steps.shell();
         language.step(steps, &format!("new components in {name}"), || {
             for kind in KINDS {
                 let project = language.project(steps, kind);
