@@ -1,6 +1,6 @@
 //! The SDKs for Python and TypeScript: each by itself, and both together with that for Rust.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use xshell::cmd;
@@ -10,29 +10,11 @@ use crate::templates::{self, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
 
 /// Checks and tests the SDKs. The templates have to be built before.
 pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
-    let (shell, venv) = (steps.shell(), steps.target().join("sdks-python"));
+    let (shell, venv) = (steps.shell(), python_packages(steps));
     let _program = shell.push_env("BELLWETHER", program);
     // New files beside the sources would have cargo build the program again.
     let _no_files = shell.push_env("PYTHONDONTWRITEBYTECODE", "1");
-    let python = PYTHON.step(steps, "the SDK for Python", || {
-        let _there = shell.push_dir("guest-sdk/python");
-        cmd!(shell, "python3 -m venv {venv}").run()?;
-        let pip = ["--quiet", "--disable-pip-version-check"];
-        let tools = "../../cli/templates/python/common/requirements.txt";
-        let tools = shell.read_file(tools)?;
-        let tools = tools.lines().filter(|line| line.starts_with(char::is_alphabetic));
-        cmd!(shell, "{venv}/bin/pip install {pip...} . {tools...} {PYTHON_CHECKERS...} {PYTHON_TEST_TOOLS...}").run()?;
-        let sources = [".", "../../tests/languages"];
-        cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
-        cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
-        cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
-        let pytest = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider");
-        Ok(pytest.env("HYPOTHESIS_STORAGE_DIRECTORY", venv.join("hypothesis")).run()?)
-    });
-    let node = TYPESCRIPT.step(steps, "the SDK for TypeScript", || {
-        let _there = shell.push_dir("guest-sdk/typescript");
-        templates::sh(steps, TYPESCRIPT_SDK)
-    });
+    let [python, node] = steps.side_by_side([check_python, check_typescript], |steps, check| check(steps));
     let title = "guests in three languages on one Redis";
     if !matches!((&python, &node), (Ok(true), Ok(true))) {
         steps.skip(title, "it needs the SDKs for Python and TypeScript");
@@ -55,6 +37,38 @@ pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
         }
         Ok(test.run()?)
     })
+}
+
+/// False if the step is skipped.
+fn check_python(steps: &Steps) -> Result<bool> {
+    let (shell, venv) = (steps.shell(), python_packages(steps));
+    PYTHON.step(steps, "the SDK for Python", || {
+        let _there = shell.push_dir("guest-sdk/python");
+        cmd!(shell, "python3 -m venv {venv}").run()?;
+        let pip = ["--quiet", "--disable-pip-version-check"];
+        let tools = "../../cli/templates/python/common/requirements.txt";
+        let tools = shell.read_file(tools)?;
+        let tools = tools.lines().filter(|line| line.starts_with(char::is_alphabetic));
+        cmd!(shell, "{venv}/bin/pip install {pip...} . {tools...} {PYTHON_CHECKERS...} {PYTHON_TEST_TOOLS...}").run()?;
+        let sources = [".", "../../tests/languages"];
+        cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
+        cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
+        cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
+        let pytest = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider");
+        Ok(pytest.env("HYPOTHESIS_STORAGE_DIRECTORY", venv.join("hypothesis")).run()?)
+    })
+}
+
+/// False if the step is skipped.
+fn check_typescript(steps: &Steps) -> Result<bool> {
+    TYPESCRIPT.step(steps, "the SDK for TypeScript", || {
+        let _there = steps.shell().push_dir("guest-sdk/typescript");
+        templates::sh(steps, TYPESCRIPT_SDK)
+    })
+}
+
+fn python_packages(steps: &Steps) -> PathBuf {
+    steps.target().join("sdks-python")
 }
 
 /// The tests generate values, and serve an application of Flask.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use xshell::{Shell, cmd};
 
 use crate::report::{Outcome, Report, Time, in_words};
@@ -45,6 +45,21 @@ impl Steps {
     /// A clone for steps that run at the same time as others.
     pub(crate) fn overlapping(&self) -> Self {
         Self { overlapping: true, ..self.clone() }
+    }
+
+    /// Does the work for all items at the same time. Each starts with a copy of this shell's directory and variables.
+    pub(crate) fn side_by_side<I: Send, T: Send, const N: usize>(
+        &self,
+        items: [I; N],
+        work: impl Fn(&Self, I) -> Result<T> + Sync,
+    ) -> [Result<T>; N] {
+        std::thread::scope(|scope| {
+            let threads = items.map(|item| {
+                let (steps, work) = (self.overlapping(), &work);
+                scope.spawn(move || work(&steps, item))
+            });
+            threads.map(|thread| thread.join().unwrap_or_else(|_| Err(anyhow!("a step panicked"))))
+        })
     }
 
     /// Runs commands from the workspace's root.
@@ -146,6 +161,22 @@ mod tests {
             outcomes.iter().map(|(title, passes)| steps.step(title, || if *passes { Ok(()) } else { bail!("a fault") }));
         assert_eq!(all(results).unwrap_err().to_string(), "failed: first: a fault\n\nfailed: third: a fault");
         assert_eq!(steps.report().verdict(false).unwrap_err().to_string(), "failed: first; third");
+    }
+
+    #[test]
+    fn steps_side_by_side_overlap_and_keep_their_own_variables_and_results() {
+        let steps = Steps::new().unwrap();
+        let _inherited = steps.shell().push_env("GREETING", "hello");
+        let both = std::sync::Barrier::new(2);
+        let [first, second] = steps.side_by_side(["first", "second"], |steps, name| {
+            let _own = steps.shell().push_env("NAME", name);
+            both.wait();
+            let printed = cmd!(steps.shell(), "sh -c 'echo $GREETING $NAME'").read()?;
+            steps.step(name, || if name == "first" { bail!("{printed}") } else { Ok(printed) })
+        });
+        assert_eq!(format!("{:#}", first.unwrap_err()), "failed: first: hello first");
+        assert_eq!(second.unwrap(), "hello second");
+        assert_eq!(steps.report().verdict(false).unwrap_err().to_string(), "failed: first");
     }
 
     #[cfg(target_os = "linux")]

@@ -6,10 +6,11 @@ const SIZE = 4;
 // `undefined` for bytes that do not get smaller: they are stored as they are.
 export function compress(plain: Uint8Array): Uint8Array | undefined {
   const packed = new Uint8Array(plain.length);
+  // A copy, because words have to be aligned.
+  const words = new Int32Array(new Uint8Array(plain).buffer, 0, plain.length >> 2);
   let end = SIZE;
   for (let at = 0; at < plain.length; ) {
-    let length = 1;
-    while (length < 255 && at + length < plain.length && plain[at + length] === plain[at]) length++;
+    const length = endOfRun(plain, words, at) - at;
     // There are too few runs at the beginning, so the rest is not worth the time.
     if (end > at + 4096 || end + 2 >= plain.length) return undefined;
     packed[end++] = length;
@@ -19,6 +20,22 @@ export function compress(plain: Uint8Array): Uint8Array | undefined {
   if (end >= plain.length) return undefined;
   new DataView(packed.buffer).setUint32(0, plain.length, true);
   return packed.slice(0, end);
+}
+
+// A component interprets JavaScript, and a call has one second by default. So this function compares four bytes at once where it can.
+function endOfRun(plain: Uint8Array, words: Int32Array, start: number): number {
+  const byte = plain[start];
+  const fourTimes = (byte * 0x01010101) | 0;
+  const limit = Math.min(start + 255, plain.length);
+  const wordLimit = limit >> 2;
+  let at = start;
+  while (at < limit && plain[at] === byte) {
+    if (++at % 4 !== 0) continue;
+    let word = at >> 2;
+    while (word < wordLimit && words[word] === fourTimes) word++;
+    at = word << 2;
+  }
+  return at;
 }
 
 export function decompress(packed: Uint8Array, maxSize: bigint): Uint8Array {
