@@ -65,7 +65,7 @@ fn run_all(steps: &Steps, options: &Options) -> Result<()> {
             unless_quick(steps, "rustdoc, other features and other systems", check_other_builds),
         ])
     });
-    // These steps run alone, because `bellwether check` gives each call of a stage one second of real time.
+    // These steps do not run at the lowest priority, because `bellwether check` gives each call of a stage one second of real time.
     let built = templates::run(steps, &templates::Options::default());
     all([prepared, checked, built, unless_quick(steps, "the packed packages", package::run)])
 }

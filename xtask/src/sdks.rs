@@ -1,26 +1,23 @@
 //! The SDKs for Python and TypeScript: each by itself, and both together with that for Rust.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use xshell::cmd;
 
-use crate::steps::{Steps, all};
+use crate::steps::Steps;
 use crate::templates::{self, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
 
-/// Checks and tests the SDKs. The templates have to be built before.
-pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
+/// Lets guests of all three SDKs share a server. It uses the projects of the templates, and the packages of [`check_python`].
+pub(crate) fn check_together(steps: &Steps, each_has_passed: bool) -> Result<()> {
     let (shell, venv) = (steps.shell(), python_packages(steps));
-    let _program = shell.push_env("BELLWETHER", program);
-    // New files beside the sources would have cargo build the program again.
-    let _no_files = shell.push_env("PYTHONDONTWRITEBYTECODE", "1");
-    let [python, node] = steps.side_by_side([check_python, check_typescript], |steps, check| check(steps));
     let title = "guests in three languages on one Redis";
-    if !matches!((&python, &node), (Ok(true), Ok(true))) {
-        steps.skip(title, "it needs the SDKs for Python and TypeScript");
-        return all([python.map(drop), node.map(drop)]);
+    if !each_has_passed {
+        steps.skip(title, "it needs the templates and SDKs of Rust, Python and TypeScript");
+        return Ok(());
     }
     steps.step(title, || {
+        let _no_files = shell.push_env(NO_BYTECODE, "1");
         let mut test = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider tests/languages/test_languages.py");
         for (language, source, place, prepare) in [
             (&RUST, "lib.rs", "src/lib.rs", RUST_VALUES),
@@ -40,10 +37,11 @@ pub(crate) fn run(steps: &Steps, program: &Path) -> Result<()> {
 }
 
 /// False if the step is skipped.
-fn check_python(steps: &Steps) -> Result<bool> {
+pub(crate) fn check_python(steps: &Steps) -> Result<bool> {
     let (shell, venv) = (steps.shell(), python_packages(steps));
     PYTHON.step(steps, "the SDK for Python", || {
         let _there = shell.push_dir("guest-sdk/python");
+        let _no_files = shell.push_env(NO_BYTECODE, "1");
         cmd!(shell, "python3 -m venv {venv}").run()?;
         let pip = ["--quiet", "--disable-pip-version-check"];
         let tools = "../../cli/templates/python/common/requirements.txt";
@@ -60,7 +58,7 @@ fn check_python(steps: &Steps) -> Result<bool> {
 }
 
 /// False if the step is skipped.
-fn check_typescript(steps: &Steps) -> Result<bool> {
+pub(crate) fn check_typescript(steps: &Steps) -> Result<bool> {
     TYPESCRIPT.step(steps, "the SDK for TypeScript", || {
         let _there = steps.shell().push_dir("guest-sdk/typescript");
         templates::sh(steps, TYPESCRIPT_SDK)
@@ -70,6 +68,9 @@ fn check_typescript(steps: &Steps) -> Result<bool> {
 fn python_packages(steps: &Steps) -> PathBuf {
     steps.target().join("sdks-python")
 }
+
+/// New files beside the sources would have cargo build the program again.
+const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
 
 /// The tests generate values, and serve an application of Flask.
 const PYTHON_TEST_TOOLS: [&str; 2] = ["hypothesis==6.179.0", "flask>=3.1,<4"];

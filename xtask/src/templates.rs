@@ -141,6 +141,35 @@ impl Language {
         steps.step(title, step).map(|()| true)
     }
 
+    /// Creates and tests a component of each kind, and builds and checks some or all. False if that is skipped.
+    fn check_templates(&self, steps: &Steps, program: &Path, options: &Options) -> Result<bool> {
+        let Self { name, install, test, build, .. } = self;
+        let shell = steps.shell();
+        self.step(steps, &format!("new components in {name}"), || {
+            for kind in KINDS {
+                let project = self.project(steps, kind);
+                cmd!(shell, "{program} new {kind} {project} --language {name}").quiet().ignore_stdout().run()?;
+                let _there = shell.push_dir(project);
+                if *name == RUST.name {
+                    // All projects have the program's copy of the SDK. With the program's date, cargo compiles it for the first only.
+                    cmd!(shell, "find vendor -exec touch -r {program} '{}' +").quiet().run()?;
+                }
+                sh(steps, &format!("{install}\n{test}"))?;
+                // The engines of Python and JavaScript take some 20 s to compile.
+                if *name == RUST.name || ALWAYS_BUILT.contains(&kind) || options.all {
+                    sh(steps, build)?;
+                    let (component, path) = (self.component(steps, kind), (kind == "http").then_some("--path=/reports/1"));
+                    cmd!(shell, "{program} check {component} {path...}").run()?;
+                }
+                if let Some(BenchHandler { source, file, check }) = self.bench_handler.as_ref().filter(|_| kind == "http") {
+                    shell.write_file(file, source)?;
+                    sh(steps, check)?;
+                }
+            }
+            if *name == C.name { Ok(()) } else { self.try_own_world(steps, program) }
+        })
+    }
+
     /// Creates a plugin for a world with all kinds of types, and gets results from its stubs with `dev` alone.
     fn try_own_world(&self, steps: &Steps, program: &Path) -> Result<()> {
         let (Self { name, .. }, shell, project) = (self, steps.shell(), self.project(steps, "world"));
@@ -207,33 +236,17 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     let _target = shell.push_env("CARGO_TARGET_DIR", rust_target(steps));
     let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
     let _faster = faster.map(|(name, value)| shell.push_env(name, value));
-    let tested = [RUST, PYTHON, TYPESCRIPT, C].map(|language| {
-        let Language { name, install, test, build, .. } = language;
-        language.step(steps, &format!("new components in {name}"), || {
-            for kind in KINDS {
-                let project = language.project(steps, kind);
-                cmd!(shell, "{program} new {kind} {project} --language {name}").quiet().ignore_stdout().run()?;
-                let _there = shell.push_dir(project);
-                if name == RUST.name {
-                    // All projects have the program's copy of the SDK. With the program's date, cargo compiles it for the first only.
-                    cmd!(shell, "find vendor -exec touch -r {program} '{}' +").quiet().run()?;
-                }
-                sh(steps, &format!("{install}\n{test}"))?;
-                // The engines of Python and JavaScript take some 20 s to compile.
-                if name == RUST.name || ALWAYS_BUILT.contains(&kind) || options.all {
-                    sh(steps, build)?;
-                    let (component, path) = (language.component(steps, kind), (kind == "http").then_some("--path=/reports/1"));
-                    cmd!(shell, "{program} check {component} {path...}").run()?;
-                }
-                if let Some(BenchHandler { source, file, check }) = language.bench_handler.as_ref().filter(|_| kind == "http") {
-                    shell.write_file(file, source)?;
-                    sh(steps, check)?;
-                }
-            }
-            if name == C.name { Ok(()) } else { language.try_own_world(steps, &program) }
-        })
+    let _program = shell.push_env("BELLWETHER", &program);
+    let [rust, c] = [RUST, C].map(|language| language.check_templates(steps, &program, options));
+    // Cargo uses all cores, but the tools of these two languages mostly use one.
+    let languages = [(PYTHON, sdks::check_python as fn(&Steps) -> _), (TYPESCRIPT, sdks::check_typescript)];
+    let [python, typescript] = steps.side_by_side(languages, |steps, (language, check_sdk)| {
+        let checked = [language.check_templates(steps, &program, options), check_sdk(steps)];
+        let has_passed = matches!(checked, [Ok(true), Ok(true)]);
+        all(checked.map(|step| step.map(drop))).map(|()| has_passed)
     });
-    all([all(tested.map(|step| step.map(drop))), sdks::run(steps, &program)])
+    let together = sdks::check_together(steps, matches!((&rust, &python, &typescript), (Ok(true), Ok(true), Ok(true))));
+    all([all([rust, c, python, typescript].map(|step| step.map(drop))), together])
 }
 
 /// Builds the handlers of `tests/bench/handlers` with this program's templates, unless they are up to date. Returns each with its
