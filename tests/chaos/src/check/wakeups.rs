@@ -16,6 +16,10 @@ const MIN_WAIT: u64 = 50_000_000;
 /// wakes up another process.
 const RELEASES_PER_HAND_OFF: u64 = 8;
 
+/// The same for a quorum lock, whose hand-off takes three more steps: the replicas receive the lock, the waiter asks the
+/// primary and the replicas, and it asks a late replica again. A release waits for no replica.
+const RELEASES_PER_QUORUM_HAND_OFF: u64 = 2 * RELEASES_PER_HAND_OFF;
+
 /// Half of the waiters have a released lock long before they would have polled again. Only half, because a busy machine
 /// delays some of them. Only locks whose waiters poll rarely are judged, because polling looks like a wake-up
 /// otherwise.
@@ -41,7 +45,8 @@ pub(super) fn check<'a>(
     }
     let Some(median) = median_of(&mut times) else { return };
     figures.median_hand_off = median;
-    let limit = rules.max_median_hand_off.max(RELEASES_PER_HAND_OFF * median_of(&mut releases).unwrap_or(0));
+    let allowed_releases = if kind == LockKind::Quorum { RELEASES_PER_QUORUM_HAND_OFF } else { RELEASES_PER_HAND_OFF };
+    let limit = rules.max_median_hand_off.max(allowed_releases * median_of(&mut releases).unwrap_or(0));
     if times.len() >= MIN_HAND_OFFS && median > limit {
         let (ms, count) = (median / 1_000_000, times.len());
         violations.push(format!("{}: half of {count} hand-offs took {ms} ms or more", kind.name()));

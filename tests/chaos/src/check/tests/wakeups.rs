@@ -22,6 +22,16 @@ fn slow_chain(lock: &str, count: u32, late: u64, answered: u64) -> HistoryBuilde
 }
 
 #[test]
+fn quorum_hand_off_on_a_busy_machine_has_time_to_ask_the_replicas() {
+    let lock = "quorum-{c}";
+    slow_chain(lock, 9, 110, 7).assert_valid();
+    slow_chain(lock, 9, 110, 6).assert_violation("quorum: half of 8 hand-offs took 110 ms or more");
+    // A waiter that polls is still found, on a quick machine and on a busy one.
+    chain(lock, 9, 110).assert_violation("took 110 ms or more");
+    slow_chain(lock, 9, 400, 20).assert_violation("took 400 ms or more");
+}
+
+#[test]
 fn waiter_is_woken_up() {
     let lock = "simple-{c}";
     chain(lock, 9, 90).assert_valid();
