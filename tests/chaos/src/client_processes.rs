@@ -1,6 +1,6 @@
 //! Starts, stops and kills the client processes, and collects their events.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +13,7 @@ use bellwether_tests::process::{self, Process};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::clock::now;
-use crate::history::{Record, Span};
+use crate::history::{HandOff, Record, Span};
 use crate::lock_kind::LockKind;
 
 #[cfg(test)]
@@ -64,7 +64,7 @@ pub(crate) struct ClientProcesses {
 struct Client {
     number: u32,
     process: Process,
-    /// Closing it tells the client to exit.
+    /// A line begins the calm phase. Closing it tells the client to exit.
     input: Option<ChildStdin>,
     reader: JoinHandle<()>,
     clock: Option<PathBuf>,
@@ -132,6 +132,23 @@ impl ClientProcesses {
         let Some(clock) = self.clients.iter().find_map(|client| client.clock.as_ref()) else { return Ok(false) };
         set_clock(clock, seconds)?;
         Ok(true)
+    }
+
+    /// Tells all clients to end their workers, and to take turns at locks of each kind.
+    pub(crate) fn begin_calm_phase(&mut self) {
+        for input in self.clients.iter_mut().filter_map(|client| client.input.as_mut()) {
+            // A write fails only if the client has exited, which `shut_down` reports.
+            _ = writeln!(input);
+        }
+    }
+
+    /// The hand-offs before `end` that clients have recorded so far.
+    pub(crate) fn hand_offs_before(&self, end: u64) -> Vec<HandOff> {
+        let hand_off = |record: &Record| match record {
+            Record::HandOff(hand_off) if hand_off.at < end => Some(*hand_off),
+            _ => None,
+        };
+        self.records.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(hand_off).collect()
     }
 
     /// Tells all clients to exit, and waits for them. Returns all records, and the numbers of the clients that did not

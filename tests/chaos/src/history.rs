@@ -15,6 +15,19 @@ pub(crate) enum Record {
     Read(Read),
     /// The client stood still.
     Stall(u32, Span),
+    /// A lock has reached a waiter of the client.
+    HandOff(HandOff),
+}
+
+/// A lock has reached a waiter that had a place in the store's queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandOff {
+    /// Time in nanoseconds of the clock that all processes share.
+    pub at: u64,
+    /// Kind of the lock. It is known only for the locks of the calm phase.
+    pub kind: Option<LockKind>,
+    /// Whether a notification woke the waiter. Otherwise the waiter polled, and no notification followed.
+    pub notified: bool,
 }
 
 /// A read of cached values that are all in the store.
@@ -248,10 +261,13 @@ pub struct History {
     /// Reads of cached values by all clients.
     #[serde(default)]
     pub reads: Vec<Read>,
+    /// How locks reached their waiters, or `None` if the run had no calm phase.
+    #[serde(default)]
+    pub hand_offs: Option<Vec<HandOff>>,
     /// Keys that clients wrote to servers of other applications.
     #[serde(default)]
     pub keys_at_strangers: Vec<String>,
-    /// When clients were told to exit.
+    /// When clients were told to end their workers.
     #[serde(rename = "until")]
     pub shutdown_at: Option<u64>,
     /// Clients that the harness killed.

@@ -5,7 +5,6 @@
 //! caches and each kind of lock promise.
 //!
 //! `cargo xtask chaos` runs the program. `cargo xtask soak` uses the servers, the history and the checks too.
-#![allow(deprecated, reason = "its clients also cover the former ways")]
 
 mod check;
 pub mod cli;

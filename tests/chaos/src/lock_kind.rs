@@ -25,7 +25,7 @@ const LONG_LEASE: Duration = Duration::from_secs(4);
 /// The longest pause between two polls of waiters that renew their lease. Others poll more often.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// The same for the lock with the long lease. It is so long that a missed wake-up shows as a delay.
+/// The same for the lock with the long lease. Its waiters depend on notifications to get it promptly.
 const LONG_RETRY: Duration = Duration::from_secs(1);
 
 /// The hash tags that distinguish the locks of a kind. In a cluster, each tag belongs to another shard, and locks of
@@ -87,7 +87,8 @@ impl LockKind {
         TAGS.iter().flat_map(|tag| self.locks_with_tag(tag)).collect()
     }
 
-    fn locks_with_tag(self, tag: &str) -> Vec<String> {
+    /// The names of its locks in the slot of a tag.
+    pub(crate) fn locks_with_tag(self, tag: &str) -> Vec<String> {
         match self {
             Self::Several => (0..NAMES).map(|number| format!("{}-{number}{tag}", self.name())).collect(),
             _ => vec![format!("{}-{tag}", self.name())],
@@ -127,11 +128,17 @@ impl LockKind {
         LockOptions { kind, lease, renew, fair: self == Self::Fair, retry }
     }
 
+    /// The options of its locks in the calm phase. The lease outlasts the stalls of a busy machine. Polls are frequent, so
+    /// that a lock without notifications still has its share of the hand-offs.
+    pub(crate) fn calm_options(self) -> LockOptions {
+        self.options(LONG_LEASE_TAG, true).retry(RETRY)
+    }
+
     /// Whether this build supports the kind.
     pub(crate) fn is_built(self) -> bool {
-        let opened = Locks::new(Arc::new(MemoryStore::new())).open("probe", self.options("probe", true));
+        let checked = Locks::new(Arc::new(MemoryStore::new())).lock("probe").options(self.options("probe", true)).check();
         // Any other error only says that the memory store does not support it.
-        !matches!(opened, Err(Error::Invalid(Invalid::NotYet { .. })))
+        !matches!(checked, Err(Error::Invalid(Invalid::NotYet { .. })))
     }
 
     /// Whether the kind works on a topology.
@@ -153,7 +160,7 @@ pub(crate) fn lease(lock: &str) -> Duration {
 }
 
 /// The longest pause between two polls of waiters that renew their lease.
-pub(crate) fn retry(lock: &str) -> Duration {
+fn retry(lock: &str) -> Duration {
     if lock.ends_with(LONG_LEASE_TAG) { LONG_RETRY } else { RETRY }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::check::{Figures, ReadFigures, Verdict};
+use crate::check::{Figures, ReadFigures, Verdict, Wakeups};
 use crate::test_run::{RunResult, TestRun};
 
 /// How many broken promises are printed in full.
@@ -49,7 +49,8 @@ fn write_verdict(text: &mut String, verdict: &Verdict) -> std::fmt::Result {
         "stale",
         "max wait",
         "late",
-        "woken",
+        "notified",
+        "polled",
         "passed",
     ];
     row(text, &columns.map(ToOwned::to_owned))?;
@@ -60,6 +61,10 @@ fn write_verdict(text: &mut String, verdict: &Verdict) -> std::fmt::Result {
         let overlaps_by_fault: Vec<_> =
             figures.overlaps_by_fault.iter().map(|(fault, count)| format!("{fault} {count}")).collect();
         writeln!(text, "  overlaps of {kind}: {}", overlaps_by_fault.join(", "))?;
+    }
+    match verdict.wakeups_between_faults {
+        Some(Wakeups { notified, polled }) => writeln!(text, "  hand-offs between faults: notified {notified}, polled {polled}")?,
+        None => writeln!(text, "  wake-ups are not judged, because the run had no calm phase")?,
     }
     let ReadFigures { reads, judged, computed } = verdict.reads;
     writeln!(text, "  reads of cached values: {reads}, judged {judged}, computed {computed}")?;
@@ -74,7 +79,7 @@ fn write_verdict(text: &mut String, verdict: &Verdict) -> std::fmt::Result {
     Ok(())
 }
 
-fn cells(kind: &str, figures: &Figures) -> [String; 17] {
+fn cells(kind: &str, figures: &Figures) -> [String; 18] {
     let ms = |nanos: u64| format!("{} ms", nanos / 1_000_000);
     [
         kind.to_owned(),
@@ -92,12 +97,13 @@ fn cells(kind: &str, figures: &Figures) -> [String; 17] {
         figures.rejected.to_string(),
         ms(figures.longest_wait),
         ms(figures.longest_lateness),
-        ms(figures.median_hand_off),
+        figures.wakeups.notified.to_string(),
+        figures.wakeups.polled.to_string(),
         figures.most_overtaken.to_string(),
     ]
 }
 
-fn row(text: &mut String, cells: &[String; 17]) -> std::fmt::Result {
+fn row(text: &mut String, cells: &[String; 18]) -> std::fmt::Result {
     for (number, cell) in cells.iter().enumerate() {
         if number == 0 { write!(text, "  {cell:<11}")? } else { write!(text, "{cell:>10}")? }
     }

@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use bellwether::lock::Locks;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use tokio::runtime::Handle;
 
-use crate::check::{Rules, Verdict, check};
-use crate::client::{WORKERS, is_held};
+use crate::check::{Rules, Verdict, Wakeups, check};
+use crate::client::{POLL_COUNT_DELAY, WORKERS, is_held};
 use crate::client_processes::{ClientProcesses, ClientSettings};
 use crate::clock::{millis, now};
-use crate::history::{History, Record};
-use crate::lock_kind::{LockKind, TAGS, lease, retry};
+use crate::history::{HandOff, History, Record};
+use crate::lock_kind::{LockKind, TAGS, lease};
 use crate::nemesis::{self, FaultLog, schedule};
 use crate::register::Register;
 use crate::servers::{Servers, Topology};
@@ -25,6 +25,12 @@ const CLIENTS: usize = 4;
 
 /// How long nothing fails at the end, so that every waiter must get its lock.
 const FINAL_HEALTHY_TIME: Duration = Duration::from_secs(8);
+
+/// How long the calm phase may last. In practice it takes about three seconds. The rest is for busy machines.
+const CALM_PHASE_LIMIT: Duration = Duration::from_secs(40);
+
+/// The pause between two counts of its hand-offs.
+const COUNT_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a waiter may be without a lock after it was released or its lease ended. In practice it is a few
 /// milliseconds. The rest is for busy machines.
@@ -47,10 +53,6 @@ const CACHE_RECOVERY_TIME: u64 = millis(3000);
 
 /// The shortest lease that outlasts the stalls of a busy machine.
 const MIN_JUDGED_LEASE: u64 = millis(2000);
-
-/// The limit for the median time of a hand-off, unless releases are slow too. In practice it is a few milliseconds, and
-/// a few hundred if waiters are not woken up.
-const MAX_MEDIAN_HAND_OFF: u64 = millis(80);
 
 /// How long no lock of a kind may be held while servers are healthy. In practice it is a few milliseconds, and up to a
 /// lease after clients were killed.
@@ -119,6 +121,7 @@ impl TestRun {
         log.detect_failovers(&mut servers);
 
         let shutdown_at = Some(now());
+        let hand_offs = log.aborted.is_none().then(|| self.calm_phase(&mut clients));
         let (records, stuck) = clients.shut_down()?;
         // Clients still hold locks and read while they exit.
         log.detect_failovers(&mut servers);
@@ -133,6 +136,7 @@ impl TestRun {
             failovers,
             stops,
             starved,
+            hand_offs,
             keys_at_strangers,
             shutdown_at,
             killed,
@@ -147,9 +151,26 @@ impl TestRun {
                 Record::Lock(event) => history.events.push(event),
                 Record::Read(read) => history.reads.push(read),
                 Record::Stall(process, span) => history.client_stalls.push((process, span)),
+                // The calm phase has chosen those that count.
+                Record::HandOff(_) => {}
             }
         }
         Ok(RunResult { verdict: check(&history, &rules(self.topology)), history, faults: counts })
+    }
+
+    /// Lets clients take turns until each kind keeps the rule for wake-ups, and returns the hand-offs of the whole run. More
+    /// time makes up for a slow machine or a stall, but not for notifications that keep getting lost.
+    fn calm_phase(&self, clients: &mut ClientProcesses) -> Vec<HandOff> {
+        clients.begin_calm_phase();
+        let end = Instant::now() + CALM_PHASE_LIMIT;
+        loop {
+            std::thread::sleep(COUNT_PAUSE);
+            // Of later hand-offs, only those with a notification are known yet.
+            let hand_offs = clients.hand_offs_before(now().saturating_sub(POLL_COUNT_DELAY));
+            if Instant::now() > end || self.kinds.iter().all(|kind| Wakeups::of_kind(&hand_offs, *kind).violation().is_none()) {
+                return hand_offs;
+            }
+        }
     }
 }
 
@@ -163,8 +184,6 @@ pub(crate) fn rules(topology: Topology) -> Rules {
         recovery_time: RECOVERY_TIME,
         cache_recovery_time: CACHE_RECOVERY_TIME,
         min_judged_lease: MIN_JUDGED_LEASE,
-        polls_rarely: |lock| retry(lock) >= 10 * Duration::from_nanos(MAX_MEDIAN_HAND_OFF),
-        max_median_hand_off: MAX_MEDIAN_HAND_OFF,
         max_idle: MAX_IDLE,
     }
 }
@@ -175,13 +194,13 @@ pub(crate) fn rules(topology: Topology) -> Rules {
 pub fn check_without_faults(history: &History, patience: u64) -> Vec<String> {
     // Without failovers, every topology has to keep the promises of a single server.
     let strict = rules(Topology::Single);
-    let rules = Rules { max_lateness: patience, max_overrun: patience, max_idle: patience, polls_rarely: |_| false, ..strict };
+    let rules = Rules { max_lateness: patience, max_overrun: patience, max_idle: patience, ..strict };
     check(history, &rules).violations
 }
 
 /// The locks that are still held after every lease must have ended.
 async fn still_held(url: &str, names: &[String]) -> Result<Vec<String>> {
-    let locks = Locks::new(store::open(url, &StoreOptions::default()).await?);
+    let locks = Locks::new(StoreBuilder::new(url).open().await?);
     let mut left = Vec::new();
     for name in names {
         let Some(kind) = LockKind::of(name) else { continue };

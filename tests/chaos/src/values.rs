@@ -1,9 +1,9 @@
 //! The cached values that clients read. They are stored before the first fault, and nothing deletes them.
 
 use anyhow::Result;
+use bellwether::Prefix;
 use bellwether::cache::{Cache, Caches};
-use bellwether::names::Prefix;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 
 use crate::lock_kind::TAGS;
 
@@ -31,7 +31,7 @@ pub(crate) fn value(key: &str) -> String {
 /// Stores all values.
 pub(crate) async fn store_all(url: &str) -> Result<()> {
     let patience = bellwether_tests::wait::PATIENCE;
-    let caches = Caches::new(store::open(url, &StoreOptions { connect_timeout: patience, response_timeout: patience }).await?);
+    let caches = Caches::new(StoreBuilder::new(url).connect_timeout(patience).response_timeout(patience).open().await?);
     for tag in TAGS {
         open(&caches, tag)?.set_many(keys().iter().map(|key| (key.as_str(), value(key))), None).await?;
     }

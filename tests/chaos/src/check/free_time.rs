@@ -64,7 +64,7 @@ const BACKGROUND_RELEASE: u64 = 1_000_000_000;
 /// The span begins when the attempt held the lock, or may have acquired it without knowing. It ends when the client
 /// learned that the store had released the lock, or when the lease must have ended. The lock of a dead process stays
 /// until its lease ends, and so does a lock that is released while the store does not answer.
-pub(super) fn held_on_server(attempt: &Attempt, history: &History, healthy: &[Span]) -> Option<Span> {
+fn held_on_server(attempt: &Attempt, history: &History, healthy: &[Span]) -> Option<Span> {
     let lease = attempt.lease;
     match attempt.outcome {
         Some((from, Outcome::Acquired(_))) => {

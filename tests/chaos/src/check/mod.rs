@@ -7,8 +7,6 @@
 
 use std::collections::BTreeMap;
 
-use clap::ValueEnum;
-
 use crate::history::{History, Outage, Span};
 use crate::lock_kind::LockKind;
 use crate::servers::Topology;
@@ -27,6 +25,7 @@ mod waiting;
 mod wakeups;
 
 use attempts::{Attempt, Outcome};
+pub(crate) use wakeups::Wakeups;
 
 /// The limits by which a history is judged, in nanoseconds.
 #[derive(Debug, Clone, Copy)]
@@ -45,10 +44,6 @@ pub(crate) struct Rules {
     pub(crate) cache_recovery_time: u64,
     /// The shortest lease whose renewal is judged. Shorter ones may end while a busy machine stalls.
     pub(crate) min_judged_lease: u64,
-    /// Whether waiters for a lock poll so rarely that a missed wake-up shows as a delay.
-    pub(crate) polls_rarely: fn(&str) -> bool,
-    /// The limit for the median time of a hand-off.
-    pub(crate) max_median_hand_off: u64,
     /// How long no lock of a kind may be held while servers are healthy.
     pub(crate) max_idle: u64,
 }
@@ -60,6 +55,8 @@ pub(crate) struct Verdict {
     pub(crate) kinds: BTreeMap<&'static str, Figures>,
     /// Figures for the reads of cached values.
     pub(crate) reads: ReadFigures,
+    /// The hand-offs to workers while servers were healthy, or `None` if the history has no counts.
+    pub(crate) wakeups_between_faults: Option<Wakeups>,
     /// Broken promises that no fault excuses.
     pub(crate) violations: Vec<String>,
 }
@@ -106,8 +103,8 @@ pub(crate) struct Figures {
     pub(crate) longest_wait: u64,
     /// The longest time for which an attempt waited for a free lock while servers were healthy.
     pub(crate) longest_lateness: u64,
-    /// The median time from a release until a waiter has the lock, for locks whose waiters poll rarely.
-    pub(crate) median_hand_off: u64,
+    /// The hand-offs of the calm phase.
+    pub(crate) wakeups: Wakeups,
     /// The most later attempts that overtook a waiter for a fair lock while servers were healthy.
     pub(crate) most_overtaken: usize,
 }
@@ -137,12 +134,7 @@ pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
         let serving = spans_between(history.outages.iter().filter(|outage| !outage.service.renews(kind)), rules.recovery_time);
         loss::check(attempts, history, &serving, rules, &mut verdict.violations);
     }
-    for kind in LockKind::value_variants() {
-        let Some(figures) = verdict.kinds.get_mut(kind.name()) else { continue };
-        let attempts =
-            locks.iter().filter(|(lock, _)| LockKind::of(lock) == Some(*kind)).map(|(_, attempts)| attempts.as_slice());
-        wakeups::check(*kind, attempts, history, &healthy, rules, figures, &mut verdict.violations);
-    }
+    wakeups::check(history, &healthy, &mut verdict);
     for (kind, attempts) in lock_groups(&locks) {
         let figures = verdict.kinds.entry(kind.name()).or_default();
         // While a slot moves, only plain locks have to be granted, and in any order.

@@ -19,8 +19,6 @@ const RULES: Rules = Rules {
     recovery_time: millis(100),
     cache_recovery_time: millis(300),
     min_judged_lease: millis(1000),
-    polls_rarely: |lock| lock.ends_with("{c}"),
-    max_median_hand_off: millis(100),
     max_idle: millis(3000),
 };
 

@@ -3,25 +3,24 @@
 use std::time::Duration;
 
 use bellwether::Error;
-use bellwether::clock::Wait;
 use bellwether::error::LossReason;
-use bellwether::lock::{Guard, Lock, Locks, MultiGuard, MultiLock, RwLock, Semaphore};
+use bellwether::lock::{Guard, LockHandle, LockOptions, Locks, MultiGuard, MultiLock, Wait};
 use futures_util::FutureExt;
 
 use crate::history::LockMode;
 use crate::lock_kind::{LockKind, PERMITS};
 
-/// An opened lock. A kind with an API of its own gets a variant here.
+/// The handles of a lock. A kind with an API of its own gets a variant here.
 #[derive(Debug, Clone)]
 pub(super) enum AnyLock {
     /// One holder at a time.
-    Single(Lock),
+    Single(LockHandle),
     /// Many readers or one writer.
-    Rw(RwLock),
+    Rw { reader: LockHandle, writer: LockHandle },
     /// A fixed number of holders.
-    Semaphore(Semaphore),
+    Semaphore(LockHandle),
     /// Several names, held together.
-    Several(MultiLock),
+    Several(LockHandle<MultiLock>),
 }
 
 /// The guard of an acquired lock.
@@ -34,34 +33,37 @@ pub(super) enum AnyGuard {
 }
 
 impl AnyLock {
-    /// Opens a lock. Only the kind `Several` can have more than one name.
-    pub(super) fn open(kind: LockKind, locks: &Locks, names: &[String], renew: bool) -> Result<Self, Error> {
+    /// Only the kind `Several` can have more than one name.
+    pub(super) fn new(kind: LockKind, locks: &Locks, names: &[String], options: LockOptions) -> Self {
         let name = names.first().map_or("", String::as_str);
-        let options = kind.options(name, renew);
-        Ok(match kind {
-            LockKind::Rw => Self::Rw(locks.open_rw(name, options)?),
-            LockKind::Semaphore => Self::Semaphore(locks.open_semaphore(name, PERMITS, options)?),
-            LockKind::Several if names.len() > 1 => Self::Several(locks.open_many(names, options)?),
-            LockKind::Simple | LockKind::Fair | LockKind::Quorum | LockKind::Several => Self::Single(locks.open(name, options)?),
-        })
+        match kind {
+            LockKind::Rw => {
+                Self::Rw { reader: locks.read_lock(name).options(options), writer: locks.write_lock(name).options(options) }
+            }
+            LockKind::Semaphore => Self::Semaphore(locks.permit(name, PERMITS).options(options)),
+            LockKind::Several if names.len() > 1 => Self::Several(locks.multi_lock(names).options(options)),
+            LockKind::Simple | LockKind::Fair | LockKind::Quorum | LockKind::Several => {
+                Self::Single(locks.lock(name).options(options))
+            }
+        }
     }
 
     /// Chooses the mode of the next attempt.
     pub(super) fn mode(&self, random: &mut fastrand::Rng) -> LockMode {
         match self {
-            Self::Rw(_) if random.u8(..3) > 0 => LockMode::Read,
-            Self::Single(_) | Self::Several(_) | Self::Rw(_) => LockMode::Exclusive,
+            Self::Rw { .. } if random.u8(..3) > 0 => LockMode::Read,
+            Self::Single(_) | Self::Several(_) | Self::Rw { .. } => LockMode::Exclusive,
             Self::Semaphore(_) => LockMode::Permit(PERMITS),
         }
     }
 
     pub(super) async fn acquire(&self, mode: LockMode, wait: Wait) -> Result<Option<AnyGuard>, Error> {
         Ok(match self {
-            Self::Single(lock) => lock.acquire(wait).await?.map(AnyGuard::One),
-            Self::Rw(lock) if mode == LockMode::Read => lock.read(wait).await?.map(AnyGuard::One),
-            Self::Rw(lock) => lock.write(wait).await?.map(AnyGuard::One),
-            Self::Semaphore(semaphore) => semaphore.acquire(wait).await?.map(AnyGuard::One),
-            Self::Several(locks) => locks.acquire(wait).await?.map(AnyGuard::All),
+            Self::Rw { reader, .. } if mode == LockMode::Read => reader.acquire_with(wait).await?.map(AnyGuard::One),
+            Self::Single(lock) | Self::Semaphore(lock) | Self::Rw { writer: lock, .. } => {
+                lock.acquire_with(wait).await?.map(AnyGuard::One)
+            }
+            Self::Several(locks) => locks.acquire_with(wait).await?.map(AnyGuard::All),
         })
     }
 
@@ -69,18 +71,17 @@ impl AnyLock {
     pub(super) async fn adopt(&self, token: &str) -> Result<Option<AnyGuard>, Error> {
         match self {
             Self::Single(lock) => lock.adopt(token).await.map(|guard| Some(AnyGuard::One(guard))),
-            Self::Rw(_) | Self::Semaphore(_) | Self::Several(_) => Ok(None),
+            Self::Rw { .. } | Self::Semaphore(_) | Self::Several(_) => Ok(None),
         }
     }
 }
 
 /// Whether anybody holds the lock, or a part of it.
 pub(crate) async fn is_held(kind: LockKind, locks: &Locks, name: &str) -> Result<bool, Error> {
-    let options = LockKind::Simple.options(name, true);
     match kind {
-        LockKind::Rw => locks.open_rw(name, options)?.is_locked().await,
-        LockKind::Semaphore => Ok(locks.open_semaphore(name, PERMITS, options)?.available().await? < PERMITS),
-        LockKind::Simple | LockKind::Fair | LockKind::Quorum | LockKind::Several => locks.open(name, options)?.is_locked().await,
+        LockKind::Rw => locks.write_lock(name).is_locked().await,
+        LockKind::Semaphore => Ok(locks.available_permits(name, PERMITS).await? < PERMITS),
+        LockKind::Simple | LockKind::Fair | LockKind::Quorum | LockKind::Several => locks.lock(name).is_locked().await,
     }
 }
 

@@ -1,7 +1,8 @@
 //! The client process: it acquires locks, writes to the register while it holds them, releases them, reads cached
 //! values, and records what happens.
 //!
-//! Events go to standard output, one line of JSON each. The process exits when its standard input ends.
+//! Events go to standard output, one line of JSON each. A line on standard input ends the workers and begins the calm
+//! phase. The process exits when its standard input ends.
 
 use std::io::Read;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use anyhow::Result;
 use bellwether::cache::Caches;
 use bellwether::lock::Locks;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use clap::Args;
 use tokio::sync::watch;
 
@@ -20,12 +21,14 @@ use crate::stalls;
 mod any_lock;
 mod behavior;
 mod event_log;
+mod hand_offs;
 mod hold;
 mod reader;
 mod worker;
 
 pub(crate) use any_lock::is_held;
 use event_log::{EventLog, record};
+pub(crate) use hand_offs::POLL_COUNT_DELAY;
 use worker::Worker;
 
 /// Time limit for a connection, and for an operation.
@@ -65,12 +68,12 @@ pub(crate) struct Options {
 
 /// Uses locks and caches until standard input ends.
 pub(crate) async fn run(options: &Options) -> Result<()> {
-    let (stop, process) = (watch_input(), options.process);
+    let (Input { mut stop, mut exit }, process) = (watch_input(), options.process);
+    hand_offs::start_recording()?;
     stalls::watch_this_process(move |stall| record([Record::Stall(process, stall)]));
-    let store_options = StoreOptions { connect_timeout: STORE_TIMEOUT, response_timeout: STORE_TIMEOUT };
     let store = loop {
         // The process may start during a fault.
-        match store::open(&options.store, &store_options).await {
+        match StoreBuilder::new(&options.store).connect_timeout(STORE_TIMEOUT).response_timeout(STORE_TIMEOUT).open().await {
             Ok(store) => break store,
             Err(_) if *stop.borrow() => return Ok(()),
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
@@ -85,20 +88,41 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         let worker = Worker::new(kind, &locks, log.clone(), options.register, fastrand::Rng::with_seed(seed)).await?;
         tasks.spawn(worker.run(stop.clone()));
     }
-    while let Some(ended) = tasks.join_next().await {
-        ended??;
-    }
+    let work = async {
+        while let Some(ended) = tasks.join_next().await {
+            ended??;
+        }
+        anyhow::Ok(())
+    };
+    // The workers take seconds to finish their last attempts, so the calm phase does not wait for them.
+    let calm_phase = async {
+        stop.wait_for(|stop| *stop).await?;
+        let mut turns = hand_offs::take_turns(&options.kind, &locks, fastrand::Rng::with_seed(options.seed))?;
+        exit.wait_for(|exit| *exit).await?;
+        turns.shutdown().await;
+        Ok(())
+    };
+    tokio::try_join!(work, calm_phase)?;
     tokio::time::timeout(BACKGROUND_RELEASE_LIMIT, locks.wait_idle()).await?;
     Ok(())
 }
 
-/// Becomes true when standard input ends: the harness closed it, or is gone.
-fn watch_input() -> watch::Receiver<bool> {
-    let (sender, receiver) = watch::channel(false);
+/// What the harness has asked for.
+struct Input {
+    /// Becomes true with the first line of standard input, or with its end.
+    stop: watch::Receiver<bool>,
+    /// Becomes true when standard input ends: the harness closed it, or is gone.
+    exit: watch::Receiver<bool>,
+}
+
+fn watch_input() -> Input {
+    let ((stop_sender, stop), (exit_sender, exit)) = (watch::channel(false), watch::channel(false));
     // Reading standard input blocks. A thread of its own does not keep the runtime from shutting down.
     std::thread::spawn(move || {
+        let _ = std::io::stdin().read_line(&mut String::new());
+        stop_sender.send_replace(true);
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
-        sender.send_replace(true);
+        exit_sender.send_replace(true);
     });
-    receiver
+    Input { stop, exit }
 }

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bellwether::Error;
-use bellwether::clock::Wait;
 use bellwether::error::Limit;
-use bellwether::lock::Locks;
+use bellwether::lock::{Locks, Wait};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -54,7 +53,8 @@ impl Worker {
     /// Makes one attempt, and returns how long to pause after it.
     async fn use_lock_once(&mut self, behavior: Behavior) -> Result<Duration> {
         let names = self.kind.choose_locks(&mut self.random);
-        let lock = AnyLock::open(self.kind, &self.locks, &names, behavior.renews())?;
+        let options = self.kind.options(names.first().map_or("", String::as_str), behavior.renews());
+        let lock = AnyLock::new(self.kind, &self.locks, &names, options);
         let log = self.events.start_attempt(names);
         let wait = match self.random.u8(..10) {
             0 => Wait::None,

@@ -1,56 +1,59 @@
-//! Made-up histories of locks that pass from one holder to the next.
+//! Made-up histories of locks that reach their waiters by a notification or by a poll.
+
+use std::iter::repeat_n;
+
+use clap::ValueEnum;
 
 use super::{HistoryBuilder, RULES, new_history};
-use crate::check::check;
+use crate::check::{Wakeups, check};
 use crate::clock::millis;
-use crate::history::LockMode;
+use crate::history::HandOff;
+use crate::lock_kind::LockKind;
 
-/// A chain of `count` holders. Each one waits for the one before it, and acquires the lock `late` ms after the release
-/// began.
-fn chain(lock: &str, count: u32, late: u64) -> HistoryBuilder {
-    slow_chain(lock, count, late, 1)
-}
+impl HistoryBuilder {
+    fn calm_phase(mut self, kind: LockKind, notified: usize, polled: usize) -> Self {
+        self.0.kinds.push(kind);
+        self.hand_offs(Some(kind), 9000, notified, polled)
+    }
 
-/// The same, but each release is answered after `answered` ms.
-fn slow_chain(lock: &str, count: u32, late: u64, answered: u64) -> HistoryBuilder {
-    (0..count).fold(new_history(), |history, n| {
-        let (at, process) = (1000 + u64::from(n) * 500, n + 1);
-        let asked = if n == 0 { at } else { at - 450 };
-        let history = history.asks_for(process, lock, asked, 9000, LockMode::Exclusive).acquires(process, lock, at + late, at);
-        history.releases(process, lock, at + 500, at + 500 + answered, true)
-    })
-}
-
-#[test]
-fn quorum_hand_off_on_a_busy_machine_has_time_to_ask_the_replicas() {
-    let lock = "quorum-{c}";
-    slow_chain(lock, 9, 110, 7).assert_valid();
-    slow_chain(lock, 9, 110, 6).assert_violation("quorum: half of 8 hand-offs took 110 ms or more");
-    // A waiter that polls is still found, on a quick machine and on a busy one.
-    chain(lock, 9, 110).assert_violation("took 110 ms or more");
-    slow_chain(lock, 9, 400, 20).assert_violation("took 400 ms or more");
+    fn hand_offs(mut self, kind: Option<LockKind>, at: u64, notified: usize, polled: usize) -> Self {
+        let ways = repeat_n(true, notified).chain(repeat_n(false, polled));
+        self.0.hand_offs.get_or_insert_default().extend(ways.map(|notified| HandOff { at: millis(at), kind, notified }));
+        self
+    }
 }
 
 #[test]
-fn waiter_is_woken_up() {
-    let lock = "simple-{c}";
-    chain(lock, 9, 90).assert_valid();
-    chain(lock, 9, 110).assert_violation("simple: half of 8 hand-offs took 110 ms or more");
-    // If releases are slow too, the machine is busy.
-    slow_chain(lock, 9, 110, 14).assert_valid();
-    slow_chain(lock, 9, 110, 13).assert_violation("took 110 ms or more");
-    // One of the waiters may have waited for the lease of a dead process, and not for a release.
-    chain(lock, 9, 110).asks_for(99, lock, 4050, 9000, LockMode::Exclusive).killed(99).assert_valid();
-    // Waiters for a read-write lock may also wait for other waiters.
-    chain("rw-{c}", 9, 110).assert_valid();
-    chain("semaphore-{c}", 9, 110).assert_violation("semaphore: half of 8");
-    // Too few hand-offs to judge.
-    chain(lock, 8, 110).assert_valid();
-    // Waiters for this lock poll often, so their delays say nothing about wake-ups.
-    chain("simple-{a}", 9, 110).assert_valid();
-    // Waiters depend on polling during an outage, and while a client is stopped.
-    chain(lock, 9, 110).outage(1400, 1450).assert_valid();
-    chain(lock, 9, 110).stopped(3, 2000, 2050).assert_valid();
-    let figures = check(&chain(lock, 3, 20).0, &RULES).kinds.get("simple").cloned();
-    assert!(figures.is_some_and(|figures| figures.median_hand_off == millis(20)));
+fn waiter_of_each_kind_is_woken_up() {
+    for &kind in LockKind::value_variants() {
+        new_history().calm_phase(kind, 36, 4).assert_valid();
+        let violation = format!("{}: 5 of 40 hand-offs came without a notification", kind.name());
+        new_history().calm_phase(kind, 35, 5).assert_violation(&violation);
+    }
+}
+
+#[test]
+fn notifications_of_one_kind_do_not_excuse_another() {
+    let history = new_history().calm_phase(LockKind::Simple, 900, 0).calm_phase(LockKind::Quorum, 1, 40);
+    let verdict = check(&history.0, &RULES);
+    assert_eq!(verdict.violations, ["quorum: 40 of 41 hand-offs came without a notification"]);
+    assert_eq!(verdict.kinds["quorum"].wakeups, Wakeups { notified: 1, polled: 40 });
+}
+
+#[test]
+fn calm_phase_with_too_few_hand_offs_fails() {
+    new_history().calm_phase(LockKind::Fair, 39, 0).assert_violation("fair: only 39 hand-offs were counted");
+    new_history().hand_offs(None, 1000, 900, 0).calm_phase(LockKind::Fair, 0, 0).assert_violation("fair: only 0 hand-offs");
+}
+
+#[test]
+fn waiter_is_woken_up_between_faults() {
+    let history = |notified, polled| new_history().hand_offs(None, 1000, notified, polled).calm_phase(LockKind::Simple, 40, 0);
+    history(21, 19).assert_valid();
+    history(20, 20).assert_violation("between faults: 20 of 40 hand-offs came without a notification");
+    // A few leases may have ended.
+    history(0, 5).assert_valid();
+    // Waiters depend on polling during an outage, and until they have recovered from it.
+    history(0, 40).outage(900, 950).assert_valid();
+    history(0, 40).outage(800, 850).assert_violation("between faults");
 }
