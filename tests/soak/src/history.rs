@@ -15,6 +15,9 @@ pub(crate) const SECOND: u64 = 1_000 * MILLISECOND;
 pub(crate) struct History {
     /// How long the run was meant to last.
     pub(crate) seconds: u64,
+    /// Whether the run fails if it has too few samples to judge growth.
+    #[serde(default)]
+    pub(crate) requires_growth_check: bool,
     /// Whether the servers have the replicas that quorum locks need.
     pub(crate) quorum: bool,
     pub(crate) calls: Vec<Call>,

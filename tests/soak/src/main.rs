@@ -43,6 +43,10 @@ struct Options {
     /// How long each topology is used.
     #[arg(long, default_value_t = 15)]
     seconds: u32,
+    /// Fails if the run has too few samples to judge the growth of resources. That takes about 240 seconds, and a busy
+    /// machine gets up to twice the time.
+    #[arg(long)]
+    require_growth_check: bool,
     /// A topology; can be given again. `single`, `sentinel` and `cluster` by default, one after the other.
     #[arg(long)]
     topology: Vec<Topology>,
@@ -82,7 +86,7 @@ fn run(options: &Options) -> Result<usize> {
     let mut all = 0;
     for topology in topologies {
         println!("\n{} · seed {seed} · {} s", topology.name(), options.seconds);
-        let history = test_run::run(&installation, *topology, seed, options.seconds.into())?;
+        let history = test_run::run(&installation, *topology, seed, options.seconds.into(), options.require_growth_check)?;
         let violations = judge(&history);
         if let Some(directory) = options.keep.as_ref().or((violations > 0).then_some(&installation.output)) {
             std::fs::create_dir_all(directory)?;

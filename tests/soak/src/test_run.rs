@@ -20,11 +20,17 @@ const SAMPLE_PAUSE: Duration = Duration::from_secs(1);
 /// How much longer a run may last if a busy machine has not done the least work yet.
 const OVERTIME: Duration = Duration::from_mins(2);
 
-pub(crate) fn run(installation: &Installation, topology: Topology, seed: u64, seconds: u64) -> Result<History> {
+pub(crate) fn run(
+    installation: &Installation,
+    topology: Topology,
+    seed: u64,
+    seconds: u64,
+    requires_growth_check: bool,
+) -> Result<History> {
     let servers = Servers::start_without_faults(topology)?;
     let primaries = servers.primaries()?;
     let quorum = LockKind::Quorum.works_on(topology);
-    let fleet = Fleet::new(installation, servers.url(), History { seconds, quorum, ..History::default() });
+    let fleet = Fleet::new(installation, servers.url(), History { seconds, requires_growth_check, quorum, ..History::default() });
     fleet.deploy()?;
 
     let stop = AtomicBool::new(false);
@@ -52,9 +58,14 @@ fn serve(fleet: &Fleet, primaries: &[&Server], time: Duration) -> Result<()> {
         }
         Ok(())
     };
-    sample_while(time / 2, |_| true)?;
+    let serve_half = || {
+        sample_while(time / 2, |_| true)?;
+        // Each sample takes longer on a busy machine, and the hosts of each half need their own.
+        sample_while(time / 2, |history| check::resources::lack_of_samples(history).is_some())
+    };
+    serve_half()?;
     fleet.deploy()?;
-    sample_while(time / 2, |_| true)?;
+    serve_half()?;
     sample_while(OVERTIME, |history| !check::work::check(history).is_empty())
 }
 

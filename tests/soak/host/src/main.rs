@@ -1,7 +1,6 @@
 //! A host process of the soak. It answers requests until its standard input ends.
 //!
 //! This program has to compile with every release that `cargo xtask soak --beside` is used with.
-#![allow(deprecated, reason = "those releases have only the former ways")]
 
 use std::io::Write as _;
 use std::sync::Arc;

@@ -45,10 +45,18 @@ impl Series {
 
 pub(super) fn check(history: &History) -> Vec<String> {
     let mut violations: Vec<_> = series(history).iter().filter(|series| series.is_judged()).filter_map(Series::growth).collect();
+    violations.extend(lack_of_samples(history));
     if let Some(channel) = history.idle_channels.first() {
         violations.push(format!("idle hosts stay subscribed to {} channels, such as {channel}", history.idle_channels.len()));
     }
     violations
+}
+
+/// Why growth cannot be judged, if the run requires that.
+pub(crate) fn lack_of_samples(history: &History) -> Option<String> {
+    let fewest = series(history).iter().map(|series| series.samples.len()).min().unwrap_or(0);
+    (history.requires_growth_check && fewest < MIN_SAMPLES)
+        .then(|| format!("growth cannot be judged from {fewest} samples, and {MIN_SAMPLES} are needed: give more --seconds"))
 }
 
 pub(crate) fn series(history: &History) -> Vec<Series> {

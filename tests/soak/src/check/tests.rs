@@ -184,6 +184,22 @@ fn resources_may_warm_up_and_peak_but_not_grow() {
 }
 
 #[test]
+fn required_growth_check_needs_enough_samples_of_each_own_host() {
+    let host = |samples| Host { usage: vec![Usage::default(); samples], ..Host::default() };
+    let beside = |second| History {
+        requires_growth_check: true,
+        hosts: [(0, host(100)), (1, second)].into(),
+        store: vec![StoreUsage::default(); 200],
+        ..History::default()
+    };
+    keeps("resources", &beside(host(100)));
+    breaks("resources", &beside(host(99)), "cannot be judged from 99 samples");
+    breaks("resources", &History { store: Vec::new(), ..beside(host(100)) }, "cannot be judged from 0 samples");
+    keeps("resources", &beside(Host { other_release: true, ..host(1) }));
+    keeps("resources", &History { requires_growth_check: false, ..beside(host(99)) });
+}
+
+#[test]
 fn subscription_of_an_idle_host_fails_the_run() {
     breaks("resources", &History { idle_channels: vec!["page-1".into()], ..History::default() }, "page-1");
 }
