@@ -4,9 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use bellwether::cache::{Cache, CacheSettings, Caches, Herd, StageChoice};
-use bellwether::clock::Millis;
-use bellwether::envelope::Claim;
-use bellwether::store::{ClaimOutcome, ClaimRequest, StoreBuilder};
+use bellwether::store::{Claim, ClaimOutcome, ClaimRequest, Millis, StoreBuilder};
 use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 use tokio::time::sleep;
