@@ -181,7 +181,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use super::super::{CacheOptions, Pins, Ttl};
+    use super::super::{CacheSettings, Ttl};
     use super::*;
     use crate::error::Invalid;
     use crate::store::memory::MemoryStore;
@@ -222,8 +222,8 @@ mod tests {
     #[tokio::test]
     async fn bucket_has_plain_values_and_the_expiry_of_its_name() {
         let minute = Duration::from_mins(1);
-        let options = CacheOptions::default().expire(minute).serializer("json").reads_serializers(["cbor"]);
-        let bucket = caches().with_policy_of("b", options, Pins::default()).bucket("b").unwrap();
+        let settings = CacheSettings::default().expire(minute).serializer("json").reads_serializers(["cbor"]);
+        let bucket = caches().with_settings("b", settings).unwrap().bucket("b").unwrap();
         bucket.set_bytes("a:1", b"plain", None).await.unwrap();
         let key = bucket.entry_key("a:1").await.unwrap();
         assert_eq!(bucket.inner.store.get(&key).await.unwrap().unwrap(), "plain");

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::options::CacheOptions;
 use super::{Cache, CacheSettings, Caches, EnvelopeChoice, Herd};
 use crate::error::{Error, Invalid};
 use crate::stage::StageChoice;
@@ -16,8 +15,8 @@ use crate::stage::StageChoice;
 pub struct CacheBuilder {
     caches: Caches,
     name: String,
-    /// In place of all options of the platform. `settings` override them.
-    pub(crate) options: Option<CacheOptions>,
+    /// What a deprecated call has asked for. `settings` override it, but its needs for herd protection or the envelope still count.
+    pub(crate) former: Option<Box<CacheSettings>>,
     settings: CacheSettings,
 }
 
@@ -32,7 +31,7 @@ impl Caches {
     /// # }
     /// ```
     pub fn cache(&self, name: &str) -> CacheBuilder {
-        CacheBuilder { caches: self.clone(), name: name.to_owned(), options: None, settings: CacheSettings::default() }
+        CacheBuilder { caches: self.clone(), name: name.to_owned(), former: None, settings: CacheSettings::default() }
     }
 }
 
@@ -43,12 +42,15 @@ impl CacheBuilder {
     /// [`Error::Invalid`] for an invalid name or setting, and for pins or a layout. [`Error::Limit`] for a name that is too long.
     /// [`Error::Denied`] for a setting that the platform pins to another value.
     pub fn open(self) -> Result<Cache, Error> {
-        let Self { caches, name, options, settings } = self;
+        let Self { caches, name, former, settings } = self;
         if settings.pins.is_some() || settings.layout.is_some() {
             let why = "have pins or a layout, which hold for every caller: give them to `Caches::with_settings`".to_owned();
             return Err(Invalid::Config { what: format!("the settings with which the cache {name:?} is opened"), why }.into());
         }
-        caches.open_with(&name, options, &settings)
+        match former.as_deref() {
+            None => caches.open_with(&name, &settings, None),
+            Some(former) => caches.open_with(&name, &settings.or(former.clone()), Some(former)),
+        }
     }
 
     /// Adds settings that are a value.

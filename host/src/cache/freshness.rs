@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use super::options::{Herd, Tuning};
+use super::options::Herd;
 use crate::clock::{Millis, millis};
 use crate::envelope::{EntryHeader, PayloadKind};
 use crate::error::Invalid;
 
-/// Herd protection and tuning, validated.
+/// The settings that decide when a value is computed again, validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct FreshnessRules {
     herd: Option<HerdRules>,
@@ -63,39 +63,13 @@ const DEFAULT_LEASE: Millis = Millis::seconds(10);
 const MAX_JITTER: u8 = 99;
 
 impl FreshnessRules {
-    /// The tuning of a cache. An explicit `request` is checked; without one, the cache gets those parts of the platform's tuning
-    /// that work with its herd protection and envelope.
-    pub(super) fn resolve(
-        request: Option<Tuning>,
-        platform: Option<Tuning>,
-        has_herd: bool,
-        is_bare: bool,
-    ) -> Result<Tuning, Invalid> {
-        let Some(request) = request else {
-            let platform = platform.unwrap_or_default();
-            let Tuning { refresh_ahead, stale_if_error, failures, .. } = platform;
-            return Ok(Tuning {
-                refresh_ahead: if has_herd { refresh_ahead } else { 0 },
-                stale_if_error: stale_if_error.filter(|_| has_herd),
-                failures: failures.filter(|_| !is_bare),
-                ..platform
-            });
-        };
-        let Tuning { refresh_ahead, stale_if_error, failures, .. } = request;
-        let (ahead, stale) = (("refresh-ahead", refresh_ahead > 0), ("stale-if-error", stale_if_error.is_some()));
-        let first = |parts: &[(&'static str, bool)]| parts.iter().find(|(_, requested)| *requested).map(|(what, _)| *what);
-        // Without an envelope there are no claims, so nobody computes a value for the others.
-        if is_bare && let Some(what) = first(&[ahead, stale, ("failures", failures.is_some())]) {
-            return Err(Invalid::NeedsEnvelope { what });
-        }
-        match first(&[ahead, stale]) {
-            Some(what) if !has_herd => Err(Invalid::NeedsHerd { what }),
-            _ => Ok(request),
-        }
-    }
-
-    pub(super) fn new(herd: Option<Herd>, tuning: Tuning) -> Result<Self, Invalid> {
-        let Tuning { jitter, refresh_ahead, stale_if_error, failures } = tuning;
+    pub(super) fn new(
+        herd: Option<Herd>,
+        jitter: u8,
+        refresh_ahead: u16,
+        stale_if_error: Option<Duration>,
+        failures: Option<Duration>,
+    ) -> Result<Self, Invalid> {
         if jitter > MAX_JITTER {
             return Err(Invalid::Jitter { given: jitter, max: MAX_JITTER });
         }
@@ -150,7 +124,7 @@ impl FreshnessRules {
     }
 
     /// How many milliseconds before its expiry a value is due that took `took` milliseconds to compute: `Δ · β · -ln(rand())` of
-    /// the paper that [`Tuning::refresh_ahead`] cites.
+    /// the paper that [`super::CacheSettings::refresh_ahead`] cites.
     pub(super) fn early(&self, took: u32, random: u64) -> u64 {
         let Some(HerdRules { refresh_ahead: beta @ 1.., .. }) = self.herd else { return 0 };
         // The upper 32 bits as a fraction of 1, and never 0.
@@ -212,10 +186,15 @@ pub(super) fn fresh_for(stored: &[u8], now: u64, early: impl FnOnce(u32) -> u64)
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use std::sync::Arc;
+
     use proptest::prelude::*;
 
     use super::*;
+    use crate::cache::{CacheSettings, Caches, EnvelopeChoice};
     use crate::envelope::{Claim, Envelope};
+    use crate::error::Error;
+    use crate::store::memory::MemoryStore;
 
     fn entry(expires: Option<u64>, claim: bool) -> bytes::Bytes {
         let claim = claim.then(|| Claim::random().unwrap());
@@ -230,8 +209,9 @@ mod tests {
 
     const HERD: Option<Herd> = Some(Herd { herd_timeout: SECOND, extend_timeout: SECOND });
 
-    fn rules(tuning: Tuning) -> FreshnessRules {
-        FreshnessRules::new(HERD, tuning).unwrap()
+    fn rules(platform: CacheSettings, own: CacheSettings) -> Result<FreshnessRules, Error> {
+        let caches = Caches::new(Arc::new(MemoryStore::new())).with_defaults(platform)?;
+        Ok(caches.cache("c").settings(own).open()?.inner.expiry.rules)
     }
 
     #[test]
@@ -248,7 +228,7 @@ mod tests {
 
     #[test]
     fn refresh_ahead_depends_on_compute_time_and_time_to_expiry() {
-        let rules = rules(Tuning { refresh_ahead: 100, ..Tuning::default() });
+        let rules = rules(CacheSettings::default(), CacheSettings::default().herd(HERD).refresh_ahead(100)).unwrap();
         // The fraction e^-1, with the logarithm -1.
         let random = 6_786_177_901_268_885_274;
         let early = rules.early(1_000, random);
@@ -271,23 +251,27 @@ mod tests {
 
     #[test]
     fn tuning_that_needs_herd_protection_is_refused_or_ignored_without() {
-        let ahead = Tuning { refresh_ahead: 1, failures: Some(SECOND), ..Tuning::default() };
-        let with_stale = Some(Tuning { stale_if_error: Some(SECOND), ..Tuning::default() });
-        assert_eq!(FreshnessRules::resolve(Some(ahead), None, false, false), Err(Invalid::NeedsHerd { what: "refresh-ahead" }));
-        assert_eq!(FreshnessRules::resolve(with_stale, None, false, false), Err(Invalid::NeedsHerd { what: "stale-if-error" }));
-        let left = Tuning { failures: Some(SECOND), ..Tuning::default() };
-        assert_eq!(FreshnessRules::resolve(None, Some(ahead), false, false), Ok(left));
-        assert_eq!(FreshnessRules::resolve(None, Some(ahead), true, false), Ok(ahead));
-        assert_eq!(FreshnessRules::resolve(Some(left), Some(ahead), true, false), Ok(left));
-        assert_eq!(FreshnessRules::resolve(None, Some(ahead), false, true), Ok(Tuning::default()));
-        assert_eq!(FreshnessRules::resolve(Some(left), None, false, true), Err(Invalid::NeedsEnvelope { what: "failures" }));
-        assert_eq!(FreshnessRules::new(None, Tuning { jitter: 100, ..left }), Err(Invalid::Jitter { given: 100, max: 99 }));
-        let zero = Some(Duration::ZERO);
-        assert_eq!(FreshnessRules::new(None, Tuning { failures: zero, ..left }), Err(Invalid::TooShort { what: "failures" }));
-        assert_eq!(
-            FreshnessRules::new(HERD, Tuning { stale_if_error: zero, ..left }),
-            Err(Invalid::TooShort { what: "stale-if-error" })
-        );
+        let none = CacheSettings::default;
+        let failures = || none().cache_failures(SECOND);
+        let ahead = || failures().refresh_ahead(1);
+        for (own, result) in [
+            (none(), failures()),
+            (none().herd(HERD), ahead().herd(HERD)),
+            (none().herd(HERD).refresh_ahead(0), failures().herd(HERD)),
+            (none().envelope(EnvelopeChoice::None), none()),
+        ] {
+            assert_eq!(rules(ahead(), own).unwrap(), rules(none(), result).unwrap());
+        }
+        for (own, why) in [
+            (ahead(), Invalid::NeedsHerd { what: "refresh-ahead" }),
+            (none().stale_if_error(SECOND), Invalid::NeedsHerd { what: "stale-if-error" }),
+            (failures().envelope(EnvelopeChoice::None), Invalid::NeedsEnvelope { what: "failures" }),
+            (failures().expiry_jitter(100), Invalid::Jitter { given: 100, max: 99 }),
+            (none().cache_failures(Duration::ZERO), Invalid::TooShort { what: "failures" }),
+            (failures().herd(HERD).stale_if_error(Duration::ZERO), Invalid::TooShort { what: "stale-if-error" }),
+        ] {
+            assert_eq!(rules(none(), own), Err(why.into()));
+        }
     }
 
     proptest! {
@@ -309,8 +293,7 @@ mod tests {
         ) {
             let [expire, herd_timeout, extend_timeout, stale] = times.map(Duration::from_millis);
             let stale_if_error = Some(stale).filter(|_| stale_on_error);
-            let tuning = Tuning { stale_if_error, ..Tuning::default() };
-            let rules = FreshnessRules::new(Some(Herd { herd_timeout, extend_timeout }), tuning).unwrap();
+            let rules = FreshnessRules::new(Some(Herd { herd_timeout, extend_timeout }), 0, 0, stale_if_error, None).unwrap();
             let span = Millis::new("expire", expire).unwrap();
             let EntryLifetime { due, kept } = rules.lifetime(Some(span), random).unwrap();
             prop_assert_eq!(due, Some(span));

@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::budget::read_memory::Reservation;
 use super::claim::flights::{Expected, FlightOutcome};
-use super::{Cache, CacheBuilder, Caches, Key, StageChoice, Vacancy};
+use super::{Cache, CacheBuilder, Caches, Key, Pinned, StageChoice, Vacancy};
 use crate::error::{Error, Limit};
 use crate::store::ClaimRequest;
 
@@ -18,11 +18,11 @@ impl Caches {
             // Most responses are compressed already, or small.
             return cache.compressor(StageChoice::None);
         }
-        if policy.pins.reads_compressors || self.settings.get(name).is_some_and(|own| own.reads_compressors.is_some()) {
+        if policy.pins(Pinned::ReadsCompressors) || policy.named.is_some_and(|own| own.reads_compressors.is_some()) {
             return cache;
         }
         // Other releases store responses without a compressor, whatever the settings say.
-        let mut reads = policy.defaults.reads_compressors.clone().unwrap_or_default();
+        let mut reads = policy.enveloped(|it| it.reads_compressors.clone()).unwrap_or_default();
         if !reads.contains(&StageChoice::None) {
             reads.push(StageChoice::None);
         }

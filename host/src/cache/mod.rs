@@ -59,6 +59,7 @@ use self::fallbacks::Warnings;
 use self::key::KeyParts;
 use self::metrics::{Metrics, Operation};
 use self::near::{LazyNearCache, NearCaches};
+use self::pipeline::format::Formats;
 use self::pipeline::named_keys::NamedKeys;
 use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate};
 use self::policy::Expiry;
@@ -88,7 +89,7 @@ mod inspect;
 mod key;
 pub mod metrics;
 mod near;
-pub(crate) mod options;
+mod options;
 mod ordered_futures;
 pub(crate) mod outage;
 mod pipeline;
@@ -111,6 +112,7 @@ pub use inspect::{EntryDetails, EntryForm, FoundEntry, Lifetime, Listing, Peeked
 pub use key::{Content, Key};
 pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};
 pub use read::lookup::Found;
+pub(crate) use settings::Defaults;
 pub use settings::{CacheSettings, Pinned};
 
 #[doc(hidden)]
@@ -136,10 +138,7 @@ pub struct Caches {
     /// For the reads of all guests of the tenant together.
     tenant_memory: Option<Arc<TenantReadMemory>>,
     named_keys: NamedKeys,
-    /// This, `resilience` and `version` are what the settings of all caches result in.
-    pub(crate) policy: Arc<options::CachePolicy>,
-    pub(crate) resilience: outage::Resilience,
-    pub(crate) version: Arc<str>,
+    pub(crate) defaults: Arc<Defaults>,
     /// By the names of caches.
     settings: Arc<BTreeMap<String, CacheSettings>>,
     metrics: metrics::ByName,
@@ -172,7 +171,7 @@ struct Inner {
     read_window: ReadWindow,
     flights: Flights,
     near: LazyNearCache,
-    resilience: outage::Resilience,
+    outage: outage::OutageRules,
     in_process: InProcess,
     warnings: Arc<Warnings>,
     /// For the reads of a guest; `None`: without a limit.
@@ -196,8 +195,7 @@ impl Caches {
         metrics::describe();
         let metrics = metrics::ByName::new(&[]);
         let (flights, near) = (Flights::default(), NearCaches::new(NearLimits::default()));
-        let (prefix, stages, tenant, policy) = (Prefix::default(), Stages::builtin(), None, Arc::default());
-        let (resilience, in_process) = (outage::Resilience::default(), InProcess::default());
+        let (prefix, stages, tenant) = (Prefix::default(), Stages::builtin(), None);
         Self {
             store: MeteredStore::new(store, None),
             prefix,
@@ -207,15 +205,13 @@ impl Caches {
             stage_set: 0,
             tenant_memory: None,
             named_keys: NamedKeys::default(),
-            policy,
+            defaults: Arc::default(),
             settings: Arc::default(),
             metrics,
             flights,
             near,
-            resilience,
-            in_process,
+            in_process: InProcess::default(),
             warnings: Arc::default(),
-            version: Arc::default(),
             read_memory: None,
             write_quota: None,
         }
@@ -238,7 +234,7 @@ impl Caches {
         };
         // A name can mean another stage now, so copies that were decoded by the former one must not be served, and the names that it gave
         // to keys no longer count.
-        Self { stages, near: NearCaches::new(self.policy.near), named_keys: NamedKeys::default(), ..self.clone() }
+        Self { stages, near: NearCaches::new(self.defaults.near_limits), named_keys: NamedKeys::default(), ..self.clone() }
     }
 
     /// The same caches for one of several tenants who do not trust each other, such as guests. A stage that is a component gets
@@ -277,7 +273,7 @@ impl Caches {
     /// Whether metrics name this cache.
     #[cfg(feature = "http-cache")]
     pub(crate) fn is_in_metrics(&self, name: &str) -> bool {
-        self.policy.in_metrics.iter().any(|listed| listed == name)
+        self.defaults.in_metrics.iter().any(|listed| listed == name)
     }
 
     /// The compressor that the platform means for an HTTP cache or a bucket, which have none by default: one that is chosen for this
@@ -285,52 +281,46 @@ impl Caches {
     #[cfg(any(test, feature = "component", feature = "http-cache"))]
     fn meant_compressor(&self, name: &str) -> Option<StageChoice> {
         let policy = self.policy_of(name);
-        let (choice, own) = (&policy.defaults.compressor, self.settings.get(name).and_then(|own| own.compressor.as_ref()));
-        let is_own = own.is_some_and(|own| *own != StageChoice::Default);
+        let choice = policy.stage(StageKind::Compressor);
+        let is_own = policy.named.is_some_and(|named| named.chosen_stage(StageKind::Compressor).is_some());
         let is_custom = self.stages.compressor(choice).is_ok_and(|stage| stage.is_some_and(|stage| !stage.id().is_built_in()));
-        (*choice != StageChoice::None && (is_own || policy.pins.compressor || is_custom)).then(|| choice.clone())
+        (*choice != StageChoice::None && (is_own || policy.pins(Pinned::Compressor) || is_custom)).then(|| choice.clone())
     }
 
-    /// Opens a cache with a value for each option. `None`: with those of the platform.
-    pub(crate) fn open_with_options(&self, name: &str, options: Option<options::CacheOptions>) -> Result<Cache, Error> {
-        self.open_with(name, options, &CacheSettings::default())
-    }
-
-    /// `own` are the settings of the caller, which override `options`.
-    fn open_with(&self, name: &str, options: Option<options::CacheOptions>, own: &CacheSettings) -> Result<Cache, Error> {
-        let (named, policy) = (self.settings.get(name), self.policy_of(name));
+    /// `own` are the settings of the caller. For `former`, see [`CacheBuilder::former`].
+    pub(crate) fn open_with(&self, name: &str, own: &CacheSettings, former: Option<&CacheSettings>) -> Result<Cache, Error> {
+        let policy = self.policy_of(name);
         let own_prefix = entry_prefix(&self.prefix, name)?;
-        let layout = named.and_then(|named| named.layout.clone()).unwrap_or_default();
+        let layout = policy.named.and_then(|named| named.layout.clone()).unwrap_or_default();
         let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
-        let options = policy.resolve(own.request(options, &policy.defaults), |tuning| own.tuning_over(tuning))?;
-        let version = own.version.as_deref().or_else(|| named?.version.as_deref()).unwrap_or(&self.version);
+        let settings = policy.resolve(own, former)?;
         let pipeline = Pipeline {
             cache: name.to_owned(),
-            identity: self.stages.identity(&options.identity)?,
-            serializer: self.stages.serializer(&options.serializer)?,
-            compressor: self.stages.compressor(&options.compressor)?,
-            formats: pipeline::format::Formats::new(&self.stages, &options.formats)?,
+            identity: self.stages.identity(&settings.identity)?,
+            serializer: self.stages.serializer(&settings.serializer)?,
+            compressor: self.stages.compressor(&settings.compressor)?,
+            formats: Formats::new(&self.stages, settings.bare, &settings.reads_serializers, &settings.reads_compressors)?,
             stages: self.stages.clone(),
             stage_set: self.stage_set,
             named_keys: self.named_keys.of_stage_set(self.stage_set),
-            limits: own.limits.unwrap_or(policy.limits),
+            limits: settings.limits,
             key_prefix,
-            key_suffix: version::key_suffix(version)?,
+            key_suffix: version::key_suffix(settings.version)?,
             layout,
         };
-        pipeline.check_layout(options.near)?;
+        pipeline.check_layout(settings.near)?;
         let pending_claims = PendingClaims::new(pipeline.limits.batch_entries);
         let inner = Inner {
             store: self.store.clone(),
             pipeline,
             metrics: self.metrics.of(name),
-            expiry: options.expiry,
+            expiry: settings.expiry,
             pending_claims,
             miss_streak: MissStreak::default(),
             read_window: ReadWindow::default(),
             flights: self.flights.clone(),
-            near: LazyNearCache::new(self.near.clone(), options.near, self.account.clone()),
-            resilience: own.resilience_over(named.map_or(self.resilience, |named| named.resilience_over(self.resilience))),
+            near: LazyNearCache::new(self.near.clone(), settings.near, self.account.clone()),
+            outage: settings.outage,
             in_process: self.in_process.clone(),
             warnings: self.warnings.clone(),
             read_memory: self.read_memory.clone(),

@@ -1,39 +1,6 @@
-//! The options and limits that the settings of a cache result in, as plain data.
+//! The values of settings that have a type of their own, as plain data.
 
 use std::time::Duration;
-
-use crate::error::Denied;
-use crate::stage::StageChoice;
-
-/// The options with which a cache is opened, each with a value. [`CacheSettings`](super::CacheSettings) describe them.
-#[doc(hidden)]
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[must_use = "options do nothing until a cache is opened with them"]
-pub struct CacheOptions {
-    /// Herd protection, if any.
-    pub herd: Option<Herd>,
-    /// How long entries live that are set without an expiry of their own, from 1 ms to 100 years; `None`: until they are deleted.
-    pub expire: Option<Duration>,
-    /// Whether this process keeps copies of the values it reads (a near cache). The store invalidates them; see [`NearLimits`]
-    /// for how old they can be. Has no effect if the store is in this process anyway. `None`: as the platform decides, by default
-    /// no copies.
-    pub near: Option<bool>,
-    /// Derives an entry's name in the store from its key and content.
-    pub identity: StageChoice,
-    /// Turns values into bytes.
-    pub serializer: StageChoice,
-    /// Compresses the bytes.
-    pub compressor: StageChoice,
-    /// Further serializers of entries that can be read, while [`CacheOptions::serializer`] writes: for example those that the
-    /// cache used before. `None`: as the platform decides.
-    pub reads_serializers: Option<Vec<StageChoice>>,
-    /// Further compressors, likewise.
-    pub reads_compressors: Option<Vec<StageChoice>>,
-    /// Whether entries are stored with an envelope around the payload.
-    pub envelope: EnvelopeChoice,
-    /// Further protection of the code that computes values; `None`: as the platform decides.
-    pub tuning: Option<Tuning>,
-}
 
 /// Keeps many readers from computing one entry at the same time. The first reader after the expiry finds nothing and computes a
 /// fresh value; the others still get the stale one. Does not concern entries without an expiry.
@@ -43,61 +10,6 @@ pub struct Herd {
     pub herd_timeout: Duration,
     /// How long that reader has before another one is asked to compute the value, from 1 ms.
     pub extend_timeout: Duration,
-}
-
-/// Protection of the code that computes values, beyond [`Herd`] protection. The default: none.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Tuning {
-    /// See [`CacheSettings::expiry_jitter`](super::CacheSettings::expiry_jitter).
-    pub jitter: u8,
-    /// See [`CacheSettings::refresh_ahead`](super::CacheSettings::refresh_ahead).
-    pub refresh_ahead: u16,
-    /// See [`CacheSettings::stale_if_error`](super::CacheSettings::stale_if_error).
-    pub stale_if_error: Option<Duration>,
-    /// See [`CacheSettings::cache_failures`](super::CacheSettings::cache_failures).
-    pub failures: Option<Duration>,
-}
-
-/// What a platform decides about caches.
-#[doc(hidden)]
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct CachePolicy {
-    /// The options of a cache that is opened without any, and the meaning of `default` for its stages.
-    pub defaults: CacheOptions,
-    /// Which of the defaults cannot be changed.
-    pub pins: Pins,
-    /// The largest sizes.
-    pub limits: CacheLimits,
-    /// The caches that [metrics](super::metrics) name; all others are `other` there.
-    pub in_metrics: Vec<String>,
-    /// How much is copied into this process, and for how long.
-    pub near: NearLimits,
-}
-
-/// Which parts of [`CachePolicy::defaults`] cannot be changed: a different request is denied.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[allow(clippy::struct_excessive_bools, reason = "each part is pinned or not, whatever the others are")]
-pub struct Pins {
-    /// Herd protection.
-    pub herd: bool,
-    /// How long entries live, including those that are set with an expiry of their own.
-    pub expire: bool,
-    /// Whether this process keeps copies.
-    pub near: bool,
-    /// The identity.
-    pub identity: bool,
-    /// The serializer.
-    pub serializer: bool,
-    /// The compressor.
-    pub compressor: bool,
-    /// The further serializers of entries that can be read.
-    pub reads_serializers: bool,
-    /// The further compressors, likewise.
-    pub reads_compressors: bool,
-    /// The envelope.
-    pub envelope: bool,
 }
 
 /// The largest sizes of keys, values and calls.
@@ -172,15 +84,4 @@ pub enum EnvelopeChoice {
     /// which stages wrote it, or whether it is complete. If the stages of this cache cannot read it, they report the error;
     /// anything that they can read counts as a value.
     None,
-}
-
-/// Denies a request that differs from the value to which the part is pinned.
-pub(super) fn pinned<T: PartialEq>(
-    part: &'static str,
-    pin: bool,
-    to: T,
-    request: T,
-    text: impl Fn(T) -> String,
-) -> Result<(), Denied> {
-    if pin && request != to { Err(Denied::Pinned { part, pinned: text(to), wish: text(request) }) } else { Ok(()) }
 }

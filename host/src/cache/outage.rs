@@ -11,9 +11,8 @@ use crate::error::Error;
 
 /// What a cache does while its store is unavailable or an entry cannot be read, and how long readers wait for a refresh.
 /// [`CacheSettings`](super::CacheSettings) describe the parts.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Resilience {
+pub(crate) struct OutageRules {
     pub(crate) computes: bool,
     pub(crate) replaces_unreadable: bool,
     pub(crate) stale_copies: Duration,
@@ -21,7 +20,7 @@ pub struct Resilience {
     pub(crate) refresh_timeout: Duration,
 }
 
-impl Default for Resilience {
+impl Default for OutageRules {
     fn default() -> Self {
         Self {
             computes: true,
@@ -33,18 +32,10 @@ impl Default for Resilience {
     }
 }
 
-impl Resilience {
+impl OutageRules {
     /// How old a copy can be that is served in place of the store; `None` if none is.
     pub(super) fn max_copy_age(self) -> Option<Duration> {
         Some(self.stale_copies).filter(|age| !age.is_zero())
-    }
-
-    pub(super) fn soft(self) -> Duration {
-        self.soft_timeout
-    }
-
-    pub(super) fn longest_refresh(self) -> Duration {
-        self.refresh_timeout
     }
 }
 
@@ -55,7 +46,7 @@ impl Cache {
         if !is_outage(error) || is_full(error) {
             return None;
         }
-        let value = near.get_old(key, self.inner.resilience.max_copy_age()?)?;
+        let value = near.get_old(key, self.inner.outage.max_copy_age()?)?;
         self.warn_without_store(error);
         self.inner.metrics.outage_copy();
         Some(value)

@@ -1,24 +1,38 @@
-//! Checks the options of a cache against what the platform has decided, and completes them.
+//! Checks the settings with which a cache is opened against what the platform has decided, and completes them.
 
 use std::time::Duration;
 
 use super::freshness::{EntryLifetime, FreshnessRules};
-use super::options::{CacheOptions, CachePolicy, Tuning, pinned};
-use super::pipeline::format::{Choices, choices};
+use super::outage::OutageRules;
+use super::{CacheLimits, CacheSettings, Caches, EnvelopeChoice, Herd, Pinned};
 use crate::backoff::random;
 use crate::clock::Millis;
-use crate::error::{Error, Invalid, StageKind};
+use crate::error::{Denied, Error, Invalid, StageKind};
 use crate::stage::StageChoice;
 
-/// Options that were checked against a policy.
+/// What the platform has decided for one cache. It borrows the settings, because a plugin may open a cache in every call.
+#[derive(Clone, Copy)]
+pub(super) struct Policy<'a> {
+    /// The settings for the cache's name, which take precedence.
+    pub(super) named: Option<&'a CacheSettings>,
+    all: &'a CacheSettings,
+}
+
+/// Settings that were checked against a policy, each with a value.
 #[derive(Debug)]
-pub(super) struct ValidatedOptions {
+pub(super) struct ResolvedSettings<'a> {
     pub(super) expiry: Expiry,
     pub(super) near: bool,
     pub(super) identity: StageChoice,
     pub(super) serializer: StageChoice,
     pub(super) compressor: StageChoice,
-    pub(super) formats: Choices,
+    /// Whether entries have no envelope.
+    pub(super) bare: bool,
+    pub(super) reads_serializers: Vec<StageChoice>,
+    pub(super) reads_compressors: Vec<StageChoice>,
+    pub(super) version: &'a str,
+    pub(super) limits: CacheLimits,
+    pub(super) outage: OutageRules,
 }
 
 /// How long entries live: the cache's default, and whether a call can choose another expiry.
@@ -29,52 +43,158 @@ pub(super) struct Expiry {
     pub(super) rules: FreshnessRules,
 }
 
-impl CachePolicy {
-    /// Checks options, and completes them by the defaults. `adjust` changes the tuning that follows from both.
-    pub(super) fn resolve(
-        &self,
-        options: Option<CacheOptions>,
-        adjust: impl FnOnce(Tuning) -> Tuning,
-    ) -> Result<ValidatedOptions, Error> {
-        let CachePolicy { defaults, pins, .. } = self;
-        let tuning = options.as_ref().map(|options| options.tuning);
-        let request = options.unwrap_or_else(|| defaults.clone());
-        pinned("herd", pins.herd, defaults.herd, request.herd, |herd| match herd {
+impl Caches {
+    pub(super) fn policy_of(&self, name: &str) -> Policy<'_> {
+        Policy { named: self.settings.get(name), all: &self.defaults.settings }
+    }
+}
+
+impl<'a> Policy<'a> {
+    /// Checks the caller's `own` settings, and completes them. For `former`, see [`super::CacheBuilder::former`].
+    pub(super) fn resolve(self, own: &'a CacheSettings, former: Option<&CacheSettings>) -> Result<ResolvedSettings<'a>, Error> {
+        let herd = self.choose(Pinned::Herd, self.enveloped(|it| it.herd).flatten(), own.herd, |herd| match herd {
             None => "none".to_owned(),
             Some(herd) => format!("{:?} and {:?}", herd.herd_timeout, herd.extend_timeout),
         })?;
-        pinned("expire", pins.expire, defaults.expire, request.expire, expiry_text)?;
-        let formats = choices(defaults, *pins, &request)?;
-        if request.herd.is_some() && formats.bare {
+        let expire = self.choose(Pinned::Expire, self.get(|it| it.expire).flatten(), own.expire, |time| expiry_text(*time))?;
+        let envelope = self.get(CacheSettings::chosen_envelope).unwrap_or(EnvelopeChoice::Standard);
+        let bare = self.choose(Pinned::Envelope, envelope, own.chosen_envelope(), ToString::to_string)? == EnvelopeChoice::None;
+        let reads_serializers =
+            self.choose_reads(Pinned::ReadsSerializers, StageKind::Serializer, own, |it| it.reads_serializers.as_deref())?;
+        // Compressors recognise their output. The same bytes can be a value for two serializers.
+        if bare && !reads_serializers.is_empty() {
+            return Err(Invalid::NeedsEnvelope { what: "reads-serializers" }.into());
+        }
+        let reads_compressors =
+            self.choose_reads(Pinned::ReadsCompressors, StageKind::Compressor, own, |it| it.reads_compressors.as_deref())?;
+        if bare && herd.is_some() {
             return Err(Invalid::NeedsEnvelope { what: "herd" }.into());
         }
-        let near = request.near.or(defaults.near).unwrap_or(false);
-        pinned("near", pins.near, defaults.near.unwrap_or(false), near, |near| near.to_string())?;
-        // Without options, tuning that needs an envelope is an error where the platform has none: it contradicts itself.
-        let tuning = tuning.unwrap_or_else(|| defaults.tuning.filter(|_| formats.bare));
-        let resolve = |tuning| FreshnessRules::resolve(tuning, defaults.tuning, request.herd.is_some(), formats.bare);
-        let tuning = resolve(Some(adjust(resolve(tuning)?)))?;
-        let rules = FreshnessRules::new(request.herd, tuning)?;
-        let default = to_millis(request.expire)?;
+        let near = self.choose(Pinned::Near, self.get(|it| it.near).unwrap_or(false), own.near, ToString::to_string)?;
+        let rules = self.freshness_rules(own, former, herd, bare)?;
+        let default = to_millis(expire)?;
         rules.lifetime(default, 0)?;
-        let stage = |kind, pin, default: &StageChoice, request: &StageChoice| {
-            let default = default.named(kind);
-            let request = if *request == StageChoice::Default { default.clone() } else { request.clone() };
-            let part = match kind {
-                StageKind::Identity => "identity",
-                StageKind::Serializer => "serializer",
-                StageKind::Compressor => "compressor",
-            };
-            pinned(part, pin, &default, &request, ToString::to_string).map(|()| request)
+        let stage = |kind| {
+            self.choose(Pinned::stage(kind), self.stage(kind).named(kind), own.chosen_stage(kind).cloned(), ToString::to_string)
         };
-        Ok(ValidatedOptions {
-            expiry: Expiry { default, pinned: pins.expire, rules },
+        Ok(ResolvedSettings {
+            expiry: Expiry { default, pinned: self.pins(Pinned::Expire), rules },
             near,
-            identity: stage(StageKind::Identity, pins.identity, &defaults.identity, &request.identity)?,
-            serializer: stage(StageKind::Serializer, pins.serializer, &defaults.serializer, &request.serializer)?,
-            compressor: stage(StageKind::Compressor, pins.compressor, &defaults.compressor, &request.compressor)?,
-            formats,
+            identity: stage(StageKind::Identity)?,
+            serializer: stage(StageKind::Serializer)?,
+            compressor: stage(StageKind::Compressor)?,
+            bare,
+            reads_serializers,
+            reads_compressors,
+            version: self.complete(own, |it| it.version.as_deref()).unwrap_or_default(),
+            limits: self.complete(own, |it| it.limits).unwrap_or_default(),
+            outage: self.outage_rules(own),
         })
+    }
+
+    pub(super) fn pins(self, setting: Pinned) -> bool {
+        self.get(|it| it.is_pinned(setting)).unwrap_or(false)
+    }
+
+    pub(super) fn stage(self, kind: StageKind) -> &'a StageChoice {
+        self.get(|it| it.chosen_stage(kind)).unwrap_or(&StageChoice::Default)
+    }
+
+    /// The platform's value of a setting that a cache does not inherit if the settings for its name give up the envelope.
+    pub(super) fn enveloped<T>(self, setting: impl Fn(&'a CacheSettings) -> Option<T>) -> Option<T> {
+        match self.named {
+            Some(named) if named.envelope == Some(EnvelopeChoice::None) => setting(named),
+            _ => self.get(setting),
+        }
+    }
+
+    /// The platform's value of a setting.
+    fn get<T>(self, setting: impl Fn(&'a CacheSettings) -> Option<T>) -> Option<T> {
+        self.named.and_then(&setting).or_else(|| setting(self.all))
+    }
+
+    /// The caller's value of a setting that cannot be pinned, or else the platform's.
+    fn complete<T>(self, own: &'a CacheSettings, setting: impl Fn(&'a CacheSettings) -> Option<T>) -> Option<T> {
+        setting(own).or_else(|| self.get(setting))
+    }
+
+    /// The same for a setting that can be pinned.
+    fn choose<T: PartialEq>(
+        self,
+        setting: Pinned,
+        platform: T,
+        own: Option<T>,
+        text: impl Fn(&T) -> String,
+    ) -> Result<T, Denied> {
+        match own {
+            Some(own) if self.pins(setting) && own != platform => {
+                Err(Denied::Pinned { part: setting.name(), pinned: text(&platform), wish: text(&own) })
+            }
+            own => Ok(own.unwrap_or(platform)),
+        }
+    }
+
+    /// The further stages of a kind. Among them, `default` is the stage with which the platform writes.
+    fn choose_reads(
+        self,
+        setting: Pinned,
+        kind: StageKind,
+        own: &CacheSettings,
+        reads: fn(&CacheSettings) -> Option<&[StageChoice]>,
+    ) -> Result<Vec<StageChoice>, Denied> {
+        let name =
+            |stage: &StageChoice| if *stage == StageChoice::Default { self.stage(kind).named(kind) } else { stage.clone() };
+        let names = |stages: &[StageChoice]| stages.iter().map(name).collect::<Vec<_>>();
+        self.choose(setting, names(self.enveloped(reads).unwrap_or_default()), reads(own).map(names), |stages| {
+            format!("[{}]", stages.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+        })
+    }
+
+    /// A cache inherits only what works with its herd protection and its envelope. A request for anything else is an error.
+    fn freshness_rules(
+        self,
+        own: &'a CacheSettings,
+        former: Option<&CacheSettings>,
+        herd: Option<Herd>,
+        bare: bool,
+    ) -> Result<FreshnessRules, Invalid> {
+        let check = |refresh_ahead: Option<u16>, stale_if_error: Option<Duration>, failures: Option<Duration>| {
+            let refresh_ahead = refresh_ahead.filter(|percent| *percent > 0);
+            let needs_herd = refresh_ahead.and(Some("refresh-ahead")).or(stale_if_error.and(Some("stale-if-error")));
+            // Without an envelope there are no claims, so nobody computes a value for the others.
+            if bare && let Some(what) = needs_herd.or(failures.and(Some("failures"))) {
+                return Err(Invalid::NeedsEnvelope { what });
+            }
+            needs_herd.filter(|_| herd.is_none()).map_or(Ok(()), |what| Err(Invalid::NeedsHerd { what }))
+        };
+        let refresh_ahead = self.enveloped(|it| it.refresh_ahead);
+        let stale_if_error = self.enveloped(|it| it.stale_if_error).flatten();
+        let failures = self.enveloped(|it| it.failures).flatten();
+        // Here the platform has given up the envelope, so it contradicts itself if it needs one.
+        if bare && !own.has_pinnable() {
+            check(refresh_ahead, stale_if_error, failures)?;
+        }
+        for request in former.into_iter().chain([own]) {
+            check(request.refresh_ahead, request.stale_if_error.flatten(), request.failures.flatten())?;
+        }
+        FreshnessRules::new(
+            herd,
+            self.complete(own, |it| it.jitter).unwrap_or(0),
+            own.refresh_ahead.or(refresh_ahead).unwrap_or(0),
+            own.stale_if_error.unwrap_or(stale_if_error).filter(|_| herd.is_some()),
+            own.failures.unwrap_or(failures).filter(|_| !bare),
+        )
+    }
+
+    fn outage_rules(self, own: &'a CacheSettings) -> OutageRules {
+        let default = OutageRules::default();
+        OutageRules {
+            computes: self.complete(own, |it| it.compute_without_store).unwrap_or(default.computes),
+            replaces_unreadable: self.complete(own, |it| it.replace_unreadable).unwrap_or(default.replaces_unreadable),
+            stale_copies: self.complete(own, |it| it.stale_copies).unwrap_or(default.stale_copies),
+            soft_timeout: self.complete(own, |it| it.soft_timeout).unwrap_or(default.soft_timeout),
+            refresh_timeout: self.complete(own, |it| it.refresh_timeout).unwrap_or(default.refresh_timeout),
+        }
     }
 }
 
@@ -86,7 +206,10 @@ impl Expiry {
 
     fn expire(self, own: Option<Duration>) -> Result<Option<Millis>, Error> {
         let Some(own) = to_millis(own)? else { return Ok(self.default) };
-        pinned("expire", self.pinned, self.default.map(Millis::duration), Some(own.duration()), expiry_text)?;
+        if self.pinned && self.default != Some(own) {
+            let (pinned, wish) = (expiry_text(self.default()), expiry_text(Some(own.duration())));
+            return Err(Denied::Pinned { part: Pinned::Expire.name(), pinned, wish }.into());
+        }
         Ok(Some(own))
     }
 

@@ -1,6 +1,5 @@
 //! The settings of a cache, and the three places where they can be given.
 
-use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +7,8 @@ use std::time::Duration;
 #[cfg(doc)]
 use super::Cache;
 use super::near::NearCaches;
-use super::options::{CacheOptions, CachePolicy, Pins, Tuning};
-use super::outage::Resilience;
 use super::{CacheLimits, Caches, EnvelopeChoice, ForeignLayout, Herd, NearLimits, StageChoice, metrics};
+use crate::compat::caches::FormerView;
 use crate::error::{Error, Invalid, StageKind};
 
 /// How a cache behaves. A setting that is left out comes from the row above:
@@ -60,7 +58,8 @@ pub struct CacheSettings {
     pub(crate) soft_timeout: Option<Duration>,
     pub(crate) refresh_timeout: Option<Duration>,
     pub(crate) limits: Option<CacheLimits>,
-    pub(crate) pins: Option<Pins>,
+    /// Sorted and without repetitions, so that the same pins are equal.
+    pub(crate) pins: Option<Vec<Pinned>>,
     pub(crate) layout: Option<ForeignLayout>,
 }
 
@@ -86,6 +85,16 @@ pub enum Pinned {
     ReadsCompressors,
     /// [`CacheSettings::envelope`].
     Envelope,
+}
+
+/// What a platform has decided for all caches.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Defaults {
+    pub(crate) settings: CacheSettings,
+    pub(crate) near_limits: NearLimits,
+    /// The caches that [metrics] name.
+    pub(crate) in_metrics: Vec<String>,
+    pub(crate) former_view: FormerView,
 }
 
 impl CacheSettings {
@@ -222,7 +231,10 @@ impl CacheSettings {
     /// The settings that callers and guests cannot change when they open the cache: a different request is denied. Only a platform
     /// can give them. By default there are none.
     pub fn pin(self, pinned: impl IntoIterator<Item = Pinned>) -> Self {
-        Self { pins: Some(pinned.into_iter().fold(Pins::default(), Pins::and)), ..self }
+        let mut pins: Vec<_> = pinned.into_iter().collect();
+        pins.sort_unstable_by_key(|pinned| *pinned as u8);
+        pins.dedup();
+        Self { pins: Some(pins), ..self }
     }
 
     /// Gives the cache another program's layout. Only a platform can give it, and only to one cache by its name.
@@ -266,90 +278,56 @@ impl CacheSettings {
         }
     }
 
-    /// What the caller that opens a cache with these settings asks for. `None` if it leaves all options to the platform.
-    pub(super) fn request(&self, options: Option<CacheOptions>, platform: &CacheOptions) -> Option<CacheOptions> {
+    /// The stage of a kind, unless it is left out or `default`.
+    pub(super) fn chosen_stage(&self, kind: StageKind) -> Option<&StageChoice> {
+        let stage = match kind {
+            StageKind::Identity => &self.identity,
+            StageKind::Serializer => &self.serializer,
+            StageKind::Compressor => &self.compressor,
+        };
+        stage.as_ref().filter(|stage| **stage != StageChoice::Default)
+    }
+
+    /// The envelope, likewise.
+    pub(super) fn chosen_envelope(&self) -> Option<EnvelopeChoice> {
+        self.envelope.filter(|envelope| *envelope != EnvelopeChoice::Default)
+    }
+
+    /// Whether a setting is pinned; `None` if the pins are left out.
+    pub(crate) fn is_pinned(&self, setting: Pinned) -> Option<bool> {
+        self.pins.as_ref().map(|pins| pins.contains(&setting))
+    }
+
+    /// Whether any setting is given that a platform can pin.
+    pub(super) fn has_pinnable(&self) -> bool {
         let has_stages = self.identity.is_some() || self.serializer.is_some() || self.compressor.is_some();
         let has_formats = self.reads_serializers.is_some() || self.reads_compressors.is_some() || self.envelope.is_some();
-        if !(has_stages || has_formats || self.expire.is_some() || self.herd.is_some() || self.near.is_some()) {
-            return options;
-        }
-        // Without a tuning of its own, a cache has those parts of the platform's that suit its other options.
-        Some(self.options_over(options.unwrap_or_else(|| CacheOptions { tuning: None, ..platform.clone() })))
-    }
-
-    pub(super) fn tuning_over(&self, rest: Tuning) -> Tuning {
-        Tuning {
-            jitter: self.jitter.unwrap_or(rest.jitter),
-            refresh_ahead: self.refresh_ahead.unwrap_or(rest.refresh_ahead),
-            stale_if_error: self.stale_if_error.unwrap_or(rest.stale_if_error),
-            failures: self.failures.unwrap_or(rest.failures),
-        }
-    }
-
-    pub(super) fn resilience_over(&self, rest: Resilience) -> Resilience {
-        Resilience {
-            computes: self.compute_without_store.unwrap_or(rest.computes),
-            replaces_unreadable: self.replace_unreadable.unwrap_or(rest.replaces_unreadable),
-            stale_copies: self.stale_copies.unwrap_or(rest.stale_copies),
-            soft_timeout: self.soft_timeout.unwrap_or(rest.soft_timeout),
-            refresh_timeout: self.refresh_timeout.unwrap_or(rest.refresh_timeout),
-        }
-    }
-
-    fn options_over(&self, rest: CacheOptions) -> CacheOptions {
-        CacheOptions {
-            herd: self.herd.unwrap_or(rest.herd),
-            expire: self.expire.unwrap_or(rest.expire),
-            near: self.near.or(rest.near),
-            identity: self.identity.clone().unwrap_or(rest.identity),
-            serializer: self.serializer.clone().unwrap_or(rest.serializer),
-            compressor: self.compressor.clone().unwrap_or(rest.compressor),
-            reads_serializers: self.reads_serializers.clone().or(rest.reads_serializers),
-            reads_compressors: self.reads_compressors.clone().or(rest.reads_compressors),
-            envelope: self.envelope.unwrap_or(rest.envelope),
-            tuning: rest.tuning,
-        }
-    }
-
-    fn policy_over(&self, rest: CachePolicy) -> CachePolicy {
-        let tuning = self.tuning_over(rest.defaults.tuning.unwrap_or_default());
-        let tuning = Some(tuning).filter(|tuning| *tuning != Tuning::default());
-        let defaults = CacheOptions { tuning, ..self.options_over(rest.defaults) };
-        CachePolicy { defaults, pins: self.pins.unwrap_or(rest.pins), limits: self.limits.unwrap_or(rest.limits), ..rest }
-    }
-
-    /// The policy of a cache that has these settings by its name.
-    fn policy_of_one(&self, all: &CachePolicy) -> CachePolicy {
-        let mut inherited = all.defaults.clone();
-        // A cache that gives up the envelope also gives up what needs it.
-        if self.envelope == Some(EnvelopeChoice::None) {
-            let tuning = inherited.tuning.map(|tuning| Tuning { jitter: tuning.jitter, ..Tuning::default() });
-            inherited = CacheOptions { herd: None, reads_serializers: None, reads_compressors: None, tuning, ..inherited };
-        }
-        // `default` stands for the choice of all caches.
-        let mut own = self.clone();
-        own.envelope.take_if(|envelope| *envelope == EnvelopeChoice::Default);
-        for stage in [&mut own.identity, &mut own.serializer, &mut own.compressor] {
-            stage.take_if(|stage| *stage == StageChoice::Default);
-        }
-        own.policy_over(CachePolicy { defaults: inherited, in_metrics: Vec::new(), ..*all })
+        has_stages || has_formats || self.expire.is_some() || self.herd.is_some() || self.near.is_some()
     }
 }
 
-impl Pins {
-    fn and(mut self, pinned: Pinned) -> Self {
-        *match pinned {
-            Pinned::Herd => &mut self.herd,
-            Pinned::Expire => &mut self.expire,
-            Pinned::Near => &mut self.near,
-            Pinned::Identity => &mut self.identity,
-            Pinned::Serializer => &mut self.serializer,
-            Pinned::Compressor => &mut self.compressor,
-            Pinned::ReadsSerializers => &mut self.reads_serializers,
-            Pinned::ReadsCompressors => &mut self.reads_compressors,
-            Pinned::Envelope => &mut self.envelope,
-        } = true;
-        self
+impl Pinned {
+    pub(super) fn stage(kind: StageKind) -> Self {
+        match kind {
+            StageKind::Identity => Self::Identity,
+            StageKind::Serializer => Self::Serializer,
+            StageKind::Compressor => Self::Compressor,
+        }
+    }
+
+    /// The setting's name in errors.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Herd => "herd",
+            Self::Expire => "expire",
+            Self::Near => "near",
+            Self::Identity => "identity",
+            Self::Serializer => "serializer",
+            Self::Compressor => "compressor",
+            Self::ReadsSerializers => "reads-serializers",
+            Self::ReadsCompressors => "reads-compressors",
+            Self::Envelope => "envelope",
+        }
     }
 }
 
@@ -359,17 +337,16 @@ impl Caches {
     ///
     /// # Errors
     /// [`Invalid::Config`] for a [layout](CacheSettings::layout).
-    pub fn with_defaults(&self, mut settings: CacheSettings) -> Result<Self, Error> {
+    pub fn with_defaults(&self, settings: CacheSettings) -> Result<Self, Error> {
         if settings.layout.is_some() {
             let why = "have a layout, which belongs to one cache: give it to that cache by its name".to_owned();
             return Err(Invalid::Config { what: "the settings of all caches".to_owned(), why }.into());
         }
-        Ok(Self {
-            version: settings.version.take().map_or_else(|| Arc::clone(&self.version), Arc::from),
-            policy: Arc::new(settings.policy_over(CachePolicy::clone(&self.policy))),
-            resilience: settings.resilience_over(self.resilience),
-            ..self.clone()
-        })
+        Ok(self.change_defaults(|all| Defaults {
+            settings: settings.or(all.settings),
+            former_view: FormerView::default(),
+            ..all
+        }))
     }
 
     /// The same caches, of which the one with this name has these settings wherever it is opened. Settings that are left out stay as
@@ -388,15 +365,18 @@ impl Caches {
     /// The same caches with other limits for their [copies in this process](CacheSettings::near). They begin without copies.
     #[must_use]
     pub fn with_near_limits(&self, limits: NearLimits) -> Self {
-        let policy = Arc::new(CachePolicy { near: limits, ..CachePolicy::clone(&self.policy) });
-        Self { near: NearCaches::new(limits), policy, ..self.clone() }
+        Self { near: NearCaches::new(limits), ..self.change_defaults(|all| Defaults { near_limits: limits, ..all }) }
     }
 
     /// The same caches, of which [metrics] name these. All others are `other` there.
     #[must_use]
     pub fn with_names_in_metrics(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let policy = CachePolicy { in_metrics: names.into_iter().map(Into::into).collect(), ..CachePolicy::clone(&self.policy) };
-        Self { metrics: metrics::ByName::new(&policy.in_metrics), policy: Arc::new(policy), ..self.clone() }
+        let in_metrics: Vec<_> = names.into_iter().map(Into::into).collect();
+        Self { metrics: metrics::ByName::new(&in_metrics), ..self.change_defaults(|all| Defaults { in_metrics, ..all }) }
+    }
+
+    pub(crate) fn change_defaults(&self, change: impl FnOnce(Defaults) -> Defaults) -> Self {
+        Self { defaults: Arc::new(change(Defaults::clone(&self.defaults))), ..self.clone() }
     }
 
     pub(crate) fn change_settings(&self, name: &str, change: impl FnOnce(CacheSettings) -> CacheSettings) -> Self {
@@ -406,20 +386,13 @@ impl Caches {
         caches
     }
 
-    pub(super) fn policy_of(&self, name: &str) -> Cow<'_, CachePolicy> {
-        match self.settings.get(name) {
-            Some(own) => Cow::Owned(own.policy_of_one(&self.policy)),
-            None => Cow::Borrowed(&self.policy),
-        }
-    }
-
     /// Finds caches whose own settings cannot be used. What is wrong with the settings of all caches is not reported here.
     #[cfg(any(test, feature = "component"))]
     pub(crate) fn check_own_policies(&self) -> Result<(), Error> {
-        let others = Self { settings: Arc::default(), version: Arc::default(), ..self.clone() };
+        let others = Self { settings: Arc::default(), ..self.clone() };
         for name in self.settings.keys() {
             if let Err(why) = self.cache(name).open()
-                && others.cache(name).open().err().as_ref() != Some(&why)
+                && others.cache(name).version("").open().err().as_ref() != Some(&why)
             {
                 return Err(match why {
                     Error::Invalid(why @ Invalid::Config { .. }) => why.into(),

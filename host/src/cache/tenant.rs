@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use super::budget::metered_store::MeteredStore;
 use super::budget::read_memory::TenantReadMemory;
-use super::{Caches, StageChoice};
+use super::{Caches, Pinned, StageChoice};
 use crate::account::Account;
 use crate::error::{Error, StageKind};
 use crate::glob::Glob;
@@ -26,26 +26,26 @@ impl Caches {
         }
     }
 
-    /// The same caches with stages that are bound to the account already. `defaults` replace the policy's default stages, except
+    /// The same caches with stages that are bound to the account already. `defaults` replace the platform's default stages, except
     /// those that it pins.
     pub(crate) fn with_own_stages(&self, stages: Stages, defaults: &[(StageKind, String)]) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let mut caches = Self { stages, stage_set: NEXT.fetch_add(1, Relaxed), ..self.clone() };
         // A tenant's stage can have the name of a built-in one, but must not take its place where that is pinned.
-        let (policy, named) = (Arc::make_mut(&mut caches.policy), Arc::make_mut(&mut caches.settings));
-        let own =
-            named.values_mut().map(|own| (own.compressor.as_mut(), &mut own.reads_compressors, own.pins.unwrap_or(policy.pins)));
-        let all = (Some(&mut policy.defaults.compressor), &mut policy.defaults.reads_compressors, policy.pins);
-        for (compressor, reads, pins) in own.chain([all]) {
-            let reads = reads.iter_mut().flatten().filter(|_| pins.reads_compressors);
-            for choice in reads.chain(compressor.filter(|_| pins.compressor)) {
+        let (all, named) = (&mut Arc::make_mut(&mut caches.defaults).settings, Arc::make_mut(&mut caches.settings));
+        let is_pinned_for_all = |setting| self.defaults.settings.is_pinned(setting).unwrap_or(false);
+        for settings in named.values_mut().chain([&mut *all]) {
+            let is_pinned = |setting| settings.is_pinned(setting).unwrap_or_else(|| is_pinned_for_all(setting));
+            let (pins_reads, pins_compressor) = (is_pinned(Pinned::ReadsCompressors), is_pinned(Pinned::Compressor));
+            let reads = settings.reads_compressors.iter_mut().flatten().filter(|_| pins_reads);
+            for choice in reads.chain(settings.compressor.as_mut().filter(|_| pins_compressor)) {
                 self.stages.keep_compressor(choice, &caches.stages);
             }
         }
-        for (kind, name) in defaults.iter().filter(|(kind, _)| !self.policy.pins.has_stage(*kind)) {
-            let former = std::mem::replace(policy.defaults.stage_mut(*kind), StageChoice::Named(name.clone())).named(*kind);
+        for (kind, name) in defaults.iter().filter(|(kind, _)| !is_pinned_for_all(Pinned::stage(*kind))) {
+            let former = all.stage_mut(*kind).replace(StageChoice::Named(name.clone())).unwrap_or_default().named(*kind);
             // A cache that is pinned to the platform's default keeps it.
-            for own in named.values_mut().filter(|own| own.pins.is_some_and(|pins| pins.has_stage(*kind))) {
+            for own in named.values_mut().filter(|own| own.is_pinned(Pinned::stage(*kind)) == Some(true)) {
                 if let choice @ (None | Some(StageChoice::Default)) = own.stage_mut(*kind) {
                     *choice = Some(former.clone());
                 }
@@ -74,25 +74,5 @@ impl Caches {
             self.store.delete_matching(&prefix, &any, &tags).await?;
         }
         Ok(deleted)
-    }
-}
-
-impl super::options::CacheOptions {
-    fn stage_mut(&mut self, kind: StageKind) -> &mut StageChoice {
-        match kind {
-            StageKind::Identity => &mut self.identity,
-            StageKind::Serializer => &mut self.serializer,
-            StageKind::Compressor => &mut self.compressor,
-        }
-    }
-}
-
-impl super::options::Pins {
-    fn has_stage(self, kind: StageKind) -> bool {
-        match kind {
-            StageKind::Identity => self.identity,
-            StageKind::Serializer => self.serializer,
-            StageKind::Compressor => self.compressor,
-        }
     }
 }

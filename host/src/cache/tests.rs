@@ -68,13 +68,11 @@ pub(super) fn delivered(answers: Vec<contract::Answer>) -> Vec<Option<Bytes>> {
 }
 
 fn cache() -> Cache {
-    caches().open("pages", None).unwrap()
+    caches().cache("pages").open().unwrap()
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "as `Caches::open` takes them")]
-fn options(identity: &str, serializer: &str, compressor: &str) -> Option<CacheOptions> {
-    let (identity, serializer, compressor) = (identity.into(), serializer.into(), compressor.into());
-    Some(CacheOptions { identity, serializer, compressor, ..CacheOptions::default() })
+fn staged(identity: &str, serializer: &str, compressor: &str) -> CacheSettings {
+    CacheSettings::default().identity(identity).serializer(serializer).compressor(compressor)
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -101,7 +99,7 @@ async fn values_survive_every_combination_of_stages() {
     for serializer in ["default", "cbor", "json", "postcard"] {
         for compressor in ["default", "none", "zlib", "lz4"] {
             for identity in ["default", "none"] {
-                let cache = caches().open("pages", options(identity, serializer, compressor)).unwrap();
+                let cache = caches().cache("pages").settings(staged(identity, serializer, compressor)).open().unwrap();
                 assert_eq!(cache.get::<Page>("a").await.unwrap(), None);
                 cache.set("a", &page(1), None).await.unwrap();
                 assert_eq!(cache.get::<Page>("a").await.unwrap(), Some(page(1)), "{cache:?}");
@@ -115,7 +113,7 @@ async fn values_survive_every_combination_of_stages() {
 #[tokio::test]
 async fn null_is_a_value() {
     for serializer in ["cbor", "json", "postcard"] {
-        let cache = caches().open("pages", options("default", serializer, "zlib")).unwrap();
+        let cache = caches().cache("pages").settings(staged("default", serializer, "zlib")).open().unwrap();
         cache.set("null", &None::<u8>, None).await.unwrap();
         assert_eq!(cache.get::<Option<u8>>("null").await.unwrap(), Some(None));
         assert_eq!(cache.get::<Option<u8>>("nothing").await.unwrap(), None);
@@ -127,7 +125,7 @@ async fn null_is_a_value() {
 #[tokio::test]
 async fn bytes_are_stored_as_they_are_without_a_serializer() {
     let store = Arc::new(MemoryStore::new());
-    let cache = Caches::new(store.clone()).open("raw", options("default", "none", "none")).unwrap();
+    let cache = Caches::new(store.clone()).cache("raw").settings(staged("default", "none", "none")).open().unwrap();
     cache.set_bytes("a", b"\x00\xffraw", None).await.unwrap();
     assert_eq!(cache.get_bytes("a").await.unwrap().unwrap(), &b"\x00\xffraw"[..]);
     assert!(store.get("cache:raw:a").await.unwrap().unwrap().ends_with(b"\x00\xffraw"));
@@ -137,7 +135,7 @@ async fn bytes_are_stored_as_they_are_without_a_serializer() {
     cache.set_cbor("c", Bytes::from_static(b"\x5f\x41a\x41b\xff"), None, None).await.unwrap();
     assert_eq!(cache.get_bytes("c").await.unwrap().unwrap(), &b"ab"[..]);
     // Other serializers store byte strings, too.
-    let typed = caches().open("typed", options("default", "postcard", "zlib")).unwrap();
+    let typed = caches().cache("typed").settings(staged("default", "postcard", "zlib")).open().unwrap();
     typed.set_bytes("a", &[7; 1000], None).await.unwrap();
     assert_eq!(typed.get_bytes("a").await.unwrap().unwrap(), vec![7; 1000]);
     typed.set("b", &1, None).await.unwrap();
@@ -147,7 +145,7 @@ async fn bytes_are_stored_as_they_are_without_a_serializer() {
 #[tokio::test]
 async fn cbor_hit_is_not_copied() {
     let store = Arc::new(MemoryStore::new());
-    let cache = Caches::new(store.clone()).open("raw", options("default", "cbor", "none")).unwrap();
+    let cache = Caches::new(store.clone()).cache("raw").settings(staged("default", "cbor", "none")).open().unwrap();
     cache.set("a", &page(1), None).await.unwrap();
     let stored = store.get("cache:raw:a").await.unwrap().unwrap();
     let value = cache.get_cbor("a", None).await.unwrap().unwrap();
@@ -174,7 +172,7 @@ async fn content_selects_the_entry_in_any_order_of_its_keys() {
         };
         assert!(fault.to_string().contains(why), "{fault}");
     }
-    let bare = caches().open("pages", options("none", "cbor", "none")).unwrap();
+    let bare = caches().cache("pages").settings(staged("none", "cbor", "none")).open().unwrap();
     assert_eq!(bare.exists(&one).await, Err(Invalid::ContentWithoutIdentity.into()));
 }
 
@@ -183,7 +181,8 @@ async fn key_can_be_any_text() {
     let store = Arc::new(MemoryStore::new());
     let keys = ["a\0b", "a\nb", "{a}", "a}b{", "*", "[a]", "a?", "%", "%00", "a:b", "\u{85}", "ü", " ", "a%0Ab"];
     for identity in ["default", "none"] {
-        let cache = Caches::new(store.clone()).open(&format!("c {identity}"), options(identity, "cbor", "none")).unwrap();
+        let cache =
+            Caches::new(store.clone()).cache(&format!("c {identity}")).settings(staged(identity, "cbor", "none")).open().unwrap();
         for key in keys {
             cache.set(key, key, None).await.unwrap();
             let stored = cache.entry_key(key).await.unwrap();
@@ -206,7 +205,7 @@ async fn key_can_be_any_text() {
 async fn caches_with_similar_names_never_touch_each_other() {
     let caches = caches();
     let names = ["a", "a:", "a:b", "a*", "*", "[a]", "?", "{a}", "a%3Ab", "aa", "A"];
-    let open = |name: &str| caches.open(name, None).unwrap();
+    let open = |name: &str| caches.cache(name).open().unwrap();
     let fill = async || {
         for name in names {
             open(name).set("b", name, None).await.unwrap();
@@ -222,7 +221,7 @@ async fn caches_with_similar_names_never_touch_each_other() {
         }
     }
     let tenant = caches.with_prefix(Prefix::new("tenant:").unwrap());
-    assert_eq!(tenant.open("a", None).unwrap().get::<String>("b").await.unwrap(), None);
+    assert_eq!(tenant.cache("a").open().unwrap().get::<String>("b").await.unwrap(), None);
 }
 
 #[tokio::test]
@@ -266,7 +265,7 @@ async fn patterns_match_keys_with_any_content() {
 #[tokio::test(start_paused = true)]
 async fn entries_expire_after_their_time() {
     let second = Duration::from_secs(1);
-    let cache = caches().open("pages", Some(CacheOptions { expire: Some(2 * second), ..CacheOptions::default() })).unwrap();
+    let cache = caches().cache("pages").expire(2 * second).open().unwrap();
     assert_eq!(cache.ttl("a").await.unwrap(), Ttl::Absent);
     cache.set("a", &1, None).await.unwrap();
     cache.set("b", &1, Some(5 * second)).await.unwrap();
@@ -276,7 +275,7 @@ async fn entries_expire_after_their_time() {
     assert_eq!(cache.ttl("b").await.unwrap(), Ttl::Remaining(3 * second));
     cache.set_many([("b", 2)], None).await.unwrap();
     assert_eq!(cache.ttl("b").await.unwrap(), Ttl::Remaining(2 * second));
-    let lasting = caches().open("pages", None).unwrap();
+    let lasting = caches().cache("pages").open().unwrap();
     lasting.set("a", &1, None).await.unwrap();
     assert_eq!(lasting.ttl("a").await.unwrap(), Ttl::Persistent);
     for expire in [Duration::ZERO, Duration::from_micros(999)] {
@@ -290,7 +289,7 @@ async fn entries_expire_after_their_time() {
 #[tokio::test]
 async fn entry_of_other_stages_is_an_error_that_names_them() {
     let caches = caches();
-    let open = |serializer, compressor| caches.open("pages", options("default", serializer, compressor)).unwrap();
+    let open = |serializer, compressor| caches.cache("pages").settings(staged("default", serializer, compressor)).open().unwrap();
     open("json", "zlib").set("a", &page(1), None).await.unwrap();
     let error = open("cbor", "zlib").get::<Page>("a").await.unwrap_err();
     let other = |kind, wrote: &str, reads: &str| {
@@ -310,7 +309,7 @@ async fn entry_of_other_stages_is_an_error_that_names_them() {
 #[tokio::test]
 async fn corrupt_entry_is_an_error_with_the_cause() {
     let store = Arc::new(MemoryStore::new());
-    let cache = Caches::new(store.clone()).open("pages", None).unwrap();
+    let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
     cache.set("a", &page(1), None).await.unwrap();
     let key = cache.entry_key("a").await.unwrap();
     let whole = store.get(&key).await.unwrap().unwrap();

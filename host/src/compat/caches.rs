@@ -1,15 +1,146 @@
 //! The former ways to set up a cache, with a type or a method for each group of settings.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use crate::cache::options::{CacheOptions, CachePolicy, Pins, Tuning};
-use crate::cache::outage::Resilience;
-use crate::cache::{Cache, CacheBuilder, CacheSettings, Caches, EnvelopeChoice, ForeignLayout, Herd, StageChoice};
+use crate::cache::outage::OutageRules;
+use crate::cache::{
+    Cache, CacheBuilder, CacheLimits, CacheSettings, Caches, Defaults, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Pinned,
+    StageChoice,
+};
 use crate::error::Error;
 
+/// `None` turns `herd` and `expire` off. It leaves any other option to the platform.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[must_use = "options do nothing until a cache is opened with them"]
+pub struct CacheOptions {
+    pub herd: Option<Herd>,
+    pub expire: Option<Duration>,
+    pub near: Option<bool>,
+    pub identity: StageChoice,
+    pub serializer: StageChoice,
+    pub compressor: StageChoice,
+    pub reads_serializers: Option<Vec<StageChoice>>,
+    pub reads_compressors: Option<Vec<StageChoice>>,
+    pub envelope: EnvelopeChoice,
+    pub tuning: Option<Tuning>,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Tuning {
+    pub jitter: u8,
+    pub refresh_ahead: u16,
+    pub stale_if_error: Option<Duration>,
+    pub failures: Option<Duration>,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct CachePolicy {
+    pub defaults: CacheOptions,
+    pub pins: Pins,
+    pub limits: CacheLimits,
+    pub in_metrics: Vec<String>,
+    pub near: NearLimits,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "each part is pinned or not, whatever the others are")]
+pub struct Pins {
+    pub herd: bool,
+    pub expire: bool,
+    pub near: bool,
+    pub identity: bool,
+    pub serializer: bool,
+    pub compressor: bool,
+    pub reads_serializers: bool,
+    pub reads_compressors: bool,
+    pub envelope: bool,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Resilience {
+    computes: bool,
+    replaces_unreadable: bool,
+    stale_copies: Duration,
+    soft_timeout: Duration,
+    refresh_timeout: Duration,
+}
+
+impl Default for Resilience {
+    fn default() -> Self {
+        let OutageRules { computes, replaces_unreadable, stale_copies, soft_timeout, refresh_timeout } = OutageRules::default();
+        Self { computes, replaces_unreadable, stale_copies, soft_timeout, refresh_timeout }
+    }
+}
+
+/// Owns what [`Caches::policy`] returns a reference to. No cache depends on it.
+#[derive(Debug, Default)]
+pub(crate) struct FormerView {
+    policy: OnceLock<Box<CachePolicy>>,
+    /// Whether [`Caches::with_policy`] got a tuning, which is then returned even if it turns nothing on.
+    has_tuning: bool,
+}
+
+/// Defaults are cloned to be changed, so the clone has to convert them again.
+impl Clone for FormerView {
+    fn clone(&self) -> Self {
+        Self { policy: OnceLock::new(), has_tuning: self.has_tuning }
+    }
+}
+
+impl Defaults {
+    fn to_policy(&self) -> CachePolicy {
+        let Self { settings, near_limits, in_metrics, former_view } = self.clone();
+        let mut pins = Pins::default();
+        for (setting, flag) in pins.flags() {
+            *flag = settings.is_pinned(setting).unwrap_or(false);
+        }
+        let tuning = Tuning {
+            jitter: settings.jitter.unwrap_or(0),
+            refresh_ahead: settings.refresh_ahead.unwrap_or(0),
+            stale_if_error: settings.stale_if_error.flatten(),
+            failures: settings.failures.flatten(),
+        };
+        let defaults = CacheOptions {
+            herd: settings.herd.flatten(),
+            expire: settings.expire.flatten(),
+            near: settings.near,
+            identity: settings.identity.unwrap_or_default(),
+            serializer: settings.serializer.unwrap_or_default(),
+            compressor: settings.compressor.unwrap_or_default(),
+            reads_serializers: settings.reads_serializers,
+            reads_compressors: settings.reads_compressors,
+            envelope: settings.envelope.unwrap_or_default(),
+            tuning: (former_view.has_tuning || tuning != Tuning::default()).then_some(tuning),
+        };
+        CachePolicy { defaults, pins, limits: settings.limits.unwrap_or_default(), in_metrics, near: near_limits }
+    }
+}
+
+impl Pins {
+    fn flags(&mut self) -> [(Pinned, &mut bool); 9] {
+        [
+            (Pinned::Herd, &mut self.herd),
+            (Pinned::Expire, &mut self.expire),
+            (Pinned::Near, &mut self.near),
+            (Pinned::Identity, &mut self.identity),
+            (Pinned::Serializer, &mut self.serializer),
+            (Pinned::Compressor, &mut self.compressor),
+            (Pinned::ReadsSerializers, &mut self.reads_serializers),
+            (Pinned::ReadsCompressors, &mut self.reads_compressors),
+            (Pinned::Envelope, &mut self.envelope),
+        ]
+    }
+}
+
 impl CacheSettings {
-    /// Replaces all options and pins, also by those that `options` leave to the platform.
-    fn with_options(self, options: CacheOptions, pins: Pins) -> Self {
+    /// Replaces all options, also by those that `options` leave to the platform.
+    fn with_options(self, options: CacheOptions) -> Self {
         Self {
             expire: Some(options.expire),
             herd: Some(options.herd),
@@ -24,9 +155,18 @@ impl CacheSettings {
             refresh_ahead: options.tuning.map(|tuning| tuning.refresh_ahead),
             stale_if_error: options.tuning.map(|tuning| tuning.stale_if_error),
             failures: options.tuning.map(|tuning| tuning.failures),
-            pins: Some(pins),
             ..self
         }
+    }
+
+    fn with_pins(self, mut pins: Pins) -> Self {
+        self.pin(pins.flags().into_iter().filter_map(|(setting, flag)| flag.then_some(setting)))
+    }
+
+    fn with_resilience(self, resilience: Resilience) -> Self {
+        let Resilience { computes, replaces_unreadable, stale_copies, soft_timeout, refresh_timeout } = resilience;
+        let settings = self.compute_without_store(computes).replace_unreadable(replaces_unreadable);
+        settings.stale_copies(stale_copies).soft_timeout(soft_timeout).refresh_timeout(refresh_timeout)
     }
 }
 
@@ -34,41 +174,40 @@ impl Caches {
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `cache(name)`, its setters, and `open`")]
     pub fn open(&self, name: &str, options: Option<CacheOptions>) -> Result<Cache, Error> {
-        self.open_with_options(name, options)
+        let settings = options.map(|options| CacheSettings::default().with_options(options));
+        self.open_with(name, &settings.unwrap_or_default(), None)
     }
 
     #[must_use]
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `with_defaults`, `with_near_limits` and `with_names_in_metrics`")]
     pub fn with_policy(&self, policy: CachePolicy) -> Self {
-        let mut caches = self.with_near_limits(policy.near).with_names_in_metrics(&policy.in_metrics);
-        caches.policy = policy.into();
-        caches
+        self.with_near_limits(policy.near).with_names_in_metrics(policy.in_metrics).change_defaults(|all| Defaults {
+            former_view: FormerView { policy: OnceLock::new(), has_tuning: policy.defaults.tuning.is_some() },
+            settings: all.settings.with_options(policy.defaults).with_pins(policy.pins).limits(policy.limits),
+            ..all
+        })
     }
 
     #[must_use]
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `with_settings`")]
     pub fn with_policy_of(&self, name: &str, defaults: CacheOptions, pins: Pins) -> Self {
-        self.change_settings(name, |settings| settings.with_options(defaults, pins))
+        self.change_settings(name, |settings| settings.with_options(defaults).with_pins(pins))
     }
 
     #[must_use]
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `with_defaults`")]
     pub fn with_resilience(&self, resilience: Resilience) -> Self {
-        let mut caches = self.clone();
-        caches.resilience = resilience;
-        caches
+        self.change_defaults(|all| Defaults { settings: all.settings.with_resilience(resilience), ..all })
     }
 
     #[must_use]
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `with_defaults` and `CacheSettings::version`")]
     pub fn with_version(&self, version: &str) -> Self {
-        let mut caches = self.clone();
-        caches.version = version.into();
-        caches
+        self.change_defaults(|all| Defaults { settings: all.settings.version(version), ..all })
     }
 
     #[must_use]
@@ -88,7 +227,7 @@ impl Caches {
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "ask an opened cache, for example with `Cache::limits`")]
     pub fn policy(&self) -> &CachePolicy {
-        &self.policy
+        self.defaults.former_view.policy.get_or_init(|| Box::new(self.defaults.to_policy()))
     }
 }
 
@@ -96,7 +235,7 @@ impl CacheBuilder {
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `settings`")]
     pub fn options(mut self, options: CacheOptions) -> Self {
-        self.options = Some(options);
+        self.former = Some(Box::new(CacheSettings::default().with_options(options)));
         self
     }
 }
@@ -106,14 +245,15 @@ impl crate::runtime::RuntimeBuilder {
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `cache_defaults`, `near_limits` and `caches_in_metrics`")]
     pub fn cache_policy(mut self, policy: CachePolicy) -> Self {
-        self.configured_caches = self.configured_caches.with_options(policy.defaults, policy.pins).limits(policy.limits);
+        self.configured_caches =
+            self.configured_caches.with_options(policy.defaults).with_pins(policy.pins).limits(policy.limits);
         self.near_limits(policy.near).caches_in_metrics(policy.in_metrics)
     }
 
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `cache_settings`")]
     pub fn cache_policy_of(self, name: impl Into<String>, defaults: CacheOptions, pins: Pins) -> Self {
-        self.change_cache_settings(name.into(), |settings| settings.with_options(defaults, pins))
+        self.change_cache_settings(name.into(), |settings| settings.with_options(defaults).with_pins(pins))
     }
 
     #[doc(hidden)]
@@ -137,9 +277,7 @@ impl crate::runtime::RuntimeBuilder {
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `cache_defaults`")]
     pub fn cache_resilience(self, resilience: Resilience) -> Self {
-        let Resilience { computes, replaces_unreadable, stale_copies, soft_timeout, refresh_timeout } = resilience;
-        let settings = CacheSettings::default().compute_without_store(computes).replace_unreadable(replaces_unreadable);
-        self.cache_defaults(settings.stale_copies(stale_copies).soft_timeout(soft_timeout).refresh_timeout(refresh_timeout))
+        self.cache_defaults(CacheSettings::default().with_resilience(resilience))
     }
 
     #[doc(hidden)]
@@ -266,32 +404,5 @@ impl Resilience {
     pub fn refresh_timeout(mut self, most: Duration) -> Self {
         self.refresh_timeout = most;
         self
-    }
-}
-
-#[cfg(all(test, feature = "component"))]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use super::*;
-    use crate::error::StageKind;
-    use crate::runtime::{Runtime, RuntimeBuilder};
-
-    #[tokio::test]
-    async fn cache_defaults_do_not_depend_on_the_order_of_calls() {
-        let policy = || CachePolicy {
-            defaults: CacheOptions { serializer: "json".into(), compressor: "zlib".into(), ..CacheOptions::default() },
-            ..CachePolicy::default()
-        };
-        let parts = |builder: RuntimeBuilder| {
-            builder.default_stage(StageKind::Compressor, StageChoice::None).default_envelope(EnvelopeChoice::None)
-        };
-        let before = parts(Runtime::builder()).cache_policy(policy());
-        let after = parts(Runtime::builder().cache_policy(policy()));
-        for builder in [before, after] {
-            let defaults = builder.build().await.unwrap().caches().policy().defaults.clone();
-            assert_eq!((defaults.serializer, defaults.compressor), ("json".into(), StageChoice::None));
-            assert_eq!(defaults.envelope, EnvelopeChoice::None);
-        }
     }
 }

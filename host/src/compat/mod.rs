@@ -4,7 +4,7 @@
 #![allow(deprecated, reason = "the former ways use each other's types")]
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "the present way is documented")]
 
-mod caches;
+pub(crate) mod caches;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(feature = "component")]

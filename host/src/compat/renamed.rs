@@ -95,15 +95,15 @@ pub(crate) mod cache {
     #[deprecated(since = "0.1.0", note = "renamed to `EntryDetails`")]
     pub type EntryAbout = crate::cache::EntryDetails;
     #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
-    pub type CacheOptions = crate::cache::options::CacheOptions;
+    pub type CacheOptions = crate::compat::caches::CacheOptions;
     #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
-    pub type CachePolicy = crate::cache::options::CachePolicy;
+    pub type CachePolicy = crate::compat::caches::CachePolicy;
     #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
-    pub type Pins = crate::cache::options::Pins;
+    pub type Pins = crate::compat::caches::Pins;
     #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
-    pub type Tuning = crate::cache::options::Tuning;
+    pub type Tuning = crate::compat::caches::Tuning;
     #[deprecated(since = "0.1.0", note = "use `CacheSettings`")]
-    pub type Resilience = crate::cache::outage::Resilience;
+    pub type Resilience = crate::compat::caches::Resilience;
 }
 
 pub(crate) mod clock {

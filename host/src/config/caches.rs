@@ -3,7 +3,7 @@
 use super::build::{Refused, set_size, set_time, set_usize};
 use super::file::{self, Envelope, OwnCache, Part};
 use super::units::{OrNone, Time};
-use crate::cache::outage::Resilience;
+use crate::cache::outage::OutageRules;
 use crate::cache::{
     CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, StageChoice,
 };
@@ -22,7 +22,7 @@ pub(super) fn settings_of_all(cache: &file::Cache) -> Result<CacheSettings, Refu
     set_usize(&mut limits.batch_bytes, cache.max_batch_bytes, "cache.max_batch_bytes")?;
     limits.batch_entries = cache.max_batch.unwrap_or(limits.batch_entries);
     // Defaults are filled in, so that a file which states them gives the same settings as one which leaves them out.
-    let default = Resilience::default();
+    let default = OutageRules::default();
     Ok(convert(&settings)
         .limits(limits)
         .version(cache.version.as_deref().unwrap_or_default())

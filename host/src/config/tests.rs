@@ -102,7 +102,7 @@ fn config_options_that_need_an_envelope_are_refused_without_one() {
 fn opened(cache: &str, pages: &str, name: &str) -> Result<crate::Cache, Error> {
     let text = format!("version = 1\n[cache]\n{cache}\n[caches.pages]\n{pages}");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async { Config::parse(&text)?.into_builder()?.build().await?.caches().open(name, None) })
+    runtime.block_on(async { Config::parse(&text)?.into_builder()?.build().await?.caches().cache(name).open() })
 }
 
 #[test]
@@ -253,10 +253,11 @@ fn config_has_guests_with_their_own_policies() {
     let policy = guest.policy();
     assert!(policy.grant.locks.contain("nightly") && !policy.grant.caches.contain("pages"), "only `[guest]` grants caches");
     assert_eq!((policy.prefix.as_str(), policy.hosts.len(), policy.env.len()), ("reports:", 1, 1));
-    assert_eq!(policy.limits.deadline, Some(Duration::from_mins(1)));
-    assert_eq!((policy.output, policy.write_bytes, policy.lock_names), (1024, Some(2048), 5));
+    let limits = policy.get_call_limits();
+    assert_eq!(limits.deadline, Some(Duration::from_mins(1)));
+    assert_eq!((limits.output, limits.write_bytes, limits.lock_names), (1024, Some(2048), 5));
     assert_eq!(policy.reuse, 100);
-    assert_eq!((policy.max_lease, policy.min_retry), (Duration::from_hours(1), Duration::from_secs(1)));
+    assert_eq!((limits.max_lease, limits.min_retry), (Duration::from_hours(1), Duration::from_secs(1)));
 }
 
 #[test]
@@ -435,7 +436,7 @@ fn config_schema_requires_settings_and_offers_no_null() {
 #[test]
 fn config_names_a_missing_environment_variable() {
     let config = || Config::parse("version = 1\n[store]\nurl_env = \"BELLWETHER_TEST_IS_NOT_SET\"").unwrap();
-    assert_eq!(config().with_store("redis://elsewhere").into_builder().unwrap().store_url(), "redis://elsewhere");
+    assert_eq!(config().with_store("redis://elsewhere").store().unwrap().url(), "redis://elsewhere");
     let text = config().into_builder().unwrap_err().to_string();
     assert!(text.contains("BELLWETHER_TEST_IS_NOT_SET") && text.contains("set it"), "{text}");
 }
@@ -452,18 +453,9 @@ async fn config_sets_versions_and_keeps_unreadable_entries() {
         "version = 1\n[store]\nurl = 'memory:'\n[cache]\nversion = '1'\nreplace_unreadable = false\n[caches.b]\nversion = '2'";
     let runtime = Config::parse(text).unwrap().into_builder().unwrap().build().await.unwrap();
     for (name, key) in [("a", "cache:a:k:{}v:1"), ("b", "cache:b:k:{}v:2")] {
-        let cache = runtime.caches().open(name, None).unwrap();
+        let cache = runtime.caches().cache(name).open().unwrap();
         assert_eq!(cache.entry_key("k").await.unwrap(), key);
         cache.set("k", "text", None).await.unwrap();
         cache.get_or_insert_with("k", || async { 1 }).await.unwrap_err();
     }
-}
-
-#[tokio::test]
-async fn config_of_one_cache_keeps_its_pins_under_another_policy() {
-    let config = Config::parse("version = 1\n[cache]\nexpire = '1h'\npin = ['expire']\n[caches.sessions]\nnear = false").unwrap();
-    let runtime = config.into_builder().unwrap().cache_policy(crate::cache::CachePolicy::default()).build().await.unwrap();
-    let sessions = || runtime.caches().cache("sessions");
-    assert_eq!(sessions().open().unwrap().expire(), Some(std::time::Duration::from_hours(1)));
-    assert!(matches!(sessions().expire(None).open(), Err(Error::Denied(_))));
 }

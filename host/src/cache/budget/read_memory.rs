@@ -304,7 +304,7 @@ mod tests {
 
     use super::*;
     use crate::cache::tests::delivered;
-    use crate::cache::{CacheLimits, CacheOptions, CachePolicy, Caches, Found, Herd};
+    use crate::cache::{CacheLimits, CacheSettings, Caches, Found, Herd};
     use crate::cbor;
     use crate::store::memory::MemoryStore;
 
@@ -317,7 +317,7 @@ mod tests {
     /// Caches with values of up to 64 KiB, for a guest with this much memory.
     fn caches(bytes: usize) -> Caches {
         let limits = CacheLimits { value_bytes: 64 * KIB, batch_bytes: 256 * KIB, ..CacheLimits::default() };
-        let caches = Caches::new(Arc::new(MemoryStore::new())).with_policy(CachePolicy { limits, ..CachePolicy::default() });
+        let caches = Caches::new(Arc::new(MemoryStore::new())).with_defaults(CacheSettings::default().limits(limits)).unwrap();
         caches.with_guest_memory(bytes as u64)
     }
 
@@ -379,7 +379,7 @@ mod tests {
     #[tokio::test]
     async fn undelivered_values_count_until_they_are_taken() {
         let caches = caches(1024 * KIB);
-        let cache = caches.open("pages", None).unwrap();
+        let cache = caches.cache("pages").open().unwrap();
         cache.set_bytes("packed", &vec![0; 60 * KIB], None).await.unwrap();
         cache.set_bytes("noise", &noise(60 * KIB), None).await.unwrap();
         for key in ["packed", "noise"] {
@@ -388,7 +388,7 @@ mod tests {
             let keys = [key.to_owned(), "none".to_owned()];
             let many = cache.guest_get_many(&keys).await;
             assert_eq!(free(memory(&cache)), 1024 - 5 * 60, "{key}");
-            let found = caches.open("pages", None).unwrap().guest_lookup(key, Duration::ZERO).await.unwrap();
+            let found = caches.cache("pages").open().unwrap().guest_lookup(key, Duration::ZERO).await.unwrap();
             assert_eq!(free(memory(&cache)), 1024 - 6 * 60, "the caches of a guest share its memory");
             assert!(matches!({ found }, Found::Hit(value) if value.len() > 60 * KIB));
             assert_eq!(delivered(many).iter().flatten().count(), 1);
@@ -403,7 +403,7 @@ mod tests {
 
     #[tokio::test]
     async fn queued_value_counts_until_it_is_dropped() {
-        let cache = caches(1024 * KIB).open("pages", None).unwrap();
+        let cache = caches(1024 * KIB).cache("pages").open().unwrap();
         cache.set_bytes("noise", &noise(60 * KIB), None).await.unwrap();
         let value = cache.guest_get("noise").await.deliver();
         assert_eq!(free(memory(&cache)), 1024 - 60);
@@ -414,7 +414,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn entries_that_arrive_with_a_claim_wait_for_memory() {
         let caches = caches(100 * KIB);
-        let [reader, writer] = [(); 2].map(|()| caches.open("pages", None).unwrap());
+        let [reader, writer] = [(); 2].map(|()| caches.cache("pages").open().unwrap());
         let Found::Vacant(vacancy) = writer.lookup_cbor("a", None, Duration::ZERO).await.unwrap() else { panic!("a is set") };
         let waiting = tokio::spawn(async move { reader.guest_lookup("a", Duration::from_mins(1)).await });
         sleep(Duration::from_millis(100)).await;
@@ -435,9 +435,9 @@ mod tests {
     async fn stale_values_of_vacancies_are_limited() {
         let caches = caches(100 * KIB);
         let second = Duration::from_secs(1);
-        let options =
-            CacheOptions::default().herd(Herd { herd_timeout: 60 * second, extend_timeout: 60 * second }).expire(second);
-        let cache = caches.open("pages", Some(options)).unwrap();
+        let settings =
+            CacheSettings::default().herd(Herd { herd_timeout: 60 * second, extend_timeout: 60 * second }).expire(second);
+        let cache = caches.cache("pages").settings(settings).open().unwrap();
         for key in ["a", "b"] {
             cache.set_bytes(key, &noise(60 * KIB), None).await.unwrap();
         }
@@ -465,7 +465,7 @@ mod tests {
         fn reads_within_any_memory_end(calls in prop::collection::vec(call(), 1..40), kib in 0..600_usize) {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
             runtime.block_on(async {
-                let cache = caches(kib * KIB).open("pages", None).unwrap();
+                let cache = caches(kib * KIB).cache("pages").open().unwrap();
                 let size = |key: &str| match key {
                     "none" => None,
                     "tiny" => Some(10),

@@ -98,7 +98,7 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
     use super::*;
-    use crate::cache::{CacheOptions, Found};
+    use crate::cache::Found;
     use crate::error::Error;
     use crate::store::memory::MemoryStore;
 
@@ -119,7 +119,7 @@ mod tests {
 
     #[tokio::test]
     async fn write_quota_counts_what_the_store_gets() {
-        let cache = caches(u64::MAX).open("pages", None).unwrap();
+        let cache = caches(u64::MAX).cache("pages").open().unwrap();
         let size = async |key: &str| {
             let stored = cache.inner.store.get(&cache.entry_key(key).await.unwrap()).await.unwrap().unwrap();
             (cache.entry_key(key).await.unwrap().len() + stored.len()) as u64
@@ -143,13 +143,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn write_over_the_quota_is_refused_until_the_next_day() {
         let caches = caches(2_000);
-        let cache = caches.open("pages", Some(CacheOptions::default().compressor("none"))).unwrap();
+        let cache = caches.cache("pages").compressor("none").open().unwrap();
         let (large, small) = (vec![0; 1_500], vec![0; 100]);
         cache.set_bytes("a", &large, None).await.unwrap();
         assert!(is_refused(cache.set_bytes("b", &large, None).await));
         assert!(is_refused(cache.set_many([("b", &large[..])], None).await));
         assert!(!cache.exists("b").await.unwrap(), "nothing was sent");
-        let other = caches.open("others", None).unwrap();
+        let other = caches.cache("others").open().unwrap();
         let Found::Vacant(vacancy) = other.lookup::<u8>("b", Duration::ZERO).await.unwrap() else { panic!("b is set") };
         assert!(is_refused(vacancy.fail(&"why ".repeat(200), DAY).await), "all caches of a guest share the quota");
         cache.set_bytes("b", &small, None).await.unwrap();
@@ -159,7 +159,7 @@ mod tests {
 
     #[tokio::test]
     async fn write_quota_counts_the_names_of_tags() {
-        let cache = caches(10_000).open("pages", None).unwrap();
+        let cache = caches(10_000).cache("pages").open().unwrap();
         for n in 0.. {
             assert!(n < 100, "tags are not counted");
             let tag = format!("{n:0>128}");

@@ -273,7 +273,7 @@ impl Vacancy {
     /// or the next caller tries at once. If this caller has itself waited for a computation that gave no value, all callers that
     /// still wait get [`Found::Failed`](crate::cache::Found::Failed), so that they do not try one after another.
     ///
-    /// Returns the value to use in place of the error, if the tuning allows one: the stale value, or the entry's new value if it
+    /// Returns the value to use in place of the error, if the settings allow one: the stale value, or the entry's new value if it
     /// was set meanwhile.
     ///
     /// # Errors
@@ -294,7 +294,7 @@ impl Vacancy {
         Ok(self.report_failure(why).await?.1)
     }
 
-    /// Reports a failure as the tuning says. Returns false if the entry was set or deleted meanwhile, and the value to use in place
+    /// Reports a failure as the settings say. Returns false if the entry was set or deleted meanwhile, and the value to use in place
     /// of the error.
     pub(in crate::cache) async fn report_failure(&self, why: &str) -> Result<(bool, Option<Bytes>), Error> {
         let (is_current, stale) = self.record_as_tuned(why).await?;
@@ -314,7 +314,7 @@ impl Vacancy {
         self.permit.give_up();
     }
 
-    /// Records a failure if the tuning has a pause for it. Returns false if the claim was void, and the stale entry.
+    /// Records a failure if the settings have a pause for it. Returns false if the claim was void, and the stale entry.
     async fn record_as_tuned(&self, why: &str) -> Result<(bool, Option<&Bytes>), Error> {
         let rules = &self.cache.inner.expiry.rules;
         if rules.cache_failures().is_some() {

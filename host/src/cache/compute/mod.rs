@@ -207,7 +207,7 @@ impl Cache {
             }
             None
         });
-        let time_limit = self.inner.resilience.longest_refresh().min(MAX_TIME);
+        let time_limit = self.inner.outage.refresh_timeout.min(MAX_TIME);
         let (sender, mut receiver) = oneshot::channel();
         let (cache, has_stale) = (self.clone(), stale.is_some());
         let computation = if has_stale { vacancy.background_computation() } else { vacancy.computation() };
@@ -234,7 +234,7 @@ impl Cache {
         let Some(stale) = stale else {
             return receiver.await.unwrap_or_else(|_| Err(ComputeError::Failed("it panicked".to_owned())));
         };
-        let soft_timeout = self.inner.resilience.soft().min(MAX_TIME);
+        let soft_timeout = self.inner.outage.soft_timeout.min(MAX_TIME);
         if !soft_timeout.is_zero()
             && let Ok(Ok(Ok(value))) = timeout(soft_timeout, &mut receiver).await
         {

@@ -236,7 +236,7 @@ impl Cache {
     /// Drops the expired copies of entries that were just read from the store without a comparison, so that no outage brings them
     /// back.
     pub(super) fn drop_expired_copies<'k>(&self, keys: impl Iterator<Item = &'k str>) {
-        if self.inner.resilience.max_copy_age().is_some()
+        if self.inner.outage.max_copy_age().is_some()
             && self.inner.near.opened.get().is_some()
             && let Some(near) = self.near_cache()
         {

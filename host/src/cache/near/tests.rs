@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::super::{CacheOptions, Caches};
+use super::super::Caches;
 use super::*;
 use crate::envelope::StageId;
 use crate::store::memory::MemoryStore;
@@ -149,7 +149,7 @@ fn near_copies_stay_within_their_limit() {
 async fn near_cache_tracks_nothing_before_the_first_read() {
     let caches = Caches::new(Arc::new(MemoryStore::new()));
     for near in [true, false] {
-        let cache = caches.open("pages", Some(CacheOptions { near: Some(near), ..CacheOptions::default() })).unwrap();
+        let cache = caches.cache("pages").near(near).open().unwrap();
         cache.set("a", &1, None).await.unwrap();
         cache.delete("a").await.unwrap();
         cache.clear().await.unwrap();

@@ -3,16 +3,10 @@
 use std::fmt;
 
 use super::stage_id;
-use crate::cache::options::{CacheOptions, EnvelopeChoice, Pins, pinned};
+use crate::cache::options::EnvelopeChoice;
 use crate::envelope::StageId;
-use crate::error::{Error, Invalid, StageKind};
+use crate::error::{Error, StageKind};
 use crate::stage::{Compressor, Registered, Serializer, StageChoice, Stages};
-
-impl EnvelopeChoice {
-    fn is_none(self) -> bool {
-        self == Self::None
-    }
-}
 
 impl fmt::Display for EnvelopeChoice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -22,61 +16,6 @@ impl fmt::Display for EnvelopeChoice {
             Self::None => "`none`",
         })
     }
-}
-
-/// The requested formats, checked against a policy.
-#[derive(Debug)]
-pub(in crate::cache) struct Choices {
-    /// Whether entries have no envelope.
-    pub(in crate::cache) bare: bool,
-    serializers: Vec<StageChoice>,
-    compressors: Vec<StageChoice>,
-}
-
-/// Checks the requested envelope and further stages against the platform's defaults and pins.
-pub(in crate::cache) fn choices(defaults: &CacheOptions, pins: Pins, request: &CacheOptions) -> Result<Choices, Error> {
-    let standard = |choice| if choice == EnvelopeChoice::Default { EnvelopeChoice::Standard } else { choice };
-    let default = standard(defaults.envelope);
-    let envelope = if request.envelope == EnvelopeChoice::Default { default } else { request.envelope };
-    pinned("envelope", pins.envelope, default, envelope, |choice| choice.to_string())?;
-    let reads = |kind, part, pin, defaults: &Vec<StageChoice>, request: Option<&Vec<StageChoice>>, default: &StageChoice| {
-        let resolve = |choice: &StageChoice| {
-            if *choice == StageChoice::Default { default.named(kind) } else { choice.clone() }
-        };
-        let defaults: Vec<_> = defaults.iter().map(resolve).collect();
-        let request = request.map_or_else(|| defaults.clone(), |request| request.iter().map(resolve).collect());
-        pinned(part, pin, &defaults, &request, |choices| list_names(choices))?;
-        // Compressors recognise their output. The same bytes can be a value for two serializers.
-        if envelope.is_none() && kind == StageKind::Serializer && !request.is_empty() {
-            return Err(Error::from(Invalid::NeedsEnvelope { what: part }));
-        }
-        Ok(request)
-    };
-    let none = Vec::new();
-    Ok(Choices {
-        bare: envelope.is_none(),
-        serializers: reads(
-            StageKind::Serializer,
-            "reads-serializers",
-            pins.reads_serializers,
-            defaults.reads_serializers.as_ref().unwrap_or(&none),
-            request.reads_serializers.as_ref(),
-            &defaults.serializer,
-        )?,
-        compressors: reads(
-            StageKind::Compressor,
-            "reads-compressors",
-            pins.reads_compressors,
-            defaults.reads_compressors.as_ref().unwrap_or(&none),
-            request.reads_compressors.as_ref(),
-            &defaults.compressor,
-        )?,
-    })
-}
-
-fn list_names(choices: &[StageChoice]) -> String {
-    let names: Vec<_> = choices.iter().map(ToString::to_string).collect();
-    format!("[{}]", names.join(", "))
 }
 
 /// What decides which value the bytes of an entry stand for: the further compressors if entries are bare, the ids of the serializer
@@ -93,10 +32,14 @@ pub(in crate::cache) struct Formats {
 }
 
 impl Formats {
-    pub(in crate::cache) fn new(stages: &Stages, choices: &Choices) -> Result<Self, Error> {
-        let Choices { bare, serializers, compressors } = choices;
+    pub(in crate::cache) fn new(
+        stages: &Stages,
+        bare: bool,
+        serializers: &[StageChoice],
+        compressors: &[StageChoice],
+    ) -> Result<Self, Error> {
         Ok(Self {
-            bare: *bare,
+            bare,
             serializers: serializers.iter().map(|choice| stages.serializer(choice)).collect::<Result<_, _>>()?,
             compressors: compressors.iter().map(|choice| stages.compressor(choice)).collect::<Result<_, _>>()?,
         })

@@ -78,7 +78,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::cache::{Cache, CacheOptions, Caches, Herd, Key};
+    use crate::cache::{Cache, CacheSettings, Caches, Herd, Key};
     use crate::envelope::{Envelope, StageId, digests};
     use crate::error::{Corrupt, Error, StageKind};
     use crate::stage::{Compressor, Identity, MaybeReady, Serializer, Stages};
@@ -137,8 +137,8 @@ mod tests {
 
     fn with_identity(store: &Arc<MemoryStore>) -> Cache {
         let herd = Herd { herd_timeout: Duration::from_secs(1), extend_timeout: Duration::from_secs(1) };
-        let options = CacheOptions { identity: "wrong".into(), herd: Some(herd), ..CacheOptions::default() };
-        caches(store, None).open("pages", Some(options)).unwrap()
+        let settings = CacheSettings::default().identity("wrong").herd(herd);
+        caches(store, None).cache("pages").settings(settings).open().unwrap()
     }
 
     fn is_another_keys<T: std::fmt::Debug>(result: Result<T, Error>) -> bool {
@@ -184,12 +184,8 @@ mod tests {
         let store = Arc::new(MemoryStore::new());
         for (serializer, compressor, kind) in [("wrong", "none", StageKind::Serializer), ("cbor", "wrong", StageKind::Compressor)]
         {
-            let of = |version| {
-                let (serializer, compressor) = (serializer.into(), compressor.into());
-                caches(&store, version)
-                    .open("pages", Some(CacheOptions { serializer, compressor, ..CacheOptions::default() }))
-                    .unwrap()
-            };
+            let of =
+                |version| caches(&store, version).cache("pages").serializer(serializer).compressor(compressor).open().unwrap();
             of(Some("1")).set("a", "0", None).await.unwrap();
             assert_eq!(of(Some("1")).get::<String>("a").await.unwrap().unwrap(), "0");
             assert_eq!(of(None).get::<String>("a").await.unwrap().unwrap(), "0", "its format never changes");
@@ -216,7 +212,7 @@ mod tests {
             let stored = store.get("cache:pages:a").await.unwrap().unwrap();
             (stored[4], digests(&stored).key.is_some())
         };
-        Caches::new(store.clone()).open("pages", None).unwrap().set("a", &1, None).await.unwrap();
+        Caches::new(store.clone()).cache("pages").open().unwrap().set("a", &1, None).await.unwrap();
         assert_eq!(recorded().await, (1, false));
         with_identity(&store).set("a", &1, None).await.unwrap();
         assert_eq!(recorded().await, (4, true));

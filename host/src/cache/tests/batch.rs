@@ -41,7 +41,7 @@ impl Source {
 
 fn processes<const N: usize>() -> (Arc<UnreliableStore>, [Cache; N]) {
     let store = Arc::new(UnreliableStore::slow());
-    (store.clone(), [(); N].map(|()| Caches::new(store.clone()).open("pages", None).unwrap()))
+    (store.clone(), [(); N].map(|()| Caches::new(store.clone()).cache("pages").open().unwrap()))
 }
 
 fn kinds<T>(found: &[Found<T>]) -> String {
@@ -228,8 +228,7 @@ async fn batch_is_not_stored_if_its_tag_is_invalidated_meanwhile() {
 #[tokio::test(start_paused = true)]
 async fn batch_makes_and_reads_copies() {
     let (store, source) = (Arc::new(UnreliableStore::default()), Source::default());
-    let cache =
-        Caches::new(store.clone()).open("pages", Some(CacheOptions { near: Some(true), ..CacheOptions::default() })).unwrap();
+    let cache = Caches::new(store.clone()).cache("pages").near(true).open().unwrap();
     for _ in 0..2 {
         source.get(&cache, "ab").await.unwrap();
     }
@@ -243,8 +242,8 @@ async fn batch_makes_and_reads_copies() {
 #[tokio::test(start_paused = true)]
 async fn batch_of_a_guest_stays_within_its_memory_and_the_size_of_a_call() {
     let limits = CacheLimits { value_bytes: 4096, batch_bytes: 4096, ..CacheLimits::default() };
-    let caches = caches().with_policy(CachePolicy { limits, ..CachePolicy::default() }).with_guest_memory(1024);
-    let cache = caches.open("pages", None).unwrap();
+    let caches = caches().with_defaults(CacheSettings::default().limits(limits)).unwrap().with_guest_memory(1024);
+    let cache = caches.cache("pages").open().unwrap();
     for key in ["a", "b", "c"] {
         cache.set(key, &key.repeat(3000), None).await.unwrap();
     }

@@ -7,9 +7,8 @@ const HERD: Herd = Herd { herd_timeout: SECOND, extend_timeout: SECOND };
 
 /// A platform with an expiry, herd protection, and tuning that needs it.
 fn platform() -> Caches {
-    let tuning = Tuning { jitter: 10, refresh_ahead: 100, ..Tuning::default() };
-    let defaults = CacheOptions::default().expire(10 * SECOND).herd(HERD).serializer("json").tuning(tuning);
-    caches().with_policy(CachePolicy { defaults, ..CachePolicy::default() })
+    let defaults = CacheSettings::default().expire(10 * SECOND).herd(HERD).serializer("json");
+    caches().with_defaults(defaults.expiry_jitter(10).refresh_ahead(100)).unwrap()
 }
 
 fn rules(cache: &Cache) -> String {
@@ -19,8 +18,7 @@ fn rules(cache: &Cache) -> String {
 #[test]
 fn builder_keeps_the_platforms_options_that_are_not_set() {
     let caches = platform();
-    let (opened, built) = (caches.open("c", None).unwrap(), caches.cache("c").open().unwrap());
-    assert_eq!(format!("{opened:?}"), format!("{built:?}"));
+    let opened = caches.cache("c").open().unwrap();
     let built = caches.cache("c").compressor("none").open().unwrap();
     let stages = [StageKind::Serializer, StageKind::Compressor].map(|kind| built.stage(kind).to_owned());
     assert_eq!((built.expire(), stages, rules(&built)), (Some(10 * SECOND), ["json", "none"].map(str::to_owned), rules(&opened)));
@@ -29,11 +27,11 @@ fn builder_keeps_the_platforms_options_that_are_not_set() {
 
 #[test]
 fn builder_setters_work_in_any_order() {
-    let options = CacheOptions::default().expire(SECOND).serializer("postcard");
+    let settings = CacheSettings::default().serializer("postcard");
     let caches = platform();
     let builders = [
-        caches.cache("c").options(options.clone()).expire(2 * SECOND).compressor("none"),
-        caches.cache("c").compressor("none").expire(2 * SECOND).options(options),
+        caches.cache("c").settings(settings.clone()).expire(2 * SECOND).compressor("none"),
+        caches.cache("c").compressor("none").expire(2 * SECOND).settings(settings),
     ];
     let [one, other] = builders.map(|builder| builder.open().unwrap());
     assert_eq!(format!("{one:?}"), format!("{other:?}"));
@@ -42,9 +40,9 @@ fn builder_setters_work_in_any_order() {
 
 #[test]
 fn builder_tuning_changes_only_what_is_set() {
-    let tuned = |tuning| rules(&caches().open("c", Some(CacheOptions::default().herd(HERD).tuning(tuning))).unwrap());
+    let expected = caches().cache("c").herd(HERD).expiry_jitter(20).refresh_ahead(100).cache_failures(SECOND).open().unwrap();
     let built = platform().cache("c").cache_failures(SECOND).expiry_jitter(20).open().unwrap();
-    assert_eq!(rules(&built), tuned(Tuning { jitter: 20, refresh_ahead: 100, failures: Some(SECOND), ..Tuning::default() }));
+    assert_eq!(rules(&built), rules(&expected));
     // Without herd protection, the platform's `refresh_ahead` does not apply. A request for it is an error.
     let built = platform().cache("c").herd(None).cache_failures(SECOND).open().unwrap();
     assert!(!rules(&built).contains("refresh_ahead"), "{built:?}");

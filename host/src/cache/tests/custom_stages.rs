@@ -71,14 +71,15 @@ fn failed(error: &Error) -> &StageError {
 
 fn with_identity(stage: impl Identity) -> Cache {
     let stages = Stages::builtin().with_identity("odd", Arc::new(stage)).unwrap();
-    caches().with_stages(stages).open("pages", options("odd", "cbor", "none")).unwrap()
+    caches().with_stages(stages).cache("pages").settings(staged("odd", "cbor", "none")).open().unwrap()
 }
 
 fn with(answer: Result<Vec<u8>, StageFault>) -> [Cache; 2] {
     let stage = Arc::new(Always(answer));
     let stages = Stages::builtin().with_serializer("odd", stage.clone()).unwrap().with_compressor("odd", stage).unwrap();
     let caches = caches().with_stages(stages);
-    [options("default", "odd", "none"), options("default", "cbor", "odd")].map(|options| caches.open("pages", options).unwrap())
+    [staged("default", "odd", "none"), staged("default", "cbor", "odd")]
+        .map(|settings| caches.cache("pages").settings(settings).open().unwrap())
 }
 
 #[tokio::test]
@@ -167,12 +168,12 @@ async fn stage_outputs_are_limited() {
     let limits = CacheLimits { value_bytes: 1000, ..CacheLimits::default() };
     let stage = Arc::new(Always(Ok(vec![0; 1001])));
     let stages = Stages::builtin().with_serializer("odd", stage.clone()).unwrap().with_compressor("odd", stage).unwrap();
-    let caches = caches().with_stages(stages).with_policy(CachePolicy { limits, ..Default::default() });
-    let cache = caches.open("pages", options("default", "odd", "none")).unwrap();
+    let caches = caches().with_stages(stages).with_defaults(CacheSettings::default().limits(limits)).unwrap();
+    let cache = caches.cache("pages").settings(staged("default", "odd", "none")).open().unwrap();
     let error = cache.set("a", &1, None).await.unwrap_err();
     assert_eq!(failed(&error).why, StageFault::Output { size: 1001, max: 1000 });
     // A compressor can make a value a little longer, but the decompressed value is limited.
-    let cache = caches.open("pages", options("default", "cbor", "odd")).unwrap();
+    let cache = caches.cache("pages").settings(staged("default", "cbor", "odd")).open().unwrap();
     cache.set("a", &1, None).await.unwrap();
     let error = cache.get::<u8>("a").await.unwrap_err();
     assert_eq!(failed(&error).why, StageFault::Output { size: 1001, max: 1000 });

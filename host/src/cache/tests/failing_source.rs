@@ -17,7 +17,7 @@ async fn fail() -> Result<u8, &'static str> {
 }
 
 fn processes(store: &Arc<UnreliableStore>) -> [Cache; 10] {
-    [(); 10].map(|()| Caches::new(store.clone()).open("pages", None).unwrap())
+    [(); 10].map(|()| Caches::new(store.clone()).cache("pages").open().unwrap())
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,7 +48,7 @@ async fn waiters_do_not_pile_up_under_steady_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn waiters_learn_of_panics_and_timeouts() {
-    let cache = caches().with_resilience(Resilience::default().refresh_timeout(SECOND)).open("pages", None).unwrap();
+    let cache = caches().with_defaults(CacheSettings::default().refresh_timeout(SECOND)).unwrap().cache("pages").open().unwrap();
     let began = Instant::now();
     join_all((0..9).map(|_| cache.get_or_refresh_with("a", std::future::pending::<Result<u8, &str>>))).await;
     let panics = || async { Ok::<_, &str>(fail().await.unwrap()) };

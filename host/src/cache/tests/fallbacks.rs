@@ -99,7 +99,8 @@ async fn unreadable_entry_is_not_replaced_after_a_newer_write() {
 
 #[tokio::test]
 async fn unreadable_entry_is_an_error_if_the_setting_says_so() {
-    let cache = caches().with_resilience(Resilience::default().replace_unreadable(false)).open("pages", None).unwrap();
+    let cache =
+        caches().with_defaults(CacheSettings::default().replace_unreadable(false)).unwrap().cache("pages").open().unwrap();
     cache.set("a", "text", None).await.unwrap();
     assert!(matches!(cache.get_or_insert_with("a", || async { 1 }).await, Err(Error::Invalid(Invalid::Type { .. }))));
     assert_eq!(cache.get("a").await, Ok(Some("text".to_owned())));
@@ -147,7 +148,7 @@ async fn value_that_cannot_be_stored_is_shared_and_counted() {
     let recorder = TestRecorder::of("bellwether_");
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let limits = CacheLimits { value_bytes: 10, key_bytes: 3, ..CacheLimits::default() };
-    let cache = caches().with_policy(CachePolicy { limits, ..CachePolicy::default() }).open("pages", None).unwrap();
+    let cache = caches().with_defaults(CacheSettings::default().limits(limits)).unwrap().cache("pages").open().unwrap();
     assert_eq!(computations(std::slice::from_ref(&cache)).await, 1);
     assert_eq!(cache.get_or_insert_with("too long", || async { 1 }).await, Ok(1));
     assert_eq!((count(&recorder, "not_stored"), count(&recorder, "compute_without_store")), (1, 1));
@@ -209,8 +210,8 @@ async fn tag_of_a_computation_lasts_until_minutes_after_it() {
 #[tokio::test]
 async fn guest_replaces_only_the_value_that_it_has_rejected() {
     let caches = caches();
-    let cache = caches.open("pages", None).unwrap();
-    let strict = caches.with_resilience(Resilience::default().replace_unreadable(false)).open("pages", None).unwrap();
+    let cache = caches.cache("pages").open().unwrap();
+    let strict = caches.with_defaults(CacheSettings::default().replace_unreadable(false)).unwrap().cache("pages").open().unwrap();
     let rejection = [crc32fast::hash(&[1])];
     let lookup =
         async |cache: &Cache| cache.guest_lookup_many(&["a".into()], SECOND, &rejection).await.map(|mut found| found.remove(0));

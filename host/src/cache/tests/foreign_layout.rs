@@ -1,11 +1,11 @@
 //! Caches in another program's layout.
 
 use super::*;
-use crate::lock::{LockOptions, Locks};
+use crate::lock::Locks;
 use crate::names::KeyPrefixes;
 
-fn layout(prefixes: &[&str]) -> ForeignLayout {
-    ForeignLayout::default().key_prefixes(KeyPrefixes::new(prefixes.iter().copied()).unwrap())
+fn layout(prefixes: &[&str]) -> CacheSettings {
+    CacheSettings::default().layout(ForeignLayout::default().key_prefixes(KeyPrefixes::new(prefixes.iter().copied()).unwrap()))
 }
 
 fn bare(caches: &Caches) -> CacheBuilder {
@@ -14,7 +14,7 @@ fn bare(caches: &Caches) -> CacheBuilder {
 
 #[tokio::test]
 async fn foreign_keys_are_unescaped_and_stay_within_their_prefixes() {
-    let caches = caches().with_prefix(Prefix::new("t1:").unwrap()).with_layout_of("users", layout(&["user:", "c"])).unwrap();
+    let caches = caches().with_prefix(Prefix::new("t1:").unwrap()).with_settings("users", layout(&["user:", "c"])).unwrap();
     let users = bare(&caches).open().unwrap();
     assert_eq!(users.entry_key("user:{7} %").await.unwrap(), "t1:user:{7} %");
     for key in ["job", "cache:pages:a", "user:{7}:bellwether:at:fence"] {
@@ -26,8 +26,8 @@ async fn foreign_keys_are_unescaped_and_stay_within_their_prefixes() {
 #[tokio::test]
 async fn foreign_layout_lists_and_clears_only_its_own_keys() {
     let store = Arc::new(MemoryStore::new());
-    let caches = Caches::new(store.clone()).with_layout_of("users", layout(&["user:", "c"])).unwrap();
-    let (users, pages) = (bare(&caches).open().unwrap(), caches.open("pages", None).unwrap());
+    let caches = Caches::new(store.clone()).with_settings("users", layout(&["user:", "c"])).unwrap();
+    let (users, pages) = (bare(&caches).open().unwrap(), caches.cache("pages").open().unwrap());
     pages.set("a", &1, None).await.unwrap();
     store.set(&Entry { key: "other".into(), bytes: "1".into() }, None).await.unwrap();
     for key in ["user:1%41", "user:2", "cart"] {
@@ -44,7 +44,7 @@ async fn foreign_layout_lists_and_clears_only_its_own_keys() {
 
 #[tokio::test]
 async fn foreign_layout_refuses_what_does_not_fit() {
-    let caches = caches().with_layout_of("users", layout(&["user:"])).unwrap();
+    let caches = caches().with_settings("users", layout(&["user:"])).unwrap();
     for (cache, remedy) in [
         (bare(&caches).envelope(EnvelopeChoice::Standard), "set `envelope`"),
         (bare(&caches).identity("default"), "set `identity`"),
@@ -55,18 +55,19 @@ async fn foreign_layout_refuses_what_does_not_fit() {
         assert!(why.contains(remedy), "{why}");
     }
     for prefix in ["u", "user:admin:"] {
-        assert!(caches.with_layout_of("others", layout(&[prefix])).unwrap_err().to_string().contains("also belong"));
+        assert!(caches.with_settings("others", layout(&[prefix])).unwrap_err().to_string().contains("also belong"));
     }
-    let locks = Locks::new(Arc::new(MemoryStore::new())).apart_from(&layout(&["user:"]).key_prefixes);
-    assert!(matches!(locks.open("user:1", LockOptions::default()), Err(Error::Invalid(Invalid::WithinKeyPrefixes { .. }))));
-    assert!(locks.open_many(["a", "user:1"], LockOptions::default()).is_err());
-    locks.open("users", LockOptions::default()).unwrap();
+    let locks = Locks::new(Arc::new(MemoryStore::new())).apart_from(&KeyPrefixes::new(["user:"]).unwrap());
+    assert!(matches!(locks.lock("user:1").try_acquire().await, Err(Error::Invalid(Invalid::WithinKeyPrefixes { .. }))));
+    assert!(locks.multi_lock(["a", "user:1"]).try_acquire().await.is_err());
+    locks.lock("users").try_acquire().await.unwrap();
 }
 
 #[tokio::test]
 async fn optional_compression_keeps_every_value_also_one_that_looks_compressed() {
     let store = Arc::new(MemoryStore::new());
-    let caches = Caches::new(store.clone()).with_layout_of("users", ForeignLayout::default().optional_compression(true)).unwrap();
+    let optional = CacheSettings::default().layout(ForeignLayout::default().optional_compression(true));
+    let caches = Caches::new(store.clone()).with_settings("users", optional).unwrap();
     let users = bare(&caches).serializer("none").compressor("zlib").open().unwrap();
     let stored = async |value: &[u8]| {
         users.set_bytes("a", value, None).await.unwrap();

@@ -44,7 +44,7 @@ async fn joined_gets_have_their_own_errors_and_defer_large_and_stale_values() {
 #[tokio::test]
 async fn joined_gets_are_not_limited_by_the_size_of_a_call() {
     let limits = CacheLimits { batch_bytes: 2_500, ..CacheLimits::default() };
-    let cache = caches().with_policy(CachePolicy { limits, ..CachePolicy::default() }).cache("pages").open().unwrap();
+    let cache = caches().with_defaults(CacheSettings::default().limits(limits)).unwrap().cache("pages").open().unwrap();
     for key in ["a", "b", "c"] {
         cache.set(key, &key.repeat(1_000), None).await.unwrap();
     }

@@ -7,8 +7,8 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
 fn herd(caches: &Caches) -> Cache {
-    let herd = Some(Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND });
-    caches.open("pages", Some(CacheOptions { herd, expire: Some(10 * SECOND), ..CacheOptions::default() })).unwrap()
+    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
+    caches.cache("pages").herd(herd).expire(10 * SECOND).open().unwrap()
 }
 
 async fn pass(time: Duration) {
@@ -140,8 +140,8 @@ async fn clones_share_their_claims_and_vacancies_do_not() {
 #[tokio::test(start_paused = true)]
 async fn herd_entry_without_expiry_is_never_claimed() {
     let caches = caches();
-    let herd = Some(Herd { herd_timeout: SECOND, extend_timeout: SECOND });
-    let cache = caches.open("pages", Some(CacheOptions { herd, ..CacheOptions::default() })).unwrap();
+    let herd = Herd { herd_timeout: SECOND, extend_timeout: SECOND };
+    let cache = caches.cache("pages").herd(herd).open().unwrap();
     cache.set("a", &1, None).await.unwrap();
     cache.set("b", &1, Some(SECOND)).await.unwrap();
     assert_eq!(cache.ttl("a").await.unwrap(), Ttl::Persistent);
@@ -167,7 +167,7 @@ async fn stale_value_is_gone_after_the_herd_timeout() {
 #[tokio::test(start_paused = true)]
 async fn cache_without_herd_protection_reads_the_same_entries() {
     let caches = caches();
-    let (with, without) = (herd(&caches), caches.open("pages", None).unwrap());
+    let (with, without) = (herd(&caches), caches.cache("pages").open().unwrap());
     with.set("a", &1, None).await.unwrap();
     without.set("b", &2, None).await.unwrap();
     pass(12 * SECOND).await;
@@ -182,7 +182,7 @@ async fn cache_without_herd_protection_reads_the_same_entries() {
 async fn failed_get_many_leaves_its_claims_to_the_next_reader() {
     let store = Arc::new(MemoryStore::new());
     let limits = CacheLimits { batch_bytes: 100, ..CacheLimits::default() };
-    let caches = Caches::new(store.clone()).with_policy(CachePolicy { limits, ..CachePolicy::default() });
+    let caches = Caches::new(store.clone()).with_defaults(CacheSettings::default().limits(limits)).unwrap();
     let [one, other] = [herd(&caches), herd(&caches)];
     let damaged = one.entry_key("damaged").await.unwrap();
     for failing in ["damaged", "large", "text"] {
@@ -279,9 +279,9 @@ async fn undelivered_read_leaves_its_claims_to_the_next_reader() {
 #[tokio::test(start_paused = true)]
 async fn answer_is_stored_even_after_the_stale_value_expired() {
     let caches = caches();
-    let herd = Some(Herd { herd_timeout: 5 * SECOND, extend_timeout: 60 * SECOND });
-    let options = Some(CacheOptions { herd, expire: Some(10 * SECOND), ..CacheOptions::default() });
-    let [one, other] = [0; 2].map(|_| caches.open("pages", options.clone()).unwrap());
+    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 60 * SECOND };
+    let settings = CacheSettings::default().herd(herd).expire(10 * SECOND);
+    let [one, other] = [0; 2].map(|_| caches.cache("pages").settings(settings.clone()).open().unwrap());
     for late in [false, true] {
         one.set_many([("a", 1), ("b", 1), ("c", 1)], None).await.unwrap();
         pass(14 * SECOND).await;

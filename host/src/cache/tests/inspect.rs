@@ -9,12 +9,12 @@ const SECOND: Duration = Duration::from_secs(1);
 #[tokio::test]
 async fn listing_shows_the_stages_that_wrote_each_entry() {
     let caches = caches();
-    let json = caches.open("pages", options("default", "json", "zlib")).unwrap();
+    let json = caches.cache("pages").settings(staged("default", "json", "zlib")).open().unwrap();
     json.set("a:{1}", &page(1), Some(Duration::from_mins(1))).await.unwrap();
     json.set(Key::with_content("b", &1).unwrap(), &1, None).await.unwrap();
-    let bare = CacheOptions { envelope: EnvelopeChoice::None, ..options("default", "json", "none").unwrap() };
-    caches.open("pages", Some(bare)).unwrap().set("c", "plain", None).await.unwrap();
-    caches.open("other", None).unwrap().set("d", &1, None).await.unwrap();
+    let bare = staged("default", "json", "none").envelope(EnvelopeChoice::None);
+    caches.cache("pages").settings(bare).open().unwrap().set("c", "plain", None).await.unwrap();
+    caches.cache("other").open().unwrap().set("d", &1, None).await.unwrap();
 
     let listing = json.list("*", 10).await.unwrap();
     assert!(!listing.more);
@@ -75,14 +75,14 @@ async fn stats_count_placeholders_and_failures_apart() {
 }
 
 fn cache_of(caches: &Caches, serializer: &str, compressor: &str) -> Cache {
-    caches.open("pages", options("default", serializer, compressor)).unwrap()
+    caches.cache("pages").settings(staged("default", serializer, compressor)).open().unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn lifetime_tells_stale_from_expired() {
     let caches = Caches::new(Arc::new(MemoryStore::new()));
-    let herd = Some(Herd { herd_timeout: HOUR, extend_timeout: 10 * SECOND });
-    let cache = caches.open("c", Some(CacheOptions { herd, ..CacheOptions::default() })).unwrap();
+    let herd = Herd { herd_timeout: HOUR, extend_timeout: 10 * SECOND };
+    let cache = caches.cache("c").herd(herd).open().unwrap();
     assert_eq!(cache.lifetime("k").await.unwrap(), None);
     cache.set("k", &1, Some(10 * SECOND)).await.unwrap();
     cache.set("for ever", &1, None).await.unwrap();
@@ -106,7 +106,7 @@ async fn lifetime_tells_stale_from_expired() {
 #[tokio::test(start_paused = true)]
 async fn lifetime_without_herd_protection_is_the_ttl() {
     let caches = Caches::new(Arc::new(MemoryStore::new()));
-    let cache = caches.open("c", None).unwrap();
+    let cache = caches.cache("c").open().unwrap();
     cache.set("k", &1, Some(HOUR)).await.unwrap();
     assert_eq!(cache.lifetime("k").await.unwrap(), Some(Lifetime { fresh: Some(HOUR), kept: Some(HOUR) }));
     // A placeholder is not an entry.

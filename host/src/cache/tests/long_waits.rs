@@ -19,7 +19,7 @@ async fn long_wait_for_a_value_is_shown_while_it_lasts() {
         for op in [Op::Claim, Op::GetMany, Op::OtherRead].into_iter().filter(|_| is_away) {
             store.fail(op, Fault::Refused, 100_000);
         }
-        let cache = Caches::new(store).open("pages", None).unwrap();
+        let cache = Caches::new(store).cache("pages").open().unwrap();
         let Found::<u8>::Vacant(vacancy) = cache.lookup("home", Duration::MAX).await.unwrap() else { panic!("it is missing") };
         assert_eq!(vacancy.is_claimed(), !is_away);
         let wait = |number: u8| {

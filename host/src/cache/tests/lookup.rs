@@ -14,7 +14,7 @@ const LONG: Duration = Duration::from_hours(1);
 /// Two handles that share nothing but the store, like those of two processes.
 fn both() -> [Cache; 2] {
     let store = Arc::new(MemoryStore::new());
-    [Caches::new(store.clone()), Caches::new(store)].map(|caches| caches.open("pages", None).unwrap())
+    [Caches::new(store.clone()), Caches::new(store)].map(|caches| caches.cache("pages").open().unwrap())
 }
 
 async fn vacancy(cache: &Cache, wait: Duration) -> Vacancy {
@@ -208,9 +208,10 @@ async fn failed_fill_can_be_repeated_or_left_to_others() {
 /// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
 fn herds() -> [Cache; 2] {
     let store = Arc::new(MemoryStore::new());
-    let herd = Some(Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND });
-    let options = CacheOptions { herd, expire: Some(10 * SECOND), ..CacheOptions::default() };
-    [Caches::new(store.clone()), Caches::new(store)].map(|caches| caches.open("pages", Some(options.clone())).unwrap())
+    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
+    let settings = CacheSettings::default().herd(herd).expire(10 * SECOND);
+    [Caches::new(store.clone()), Caches::new(store)]
+        .map(|caches| caches.cache("pages").settings(settings.clone()).open().unwrap())
 }
 
 #[tokio::test(start_paused = true)]

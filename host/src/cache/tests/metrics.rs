@@ -10,12 +10,11 @@ async fn metrics_count_reads_writes_and_deletes() {
     let recorder = TestRecorder::of("bellwether_cache_");
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let store = Arc::new(MemoryStore::new());
-    let policy = CachePolicy { in_metrics: vec!["pages".to_owned()], ..CachePolicy::default() };
-    let caches = Caches::new(store.clone()).with_policy(policy);
-    let pages = caches.open("pages", options("default", "cbor", "none")).unwrap();
+    let caches = Caches::new(store.clone()).with_names_in_metrics(["pages"]);
+    let pages = caches.cache("pages").settings(staged("default", "cbor", "none")).open().unwrap();
     let many: Vec<String> = (0..1_000).map(|n| format!("cache {n}")).collect();
     for name in &many {
-        caches.open(name, None).unwrap().get::<u8>("a").await.unwrap();
+        caches.cache(name).open().unwrap().get::<u8>("a").await.unwrap();
     }
     pages.set("a", &1, None).await.unwrap();
     pages.set_many([("b", 2), ("c", 3)], None).await.unwrap();
@@ -72,7 +71,7 @@ async fn metrics_count_errors_by_stage() {
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let store = Arc::new(MemoryStore::new());
     let caches = Caches::new(store.clone());
-    let open = |serializer, compressor| caches.open("pages", options("default", serializer, compressor)).unwrap();
+    let open = |serializer, compressor| caches.cache("pages").settings(staged("default", serializer, compressor)).open().unwrap();
     open("json", "none").set_bytes("a", b"no JSON", None).await.unwrap_err();
     open("cbor", "zlib").set("", &1, None).await.unwrap_err();
     open("json", "none").set("a", &1, None).await.unwrap();
@@ -90,10 +89,10 @@ async fn metrics_count_errors_by_stage() {
 /// A cache with herd protection in two processes.
 fn herds() -> [Cache; 2] {
     let store = Arc::new(MemoryStore::new());
-    let herd = Some(Herd { herd_timeout: 60 * SECOND, extend_timeout: 10 * SECOND });
+    let herd = Herd { herd_timeout: 60 * SECOND, extend_timeout: 10 * SECOND };
     [Caches::new(store.clone()), Caches::new(store)].map(|caches| {
-        let options = CacheOptions { herd, expire: Some(10 * SECOND), compressor: StageChoice::None, ..CacheOptions::default() };
-        caches.open("pages", Some(options)).unwrap()
+        let settings = CacheSettings::default().herd(herd).expire(10 * SECOND).compressor(StageChoice::None);
+        caches.cache("pages").settings(settings).open().unwrap()
     })
 }
 

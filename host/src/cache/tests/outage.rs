@@ -37,7 +37,7 @@ async fn vacancy(cache: &Cache) -> Vacancy {
 #[tokio::test(start_paused = true)]
 async fn outage_has_each_process_compute_once_and_store_nothing() {
     let store = Arc::new(UnreliableStore::default());
-    let both = [Caches::new(store.clone()), Caches::new(store.clone())].map(|caches| caches.open("pages", None).unwrap());
+    let both = [Caches::new(store.clone()), Caches::new(store.clone())].map(|caches| caches.cache("pages").open().unwrap());
     both[0].set("a", &1, None).await.unwrap();
     store.go(true);
     let (began, computed) = (Instant::now(), AtomicUsize::new(0));
@@ -59,8 +59,8 @@ async fn outage_has_each_process_compute_once_and_store_nothing() {
 #[tokio::test(start_paused = true)]
 async fn outage_is_an_error_without_compute_without_store() {
     let store = Arc::new(UnreliableStore::default());
-    let caches = Caches::new(store.clone()).with_resilience(Resilience::default().compute_without_store(false));
-    let (cache, began) = (caches.open("pages", None).unwrap(), Instant::now());
+    let caches = Caches::new(store.clone()).with_defaults(CacheSettings::default().compute_without_store(false)).unwrap();
+    let (cache, began) = (caches.cache("pages").open().unwrap(), Instant::now());
     store.go(true);
     let computed = cache.get_or_try_insert_with("a", || async { Ok::<u8, &str>(1) }).await;
     assert!(matches!(computed, Err(ComputeError::Cache(error)) if away(&error)));
@@ -72,7 +72,7 @@ async fn outage_is_an_error_without_compute_without_store() {
 async fn computation_from_before_an_outage_stays_the_only_one() {
     let store = Arc::new(UnreliableStore::default());
     let caches = Caches::new(store.clone());
-    let (cache, computed) = (caches.open("pages", None).unwrap(), AtomicUsize::new(0));
+    let (cache, computed) = (caches.cache("pages").open().unwrap(), AtomicUsize::new(0));
     let late = async {
         sleep(SECOND / 2).await;
         store.go(true);
@@ -89,7 +89,7 @@ async fn computation_from_before_an_outage_stays_the_only_one() {
 #[tokio::test(start_paused = true)]
 async fn waiter_computes_itself_when_the_store_goes_away() {
     let store = Arc::new(UnreliableStore::default());
-    let [here, there] = [Caches::new(store.clone()), Caches::new(store.clone())].map(|it| it.open("pages", None).unwrap());
+    let [here, there] = [Caches::new(store.clone()), Caches::new(store.clone())].map(|it| it.cache("pages").open().unwrap());
     let theirs = vacancy(&there).await;
     assert!(theirs.is_claimed());
     let (began, computed) = (Instant::now(), AtomicUsize::new(0));
@@ -109,7 +109,7 @@ async fn waiter_computes_itself_when_the_store_goes_away() {
 #[tokio::test(start_paused = true)]
 async fn outage_lookup_retries_until_its_deadline_or_returns_a_vacancy() {
     let store = Arc::new(UnreliableStore::default());
-    let cache = Caches::new(store.clone()).open("pages", None).unwrap();
+    let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
     store.go(true);
     let began = Instant::now();
     assert!(away(&cache.lookup::<u8>("a", 10 * SECOND).await.unwrap_err()));
@@ -136,7 +136,7 @@ async fn outage_lookup_retries_until_its_deadline_or_returns_a_vacancy() {
 #[tokio::test(start_paused = true)]
 async fn outage_computes_entries_with_tags() {
     let store = Arc::new(UnreliableStore::default());
-    let cache = Caches::new(store.clone()).open("pages", None).unwrap().with_tags(["x"]).unwrap();
+    let cache = Caches::new(store.clone()).cache("pages").open().unwrap().with_tags(["x"]).unwrap();
     store.go(true);
     let computed = AtomicUsize::new(0);
     assert_eq!(compute(&cache, &computed, 1).await, Ok(1));
@@ -156,8 +156,7 @@ async fn outage_failures_are_shared_as_the_tuning_says() {
     let store = Arc::new(UnreliableStore::default());
     store.go(true);
     for failures in [None, Some(SECOND)] {
-        let tuning = Some(Tuning { failures, ..Tuning::default() });
-        let cache = Caches::new(store.clone()).open("pages", Some(CacheOptions { tuning, ..CacheOptions::default() })).unwrap();
+        let cache = Caches::new(store.clone()).cache("pages").cache_failures(failures).open().unwrap();
         let fail = || async {
             sleep(SECOND).await;
             Err::<u8, _>("no luck")
@@ -173,7 +172,7 @@ async fn outage_failures_are_shared_as_the_tuning_says() {
 #[tokio::test(start_paused = true)]
 async fn full_store_has_each_process_compute_for_itself() {
     let store = Arc::new(UnreliableStore::default());
-    let cache = Caches::new(store.clone()).open("pages", None).unwrap();
+    let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
     store.fail(Op::Claim, Fault::Full, usize::MAX);
     let computed = AtomicUsize::new(0);
     let values = join_all((0..8).map(|_| compute(&cache, &computed, 1))).await;
@@ -185,9 +184,9 @@ async fn full_store_has_each_process_compute_for_itself() {
 
 /// Two processes with copies that can be served up to this age in an outage.
 fn near(store: &Arc<UnreliableStore>, age: Duration) -> [Cache; 2] {
-    let options = CacheOptions { near: Some(true), ..CacheOptions::default() };
-    let caches = || Caches::new(store.clone()).with_resilience(Resilience::default().stale_copies(age));
-    [caches(), caches()].map(|caches| caches.open("pages", Some(options.clone())).unwrap())
+    let settings = CacheSettings::default().near(true);
+    let caches = || Caches::new(store.clone()).with_defaults(CacheSettings::default().stale_copies(age)).unwrap();
+    [caches(), caches()].map(|caches| caches.cache("pages").settings(settings.clone()).open().unwrap())
 }
 
 #[tokio::test(start_paused = true)]
@@ -259,7 +258,7 @@ async fn failed_delete_still_drops_the_copy_in_this_process() {
 #[tokio::test(start_paused = true)]
 async fn value_computed_before_a_delete_is_not_served_after_it() {
     let store = Arc::new(UnreliableStore::default());
-    let cache = Caches::new(store.clone()).open("pages", None).unwrap();
+    let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
     store.go(true);
     let computed = AtomicUsize::new(0);
     let after = async {
@@ -293,9 +292,9 @@ async fn old_copy_of_an_entry_seen_missing_is_not_served() {
 #[tokio::test(start_paused = true)]
 async fn read_only_store_serves_the_stale_value() {
     let store = Arc::new(UnreliableStore::default());
-    let herd = Some(Herd { herd_timeout: 600 * SECOND, extend_timeout: 30 * SECOND });
-    let options = CacheOptions { herd, expire: Some(10 * SECOND), ..CacheOptions::default() };
-    let cache = Caches::new(store.clone()).open("pages", Some(options)).unwrap();
+    let herd = Herd { herd_timeout: 600 * SECOND, extend_timeout: 30 * SECOND };
+    let settings = CacheSettings::default().herd(herd).expire(10 * SECOND);
+    let cache = Caches::new(store.clone()).cache("pages").settings(settings).open().unwrap();
     cache.set("a", &1, None).await.unwrap();
     sleep(10 * SECOND).await;
     store.fail(Op::Claim, Fault::RequestLost, usize::MAX);

@@ -1,11 +1,11 @@
-//! Options, and the platform's policy for them.
+//! Settings, and the platform's policy for them.
 
 use super::*;
 
 const MINUTE: Duration = Duration::from_mins(1);
 
-fn open(policy: &CachePolicy, options: Option<CacheOptions>) -> Result<Cache, Error> {
-    caches().with_policy(policy.clone()).open("pages", options)
+fn pages(platform: CacheSettings) -> CacheBuilder {
+    caches().with_defaults(platform).unwrap().cache("pages")
 }
 
 fn stages(cache: &Cache) -> [&str; 3] {
@@ -19,85 +19,70 @@ fn part(result: Result<Cache, Error>) -> (&'static str, String, String) {
     }
 }
 
-fn platform() -> CachePolicy {
-    let defaults =
-        CacheOptions { expire: Some(MINUTE), serializer: "json".into(), compressor: "none".into(), ..Default::default() };
-    CachePolicy { defaults, ..Default::default() }
+fn platform() -> CacheSettings {
+    CacheSettings::default().expire(MINUTE).serializer("json").compressor("none")
 }
 
 #[test]
 fn cache_without_options_has_the_platforms() {
-    let cache = open(&platform(), None).unwrap();
+    let cache = pages(platform()).open().unwrap();
     assert_eq!(stages(&cache), ["default", "json", "none"]);
     assert_eq!(cache.expire(), Some(MINUTE));
-    // Explicit options replace all defaults, except for stages that are `default`.
-    let cache = open(&platform(), options("none", "default", "zlib")).unwrap();
+    // The stage `default` is the platform's.
+    let cache = pages(platform()).settings(staged("none", "default", "zlib")).expire(None).open().unwrap();
     assert_eq!(stages(&cache), ["none", "json", "zlib"]);
     assert_eq!(cache.expire(), None);
 }
 
 #[test]
 fn pinned_options_cannot_be_changed() {
-    let mut policy = platform();
-    policy.pins =
-        Pins { herd: true, expire: true, near: true, identity: true, serializer: true, compressor: true, ..Pins::default() };
-    assert!(open(&policy, None).is_ok());
-    let wish = CacheOptions { expire: Some(MINUTE), ..Default::default() };
-    assert_eq!(stages(&open(&policy, Some(wish.clone())).unwrap()), ["default", "json", "none"]);
+    let pins = [Pinned::Herd, Pinned::Expire, Pinned::Near, Pinned::Identity, Pinned::Serializer, Pinned::Compressor];
+    let pinned = || pages(platform().pin(pins));
+    assert!(pinned().open().is_ok());
+    let wish = staged("default", "default", "default").expire(MINUTE).herd(None);
+    assert_eq!(stages(&pinned().settings(wish).open().unwrap()), ["default", "json", "none"]);
     // The pinned value itself can be requested.
-    let spelt =
-        CacheOptions { serializer: "json".into(), compressor: StageChoice::None, identity: "default".into(), ..wish.clone() };
-    assert!(open(&policy, Some(spelt)).is_ok());
-    let named = CacheOptions { identity: StageChoice::Named("default".into()), ..wish.clone() };
-    assert!(open(&policy, Some(named)).is_ok());
-    let other = |change: fn(&mut CacheOptions)| {
-        let mut wish = wish.clone();
-        change(&mut wish);
-        part(open(&policy, Some(wish)))
-    };
-    assert_eq!(other(|it| it.expire = None), ("expire", "60s".into(), "none".into()));
-    assert_eq!(other(|it| it.identity = StageChoice::None), ("identity", "`default`".into(), "`none`".into()));
-    assert_eq!(other(|it| it.serializer = "cbor".into()), ("serializer", "`json`".into(), "`cbor`".into()));
-    assert_eq!(other(|it| it.compressor = "zlib".into()), ("compressor", "`none`".into(), "`zlib`".into()));
-    assert_eq!(other(|it| it.herd = Some(Herd { herd_timeout: MINUTE, extend_timeout: MINUTE })).0, "herd");
+    assert!(pinned().settings(staged("default", "json", "none")).open().is_ok());
+    assert!(pinned().identity(StageChoice::Named("default".into())).open().is_ok());
+    assert_eq!(part(pinned().expire(None).open()), ("expire", "60s".into(), "none".into()));
+    assert_eq!(part(pinned().near(true).open()), ("near", "false".into(), "true".into()));
+    assert_eq!(part(pinned().identity("none").open()), ("identity", "`default`".into(), "`none`".into()));
+    assert_eq!(part(pinned().serializer("cbor").open()), ("serializer", "`json`".into(), "`cbor`".into()));
+    assert_eq!(part(pinned().compressor("zlib").open()), ("compressor", "`none`".into(), "`zlib`".into()));
+    assert_eq!(part(pinned().herd(Herd { herd_timeout: MINUTE, extend_timeout: MINUTE }).open()).0, "herd");
 }
 
 #[test]
 fn cache_with_a_policy_of_its_own_has_it_however_it_is_opened() {
-    let options = CacheOptions { expire: Some(2 * MINUTE), serializer: "cbor".into(), ..Default::default() };
-    let pins = Pins { expire: true, ..Pins::default() };
-    let caches = caches().with_policy_of("pages", options, pins).with_policy(platform());
-    let cache = caches.open("pages", None).unwrap();
+    let own = staged("default", "cbor", "default").expire(2 * MINUTE).pin([Pinned::Expire]);
+    let caches = caches().with_settings("pages", own).unwrap().with_defaults(platform()).unwrap();
+    let cache = caches.cache("pages").open().unwrap();
     assert_eq!((stages(&cache), cache.expire()), (["default", "cbor", "none"], Some(2 * MINUTE)));
     let built = caches.cache("pages").compressor("zlib").open().unwrap();
     assert_eq!((stages(&built), built.expire()), (["default", "cbor", "zlib"], Some(2 * MINUTE)));
     assert_eq!(part(caches.cache("pages").expire(MINUTE).open()), ("expire", "120s".into(), "60s".into()));
-    assert_eq!(part(caches.open("pages", Some(CacheOptions::default()))).0, "expire");
+    assert_eq!(part(caches.cache("pages").expire(None).open()).0, "expire");
     // All others have that of the platform.
-    let other = caches.open("page", Some(CacheOptions::default())).unwrap();
+    let other = caches.cache("page").expire(None).open().unwrap();
     assert_eq!((stages(&other), other.expire()), (["default", "json", "none"], None));
-    assert_eq!(caches.open("page", None).unwrap().expire(), Some(MINUTE));
+    assert_eq!(caches.cache("page").open().unwrap().expire(), Some(MINUTE));
 }
 
 #[test]
 fn cache_that_has_no_envelope_inherits_nothing_that_needs_one() {
-    let mut policy = platform();
-    policy.defaults.reads_serializers = Some(vec!["cbor".into()]);
-    policy.defaults.tuning = Some(Tuning { jitter: 5, failures: Some(MINUTE), ..Tuning::default() });
-    let bare = CacheOptions::default().envelope(EnvelopeChoice::None);
-    let caches = caches().with_policy(policy).with_policy_of("pages", bare.clone(), Pins::default());
-    assert!(!caches.open("pages", None).unwrap().has_envelope());
+    let all = platform().reads_serializers(["cbor"]).expiry_jitter(5).cache_failures(MINUTE);
+    let bare = CacheSettings::default().envelope(EnvelopeChoice::None);
+    let caches = caches().with_defaults(all).unwrap().with_settings("pages", bare.clone()).unwrap();
+    assert!(!caches.cache("pages").open().unwrap().has_envelope());
     caches.check_own_policies().unwrap();
     let both = bare.herd(Herd { herd_timeout: MINUTE, extend_timeout: MINUTE });
-    let why = caches.with_policy_of("others", both, Pins::default()).check_own_policies().unwrap_err();
+    let why = caches.with_settings("others", both).unwrap().check_own_policies().unwrap_err();
     assert!(matches!(&why, Error::Invalid(Invalid::CacheSettings { cache, .. }) if cache == "others"), "{why}");
 }
 
 #[tokio::test]
 async fn pinned_expiry_applies_to_every_entry() {
-    let mut policy = platform();
-    policy.pins.expire = true;
-    let cache = open(&policy, None).unwrap();
+    let cache = pages(platform().pin([Pinned::Expire])).open().unwrap();
     cache.set("a", &1, None).await.unwrap();
     cache.set("a", &1, Some(MINUTE)).await.unwrap();
     let denied = cache.set("a", &1, Some(2 * MINUTE)).await;
@@ -106,33 +91,31 @@ async fn pinned_expiry_applies_to_every_entry() {
 
 #[test]
 fn invalid_options_are_refused() {
-    let refused = |options: CacheOptions| match caches().open("pages", Some(options)) {
+    let refused = |settings: CacheSettings| match caches().cache("pages").settings(settings).open() {
         Err(Error::Invalid(why)) => why,
         other => panic!("{other:?}"),
     };
     let herd = |herd_timeout, extend_timeout| Some(Herd { herd_timeout, extend_timeout });
-    let with = |herd| refused(CacheOptions { herd, expire: Some(MINUTE), ..Default::default() });
+    let with = |herd| refused(CacheSettings::default().herd(herd).expire(MINUTE));
     assert_eq!(with(herd(Duration::ZERO, MINUTE)), Invalid::TooShort { what: "herd-timeout" });
     assert_eq!(with(herd(MINUTE, Duration::from_micros(999))), Invalid::TooShort { what: "extend-timeout" });
     assert!(matches!(with(herd(MINUTE, Duration::MAX)), Invalid::TooLong { what: "extend-timeout", .. }));
     let both = with(herd(crate::clock::MAX_TIME, MINUTE));
     assert!(matches!(both, Invalid::TooLong { what: "expire with the herd-timeout", .. }), "{both}");
-    let expire = Some(Duration::ZERO);
-    assert_eq!(refused(CacheOptions { expire, ..Default::default() }), Invalid::TooShort { what: "expire" });
-    let serializer = "nobody's".into();
-    let unknown = refused(CacheOptions { serializer, ..Default::default() });
+    assert_eq!(refused(CacheSettings::default().expire(Duration::ZERO)), Invalid::TooShort { what: "expire" });
+    let unknown = refused(CacheSettings::default().serializer("nobody's"));
     assert!(matches!(unknown, Invalid::UnknownStage { kind: StageKind::Serializer, .. }), "{unknown}");
     for name in ["", "a\0", "a\nb"] {
-        assert!(matches!(caches().open(name, None), Err(Error::Invalid(_))), "{name:?}");
+        assert!(matches!(caches().cache(name).open(), Err(Error::Invalid(_))), "{name:?}");
     }
-    assert!(matches!(caches().open(&"n".repeat(10_000), None), Err(Error::Limit(_))));
-    assert!(caches().open("{a}*[b]?\\", None).is_ok());
+    assert!(matches!(caches().cache(&"n".repeat(10_000)).open(), Err(Error::Limit(_))));
+    assert!(caches().cache("{a}*[b]?\\").open().is_ok());
 }
 
 #[tokio::test]
 async fn limits_apply_to_keys_values_and_calls() {
     let limits = CacheLimits { key_bytes: 100, content_bytes: 100, value_bytes: 1000, batch_entries: 3, batch_bytes: 2000 };
-    let cache = open(&CachePolicy { limits, ..Default::default() }, None).unwrap();
+    let cache = pages(CacheSettings::default().limits(limits)).open().unwrap();
     let too_large = |answer: Result<(), Error>| match answer {
         Err(Error::Limit(Limit::Size { what, size, max })) => (what, size, max),
         other => panic!("{other:?}"),
@@ -166,7 +149,7 @@ async fn batch_limit_applies_to_all_values_of_a_call() {
     let limits = CacheLimits { value_bytes: 1000, batch_bytes: 2000, ..CacheLimits::default() };
     let value = Bytes::from(crate::cbor::wrap_bytes(&[0; 997]));
     for compressor in ["none", "zlib"] {
-        let cache = open(&CachePolicy { limits, ..Default::default() }, options("default", "cbor", compressor)).unwrap();
+        let cache = pages(CacheSettings::default().limits(limits)).compressor(compressor).open().unwrap();
         let entries = |count: usize| (0..count).map(|n| (n.to_string(), value.clone())).collect::<Vec<_>>();
         let too_large = Limit::Size { what: "batch", size: 3000, max: 2000 };
         // The read stops at the first value beyond the limit: the fourth would exceed another one.
@@ -199,9 +182,9 @@ async fn reader_with_smaller_limits_refuses_a_larger_entry() {
     let limits = CacheLimits { value_bytes: 1000, ..CacheLimits::default() };
     for (compressor, kind) in [("zlib", "stage"), ("none", "limit")] {
         let writer = Caches::new(store.clone());
-        let reader = writer.with_policy(CachePolicy { limits, ..Default::default() });
-        let [writer, reader] =
-            [writer, reader].map(|caches| caches.open(compressor, options("default", "cbor", compressor)).unwrap());
+        let reader = writer.with_defaults(CacheSettings::default().limits(limits)).unwrap();
+        let [writer, reader] = [writer, reader]
+            .map(|caches| caches.cache(compressor).settings(staged("default", "cbor", compressor)).open().unwrap());
         writer.set_bytes("a", &[0; 5000], None).await.unwrap();
         let error = reader.get_bytes("a").await.unwrap_err();
         assert!(error.to_string().starts_with(kind) && error.to_string().contains("1000"), "{error}");

@@ -25,7 +25,7 @@ async fn recursive_lookup_is_an_error_that_names_the_key() {
     for away in [false, true] {
         store.go(away);
         for keys in 1..4 {
-            let cache = Caches::new(store.clone()).open("pages", None).unwrap();
+            let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
             let error = chained(cache, 0, keys).await.unwrap_err();
             assert!(error.contains("\"key 0\" of the cache \"pages\""), "{keys}: {error}");
         }
@@ -39,7 +39,7 @@ async fn recursive_lookup_is_an_error_that_names_the_key() {
 #[tokio::test(start_paused = true)]
 async fn recursion_check_ignores_other_tasks_and_entries() {
     let caches = [caches(), caches()];
-    let [one, other] = caches.each_ref().map(|caches| caches.open("pages", None).unwrap());
+    let [one, other] = caches.each_ref().map(|caches| caches.cache("pages").open().unwrap());
     let slow = || async {
         sleep(SECOND).await;
         // The same key in another store, another key, and a lookup that does not wait.

@@ -10,12 +10,12 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A cache with a stale value, 1, and the same cache in another process.
-async fn due(resilience: Resilience) -> [Cache; 2] {
-    let herd = Some(Herd { herd_timeout: 600 * SECOND, extend_timeout: 30 * SECOND });
-    let options = CacheOptions { herd, expire: Some(10 * SECOND), ..CacheOptions::default() };
+async fn due(defaults: CacheSettings) -> [Cache; 2] {
+    let herd = Herd { herd_timeout: 600 * SECOND, extend_timeout: 30 * SECOND };
+    let settings = CacheSettings::default().herd(herd).expire(10 * SECOND);
     let store = Arc::new(MemoryStore::new());
     let both = [Caches::new(store.clone()), Caches::new(store)]
-        .map(|caches| caches.with_resilience(resilience).open("pages", Some(options.clone())).unwrap());
+        .map(|caches| caches.with_defaults(defaults.clone()).unwrap().cache("pages").settings(settings.clone()).open().unwrap());
     both[0].set("a", &1, None).await.unwrap();
     sleep(10 * SECOND).await;
     both
@@ -38,7 +38,7 @@ async fn is_vacant(cache: &Cache) -> bool {
 #[tokio::test(start_paused = true)]
 async fn refreshing_caller_gets_the_stale_value_after_the_soft_timeout() {
     for (soft, waits, gets) in [(Duration::ZERO, Duration::ZERO, 1), (SECOND / 2, SECOND / 2, 1), (2 * SECOND, SECOND, 2)] {
-        let [here, there] = due(Resilience::default().soft_timeout(soft)).await;
+        let [here, there] = due(CacheSettings::default().soft_timeout(soft)).await;
         let began = Instant::now();
         assert_eq!(here.get_or_refresh_with("a", || slow(2)).await, Ok(gets));
         assert_eq!(began.elapsed(), waits);
@@ -52,7 +52,7 @@ async fn refreshing_caller_gets_the_stale_value_after_the_soft_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn refresh_without_a_stale_value_outlives_its_caller() {
-    let [here, there] = due(Resilience::default()).await;
+    let [here, there] = due(CacheSettings::default()).await;
     here.delete("a").await.unwrap();
     let caller = tokio::spawn({
         let here = here.clone();
@@ -68,7 +68,7 @@ async fn refresh_without_a_stale_value_outlives_its_caller() {
 
 #[tokio::test(start_paused = true)]
 async fn refresh_that_fails_panics_or_hangs_releases_its_claim() {
-    let [here, there] = due(Resilience::default().soft_timeout(SECOND).refresh_timeout(20 * SECOND)).await;
+    let [here, there] = due(CacheSettings::default().soft_timeout(SECOND).refresh_timeout(20 * SECOND)).await;
     let began = Instant::now();
     assert_eq!(here.get_or_refresh_with("a", failing).await, Ok(1));
     assert_eq!(began.elapsed(), Duration::ZERO, "it failed before the soft timeout");
@@ -102,7 +102,7 @@ async fn refresh_that_fails_panics_or_hangs_releases_its_claim() {
 
 #[tokio::test(start_paused = true)]
 async fn refresh_of_a_deleted_entry_is_not_stored() {
-    let [here, there] = due(Resilience::default()).await;
+    let [here, there] = due(CacheSettings::default()).await;
     assert_eq!(here.get_or_refresh_with("a", || slow(2)).await, Ok(1));
     assert!(there.delete("a").await.unwrap());
     sleep(2 * SECOND).await;
@@ -111,7 +111,7 @@ async fn refresh_of_a_deleted_entry_is_not_stored() {
 
 #[tokio::test(start_paused = true)]
 async fn refresh_that_needs_its_own_value_is_an_error() {
-    let [here, _] = due(Resilience::default()).await;
+    let [here, _] = due(CacheSettings::default()).await;
     here.delete("a").await.unwrap();
     let cache = here.clone();
     let within = || async move { cache.get_or_refresh_with("a", || slow(2)).await.map_err(|error| error.to_string()) };
@@ -121,7 +121,7 @@ async fn refresh_that_needs_its_own_value_is_an_error() {
 
 #[tokio::test(start_paused = true)]
 async fn refresh_can_use_an_entry_that_was_computed_from_its_stale_value() {
-    let [cache, _] = due(Resilience::default()).await;
+    let [cache, _] = due(CacheSettings::default()).await;
     // `b` is computed from `a`. The refresh of `a` continues in the background, and needs `b`.
     let of_b = {
         let cache = cache.clone();

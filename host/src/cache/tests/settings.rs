@@ -11,7 +11,7 @@ fn none() -> CacheSettings {
 }
 
 fn shown(cache: &Cache) -> String {
-    format!("{cache:?} {:?} {:?} {:?}", cache.inner.resilience, cache.limits(), cache.inner.pipeline.key_suffix)
+    format!("{cache:?} {:?} {:?} {:?}", cache.inner.outage, cache.limits(), cache.inner.pipeline.key_suffix)
 }
 
 #[test]

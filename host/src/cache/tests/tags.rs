@@ -8,21 +8,21 @@ const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_mins(10);
 
 /// The same cache in two processes that share a store.
-fn two(options: &CacheOptions) -> (Arc<MemoryStore>, [Cache; 2]) {
+fn two(settings: &CacheSettings) -> (Arc<MemoryStore>, [Cache; 2]) {
     let store = Arc::new(MemoryStore::new());
-    let open = || Caches::new(store.clone()).open("pages", Some(options.clone())).unwrap();
+    let open = || Caches::new(store.clone()).cache("pages").settings(settings.clone()).open().unwrap();
     let caches = [open(), open()];
     (store, caches)
 }
 
 fn both() -> [Cache; 2] {
-    two(&CacheOptions::default()).1
+    two(&CacheSettings::default()).1
 }
 
 /// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
 fn herds() -> [Cache; 2] {
-    let herd = Some(Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND });
-    two(&CacheOptions { herd, expire: Some(10 * SECOND), ..CacheOptions::default() }).1
+    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
+    two(&CacheSettings::default().herd(herd).expire(10 * SECOND)).1
 }
 
 async fn vacancy(cache: &Cache) -> Vacancy {
@@ -71,7 +71,7 @@ async fn tagged_entry_exists_until_one_of_its_tags_is_invalidated() {
 
 #[tokio::test]
 async fn invalidated_entry_is_deleted_by_its_next_reader() {
-    let (store, [cache, _]) = two(&CacheOptions::default());
+    let (store, [cache, _]) = two(&CacheSettings::default());
     let tagged = cache.with_tags(["x"]).unwrap();
     tagged.set_many([("a", 1), ("b", 2), ("c", 3)], None).await.unwrap();
     let stored = async |key: &str| store.get(&cache.entry_key(key).await.unwrap()).await.unwrap();
@@ -90,7 +90,7 @@ async fn invalidated_entry_is_deleted_by_its_next_reader() {
 
 #[tokio::test(start_paused = true)]
 async fn tag_generation_outlives_its_entries_and_restores_none_if_lost() {
-    let (store, [cache, _]) = two(&CacheOptions::default());
+    let (store, [cache, _]) = two(&CacheSettings::default());
     let tagged = cache.with_tags(["x"]).unwrap();
     let key = tag_key(&cache.inner.pipeline.key_prefix, "x");
     tagged.set("a", &1, Some(10 * SECOND)).await.unwrap();
@@ -114,8 +114,8 @@ async fn tag_generation_outlives_its_entries_and_restores_none_if_lost() {
 
 #[tokio::test]
 async fn tags_are_not_entries_and_belong_to_one_cache() {
-    let (store, [cache, _]) = two(&CacheOptions::default());
-    let other = Caches::new(store.clone()).open("pages:x", None).unwrap();
+    let (store, [cache, _]) = two(&CacheSettings::default());
+    let other = Caches::new(store.clone()).cache("pages:x").open().unwrap();
     for cache in [&cache, &other] {
         cache.with_tags(["x", "*"]).unwrap().set("a", &1, None).await.unwrap();
         cache.set("x", &2, None).await.unwrap();
@@ -317,8 +317,8 @@ async fn invalid_tags_are_refused() {
     assert!(matches!(refused, Err(Error::Limit(Limit::Count { max: 16, .. }))), "there are two already");
     assert!(kept.fill_tagged_cbor(Bytes::from_static(b"\x01"), None, many[..14].iter()).await.unwrap());
 
-    let bare = CacheOptions { envelope: EnvelopeChoice::None, ..CacheOptions::default() };
-    let bare = caches().open("bare", Some(bare)).unwrap();
+    let bare = CacheSettings::default().envelope(EnvelopeChoice::None);
+    let bare = caches().cache("bare").settings(bare).open().unwrap();
     let needs: Error = Invalid::NeedsEnvelope { what: "tags" }.into();
     assert_eq!(bare.with_tags(["a"]).unwrap_err(), needs);
     assert_eq!(bare.invalidate_tag("a").await, Err(needs));
@@ -327,7 +327,7 @@ async fn invalid_tags_are_refused() {
 
 #[tokio::test]
 async fn corrupt_tags_are_an_error() {
-    let (store, [cache, _]) = two(&CacheOptions::default());
+    let (store, [cache, _]) = two(&CacheSettings::default());
     cache.with_tags(["x"]).unwrap().set("a", &1, None).await.unwrap();
     let key = cache.entry_key("a").await.unwrap();
     let mut stored = store.get(&key).await.unwrap().unwrap().to_vec();

@@ -71,8 +71,8 @@ fn reading(caches: &Caches, value: Result<u8, StageFault>) -> Cache {
 async fn tenant_without_requests_fills_its_vacancy_and_fails_no_other_waiter() {
     let (_, platform) = platform();
     let (account, caches) = limited(&platform, "a", TenantQuotas::default().requests(6, HOUR));
-    let cache = caches.open("c", None).unwrap().with_tags(["tag"]).unwrap();
-    let neighbour = tenant(&platform, "a").1.open("c", None).unwrap();
+    let cache = caches.cache("c").open().unwrap().with_tags(["tag"]).unwrap();
+    let neighbour = tenant(&platform, "a").1.cache("c").open().unwrap();
     let vacancy = vacancy(&cache).await;
     let fill = async {
         sleep(100 * SECOND).await;
@@ -88,7 +88,7 @@ async fn tenant_without_requests_fills_its_vacancy_and_fails_no_other_waiter() {
 async fn tenant_requests_take_turns_except_in_an_outage() {
     let (store, platform) = platform();
     let caches = limited(&platform, "a", TenantQuotas::default().requests_at_once(1)).1;
-    let (native, cache) = (caches.open("c", None).unwrap(), caches.with_guest_memory(1 << 30).open("c", None).unwrap());
+    let (native, cache) = (caches.cache("c").open().unwrap(), caches.with_guest_memory(1 << 30).cache("c").open().unwrap());
     let reads = |count| join_all((0..count).map(|_| cache.get_many::<u8, _>(["k"])));
     store.fail(Op::GetMany, Fault::Late(SECOND), usize::MAX);
     let mut unpolled = Box::pin(native.get_many::<u8, _>(["k"]));
@@ -140,9 +140,12 @@ async fn tenant_stage_gets_no_copies_of_its_namesake_and_its_refusals_leave_the_
 
 #[test]
 fn tenant_default_stage_does_not_replace_a_pinned_one() {
-    let pins = Pins { serializer: true, ..Pins::default() };
-    let all = caches().with_policy(CachePolicy { pins, ..CachePolicy::default() });
-    for caches in [all, caches().with_policy_of("0", CacheOptions::default(), pins)] {
+    let pinned = || CacheSettings::default().pin([Pinned::Serializer]);
+    for caches in [
+        caches().with_defaults(pinned()).unwrap(),
+        caches().with_settings("0", pinned()).unwrap(),
+        caches().with_settings("0", pinned().serializer("default")).unwrap(),
+    ] {
         assert_eq!(reading(&caches, Ok(1)).stage(StageKind::Serializer), "cbor");
     }
 }
@@ -217,7 +220,7 @@ async fn tenant_pays_for_each_step_of_a_large_value() {
 #[tokio::test]
 async fn tenant_without_processor_time_gets_no_large_value_compressed() {
     let (_, caches) = limited(&platform().1, "a", TenantQuotas::default().processor_time(Duration::ZERO, HOUR));
-    let refusal = caches.open("c", None).unwrap().set("k", &large_text(), None).await;
+    let refusal = caches.cache("c").open().unwrap().set("k", &large_text(), None).await;
     assert!(matches!(&refusal, Err(Error::Limit(Limit::Quota(quota))) if quota.setting == "processor_time"), "{refusal:?}");
 }
 
@@ -225,7 +228,7 @@ async fn tenant_without_processor_time_gets_no_large_value_compressed() {
 async fn tenant_with_many_large_values_does_not_delay_those_of_another() {
     let (platform, text) = (platform().1, large_text());
     let [(busy, flooding), (_, quiet)] = ["a", "b"].map(|id| tenant(&platform, id));
-    let (flooding, quiet) = (flooding.open("c", None).unwrap(), quiet.open("c", None).unwrap());
+    let (flooding, quiet) = (flooding.cache("c").open().unwrap(), quiet.cache("c").open().unwrap());
     // This is too short for the check of CBOR to be a large job too.
     let (text, count) = (&text[..200_000], 50 * crate::account::machine_cores());
     let mut flood = pin!(join_all((0..count).map(|_| flooding.set("k", text, None))));

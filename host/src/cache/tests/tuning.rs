@@ -10,14 +10,14 @@ const SECOND: Duration = Duration::from_secs(1);
 type Computed = Result<u8, ComputeError<&'static str>>;
 
 /// Entries that are due after 10 s and kept for 5 s more, with a lease of 2 s for the computation.
-fn tuned(tuning: Tuning) -> Cache {
+fn tuned(tuning: CacheSettings) -> Cache {
     tuned_in(&caches(), tuning)
 }
 
-fn tuned_in(caches: &Caches, tuning: Tuning) -> Cache {
-    let herd = Some(Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND });
-    let options = CacheOptions { herd, expire: Some(10 * SECOND), tuning: Some(tuning), ..CacheOptions::default() };
-    caches.open("pages", Some(options)).unwrap()
+fn tuned_in(caches: &Caches, tuning: CacheSettings) -> Cache {
+    let herd = Herd { herd_timeout: 5 * SECOND, extend_timeout: 2 * SECOND };
+    let settings = tuning.herd(herd).expire(10 * SECOND);
+    caches.cache("pages").settings(settings).open().unwrap()
 }
 
 async fn computes(cache: &Cache, value: u8) -> Computed {
@@ -39,7 +39,7 @@ async fn pass(time: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn failure_is_cached_for_its_time() {
-    let cache = tuned(Tuning { failures: Some(3 * SECOND), ..Tuning::default() });
+    let cache = tuned(CacheSettings::default().cache_failures(3 * SECOND));
     assert_eq!(fails(&cache).await, Err(ComputeError::Compute("no luck")));
     assert_eq!(computes(&cache, 1).await, Err(ComputeError::Failed("no luck".into())));
     assert!(matches!(cache.lookup::<u8>("a", SECOND).await, Ok(Found::Failed(why)) if why == "no luck"));
@@ -60,7 +60,7 @@ async fn failure_is_cached_for_its_time() {
 
 #[tokio::test(start_paused = true)]
 async fn failure_leaves_the_stale_value_to_the_others() {
-    let cache = tuned(Tuning { failures: Some(3 * SECOND), ..Tuning::default() });
+    let cache = tuned(CacheSettings::default().cache_failures(3 * SECOND));
     assert_eq!(computes(&cache, 1).await, Ok(1));
     pass(10 * SECOND).await;
     assert_eq!(fails(&cache).await, Err(ComputeError::Compute("no luck")));
@@ -72,7 +72,7 @@ async fn failure_leaves_the_stale_value_to_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn stale_if_error_replaces_an_error_for_a_limited_time() {
-    let cache = tuned(Tuning { stale_if_error: Some(60 * SECOND), ..Tuning::default() });
+    let cache = tuned(CacheSettings::default().stale_if_error(60 * SECOND));
     assert_eq!(fails(&cache).await, Err(ComputeError::Compute("no luck")));
     assert_eq!(computes(&cache, 1).await, Ok(1));
     assert_eq!(cache.ttl("a").await.unwrap(), Ttl::Remaining(70 * SECOND));
@@ -89,7 +89,7 @@ async fn stale_if_error_replaces_an_error_for_a_limited_time() {
 #[tokio::test(start_paused = true)]
 async fn stale_if_error_needs_tags_that_can_be_checked() {
     let store = Arc::new(UnreliableStore::default());
-    let tuning = Tuning { stale_if_error: Some(60 * SECOND), ..Tuning::default() };
+    let tuning = CacheSettings::default().stale_if_error(60 * SECOND);
     let caches = Caches::new(store.clone());
     let cache = tuned_in(&caches, tuning).with_tags(["news"]).unwrap();
     assert_eq!(computes(&cache, 1).await, Ok(1));
@@ -108,7 +108,7 @@ async fn stale_if_error_needs_tags_that_can_be_checked() {
 
 #[tokio::test(start_paused = true)]
 async fn stale_if_error_prefers_a_value_that_was_set_meanwhile() {
-    let cache = tuned(Tuning { stale_if_error: Some(60 * SECOND), ..Tuning::default() });
+    let cache = tuned(CacheSettings::default().stale_if_error(60 * SECOND));
     let vacancy = async || {
         cache.set("a", &1, None).await.unwrap();
         pass(10 * SECOND).await;
@@ -129,7 +129,7 @@ async fn stale_if_error_prefers_a_value_that_was_set_meanwhile() {
     let unread = text.computation_failed::<u8>("no luck").await;
     assert!(matches!(unread, Err(Error::Invalid(Invalid::Type { .. }))), "{unread:?}");
     // Without stale-if-error, no value replaces the error.
-    let strict = tuned(Tuning { failures: Some(SECOND), ..Tuning::default() });
+    let strict = tuned(CacheSettings::default().cache_failures(SECOND));
     let computing = strict.get_or_try_insert_with("a", || async {
         strict.set("a", &2, None).await.unwrap();
         Err::<u8, _>("no luck")
@@ -139,7 +139,7 @@ async fn stale_if_error_prefers_a_value_that_was_set_meanwhile() {
 
 #[tokio::test(start_paused = true)]
 async fn vacancy_fails_once() {
-    let cache = tuned(Tuning { failures: Some(SECOND), stale_if_error: Some(60 * SECOND), ..Tuning::default() });
+    let cache = tuned(CacheSettings::default().cache_failures(SECOND).stale_if_error(60 * SECOND));
     assert_eq!(computes(&cache, 1).await, Ok(1));
     pass(10 * SECOND).await;
     let Found::Vacant(vacancy) = cache.lookup::<u8>("a", Duration::ZERO).await.unwrap() else { panic!("it is due") };
@@ -152,11 +152,11 @@ async fn vacancy_fails_once() {
 #[tokio::test(start_paused = true)]
 async fn failures_do_not_extend_the_time_of_a_stale_value() {
     let tuned = |failures, stale_if_error| {
-        let tuning = Tuning { stale_if_error, failures, ..Tuning::default() };
+        let tuning = CacheSettings::default().stale_if_error(stale_if_error).cache_failures(failures);
         // The lease is much longer than the remaining time of the stale value.
-        let herd = Some(Herd { herd_timeout: SECOND, extend_timeout: 60 * SECOND });
-        let options = CacheOptions { herd, expire: Some(10 * SECOND), tuning: Some(tuning), ..CacheOptions::default() };
-        caches().open("pages", Some(options)).unwrap()
+        let herd = Herd { herd_timeout: SECOND, extend_timeout: 60 * SECOND };
+        let settings = tuning.herd(herd).expire(10 * SECOND);
+        caches().cache("pages").settings(settings).open().unwrap()
     };
     let short = Duration::from_millis(50);
     for (failures, stale_if_error, kept) in
@@ -185,7 +185,7 @@ async fn failures_do_not_extend_the_time_of_a_stale_value() {
 
 #[tokio::test(start_paused = true)]
 async fn refresh_ahead_computes_slow_values_before_their_expiry() {
-    let cache = tuned(Tuning { refresh_ahead: 100, ..Tuning::default() });
+    let cache = tuned(CacheSettings::default().refresh_ahead(100));
     let compute = || async {
         pass(SECOND).await;
         Ok::<u8, &str>(1)
@@ -206,9 +206,9 @@ async fn refresh_ahead_computes_slow_values_before_their_expiry() {
 
 #[tokio::test(start_paused = true)]
 async fn jitter_spreads_the_expiries_of_one_call() {
-    let tuning = Tuning { jitter: 50, ..Tuning::default() };
-    let plain = CacheOptions { expire: Some(10 * SECOND), tuning: Some(tuning), ..CacheOptions::default() };
-    for cache in [caches().open("pages", Some(plain)).unwrap(), tuned(tuning)] {
+    let tuning = CacheSettings::default().expiry_jitter(50);
+    let plain = tuning.clone().expire(10 * SECOND);
+    for cache in [caches().cache("pages").settings(plain).open().unwrap(), tuned(tuning)] {
         cache.set_many((0..50).map(|n| (n.to_string(), n)), None).await.unwrap();
         let mut lives = Vec::new();
         for n in 0..50 {
@@ -224,17 +224,16 @@ async fn jitter_spreads_the_expiries_of_one_call() {
 
 #[tokio::test]
 async fn cache_without_tuning_has_the_platforms() {
-    let tuning = Some(Tuning { failures: Some(SECOND), refresh_ahead: 100, ..Tuning::default() });
-    let policy = CachePolicy { defaults: CacheOptions { tuning, ..CacheOptions::default() }, ..CachePolicy::default() };
-    let caches = caches().with_policy(policy);
-    for (name, options) in [("pages", Some(CacheOptions::default())), ("others", None)] {
-        let cache = caches.open(name, options).unwrap();
+    let tuning = CacheSettings::default().cache_failures(SECOND).refresh_ahead(100);
+    let caches = caches().with_defaults(tuning.clone()).unwrap();
+    for builder in [caches.cache("pages").expire(None).herd(None), caches.cache("others")] {
+        let cache = builder.open().unwrap();
         assert!(fails(&cache).await.is_err());
         assert_eq!(computes(&cache, 1).await, Err(ComputeError::Failed("no luck".into())));
     }
-    let own = caches.open("own", Some(CacheOptions { tuning: Some(Tuning::default()), ..CacheOptions::default() })).unwrap();
+    let own = caches.cache("own").cache_failures(None).open().unwrap();
     assert!(fails(&own).await.is_err());
     assert_eq!(computes(&own, 1).await, Ok(1));
-    let refused = caches.open("own", Some(CacheOptions { tuning, ..CacheOptions::default() }));
+    let refused = caches.cache("own").settings(tuning).open();
     assert!(matches!(refused, Err(Error::Invalid(Invalid::NeedsHerd { what: "refresh-ahead" }))));
 }

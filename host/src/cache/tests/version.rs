@@ -3,7 +3,8 @@
 use super::*;
 
 fn versions(identity: &str) -> [Cache; 3] {
-    let caches = caches().with_version("1").with_version_of("others", "2");
+    let caches = caches().with_defaults(CacheSettings::default().version(1)).unwrap();
+    let caches = caches.with_settings("others", CacheSettings::default().version(2)).unwrap();
     let open = || caches.cache("pages").identity(identity);
     [open().version(""), open(), open().version(2)].map(|cache| cache.open().unwrap())
 }
