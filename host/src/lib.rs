@@ -44,8 +44,6 @@
 //! them this is a small library with a store in memory. `http` adds guests that handle or send HTTP requests. `http-cache` adds a
 //! shared cache for HTTP services (tower, axum, hyper). `oci` adds components in OCI registries.
 
-#![cfg_attr(test, allow(deprecated, reason = "the tests of behaviour also cover the former ways"))]
-
 /// The examples of the README are compiled as tests.
 #[cfg(all(doctest, feature = "redis"))]
 #[doc = include_str!("../README.md")]

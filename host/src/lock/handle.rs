@@ -305,6 +305,12 @@ impl LockHandle {
         self.lock().ok()?.waiting_for()
     }
 
+    #[cfg(test)]
+    #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    pub(super) fn opened_for_test(&self) -> &Lock {
+        self.lock().unwrap()
+    }
+
     fn lock(&self) -> Result<&Lock, Error> {
         let open = || {
             let lock = self.open()?;

@@ -3,11 +3,11 @@
 use tokio::time::Instant;
 
 use super::*;
-use crate::clock::Wait;
 use crate::store::{AcquireRequest, QueueMode};
 
 /// Takes a place for a token that is not in use.
-async fn leave_place(store: &UnreliableStore, lock: &Lock) {
+async fn leave_place(store: &UnreliableStore, lock: &LockHandle) {
+    let lock = lock.opened_for_test();
     let request = AcquireRequest { token: Token::random().unwrap(), lease: lock.options.lease, kept: lock.options.place_ttl };
     let queueing = QueueMode { joins: true, ..QueueMode::NONE };
     assert!(matches!(store.attempt(&lock.keys, &request, queueing).await, Ok(Attempt::Busy { .. })));
@@ -17,20 +17,19 @@ async fn leave_place(store: &UnreliableStore, lock: &Lock) {
 async fn grant_to_a_waiter_that_has_left_goes_to_the_next() {
     let (store, locks) = setup();
     let elsewhere = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
-    let options = LockOptions { retry: 20 * SECOND, ..LockOptions::default() };
-    let shared = |locks: &Locks| locks.open_rw("lock", options).unwrap();
-    let (reader, writer) = (shared(&locks).reader, shared(&locks).writer);
+    let writer_elsewhere = elsewhere.write_lock("lock").retry(20 * SECOND);
+    let (reader, writer) = (locks.read_lock("lock").retry(20 * SECOND), locks.write_lock("lock").retry(20 * SECOND));
     let cases = [
         (lock(&elsewhere), lock(&locks), vec![lock(&locks), lock(&locks)]),
-        (shared(&elsewhere).writer, reader.clone(), vec![writer.clone(), reader.clone()]),
-        (shared(&elsewhere).writer, writer.clone(), vec![reader, writer]),
+        (writer_elsewhere.clone(), reader.clone(), vec![writer.clone(), reader.clone()]),
+        (writer_elsewhere, writer.clone(), vec![reader, writer]),
     ];
     for (held, wanted, left) in cases {
-        let holder = held.acquire(Wait::None).await.unwrap().unwrap();
+        let holder = held.try_acquire().await.unwrap().unwrap();
         for lock in left {
             leave_place(&store, &lock).await;
         }
-        let waiter = tokio::spawn(async move { wanted.acquire(Wait::Forever).await.unwrap().unwrap() });
+        let waiter = tokio::spawn(async move { wanted.acquire().await.unwrap() });
         tokio::time::sleep(SECOND).await;
         let released = Instant::now();
         holder.release().await.unwrap();

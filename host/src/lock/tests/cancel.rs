@@ -3,7 +3,6 @@ use std::pin::Pin;
 use futures_util::FutureExt;
 
 use super::*;
-use crate::clock::Wait;
 
 /// A store whose operations can be cancelled before they are done, after they are done, and when they have answered.
 fn slow() -> (Arc<UnreliableStore>, Locks) {
@@ -21,7 +20,7 @@ async fn cancelled_acquire_leaves_the_lock_to_others() {
     for polls in 0.. {
         let (_, locks) = slow();
         let lock = lock(&locks);
-        let ended = poll(Box::pin(lock.acquire(Wait::Forever)).as_mut(), polls);
+        let ended = poll(Box::pin(lock.acquire()).as_mut(), polls);
         locks.wait_idle().await;
         assert!(!lock.is_locked().await.unwrap(), "cancelled after {polls} polls");
         if ended {
@@ -37,15 +36,15 @@ async fn cancelled_waiter_leaves_the_lock_to_others() {
     for (before, after) in (0..12).flat_map(|before| (0..12).map(move |after| (before, after))) {
         let (_, locks) = slow();
         let lock = lock(&locks);
-        let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
-        let mut waiter = Box::pin(lock.acquire(Wait::Forever));
+        let guard = lock.try_acquire().await.unwrap().unwrap();
+        let mut waiter = Box::pin(lock.acquire());
         assert!(!poll(waiter.as_mut(), before));
         guard.release().await.unwrap();
         poll(waiter.as_mut(), after);
         drop(waiter);
         locks.wait_idle().await;
         assert!(!lock.is_locked().await.unwrap(), "cancelled after {before} and {after} polls");
-        assert!(lock.acquire(Wait::None).await.unwrap().is_some());
+        assert!(lock.try_acquire().await.unwrap().is_some());
     }
 }
 
@@ -54,7 +53,7 @@ async fn cancelled_release_continues_in_the_background() {
     for polls in 0.. {
         let (store, locks) = slow();
         let lock = lock(&locks);
-        let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+        let guard = lock.try_acquire().await.unwrap().unwrap();
         let ended = poll(Box::pin(guard.release()).as_mut(), polls);
         assert_eq!(guard.lost().now_or_never().is_some(), polls > 0);
         drop(guard);
@@ -72,7 +71,7 @@ async fn cancelled_adoption_leaves_no_lock_without_an_owner() {
     for polls in 0.. {
         let (_, locks) = slow();
         let lock = lock(&locks);
-        let token = lock.acquire(Wait::None).await.unwrap().unwrap().hand_over().await.unwrap();
+        let token = lock.try_acquire().await.unwrap().unwrap().hand_over().await.unwrap();
         let ended = poll(Box::pin(lock.adopt(&token)).as_mut(), polls);
         locks.wait_idle().await;
         let (heard, again) = (polls > 1, lock.adopt(&token).await);
@@ -91,8 +90,8 @@ fn guard_can_be_dropped_outside_of_a_runtime() {
     let lock = lock(&locks);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let (dropped, outlives) = runtime.block_on(async {
-        let other = locks.open("other", LockOptions::default()).unwrap();
-        (lock.acquire(Wait::None).await.unwrap(), other.acquire(Wait::None).await.unwrap())
+        let other = locks.lock("other");
+        (lock.try_acquire().await.unwrap(), other.try_acquire().await.unwrap())
     });
     drop(dropped);
     runtime.block_on(locks.wait_idle());
@@ -108,12 +107,12 @@ fn queue_is_served_by_another_runtime_if_the_first_has_ended() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let (first, second) = (runtime(), runtime());
     let lock = lock(&locks);
-    let guard = second.block_on(lock.acquire(Wait::None)).unwrap().unwrap();
-    first.block_on(async { assert!(lock.acquire(Wait::Forever).now_or_never().is_none()) });
+    let guard = second.block_on(lock.try_acquire()).unwrap().unwrap();
+    first.block_on(async { assert!(lock.acquire().now_or_never().is_none()) });
     drop(first);
     second.block_on(async {
         let begun = tokio::time::Instant::now();
-        let (waited, released) = tokio::join!(lock.acquire(Wait::UpTo(SECOND)), guard.release());
+        let (waited, released) = tokio::join!(lock.acquire_within(SECOND), guard.release());
         released.unwrap();
         waited.unwrap().unwrap().release().await.unwrap();
         assert!(begun.elapsed() < SECOND, "{:?}", begun.elapsed());
@@ -125,19 +124,18 @@ fn waiters_of_an_ended_runtime_block_others_only_briefly() {
     let (store, locks) = setup();
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let (first, second) = (runtime(), runtime());
-    let options = LockOptions { fair: true, retry: SECOND, ..LockOptions::default() };
-    let (fair, rw) = (locks.open("fair", options).unwrap(), locks.open_rw("rw", options).unwrap());
-    let writing = LockKeys::with_mode(&crate::names::Prefix::default(), "rw", crate::names::LockMode::Writer).unwrap();
+    let [fair, reading, writing] =
+        [locks.lock("fair"), locks.read_lock("rw"), locks.write_lock("rw")].map(|lock| lock.fair(true).retry(SECOND));
     let (held, read) = second.block_on(async {
-        let (held, read) = tokio::join!(fair.acquire(Wait::None), rw.read(Wait::None));
+        let (held, read) = tokio::join!(fair.try_acquire(), reading.try_acquire());
         (held.unwrap().unwrap(), read.unwrap().unwrap())
     });
     first.block_on(async {
-        let waits = |lock: Lock| tokio::spawn(async move { lock.acquire(Wait::Forever).await });
-        let (_fair, writer) = (waits(fair.clone()), rw.clone());
-        let _writer = tokio::spawn(async move { writer.write(Wait::Forever).await });
-        let waiters_of = async |keys| store.inner.sight(keys).await.unwrap().map(|seen| seen.waiters);
-        while (waiters_of(&fair.keys).await, waiters_of(&writing).await) != (Some(1), Some(1)) {
+        let waits = |lock: LockHandle| tokio::spawn(async move { lock.acquire().await });
+        let _waiters = (waits(fair.clone()), waits(writing.clone()));
+        let waiters_of =
+            async |lock: &LockHandle| store.inner.sight(&lock.opened_for_test().keys).await.unwrap().map(|seen| seen.waiters);
+        while (waiters_of(&fair).await, waiters_of(&writing).await) != (Some(1), Some(1)) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     });
@@ -148,8 +146,8 @@ fn waiters_of_an_ended_runtime_block_others_only_briefly() {
         let (mut fair_guard, mut writer) = (None, None);
         while fair_guard.is_none() || writer.is_none() {
             // They never wait, so no place of those who have gone is taken back.
-            fair_guard = fair_guard.or(fair.acquire(Wait::None).await.unwrap());
-            writer = writer.or(rw.read(Wait::None).await.unwrap());
+            fair_guard = fair_guard.or(fair.try_acquire().await.unwrap());
+            writer = writer.or(reading.try_acquire().await.unwrap());
             assert!(begun.elapsed() < 4 * SECOND, "{fair_guard:?} {writer:?}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -161,14 +159,13 @@ fn waiters_of_an_ended_runtime_block_others_only_briefly() {
 async fn failed_waiter_leaves_no_place_behind() {
     let store = Arc::new(UnreliableStore::default());
     let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
-    let options = LockOptions { fair: true, retry: SECOND, ..LockOptions::default() };
-    let lock = locks.open("fails", options).unwrap();
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let lock = locks.lock("fails").fair(true).retry(SECOND);
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     let waiter = tokio::spawn({
         let lock = lock.clone();
-        async move { lock.acquire(Wait::Forever).await }
+        async move { lock.acquire().await }
     });
-    let waiting = async || store.inner.sight(&lock.keys).await.unwrap().map(|seen| seen.waiters);
+    let waiting = async || store.inner.sight(&lock.opened_for_test().keys).await.unwrap().map(|seen| seen.waiters);
     while waiting().await != Some(1) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -183,15 +180,14 @@ async fn failed_waiter_leaves_no_place_behind() {
 #[tokio::test(start_paused = true)]
 async fn place_is_given_up_after_an_outage_longer_than_the_lease() {
     let (store, locks) = setup();
-    let options = LockOptions { lease: Some(3 * SECOND), fair: true, retry: SECOND, ..LockOptions::default() };
-    let lock = locks.open("lock", options).unwrap();
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let lock = locks.lock("lock").lease(3 * SECOND).fair(true).retry(SECOND);
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     let waiter = || {
         let lock = lock.clone();
-        tokio::spawn(async move { lock.acquire(Wait::Forever).await })
+        tokio::spawn(async move { lock.acquire().await })
     };
     let (gives_up, stays) = (waiter(), waiter());
-    let waiting = async || store.inner.sight(&lock.keys).await.unwrap().map(|seen| seen.waiters);
+    let waiting = async || store.inner.sight(&lock.opened_for_test().keys).await.unwrap().map(|seen| seen.waiters);
     while waiting().await != Some(2) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -204,5 +200,5 @@ async fn place_is_given_up_after_an_outage_longer_than_the_lease() {
     tokio::time::sleep(3 * SECOND).await;
     assert_eq!(waiting().await, Some(1));
     guard.release().await.unwrap();
-    assert!(stays.await.unwrap().unwrap().is_some());
+    assert!(stays.await.unwrap().is_ok());
 }

@@ -3,7 +3,6 @@ use std::sync::Mutex;
 use futures_util::future::BoxFuture;
 
 use super::*;
-use crate::clock::Wait;
 use crate::error::{Denied, Invalid, LossReason};
 use crate::lock::{Guard, Hold, LockClass, Request};
 
@@ -12,7 +11,7 @@ use crate::lock::{Guard, Hold, LockClass, Request};
 struct Recorder {
     events: Mutex<Vec<String>>,
     /// Another lock to acquire in place of the requested one.
-    other: Option<Lock>,
+    other: Option<LockHandle>,
 }
 
 impl Recorder {
@@ -31,7 +30,10 @@ impl LockClass for Recorder {
             if request.note == Some("never") {
                 return Err(Denied::ByClass { why: "it is closed".to_owned() }.into());
             }
-            self.other.as_ref().unwrap_or(request.lock).acquire(request.wait).await
+            match &self.other {
+                Some(other) => other.acquire_with(request.wait).await,
+                None => request.lock.acquire(request.wait).await,
+            }
         })
     }
 
@@ -59,28 +61,28 @@ impl LockClass for Recorder {
 }
 
 /// Locks with the class `recorder`.
-fn recorder(other: Option<Lock>, locks: &Locks) -> (Arc<Recorder>, Locks) {
+fn recorder(other: Option<LockHandle>, locks: &Locks) -> (Arc<Recorder>, Locks) {
     let recorder = Arc::new(Recorder { other, ..Recorder::default() });
     let locks = locks.with_class("recorder", Arc::clone(&recorder) as Arc<dyn LockClass>).unwrap();
     (recorder, locks)
 }
 
-fn open(locks: &Locks, note: &str) -> Lock {
-    locks.open_as("recorder", "lock", Some(note), LockOptions::default()).unwrap()
+fn with_note(locks: &Locks, note: &str) -> LockHandle {
+    locks.lock("lock").class("recorder", Some(note))
 }
 
-async fn hold(lock: &Lock) -> Guard {
-    lock.acquire(Wait::None).await.unwrap().unwrap()
+async fn hold(lock: &LockHandle) -> Guard {
+    lock.try_acquire().await.unwrap().unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn class_is_notified_of_every_hold_and_of_its_end() {
     let (_, locks) = setup();
     let (recorder, locks) = recorder(None, &locks);
-    let lock = open(&locks, "a note");
+    let lock = with_note(&locks, "a note");
     let guard = hold(&lock).await;
     assert_eq!(recorder.events(), ["lock is held: Some(\"a note\")"]);
-    assert!(lock.acquire(Wait::None).await.unwrap().is_none() && recorder.events().is_empty(), "nobody holds it twice");
+    assert!(lock.try_acquire().await.unwrap().is_none() && recorder.events().is_empty(), "nobody holds it twice");
     guard.release().await.unwrap();
     drop(guard);
     locks.wait_idle().await;
@@ -102,8 +104,8 @@ async fn class_is_notified_of_every_hold_and_of_its_end() {
 async fn class_is_notified_of_a_loss_that_nothing_else_checks() {
     let (_, locks) = setup();
     let (recorder, locks) = recorder(None, &locks);
-    let passing = LockOptions { lease: Some(3 * SECOND), renew: false, ..LockOptions::default() };
-    let guard = hold(&locks.open_as("recorder", "lock", None, passing).unwrap()).await;
+    let passing = locks.lock("lock").class("recorder", None).lease(3 * SECOND).renew(false);
+    let guard = hold(&passing).await;
     tokio::time::sleep(4 * SECOND).await;
     assert_eq!(recorder.events(), ["lock is held: None", "lock ended: its lease ended"]);
     drop(guard);
@@ -116,10 +118,10 @@ async fn class_can_refuse_and_leaves_the_lock_free() {
     let (_, locks) = setup();
     let (recorder, locks) = recorder(None, &locks);
     let refused = |why: &str| Err(Denied::ByClass { why: why.to_owned() }.into());
-    assert_eq!(open(&locks, "never").acquire(Wait::Forever).await.map(|_| ()), refused("it is closed"));
+    assert_eq!(with_note(&locks, "never").acquire().await.map(|_| ()), refused("it is closed"));
     assert!(recorder.events().is_empty());
-    let lock = open(&locks, "fail");
-    assert_eq!(lock.acquire(Wait::Forever).await.map(|_| ()), refused("it has no room"));
+    let lock = with_note(&locks, "fail");
+    assert_eq!(lock.acquire().await.map(|_| ()), refused("it has no room"));
     locks.wait_idle().await;
     assert!(!lock.is_locked().await.unwrap());
     assert_eq!(recorder.events()[1..], ["lock ended: it was released"], "it is told of all that it was told of");
@@ -129,8 +131,8 @@ async fn class_can_refuse_and_leaves_the_lock_free() {
 async fn cancelled_acquire_of_a_class_leaves_the_lock_to_others() {
     let (_, locks) = setup();
     let (recorder, locks) = recorder(None, &locks);
-    let lock = open(&locks, "hang");
-    assert!(tokio::time::timeout(SECOND, lock.acquire(Wait::Forever)).await.is_err());
+    let lock = with_note(&locks, "hang");
+    assert!(tokio::time::timeout(SECOND, lock.acquire()).await.is_err());
     locks.wait_idle().await;
     assert!(!lock.is_locked().await.unwrap());
     assert_eq!(recorder.events(), ["lock is held: Some(\"hang\")", "lock ended: it was released"]);
@@ -140,9 +142,9 @@ async fn cancelled_acquire_of_a_class_leaves_the_lock_to_others() {
 async fn class_that_hangs_delays_others_only_briefly() {
     let (_, locks) = setup();
     let (_, locks) = recorder(None, &locks);
-    let lock = open(&locks, "for ever");
+    let lock = with_note(&locks, "for ever");
     drop(hold(&lock).await);
-    let next = lock.acquire(Wait::UpTo(SECOND)).await.unwrap();
+    let next = lock.acquire_within(SECOND).await.unwrap();
     assert!(next.is_some(), "the lock is released whatever its class does");
     drop(next);
     locks.wait_idle().await;
@@ -151,9 +153,9 @@ async fn class_that_hangs_delays_others_only_briefly() {
 #[tokio::test(start_paused = true)]
 async fn class_cannot_return_the_guard_of_another_lock() {
     let (_, locks) = setup();
-    let other = locks.open("other", LockOptions::default()).unwrap();
+    let other = locks.lock("other");
     let (recorder, locks) = recorder(Some(other.clone()), &locks);
-    let given = open(&locks, "a note").acquire(Wait::None).await.map(|_| ());
+    let given = with_note(&locks, "a note").try_acquire().await.map(|_| ());
     assert!(matches!(&given, Err(Error::Invalid(Invalid::ForeignGuard { given, .. })) if given == "other"), "{given:?}");
     locks.wait_idle().await;
     assert!(!other.is_locked().await.unwrap() && recorder.events().is_empty());
@@ -161,7 +163,7 @@ async fn class_cannot_return_the_guard_of_another_lock() {
     // Nor the lock of the same name in another store.
     let ((_, here), (_, elsewhere)) = (setup(), setup());
     let (_, here) = self::recorder(Some(lock(&elsewhere)), &here);
-    let given = open(&here, "a note").acquire(Wait::None).await.map(|_| ());
+    let given = with_note(&here, "a note").try_acquire().await.map(|_| ());
     assert!(matches!(given, Err(Error::Invalid(Invalid::ForeignGuard { .. }))), "{given:?}");
 }
 
@@ -169,9 +171,9 @@ async fn class_cannot_return_the_guard_of_another_lock() {
 async fn classes_within_classes_are_all_notified() {
     let (_, locks) = setup();
     let (inner, locks) = recorder(None, &locks);
-    let outer = Arc::new(Recorder { other: Some(open(&locks, "inner")), ..Recorder::default() });
+    let outer = Arc::new(Recorder { other: Some(with_note(&locks, "inner")), ..Recorder::default() });
     let locks = locks.with_class("outer", Arc::clone(&outer) as Arc<dyn LockClass>).unwrap();
-    drop(hold(&locks.open_as("outer", "lock", Some("outer"), LockOptions::default()).unwrap()).await);
+    drop(hold(&locks.lock("lock").class("outer", Some("outer"))).await);
     locks.wait_idle().await;
     assert_eq!(inner.events(), ["lock is held: Some(\"inner\")", "lock ended: it was released"]);
     assert_eq!(outer.events(), ["lock is held: Some(\"outer\")", "lock ended: it was released"]);
@@ -180,15 +182,14 @@ async fn classes_within_classes_are_all_notified() {
 #[test]
 fn class_names_and_notes_are_checked() {
     let (_, locks) = setup();
-    let refused = |locks: &Locks, class: &str, note: Option<&str>| {
-        locks.open_as(class, "lock", note, LockOptions::default()).unwrap_err().to_string()
-    };
+    let refused =
+        |locks: &Locks, class: &str, note: Option<&str>| locks.lock("lock").class(class, note).check().unwrap_err().to_string();
     assert!(refused(&locks, "dairy", None).ends_with("no lock class is registered as \"dairy\": there are none"));
     let (_, locks) = recorder(None, &locks);
     assert!(refused(&locks, "dairy", None).ends_with("the registered ones are `recorder`"));
     assert!(refused(&locks, "recorder", Some(&"n".repeat(1025))).contains("the note has 1025 bytes"));
-    assert!(locks.open_as("recorder", "lock", Some(&"n".repeat(1024)), LockOptions::default()).is_ok());
-    assert!(matches!(locks.open_as("recorder", "", None, LockOptions::default()), Err(Error::Invalid(Invalid::Empty { .. }))));
+    assert!(locks.lock("lock").class("recorder", Some(&"n".repeat(1024))).check().is_ok());
+    assert!(matches!(locks.lock("").class("recorder", None).check(), Err(Error::Invalid(Invalid::Empty { .. }))));
     let again = locks.with_class("recorder", Arc::new(Recorder::default()));
     assert!(matches!(again, Err(Error::Invalid(Invalid::ClassTaken { .. }))));
     assert!(matches!(locks.with_class("", Arc::new(Recorder::default())), Err(Error::Invalid(Invalid::Empty { .. }))));

@@ -4,32 +4,30 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::*;
-use crate::clock::Wait;
 use crate::lock::Guard;
 
 /// A waiter for the lock `lock` in a process of its own.
 fn waits(store: &Arc<UnreliableStore>, full: bool) -> JoinHandle<Guard> {
     let locks = Locks::new(Arc::clone(store) as Arc<dyn Store>).with_full_lease(full);
-    tokio::spawn(async move { super::lock(&locks).acquire(Wait::Forever).await.unwrap().unwrap() })
+    tokio::spawn(async move { super::lock(&locks).acquire().await.unwrap() })
 }
 
 #[tokio::test(start_paused = true)]
 async fn outage_after_a_handoff_does_not_lose_the_lock() {
     let (store, locks) = setup();
-    let options = LockOptions::default();
-    let readers = locks.open_rw("lock", options).unwrap().reader;
-    let permits = locks.open_semaphore("lock", 1, options).unwrap().lock;
+    let readers = locks.read_lock("lock");
+    let permits = locks.permit("lock", 1);
     let elsewhere = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
     let held = [
         lock(&elsewhere),
-        elsewhere.open_rw("lock", options).unwrap().writer,
-        elsewhere.open_semaphore("lock", 1, options).unwrap().lock,
+        elsewhere.write_lock("lock"),
+        elsewhere.permit("lock", 1),
         // Handed on within the process.
         lock(&locks),
     ];
     for (held, wanted) in held.into_iter().zip([lock(&locks), readers, permits, lock(&locks)]) {
-        let holder = held.acquire(Wait::None).await.unwrap().unwrap();
-        let waiter = tokio::spawn(async move { wanted.acquire(Wait::Forever).await.unwrap().unwrap() });
+        let holder = held.try_acquire().await.unwrap().unwrap();
+        let waiter = tokio::spawn(async move { wanted.acquire().await.unwrap() });
         tokio::time::sleep(SECOND).await;
         holder.release().await.unwrap();
         let guard = waiter.await.unwrap();
@@ -46,7 +44,7 @@ async fn outage_after_a_handoff_does_not_lose_the_lock() {
 #[tokio::test(start_paused = true)]
 async fn short_outage_during_a_handoff_costs_no_turn() {
     let (store, locks) = setup();
-    let holder = lock(&locks).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&locks).try_acquire().await.unwrap().unwrap();
     let first = waits(&store, true);
     tokio::time::sleep(SECOND).await;
     let second = waits(&store, true);
@@ -63,13 +61,13 @@ async fn short_outage_during_a_handoff_costs_no_turn() {
 #[tokio::test(start_paused = true)]
 async fn outage_longer_than_the_grant_costs_only_the_turn() {
     let (store, locks) = setup();
-    let holder = lock(&locks).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&locks).try_acquire().await.unwrap().unwrap();
     let waiter = waits(&store, true);
     tokio::time::sleep(SECOND).await;
     store.fail(Op::Renew, Fault::Late(100 * SECOND), 1);
     holder.release().await.unwrap();
     tokio::time::sleep(50 * SECOND).await;
-    let other = lock(&locks).acquire(Wait::UpTo(SECOND)).await.unwrap().unwrap();
+    let other = lock(&locks).acquire_within(SECOND).await.unwrap().unwrap();
     tokio::time::sleep(100 * SECOND).await;
     assert!(!waiter.is_finished() && other.held().await.unwrap());
     other.release().await.unwrap();
@@ -79,7 +77,7 @@ async fn outage_longer_than_the_grant_costs_only_the_turn() {
 #[tokio::test(start_paused = true)]
 async fn guard_without_a_full_lease_is_returned_before_confirmation() {
     let (store, locks) = setup();
-    let holder = lock(&locks).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&locks).try_acquire().await.unwrap().unwrap();
     let waiter = waits(&store, false);
     tokio::time::sleep(SECOND).await;
     store.fail(Op::Renew, Fault::Hangs, usize::MAX);

@@ -4,12 +4,11 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::*;
-use crate::clock::Wait;
 use crate::error::{Invalid, LossReason, NotHeld};
 use crate::lock::Guard;
 
-async fn hold(lock: &Lock) -> Guard {
-    lock.acquire(Wait::None).await.unwrap().unwrap()
+async fn hold(lock: &LockHandle) -> Guard {
+    lock.try_acquire().await.unwrap().unwrap()
 }
 
 fn not_held(why: LossReason) -> Result<(), Error> {
@@ -85,7 +84,7 @@ async fn lost_follows_a_lease_that_is_extended_or_shortened() {
 #[tokio::test(start_paused = true)]
 async fn lock_without_a_lease_needs_no_renewal() {
     let (_, locks) = setup();
-    let lock = locks.open("lock", LockOptions { lease: None, renew: false, ..LockOptions::default() }).unwrap();
+    let lock = locks.lock("lock").no_lease();
     let guard = hold(&lock).await;
     guard.extend(SECOND).await.unwrap();
     guard.renew().await.unwrap();
@@ -202,8 +201,7 @@ async fn adoption_has_a_larger_fence() {
     let giver = hold(&lock).await;
     let taker = lock.adopt(&giver.hand_over().await.unwrap()).await.unwrap();
     assert!(taker.fence() > giver.fence());
-    let options = LockOptions { lease: None, renew: false, ..LockOptions::default() };
-    let lease_less = locks.open("lock", options).unwrap().adopt(&taker.hand_over().await.unwrap()).await.unwrap();
+    let lease_less = locks.lock("lock").no_lease().adopt(&taker.hand_over().await.unwrap()).await.unwrap();
     assert_eq!(lease_less.renew().await, Err(Invalid::RenewWithoutLease.into()), "it does not know how long");
     lease_less.extend(30 * SECOND).await.unwrap();
     assert_eq!(lease_less.remaining().await.unwrap(), Some(60 * SECOND));

@@ -1,13 +1,12 @@
 //! Inspects locks that others hold.
 
 use super::*;
-use crate::clock::Wait;
 use crate::error::LossReason;
 use crate::lock::{BreakOutcome, HeldLock, HolderAccess, HolderInfo, LockType};
 use crate::names::{Holder, Prefix};
 
 async fn hold(locks: &Locks, name: &str) -> crate::lock::Guard {
-    locks.open(name, LockOptions::default()).unwrap().acquire(Wait::None).await.unwrap().unwrap()
+    locks.lock(name).try_acquire().await.unwrap().unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -37,11 +36,10 @@ fn label(holder: &HolderInfo) -> Option<&str> {
 #[tokio::test(start_paused = true)]
 async fn held_locks_of_all_types_are_listed_with_their_holders() {
     let (_, locks) = setup();
-    let (rw, semaphore) =
-        (locks.open_rw("lock", LockOptions::default()).unwrap(), locks.open_semaphore("lock", 2, short()).unwrap());
+    let (reading, semaphore) = (locks.read_lock("lock"), locks.permit("lock", 2).lease(10 * SECOND));
     let plain = hold(&locks, "lock").await;
-    let (one, two) = (rw.read(Wait::None).await.unwrap().unwrap(), rw.read(Wait::None).await.unwrap().unwrap());
-    let permit = semaphore.acquire(Wait::None).await.unwrap().unwrap();
+    let (one, two) = (reading.try_acquire().await.unwrap().unwrap(), reading.try_acquire().await.unwrap().unwrap());
+    let permit = semaphore.try_acquire().await.unwrap().unwrap();
     let held = locks.inspect("lock").await.unwrap();
     assert_eq!(held, locks.held_locks().await.unwrap());
     assert_eq!(held.iter().map(HeldLock::lock_type).collect::<Vec<_>>(), LockType::ALL);
@@ -52,8 +50,8 @@ async fn held_locks_of_all_types_are_listed_with_their_holders() {
     assert_eq!(held[2].holders()[0].lease_left, Some(10 * SECOND));
 
     let writer = tokio::spawn({
-        let rw = rw.clone();
-        async move { rw.write(Wait::UpTo(5 * SECOND)).await }
+        let writing = locks.write_lock("lock");
+        async move { writing.acquire_within(5 * SECOND).await }
     });
     tokio::task::yield_now().await;
     let seen = locks.inspect_type("lock", LockType::ReadWrite).await.unwrap().unwrap();
@@ -75,10 +73,6 @@ async fn held_locks_of_all_types_are_listed_with_their_holders() {
     assert!(plain.held().await.unwrap() && permit.held().await.unwrap() && writer.held().await.unwrap());
 }
 
-fn short() -> LockOptions {
-    LockOptions { lease: Some(10 * SECOND), ..LockOptions::default() }
-}
-
 /// The plain lock, as inspected.
 async fn inspect(locks: &Locks) -> HeldLock {
     locks.inspect_type("lock", LockType::Plain).await.unwrap().unwrap()
@@ -88,10 +82,10 @@ async fn inspect(locks: &Locks) -> HeldLock {
 async fn broken_lock_is_lost_and_goes_to_the_next_waiter() {
     let (_, locks) = setup();
     let lock = lock(&locks);
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     let waiter = tokio::spawn({
         let lock = lock.clone();
-        async move { lock.acquire(Wait::UpTo(5 * SECOND)).await }
+        async move { lock.acquire_within(5 * SECOND).await }
     });
     tokio::task::yield_now().await;
     let seen = inspect(&locks).await;

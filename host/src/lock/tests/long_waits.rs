@@ -4,7 +4,6 @@ use futures_util::FutureExt as _;
 use tokio::time::sleep;
 
 use super::*;
-use crate::clock::Wait;
 use crate::lock::long_wait::LockWaiter;
 use crate::long_wait::Waiter as _;
 use crate::test_log::TestLog;
@@ -61,7 +60,7 @@ async fn long_wait_needs_no_timer_for_the_first_attempt() {
     let (store, locks) = setup();
     let lock = lock(&locks);
     store.fail(Op::Attempt, Fault::Hangs, 1);
-    let mut acquire = Box::pin(lock.acquire(Wait::Forever));
+    let mut acquire = Box::pin(lock.acquire());
     assert!((&mut acquire).now_or_never().is_none() && lock.waiting_for().is_some());
-    assert!(!LockWaiter { first: &lock, others: &[] }.is_waiting(tokio::time::Instant::now()));
+    assert!(!LockWaiter { first: lock.opened_for_test(), others: &[] }.is_waiting(tokio::time::Instant::now()));
 }

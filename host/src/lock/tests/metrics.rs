@@ -3,7 +3,6 @@
 use futures_util::FutureExt;
 
 use super::*;
-use crate::clock::Wait;
 use crate::test_recorder::TestRecorder;
 
 #[tokio::test(start_paused = true)]
@@ -13,18 +12,18 @@ async fn metrics_measure_waits_and_holds_by_outcome() {
     let (store, locks) = setup();
     let lock = passing(&locks);
 
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
-    assert!(lock.acquire(Wait::UpTo(SECOND)).await.unwrap().is_none());
-    assert!(lock.acquire(Wait::Forever).now_or_never().is_none(), "dropped while it waits");
+    let guard = lock.try_acquire().await.unwrap().unwrap();
+    assert!(lock.acquire_within(SECOND).await.unwrap().is_none());
+    assert!(lock.acquire().now_or_never().is_none(), "dropped while it waits");
     locks.wait_idle().await;
     guard.release().await.unwrap();
     store.fail(Op::Attempt, Fault::Refused, 1);
-    assert!(lock.acquire(Wait::None).await.is_err());
+    assert!(lock.try_acquire().await.is_err());
 
-    let expires = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let expires = lock.try_acquire().await.unwrap().unwrap();
     expires.lost().await;
     drop(expires);
-    let broken = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let broken = lock.try_acquire().await.unwrap().unwrap();
     let seen = locks.inspect("lock").await.unwrap().pop().unwrap();
     locks.break_lock(&seen, &seen.holders()[0]).await.unwrap();
     assert!(!broken.held().await.unwrap());
@@ -48,20 +47,20 @@ async fn metrics_label_every_kind_and_type_of_lock() {
     let recorder = TestRecorder::of("bellwether_lock_");
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let (_store, locks) = setup();
-    let rw = locks.open_rw("lock", LockOptions::default()).unwrap();
-    let semaphore = locks.open_semaphore("lock", 1, LockOptions::default()).unwrap();
-    let several = locks.open_many(["a", "b"], LockOptions::default()).unwrap();
-    let (reader, permit) = (rw.read(Wait::None).await.unwrap().unwrap(), semaphore.acquire(Wait::None).await.unwrap().unwrap());
-    let both = several.acquire(Wait::None).await.unwrap().unwrap();
-    assert!(rw.write(Wait::UpTo(SECOND)).await.unwrap().is_none());
-    assert!(semaphore.acquire(Wait::None).await.unwrap().is_none());
-    assert!(several.acquire(Wait::Forever).now_or_never().is_none(), "dropped while it waits");
+    let (reading, writing) = (locks.read_lock("lock"), locks.write_lock("lock"));
+    let semaphore = locks.permit("lock", 1);
+    let several = locks.multi_lock(["a", "b"]);
+    let (reader, permit) = (reading.try_acquire().await.unwrap().unwrap(), semaphore.try_acquire().await.unwrap().unwrap());
+    let both = several.try_acquire().await.unwrap().unwrap();
+    assert!(writing.acquire_within(SECOND).await.unwrap().is_none());
+    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    assert!(several.acquire().now_or_never().is_none(), "dropped while it waits");
     reader.release().await.unwrap();
     permit.release().await.unwrap();
     both.release().await.unwrap();
     // The place of the writer that gave up.
     locks.wait_idle().await;
-    rw.write(Wait::None).await.unwrap().unwrap().release().await.unwrap();
+    writing.try_acquire().await.unwrap().unwrap().release().await.unwrap();
     locks.wait_idle().await;
 
     let expected = [
@@ -86,16 +85,16 @@ async fn metrics_count_grants_by_their_source() {
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let (store, locks) = setup();
     let others = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
-    let holder = lock(&locks).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&locks).try_acquire().await.unwrap().unwrap();
     let waiter = |locks: &Locks| {
         let lock = lock(locks);
-        tokio::spawn(async move { lock.acquire(Wait::Forever).await })
+        tokio::spawn(async move { lock.acquire().await })
     };
     let (local, other) = (waiter(&locks), waiter(&others));
     tokio::time::sleep(SECOND).await;
     holder.release().await.unwrap();
-    local.await.unwrap().unwrap().unwrap().release().await.unwrap();
-    other.await.unwrap().unwrap().unwrap().release().await.unwrap();
+    local.await.unwrap().unwrap().release().await.unwrap();
+    other.await.unwrap().unwrap().release().await.unwrap();
     let told = recorder.all();
     for by in ["process", "queue"] {
         assert_eq!(told.get(&format!("grants_total by={by}")), Some(&(1, 0)), "{told:?}");
@@ -107,7 +106,7 @@ async fn metrics_count_renewals_by_outcome() {
     let recorder = TestRecorder::of("bellwether_lock_");
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let (store, locks) = setup();
-    let guard = lock(&locks).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock(&locks).try_acquire().await.unwrap().unwrap();
     store.fail(Op::Renew, Fault::RequestLost, 1);
     // Due after ten seconds, and repeated a second later.
     tokio::time::sleep(15 * SECOND).await;
@@ -125,12 +124,12 @@ async fn metrics_count_a_quorum_that_is_not_reached() {
     let recorder = TestRecorder::of("bellwether_lock_");
     let _installed = ::metrics::set_default_local_recorder(&recorder);
     let (store, lock) = quorum::setup(quorum::of_two(2));
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     store.faults.fleet.as_ref().unwrap().say(quorum::of_two(1));
     // That releases nothing.
     assert!(guard.extend(SECOND).await.is_err() && guard.renew().await.is_err());
     guard.release().await.unwrap();
-    assert!(lock.acquire(Wait::None).await.unwrap().is_none());
+    assert!(lock.try_acquire().await.unwrap().is_none());
     let told = recorder.all();
     for (name, count) in [("quorum_failures_total ", 1), ("wait_seconds kind=quorum outcome=busy type=lock", 1)] {
         assert_eq!(told.get(name).map(|(count, _)| *count), Some(count), "{told:?}");
@@ -144,7 +143,7 @@ async fn fallback_is_counted_only_for_a_turn_without_notification() {
     let (store, here) = setup();
     let there = Locks::new(store);
     for (releases, counted) in [(true, None), (false, Some(&(1, 0)))] {
-        let holder = passing(&there).acquire(Wait::None).await.unwrap().unwrap();
+        let holder = passing(&there).try_acquire().await.unwrap().unwrap();
         let end = async {
             tokio::time::sleep(SECOND).await;
             if releases {

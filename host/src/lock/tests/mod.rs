@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Lock, LockOptions, Locks};
+use super::{LockHandle, LockOptions, Locks};
 use crate::error::{Error, Unavailable};
 use crate::names::LockKeys;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
@@ -39,13 +39,11 @@ fn setup() -> (Arc<UnreliableStore>, Locks) {
 }
 
 /// The lock `lock` with a lease of 30 s that is renewed, and pauses that are far longer than any wake-up takes.
-fn lock(locks: &Locks) -> Lock {
-    locks.open("lock", LockOptions { retry: 20 * SECOND, ..LockOptions::default() }).unwrap()
+fn lock(locks: &Locks) -> LockHandle {
+    locks.lock("lock").retry(20 * SECOND)
 }
 
 /// The lock `lock` with a lease of 3 s that is not renewed.
-fn passing(locks: &Locks) -> Lock {
-    locks
-        .open("lock", LockOptions { lease: Some(3 * SECOND), renew: false, retry: 2 * SECOND, ..LockOptions::default() })
-        .unwrap()
+fn passing(locks: &Locks) -> LockHandle {
+    locks.lock("lock").lease(3 * SECOND).renew(false).retry(2 * SECOND)
 }

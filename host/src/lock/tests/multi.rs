@@ -3,22 +3,18 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::*;
-use crate::clock::{Millis, Wait};
+use crate::clock::Millis;
 use crate::error::{Invalid, Limit, LossReason};
-use crate::lock::{Kind, MultiLock};
+use crate::lock::{MultiLock, Quorum};
 use crate::names::Prefix;
 use crate::store::{AcquireRequest, BreakOutcome, QueueMode};
 
-fn options() -> LockOptions {
-    LockOptions { retry: 20 * SECOND, ..LockOptions::default() }
+fn single(locks: &Locks, name: &str) -> LockHandle {
+    locks.lock(name).retry(20 * SECOND)
 }
 
-fn single(locks: &Locks, name: &str) -> Lock {
-    locks.open(name, options()).unwrap()
-}
-
-fn many(locks: &Locks, names: &[&str]) -> MultiLock {
-    locks.open_many(names, options()).unwrap()
+fn many(locks: &Locks, names: &[&str]) -> LockHandle<MultiLock> {
+    locks.multi_lock(names).retry(20 * SECOND)
 }
 
 async fn any_locked(locks: &Locks, names: &[&str]) -> bool {
@@ -35,14 +31,14 @@ const ABC: [&str; 3] = ["a", "b", "c"];
 #[tokio::test(start_paused = true)]
 async fn multi_lock_acquires_all_in_one_step_with_one_fence() {
     let (store, locks) = setup();
-    let before = single(&locks, "c").acquire(Wait::None).await.unwrap().unwrap();
+    let before = single(&locks, "c").try_acquire().await.unwrap().unwrap();
     before.release().await.unwrap();
-    let guard = many(&locks, &["c", "a", "b", "a"]).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = many(&locks, &["c", "a", "b", "a"]).try_acquire().await.unwrap().unwrap();
     assert_eq!(guard.names().collect::<Vec<_>>(), ABC, "in order, and each once");
     assert_eq!(store.calls(Op::AttemptAll), 1);
     assert!(guard.fence() > before.fence());
     for name in ABC {
-        assert!(single(&locks, name).acquire(Wait::None).await.unwrap().is_none());
+        assert!(single(&locks, name).try_acquire().await.unwrap().is_none());
     }
     assert!(guard.held().await.unwrap() && guard.remaining().await.unwrap().unwrap() > 29 * SECOND);
     guard.extend(30 * SECOND).await.unwrap();
@@ -60,11 +56,11 @@ async fn multi_lock_acquires_all_in_one_step_with_one_fence() {
 #[tokio::test(start_paused = true)]
 async fn multi_lock_acquires_none_if_one_is_held() {
     let (_, locks) = setup();
-    let guard = single(&locks, "b").acquire(Wait::None).await.unwrap().unwrap();
-    assert!(many(&locks, &ABC).acquire(Wait::None).await.unwrap().is_none());
+    let guard = single(&locks, "b").try_acquire().await.unwrap().unwrap();
+    assert!(many(&locks, &ABC).try_acquire().await.unwrap().is_none());
     assert!(!any_locked(&locks, &["a", "c"]).await);
     let began = Instant::now();
-    assert!(many(&locks, &ABC).acquire(Wait::UpTo(5 * SECOND)).await.unwrap().is_none());
+    assert!(many(&locks, &ABC).acquire_within(5 * SECOND).await.unwrap().is_none());
     assert!((5 * SECOND..6 * SECOND).contains(&began.elapsed()), "{:?}", began.elapsed());
     locks.wait_idle().await;
     assert!(!any_locked(&locks, &["a", "c"]).await);
@@ -74,14 +70,13 @@ async fn multi_lock_acquires_none_if_one_is_held() {
 #[tokio::test(start_paused = true)]
 async fn multi_lock_renews_what_it_has_while_waiting_for_the_others() {
     let (_, locks) = setup();
-    let guard = single(&locks, "b").acquire(Wait::None).await.unwrap().unwrap();
+    let guard = single(&locks, "b").try_acquire().await.unwrap().unwrap();
     // A lease that is not renewed once all are held, and far shorter than the wait.
-    let brief = LockOptions { lease: Some(3 * SECOND), renew: false, retry: 2 * SECOND, ..LockOptions::default() };
-    let lock = locks.open_many(ABC, brief).unwrap();
-    let waiter = tokio::spawn(async move { lock.acquire(Wait::Forever).await.unwrap().unwrap() });
+    let lock = locks.multi_lock(ABC).lease(3 * SECOND).renew(false).retry(2 * SECOND);
+    let waiter = tokio::spawn(async move { lock.acquire().await.unwrap() });
     tokio::time::sleep(60 * SECOND).await;
     assert!(any_locked(&locks, &["a"]).await && !any_locked(&locks, &["c"]).await);
-    assert!(single(&locks, "a").acquire(Wait::None).await.unwrap().is_none());
+    assert!(single(&locks, "a").try_acquire().await.unwrap().is_none());
     guard.release().await.unwrap();
     let guard = waiter.await.unwrap();
     assert!(guard.remaining().await.unwrap().unwrap() > 2 * SECOND, "the lease begins when it has all");
@@ -97,12 +92,11 @@ async fn multi_locks_in_any_order_take_turns_without_deadlock() {
     let orders: [&[&str]; 5] = [&["a", "b", "c"], &["c", "b"], &["b", "a"], &["c", "a", "b"], &["b"]];
     let handoffs = join_all((0..20).map(|n| {
         let (locks, inside) = (&locks, &inside);
-        let fair = LockOptions { fair: n % 2 == 0, ..options() };
-        let lock = locks.open_many(orders[n % orders.len()], fair).unwrap();
+        let lock = many(locks, orders[n % orders.len()]).fair(n % 2 == 0);
         async move {
             for _ in 0..5 {
                 // All have the name b in common.
-                let guard = lock.acquire(Wait::Forever).await.unwrap().unwrap();
+                let guard = lock.acquire().await.unwrap();
                 assert_eq!(inside.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
                 tokio::time::sleep(Duration::from_millis(n as u64 % 7)).await;
                 inside.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
@@ -120,7 +114,7 @@ async fn multi_locks_in_any_order_take_turns_without_deadlock() {
 #[tokio::test(start_paused = true)]
 async fn multi_lock_loses_all_if_it_loses_one() {
     let (store, locks) = setup();
-    let guard = many(&locks, &ABC).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = many(&locks, &ABC).try_acquire().await.unwrap().unwrap();
     store.inner.forget(&LockKeys::new(&Prefix::default(), "b").unwrap());
     assert_eq!(guard.lost().await, LossReason::Gone, "a renewal finds out");
     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -133,9 +127,9 @@ async fn multi_lock_loses_all_if_it_loses_one() {
 #[tokio::test(start_paused = true)]
 async fn multi_lock_acquires_a_lost_one_again_while_waiting() {
     let (store, locks) = setup();
-    let last = single(&locks, "c").acquire(Wait::None).await.unwrap().unwrap();
+    let last = single(&locks, "c").try_acquire().await.unwrap().unwrap();
     let lock = many(&locks, &ABC);
-    let waiter = tokio::spawn(async move { lock.acquire(Wait::Forever).await.unwrap().unwrap() });
+    let waiter = tokio::spawn(async move { lock.acquire().await.unwrap() });
     tokio::time::sleep(SECOND).await;
     // The store forgets the lock that it has already, and another caller acquires it.
     let taken = LockKeys::new(&Prefix::default(), "a").unwrap();
@@ -154,16 +148,16 @@ async fn multi_lock_acquires_a_lost_one_again_while_waiting() {
 #[tokio::test(start_paused = true)]
 async fn multi_lock_acquires_a_broken_one_again_while_waiting() {
     let (store, locks) = setup();
-    let last = single(&locks, "c").acquire(Wait::None).await.unwrap().unwrap();
+    let last = single(&locks, "c").try_acquire().await.unwrap().unwrap();
     let lock = many(&locks, &ABC);
-    let waiter = tokio::spawn(async move { lock.acquire(Wait::Forever).await });
+    let waiter = tokio::spawn(async move { lock.acquire().await });
     tokio::time::sleep(SECOND).await;
     let taken = LockKeys::new(&Prefix::default(), "a").unwrap();
     let seen = store.inner.sight(&taken).await.unwrap().unwrap();
     let broken = store.inner.break_lock(&taken, &seen.holders[0].fingerprint).await.unwrap();
     assert!(matches!(broken, BreakOutcome::Yes { .. }));
     last.release().await.unwrap();
-    let guard = waiter.await.unwrap().unwrap().unwrap();
+    let guard = waiter.await.unwrap().unwrap();
     assert!(guard.held().await.unwrap());
 }
 
@@ -172,9 +166,9 @@ async fn multi_lock_keeps_none_if_cancelled() {
     for polls in 0..30 {
         let store = Arc::new(UnreliableStore::slow());
         let locks = Locks::new(store);
-        let guard = (polls % 2 == 0).then_some(single(&locks, "b").acquire(Wait::None).await.unwrap().unwrap());
+        let guard = (polls % 2 == 0).then_some(single(&locks, "b").try_acquire().await.unwrap().unwrap());
         let lock = many(&locks, &ABC);
-        let mut waiter = Box::pin(lock.acquire(Wait::Forever));
+        let mut waiter = Box::pin(lock.acquire());
         for poll in 0..polls {
             if poll == 20 {
                 drop(guard.as_ref().map(|guard| guard.release().now_or_never()));
@@ -195,34 +189,33 @@ async fn multi_lock_keeps_none_if_cancelled() {
 async fn multi_lock_settles_a_lost_reply_or_asks_again() {
     let (store, locks) = setup();
     store.fail(Op::AttemptAll, Fault::ReplyLost, 1);
-    assert!(matches!(many(&locks, &ABC).acquire(Wait::None).await, Err(Error::Unavailable(_))));
+    assert!(matches!(many(&locks, &ABC).try_acquire().await, Err(Error::Unavailable(_))));
     locks.wait_idle().await;
     assert!(!any_locked(&locks, &ABC).await);
     store.fail(Op::AttemptAll, Fault::ReplyLost, 4);
-    let guard = many(&locks, &ABC).acquire(Wait::UpTo(10 * SECOND)).await.unwrap().unwrap();
+    let guard = many(&locks, &ABC).acquire_within(10 * SECOND).await.unwrap().unwrap();
     assert!(guard.held().await.unwrap());
     guard.release().await.unwrap();
     locks.wait_idle().await;
     assert!(!any_locked(&locks, &ABC).await);
     store.fail(Op::AttemptAll, Fault::Refused, usize::MAX);
-    assert!(many(&locks, &ABC).acquire(Wait::Forever).await.is_err(), "a final error ends it at once");
+    assert!(many(&locks, &ABC).acquire().await.is_err(), "a final error ends it at once");
     assert!(!any_locked(&locks, &ABC).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn multi_lock_refuses_names_that_cannot_be_combined() {
     let (_, locks) = setup();
-    let refused = |names: &[&str], options| locks.open_many(names, options).unwrap_err();
-    assert_eq!(refused(&[], options()), Invalid::NoNames.into());
-    assert!(matches!(refused(&["a", ""], options()), Error::Invalid(Invalid::Empty { .. })));
-    assert!(matches!(refused(&["a"], LockOptions { kind: Kind::Quorum, ..options() }), Error::Invalid(_)));
+    let refused = |names: &[&str]| locks.multi_lock(names).check().unwrap_err();
+    assert_eq!(refused(&[]), Invalid::NoNames.into());
+    assert!(matches!(refused(&["a", ""]), Error::Invalid(Invalid::Empty { .. })));
+    assert!(matches!(locks.multi_lock(["a"]).quorum(Quorum::Majority).check(), Err(Error::Invalid(_))));
     let names: Vec<_> = (0..101).map(|n| n.to_string()).collect();
-    assert!(matches!(locks.open_many(&names, options()), Err(Error::Limit(Limit::Count { max: 100, .. }))));
-    let most = locks.open_many(names[..100].iter().cycle().take(250), options()).unwrap();
+    assert!(matches!(locks.multi_lock(&names).check(), Err(Error::Limit(Limit::Count { max: 100, .. }))));
+    let most = locks.multi_lock(names[..100].iter().cycle().take(250)).try_acquire().await.unwrap().unwrap();
     assert_eq!(most.names().count(), 100, "each counts once, however often it is given");
-    assert!(most.acquire(Wait::None).await.unwrap().is_some());
     let apart = Locks::new(Arc::new(UnreliableStore::with_locks_apart()));
-    let error = apart.open_many(["a", "b"], options()).unwrap_err();
+    let error = apart.multi_lock(["a", "b"]).check().unwrap_err();
     assert!(matches!(&error, Error::Invalid(Invalid::Apart { .. })) && error.to_string().contains("{hash tag}"), "{error}");
-    assert!(apart.open_many(["a"], options()).is_ok());
+    assert!(apart.multi_lock(["a"]).check().is_ok());
 }

@@ -3,7 +3,7 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use crate::clock::Wait;
 use crate::error::{Invalid, UnavailableReason};
-use crate::lock::{Kind, Quorum};
+use crate::lock::Quorum;
 use crate::store::ReplicaAcks;
 use crate::store::memory::MemoryStore;
 
@@ -13,10 +13,10 @@ pub(super) fn of_two(holding: usize) -> ReplicaAcks {
     ReplicaAcks::Counted { replicas: 2, holding, most: 2, fresh: true }
 }
 
-pub(super) fn setup(copies: ReplicaAcks) -> (Arc<UnreliableStore>, Lock) {
+pub(super) fn setup(copies: ReplicaAcks) -> (Arc<UnreliableStore>, LockHandle) {
     let store = Arc::new(UnreliableStore::with_replicas(copies));
     let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>);
-    let lock = locks.open("lock", LockOptions { kind: Kind::Quorum, renew: false, ..LockOptions::default() }).unwrap();
+    let lock = locks.lock("lock").quorum(Quorum::Majority).renew(false);
     (store, lock)
 }
 
@@ -24,7 +24,7 @@ pub(super) fn setup(copies: ReplicaAcks) -> (Arc<UnreliableStore>, Lock) {
 async fn quorum_lock_is_returned_with_a_lease_from_before_the_quorum() {
     let (store, lock) = setup(of_two(1));
     let began = Instant::now();
-    let (guard, ()) = tokio::join!(lock.acquire(Wait::UpTo(20 * SECOND)), async {
+    let (guard, ()) = tokio::join!(lock.acquire_within(20 * SECOND), async {
         sleep(10 * SECOND).await;
         store.faults.fleet.as_ref().unwrap().say(of_two(2));
     });
@@ -40,7 +40,7 @@ async fn quorum_lock_without_a_quorum_is_free_when_the_time_is_up() {
     for (wait, time) in [(Wait::None, SECOND), (Wait::UpTo(MS), SECOND), (Wait::UpTo(5 * SECOND), 5 * SECOND)] {
         let (_, lock) = setup(of_two(1));
         let began = Instant::now();
-        assert!(lock.acquire(wait).await.unwrap().is_none());
+        assert!(lock.acquire_with(wait).await.unwrap().is_none());
         assert_eq!(began.elapsed(), time, "{wait:?}");
         assert!(!lock.is_locked().await.unwrap());
     }
@@ -49,7 +49,7 @@ async fn quorum_lock_without_a_quorum_is_free_when_the_time_is_up() {
 #[tokio::test(start_paused = true)]
 async fn quorum_lock_is_retried_with_another_token_while_there_is_time() {
     let (store, lock) = setup(ReplicaAcks::Moved);
-    let (guard, ()) = tokio::join!(lock.acquire(Wait::Forever), async {
+    let (guard, ()) = tokio::join!(lock.acquire(), async {
         sleep(SECOND).await;
         // The lease ends without a quorum, and the next attempt has a lease of its own.
         store.faults.fleet.as_ref().unwrap().say(of_two(0));
@@ -57,17 +57,17 @@ async fn quorum_lock_is_retried_with_another_token_while_there_is_time() {
         store.faults.fleet.as_ref().unwrap().say(of_two(2));
     });
     assert!(store.calls(Op::Attempt) > 3 && store.calls(Op::Attempt) < 20, "{} attempts", store.calls(Op::Attempt));
-    assert!(guard.unwrap().unwrap().held().await.unwrap());
+    assert!(guard.unwrap().held().await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]
 async fn quorum_that_is_impossible_fails_at_once_and_leaves_nothing() {
     let (store, lock) = setup(ReplicaAcks::Counted { replicas: 0, holding: 0, most: 0, fresh: true });
-    let error = lock.acquire(Wait::Forever).await.unwrap_err();
+    let error = lock.acquire().await.unwrap_err();
     assert!(matches!(&error, Error::Invalid(Invalid::NoReplicas { store }) if store == "unreliable:"), "{error}");
     assert!(!lock.is_locked().await.unwrap());
     let memory = Locks::new(Arc::new(MemoryStore::new()));
-    let error = memory.open("lock", LockOptions { kind: Kind::Quorum, ..LockOptions::default() }).unwrap_err();
+    let error = memory.lock("lock").quorum(Quorum::Majority).check().unwrap_err();
     assert!(matches!(&error, Error::Invalid(Invalid::NoReplicas { store }) if store == "memory:"), "{error}");
     assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 1);
 }
@@ -75,13 +75,13 @@ async fn quorum_that_is_impossible_fails_at_once_and_leaves_nothing() {
 #[tokio::test(start_paused = true)]
 async fn quorum_lock_is_confirmed_after_a_handoff_too() {
     let (store, lock) = setup(of_two(2));
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
-    let (next, ()) = tokio::join!(lock.acquire(Wait::Forever), async {
+    let guard = lock.try_acquire().await.unwrap().unwrap();
+    let (next, ()) = tokio::join!(lock.acquire(), async {
         sleep(SECOND).await;
         guard.release().await.unwrap();
     });
     assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 2);
-    let token = next.unwrap().unwrap().hand_over().await.unwrap();
+    let token = next.unwrap().hand_over().await.unwrap();
     let adopted = lock.adopt(&token).await.unwrap();
     assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 3);
 
@@ -94,9 +94,9 @@ async fn quorum_lock_is_confirmed_after_a_handoff_too() {
 
 #[tokio::test(start_paused = true)]
 async fn quorum_lock_counts_time_only_once_replicas_know_of_it() {
-    let (store, mut lock) = setup(of_two(2));
-    lock.options.renew = true;
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let (store, lock) = setup(of_two(2));
+    let lock = lock.renew(true);
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     sleep(45 * SECOND).await;
     assert!(guard.held().await.unwrap(), "it is renewed, and the replicas know");
     guard.extend(60 * SECOND).await.unwrap();
@@ -117,7 +117,7 @@ async fn quorum_lock_counts_time_only_once_replicas_know_of_it() {
 async fn lock_of_kind_simple_asks_no_replica() {
     let (store, _) = setup(of_two(0));
     let locks = Locks::new(Arc::clone(&store) as Arc<dyn Store>).with_quorum(Quorum::All);
-    assert!(super::lock(&locks).acquire(Wait::None).await.unwrap().is_some());
+    assert!(super::lock(&locks).try_acquire().await.unwrap().is_some());
     assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 0);
 }
 
@@ -125,9 +125,9 @@ async fn lock_of_kind_simple_asks_no_replica() {
 async fn acquire_cancelled_while_replicas_are_asked_frees_the_lock() {
     for millis in [0, 1, 2, 3, 10, 150, 990, 1_000, 1_050] {
         let (_, lock) = setup(of_two(1));
-        let cancelled = tokio::time::timeout(Duration::from_millis(millis), lock.acquire(Wait::Forever)).await;
+        let cancelled = tokio::time::timeout(Duration::from_millis(millis), lock.acquire()).await;
         assert!(cancelled.is_err());
-        lock.shared.background.wait_idle().await;
+        lock.opened_for_test().shared.background.wait_idle().await;
         assert!(!lock.is_locked().await.unwrap(), "cancelled after {millis} ms");
     }
 }
@@ -144,9 +144,9 @@ async fn answer_of_a_former_primary_is_not_confirmed_by_its_successor() {
             store.faults.fleet.as_ref().unwrap().move_on();
         }
     };
-    let (acquired, ()) = tokio::join!(lock.acquire(Wait::None), moves(Op::Attempt));
+    let (acquired, ()) = tokio::join!(lock.try_acquire(), moves(Op::Attempt));
     assert!(acquired.unwrap().is_none() && !lock.is_locked().await.unwrap());
-    let guard = lock.acquire(Wait::None).await.unwrap().expect("the next one goes to the new primary");
+    let guard = lock.try_acquire().await.unwrap().expect("the next one goes to the new primary");
     sleep(SECOND).await;
     let refused = |answer| matches!(answer, Err(Error::Unavailable(Unavailable { why: UnavailableReason::NoQuorum, .. })));
     let (renewed, ()) = tokio::join!(guard.renew(), moves(Op::Renew));
@@ -169,7 +169,7 @@ async fn redirected_request_is_confirmed_by_the_replicas_of_that_server() {
             store.faults.fleet.as_ref().unwrap().move_on();
         }
     };
-    let (acquired, ()) = tokio::join!(lock.acquire(Wait::None), moves(Op::Attempt));
+    let (acquired, ()) = tokio::join!(lock.try_acquire(), moves(Op::Attempt));
     let guard = acquired.unwrap().expect("the other has it");
     sleep(SECOND).await;
     let (renewed, ()) = tokio::join!(guard.renew(), moves(Op::Renew));

@@ -3,16 +3,14 @@
 use futures_util::FutureExt;
 
 use super::*;
-use crate::clock::Wait;
 use crate::error::LossReason;
 use crate::lock::WaitReason;
 
 #[tokio::test(start_paused = true)]
 async fn lost_guard_reports_the_error_of_its_renewals() {
     let (store, locks) = setup();
-    let several = locks.open_many(["a", "b"], LockOptions::default()).unwrap();
-    let (one, both) =
-        (lock(&locks).acquire(Wait::None).await.unwrap().unwrap(), several.acquire(Wait::None).await.unwrap().unwrap());
+    let several = locks.multi_lock(["a", "b"]);
+    let (one, both) = (lock(&locks).try_acquire().await.unwrap().unwrap(), several.try_acquire().await.unwrap().unwrap());
     assert_eq!((one.loss(), both.loss()), (None, None));
     store.fail(Op::Renew, Fault::RequestLost, 1);
     tokio::time::sleep(12 * SECOND).await;
@@ -29,10 +27,10 @@ async fn lost_guard_reports_the_error_of_its_renewals() {
 #[tokio::test(start_paused = true)]
 async fn lost_guard_blames_the_store_only_for_its_errors() {
     let (store, locks) = setup();
-    let guard = passing(&locks).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = passing(&locks).try_acquire().await.unwrap().unwrap();
     guard.lost().await;
     assert_eq!(guard.loss().unwrap().to_string(), "lease expired: it was not renewed in time");
-    let guard = lock(&locks).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock(&locks).try_acquire().await.unwrap().unwrap();
     store.fail(Op::Renew, Fault::Hangs, usize::MAX);
     guard.lost().await;
     let told = guard.loss().unwrap().to_string();
@@ -42,17 +40,17 @@ async fn lost_guard_blames_the_store_only_for_its_errors() {
 #[tokio::test(start_paused = true)]
 async fn acquire_under_way_reports_what_it_waits_for() {
     let (store, locks) = setup();
-    let elsewhere = lock(&Locks::new(Arc::clone(&store) as Arc<dyn Store>)).acquire(Wait::None).await.unwrap().unwrap();
+    let elsewhere = lock(&Locks::new(Arc::clone(&store) as Arc<dyn Store>)).try_acquire().await.unwrap().unwrap();
     let lock = lock(&locks);
     assert_eq!(lock.waiting_for(), None);
     store.fail(Op::Attempt, Fault::RequestLost, usize::MAX);
-    let mut acquiring = Box::pin(lock.acquire(Wait::Forever));
+    let mut acquiring = Box::pin(lock.acquire());
     assert!(tokio::time::timeout(SECOND, &mut acquiring).await.is_err());
     assert!(matches!(lock.waiting_for(), Some(WaitReason::Store(Error::Unavailable(_)))), "{:?}", lock.waiting_for());
     store.fail(Op::Attempt, Fault::RequestLost, 0);
     assert!(tokio::time::timeout(5 * SECOND, &mut acquiring).await.is_err());
     assert_eq!(lock.waiting_for(), Some(WaitReason::Others));
     elsewhere.release().await.unwrap();
-    let guard = acquiring.await.unwrap().unwrap();
+    let guard = acquiring.await.unwrap();
     assert_eq!((lock.waiting_for(), guard.lost().now_or_never()), (None, None));
 }

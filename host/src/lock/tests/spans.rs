@@ -9,7 +9,6 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 use super::*;
-use crate::clock::Wait;
 
 /// The spans of locks: the name of each with its fields, its parent, and whether it ended.
 #[derive(Clone, Default)]
@@ -75,7 +74,7 @@ async fn spans_cover_waits_holds_renewals_and_releases() {
     let acquired = r#"acquire lock="lock" type="lock" kind="simple""#;
     let holds = r#"hold lock="lock" type="lock" kind="simple" fence"#;
 
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     assert_eq!(spans.told(), [(acquired.to_owned(), true), (holds.to_owned(), false)]);
     tokio::time::sleep(15 * SECOND).await;
     assert_eq!(spans.told()[2..], [("renew guards=1".to_owned(), true)]);
@@ -86,7 +85,7 @@ async fn spans_cover_waits_holds_renewals_and_releases() {
     assert_eq!(spans.told()[1], (holds.to_owned(), true), "it lasted as long as the guard");
     assert_eq!(spans.told()[3..], [(released.to_owned(), true)]);
 
-    let several = locks.open_many(["a", "b"], LockOptions::default()).unwrap();
-    drop(several.acquire(Wait::None).await.unwrap().unwrap());
+    let several = locks.multi_lock(["a", "b"]);
+    drop(several.try_acquire().await.unwrap().unwrap());
     assert_eq!(spans.told()[4].0, r#"acquire lock="a" type="lock" kind="simple" names=2"#);
 }

@@ -2,12 +2,11 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::*;
-use crate::clock::Wait;
 use crate::error::LossReason;
 use crate::lock::Guard;
 
 async fn hold(locks: &Locks, name: &str) -> Guard {
-    locks.open(name, LockOptions::default()).unwrap().acquire(Wait::None).await.unwrap().unwrap()
+    locks.lock(name).try_acquire().await.unwrap().unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,9 +90,8 @@ async fn hanging_request_delays_no_other_renewal() {
 async fn short_lease_is_renewed_in_time() {
     let (store, locks) = setup();
     let ms = std::time::Duration::from_millis;
-    let options = LockOptions { lease: Some(ms(30)), retry: ms(10), ..LockOptions::default() };
     let long = hold(&locks, "long").await;
-    let short = locks.open("short", options).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let short = locks.lock("short").lease(ms(30)).retry(ms(10)).try_acquire().await.unwrap().unwrap();
     tokio::time::sleep(SECOND).await;
     assert!(short.held().await.unwrap() && long.held().await.unwrap(), "though the watchdog slept for the long one");
     assert!((80..=110).contains(&store.calls(Op::Renew)), "{} requests", store.calls(Op::Renew));
