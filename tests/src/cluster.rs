@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use redis::Value;
 
 use crate::server::{BUS, Server, ServerOptions};
-use crate::wait::until;
+use crate::wait::{until, until_settled};
 
 const SLOTS: u16 = 16384;
 const PRIMARIES: usize = 3;
@@ -50,8 +50,9 @@ impl Cluster {
         ensure!(options.len() == NODES, "a cluster has {NODES} nodes");
         let nodes = options.into_iter().map(start_node).collect::<Result<Vec<_>>>()?;
         let cluster = Self { nodes };
-        cluster.introduce()?;
+        // The slots come first, so that the nodes learn of them when they meet.
         cluster.share_slots()?;
+        cluster.introduce()?;
         cluster.assign_replicas()?;
         cluster.wait_until_whole()?;
         Ok(cluster)
@@ -67,7 +68,7 @@ impl Cluster {
         node.command::<()>(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()])?;
         self.nodes.push(node);
         self.meet()?;
-        until("the new node to join the cluster", || {
+        until_settled("the new node to join the cluster", || {
             let state: String = self.nodes.last().context("no node")?.command(&["CLUSTER", "INFO"])?;
             Ok(state.contains("cluster_state:ok").then_some(()))
         })
@@ -239,12 +240,13 @@ impl Cluster {
     }
 
     fn meet(&self) -> Result<()> {
-        let first = self.any()?.announced();
-        let (port, bus) = (first.to_string(), (first + BUS).to_string());
-        for node in &self.nodes {
-            node.command::<()>(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus])?;
+        // Every pair is introduced, because gossip takes several rounds to reach all nodes.
+        for (index, node) in self.nodes.iter().enumerate() {
+            for port in self.nodes.iter().take(index).map(Server::announced) {
+                node.command::<()>(&["CLUSTER", "MEET", "127.0.0.1", &port.to_string(), &(port + BUS).to_string()])?;
+            }
         }
-        until("the nodes to know each other", || {
+        until_settled("the nodes to know each other", || {
             for node in &self.nodes {
                 let known: String = node.command(&["CLUSTER", "NODES"])?;
                 if known.lines().count() != self.nodes.len() || known.contains("handshake") {
@@ -280,7 +282,7 @@ impl Cluster {
     /// If that takes too long.
     pub fn wait_until_whole(&self) -> Result<()> {
         let mut amiss = String::new();
-        until("the cluster to be complete", || {
+        until_settled("the cluster to be complete", || {
             for node in &self.nodes {
                 let state: String = node.command(&["CLUSTER", "INFO"])?;
                 let full = |shard: &Shard| shard.ports.len() == 3;

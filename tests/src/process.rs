@@ -20,7 +20,7 @@ while read -r what pid; do
   if [ "$what" = add ]; then
     pids="$pids$pid "
   else
-    pids=$(printf '%s' "$pids" | sed "s/ $pid / /")' '
+    case "$pids" in *" $pid "*) pids="${pids%% $pid *} ${pids#* $pid }";; esac
   fi
 done
 for pid in $pids; do kill -KILL "$pid" 2>/dev/null; done

@@ -15,18 +15,32 @@ use crate::component::target;
 pub fn python_with(packages: &[&str]) -> Result<PathBuf> {
     static INSTALLING: Mutex<()> = Mutex::new(());
     let _alone = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
-    let (folder, name) = (target()?.join("tmp"), format!("python-{}", packages.join("-").replace("==", "-")));
-    let (ready, python) = (folder.join(&name), |environment: &Path| environment.join("bin/python"));
-    if !python(&ready).exists() {
-        // It is installed elsewhere and then moved, because another test program may install it at the same time.
-        let making = folder.join(format!("{name}.{}", std::process::id()));
-        run(Command::new("python3").args(["-m", "venv"]).arg(&making))?;
-        run(Command::new(python(&making)).args(["-m", "pip", "install", "--quiet"]).args(packages))?;
+    // An empty environment takes seconds to create, and a copy of it does not.
+    let empty = environment("empty", |making| run(Command::new("python3").args(["-m", "venv"]).arg(making)))?;
+    let ready = environment(&packages.join("-").replace("==", "-"), |making| {
+        run(Command::new("cp").arg("-RPp").arg(empty.join(".")).arg(making))?;
+        run(Command::new(interpreter(making)).args(["-m", "pip", "install", "--quiet"]).args(packages))
+    })?;
+    Ok(interpreter(&ready))
+}
+
+/// Returns the folder of an environment, and creates the environment if it is missing.
+fn environment(name: &str, create: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let folder = target()?.join("tmp");
+    let ready = folder.join(format!("python-{name}"));
+    if !interpreter(&ready).exists() {
+        // It is created elsewhere and then moved, because another test program may create it at the same time.
+        let making = folder.join(format!("python-{name}.{}", std::process::id()));
+        create(&making)?;
         if std::fs::rename(&making, &ready).is_err() {
             std::fs::remove_dir_all(&making)?;
         }
     }
-    Ok(python(&ready))
+    Ok(ready)
+}
+
+fn interpreter(environment: &Path) -> PathBuf {
+    environment.join("bin/python")
 }
 
 fn run(command: &mut Command) -> Result<()> {

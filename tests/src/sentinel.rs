@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use anyhow::{Context, Result, ensure};
 
 use crate::server::{Server, ServerOptions};
-use crate::wait::until;
+use crate::wait::{until, until_settled};
 
 /// The name of the primary in the Sentinels' configuration.
 pub const SERVICE: &str = "main";
@@ -44,7 +44,10 @@ impl Sentinel {
             let replica_of = servers.first().map(Server::announced);
             servers.push(Server::start_with(ServerOptions { replica_of, ..options })?);
         }
-        let port = servers.first().context("no server")?.announced().to_string();
+        let primary = servers.first().context("no server")?;
+        // A Sentinel asks the primary for its replicas at the start, and then only every 10 s.
+        until("the replicas to connect", || Ok((primary.info("connected_slaves")? == 2).then_some(())))?;
+        let port = primary.announced().to_string();
         let mut options = ServerOptions::default()
             .with(&["sentinel", "monitor", SERVICE, "127.0.0.1", &port, "2"])
             // Sentinels connect to a new primary within a second. With a shorter time, they often replace a primary that has just
@@ -55,7 +58,7 @@ impl Sentinel {
         let options = ServerOptions { config: options.config, ..watching.clone() };
         let sentinels = (0..SENTINELS).map(|_| Server::start_in(Some("--sentinel"), options.clone())).collect::<Result<_>>()?;
         let set = Self { servers, sentinels };
-        until("the Sentinels to know each other and the replicas", || {
+        until_settled("the Sentinels to know each other and the replicas", || {
             for sentinel in &set.sentinels {
                 let known: HashMap<String, String> = sentinel.command(&["SENTINEL", "MASTER", SERVICE])?;
                 let is = |name: &str, count: &str| known.get(name).is_some_and(|value| value == count);
@@ -129,7 +132,7 @@ impl Sentinel {
     /// # Errors
     /// If they do not do so in time.
     pub fn follow(&self) -> Result<()> {
-        until("the replicas to follow", || self.replicated())
+        until_settled("the replicas to follow", || self.replicated())
     }
 
     /// Replaces the primary while it works, and waits only until all Sentinels name the new one. The old primary still acts as
@@ -192,7 +195,7 @@ impl Sentinel {
     }
 
     fn wait_for_another(&self, old: u16) -> Result<()> {
-        until("another primary", || {
+        until_settled("another primary", || {
             let port = self.primary_port()?;
             if port == old {
                 return Ok(None);

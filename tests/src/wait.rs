@@ -11,7 +11,16 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// If there is no answer within [`PATIENCE`], or the question returns an error.
-pub fn until<T>(what: &str, mut question: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+pub fn until<T>(what: &str, question: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    repeat(what, Duration::from_millis(10), question)
+}
+
+/// The same with longer pauses, for a question to many servers. They need seconds to agree, and act only ten times a second.
+pub(crate) fn until_settled<T>(what: &str, question: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    repeat(what, Duration::from_millis(100), question)
+}
+
+fn repeat<T>(what: &str, pause: Duration, mut question: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let end = Instant::now() + PATIENCE;
     loop {
         if let Some(answer) = question()? {
@@ -20,6 +29,6 @@ pub fn until<T>(what: &str, mut question: impl FnMut() -> Result<Option<T>>) -> 
         if Instant::now() > end {
             bail!("timed out after {PATIENCE:?} waiting for {what}");
         }
-        std::thread::sleep(Duration::from_millis(10));
+        std::thread::sleep(pause);
     }
 }
