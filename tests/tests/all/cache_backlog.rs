@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches, Locks};
 use bellwether_tests::{Cluster, Server};
 use futures_util::FutureExt as _;
@@ -21,7 +21,7 @@ const LIMIT: Duration = Duration::from_mins(3);
 static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 async fn open(url: &str) -> Result<Cache> {
-    Ok(Caches::new(store::open(url, &StoreOptions::default()).await?).open("pages", None)?)
+    Ok(Caches::new(StoreBuilder::new(url).open().await?).cache("pages").open()?)
 }
 
 async fn miss(cache: Cache, number: usize) -> Result<String, bellwether::Error> {
@@ -71,8 +71,8 @@ async fn backlog_of_one_task_is_stored() -> Result<()> {
 #[tokio::test]
 async fn backlog_of_calls_that_nobody_polls_delays_no_other_call() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
-    let store = store::open(&server.url(), &StoreOptions::default()).await?;
-    let (cache, lock) = (Caches::new(store.clone()).open("pages", None)?, Locks::new(store).lock("busy"));
+    let store = StoreBuilder::new(server.url()).open().await?;
+    let (cache, lock) = (Caches::new(store.clone()).cache("pages").open()?, Locks::new(store).lock("busy"));
     // The connection is never idle.
     tokio::spawn(async move { while lock.try_acquire().await.is_ok() {} });
     let read = |page| cache.get_many::<u8, _>((0..100).map(move |number| format!("{page}:{number}")));

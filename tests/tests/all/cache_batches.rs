@@ -5,16 +5,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
-use bellwether::cache::{CachePolicy, Found, Herd, Ttl, Vacancy};
+use bellwether::cache::{CacheLimits, CacheSettings, Found, Herd, Ttl, Vacancy};
 use bellwether::names::Prefix;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches};
 use bellwether_tests::commands::Counting;
 use bellwether_tests::{Cluster, Server};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-const TENANTS: [&str; 2] = ["one:", "other:"];
+use crate::shared_servers::CLUSTER;
+
+const TENANTS: [&str; 2] = ["overlap-one:", "overlap-other:"];
 const KEYS: usize = 60;
 
 /// Ends a test that hangs.
@@ -22,7 +24,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 
 /// Caches with connections of their own, like those of another process.
 async fn process(url: &str) -> Result<Caches> {
-    Ok(Caches::new(store::open(url, &StoreOptions::default()).await?))
+    Ok(Caches::new(StoreBuilder::new(url).open().await?))
 }
 
 /// Counts how often each value is computed.
@@ -63,7 +65,7 @@ async fn overlap(url: &str) -> Result<()> {
             // Each caller has another order, and some have keys twice.
             let keys: Vec<_> = (0..40).map(|n| format!("{round}-{}", (caller * 17 + n * (caller + round + 1)) % KEYS)).collect();
             for tenant in TENANTS {
-                let cache = caches.with_prefix(Prefix::new(tenant)?).open("pages", None)?;
+                let cache = caches.with_prefix(Prefix::new(tenant)?).cache("pages").open()?;
                 callers.spawn(source.clone().get(cache, tenant, caller, keys.clone()));
             }
         }
@@ -82,15 +84,13 @@ async fn batches_that_overlap_compute_each_entry_once_on_a_server() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_that_overlap_compute_each_entry_once_on_a_cluster() -> Result<()> {
-    let cluster = spawn_blocking(Cluster::start).await??;
-    cluster.forbid_failovers()?;
-    overlap(&cluster.url()).await
+    overlap(&CLUSTER.url()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_stores_the_other_entries_beside_a_key_of_another_program() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
-    let (cache, source) = (process(&server.url()).await?.open("pages", None)?, Source::default());
+    let (cache, source) = (process(&server.url()).await?.cache("pages").open()?, Source::default());
     server.command::<u32>(&["RPUSH", &cache.entry_key("b").await?, "item"])?;
     for _ in 0..2 {
         source.clone().get(cache.clone(), "", 0, ["a", "b", "c"].map(String::from).into()).await?;
@@ -115,7 +115,7 @@ async fn batch_keeps_its_claims_beyond_their_lease_and_respects_a_delete() -> Re
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_entry_costs_one_script_alone_and_shares_one_in_a_batch() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
-    let cache = process(&server.url()).await?.open("pages", None)?;
+    let cache = process(&server.url()).await?.cache("pages").open()?;
     cache.get_or_insert_with("loads the script", || async { 1 }).await?;
     cache.get_or_insert_many_with(["loads", "the other"], |_| async { vec![1, 2] }).await?;
     let mut counting = Counting::on(&server)?;
@@ -128,9 +128,9 @@ async fn missing_entry_costs_one_script_alone_and_shares_one_in_a_batch() -> Res
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_beyond_the_size_of_a_call_does_not_read_all_its_entries_in_each_round() -> Result<()> {
-    let (server, mut policy) = (spawn_blocking(Server::start).await??, CachePolicy::default());
-    policy.limits.batch_bytes = 10_000;
-    let cache = process(&server.url()).await?.with_policy(policy).cache("pages").open()?;
+    let server = spawn_blocking(Server::start).await??;
+    let limits = CacheLimits { batch_bytes: 10_000, ..CacheLimits::default() };
+    let cache = process(&server.url()).await?.with_defaults(CacheSettings::default().limits(limits))?.cache("pages").open()?;
     let mut keys: Vec<_> = (0..200).map(|n| n.to_string()).collect();
     for key in &keys {
         cache.set(key, &"x".repeat(1000), None).await?;
@@ -182,9 +182,9 @@ async fn batch_gives_each_entry_its_own_expiry() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_fill_concerns_each_entry_alone_and_wakes_its_waiters() -> Result<()> {
     let server = spawn_blocking(Server::start).await??;
-    let cache = process(&server.url()).await?.open("pages", None)?;
+    let cache = process(&server.url()).await?.cache("pages").open()?;
     let found = cache.lookup_many::<u8, _>(["a", "b", "c"], LIMIT).await?;
-    let store = store::open(&server.url(), &StoreOptions::default()).await?;
+    let store = StoreBuilder::new(server.url()).open().await?;
     let (last, foreign) = (cache.entry_key("c").await?, cache.entry_key("b").await?);
     let first = cache.entry_key("a").await?;
     let mut watches = [store.watch_entry(&first).await?, store.watch_entry(&last).await?];
@@ -201,7 +201,8 @@ async fn batch_fill_concerns_each_entry_alone_and_wakes_its_waiters() -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn computed_value_is_announced_in_a_cluster_only_if_a_caller_waits() -> Result<()> {
     let cluster = spawn_blocking(Cluster::start).await??;
-    let (one, other) = (process(&cluster.url()).await?.open("pages", None)?, process(&cluster.url()).await?.open("pages", None)?);
+    let (one, other) =
+        (process(&cluster.url()).await?.cache("pages").open()?, process(&cluster.url()).await?.cache("pages").open()?);
     let server = cluster.primary_of(&one.entry_key("key").await?)?;
     let is_sharded = server.version()? >= (7, 0);
     let mut counting = Counting::on(server)?;

@@ -1,10 +1,9 @@
 //! The bytes that caches store in Redis, and how caches handle data that other programs stored there.
 
 use anyhow::Result;
-use bellwether::cache::CacheOptions;
 use bellwether::envelope::{Envelope, HEADER, MAGIC, StageId};
 use bellwether::error::{Corrupt, Error, Invalid, StageKind};
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches};
 use bellwether_tests::Server;
 use bytes::Bytes;
@@ -20,9 +19,8 @@ async fn set_up() -> Result<(Server, redis::Connection, Cache)> {
         anyhow::Ok((server, connection))
     })
     .await??;
-    let caches = Caches::new(store::open(&server.url(), &StoreOptions::default()).await?);
-    let options = CacheOptions { compressor: "none".into(), ..CacheOptions::default() };
-    Ok((server, connection, caches.open("pages", Some(options))?))
+    let caches = Caches::new(StoreBuilder::new(server.url()).open().await?);
+    Ok((server, connection, caches.cache("pages").compressor("none").open()?))
 }
 
 #[tokio::test(flavor = "multi_thread")]

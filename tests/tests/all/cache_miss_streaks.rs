@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bellwether::cache::{Found, Herd};
-use bellwether::store::{self, StoreOptions};
-use bellwether::{Cache, Caches};
+use bellwether::store::StoreBuilder;
+use bellwether::{Cache, Caches, Prefix};
+use bellwether_tests::Server;
 use bellwether_tests::commands::Counting;
-use bellwether_tests::{Cluster, Server};
 use futures_util::future::join_all;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
+
+use crate::shared_servers::CLUSTER;
 
 const HOUR: Duration = Duration::from_hours(1);
 
 /// A cache with connections of its own, like that of another process.
 async fn process(url: &str) -> Result<Cache> {
-    open(&Caches::new(store::open(url, &StoreOptions::default()).await?))
+    open(&Caches::new(StoreBuilder::new(url).open().await?))
 }
 
 fn open(caches: &Caches) -> Result<Cache> {
@@ -60,9 +62,9 @@ async fn miss_streak_saves_the_reads_until_an_entry_is_found() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn miss_streak_finds_every_kind_of_entry() -> Result<()> {
-    let (server, cluster) = (spawn_blocking(Server::start).await??, spawn_blocking(Cluster::start).await??);
-    for url in ["memory:".to_owned(), server.url(), cluster.url()] {
-        let caches = Caches::new(store::open(&url, &StoreOptions::default()).await?);
+    let server = spawn_blocking(Server::start).await??;
+    for url in ["memory:".to_owned(), server.url(), CLUSTER.url()] {
+        let caches = Caches::new(StoreBuilder::new(url).open().await?).with_prefix(Prefix::new("miss-streak:")?);
         let (cache, other) = (open(&caches)?, open(&caches)?);
         other.set("hit", &1, None).await?;
         other.set("due", &1, Some(Duration::from_millis(1))).await?;

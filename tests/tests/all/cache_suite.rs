@@ -5,31 +5,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use bellwether::cache::{CacheOptions, Found, Herd, Key, StageChoice, Ttl};
+use bellwether::cache::{CacheSettings, Found, Herd, Key, StageChoice, Ttl};
 use bellwether::error::{Corrupt, Error, Invalid};
 use bellwether::names::Prefix;
-use bellwether::store::{self, Store, StoreOptions};
+use bellwether::store::{Store, StoreBuilder};
 use bellwether::{Cache, Caches};
+use bellwether_tests::Server;
 use bellwether_tests::commands::Counting;
-use bellwether_tests::{Cluster, Server};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::shared_servers::CLUSTER;
+
 #[tokio::test]
 async fn caches_work_in_memory() -> Result<()> {
-    all(store::open("memory:", &StoreOptions::default()).await?).await
+    all(StoreBuilder::new("memory:").open().await?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn caches_work_on_a_redis_server() -> Result<()> {
     let server = tokio::task::spawn_blocking(Server::start).await??;
-    all(store::open(&server.url(), &StoreOptions::default()).await?).await
+    all(StoreBuilder::new(server.url()).open().await?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn caches_work_on_a_cluster() -> Result<()> {
-    let cluster = tokio::task::spawn_blocking(Cluster::start).await??;
-    all(store::open(&cluster.url(), &StoreOptions::default()).await?).await
+    all(StoreBuilder::new(CLUSTER.url()).open().await?).await
 }
 
 const LONG: Duration = Duration::from_hours(1);
@@ -37,9 +38,9 @@ const LONG: Duration = Duration::from_hours(1);
 #[tokio::test(flavor = "multi_thread")]
 async fn fresh_hit_is_one_get_even_with_herd_protection() -> Result<()> {
     let server = tokio::task::spawn_blocking(Server::start).await??;
-    let caches = Caches::new(store::open(&server.url(), &StoreOptions::default()).await?);
-    let herd = Some(Herd { herd_timeout: LONG, extend_timeout: LONG });
-    let cache = caches.open("pages", Some(CacheOptions { herd, ..CacheOptions::default() }))?;
+    let caches = Caches::new(StoreBuilder::new(server.url()).open().await?);
+    let herd = Herd { herd_timeout: LONG, extend_timeout: LONG };
+    let cache = caches.cache("pages").herd(herd).open()?;
     cache.set("a", &1, Some(LONG)).await?;
     let mut counting = Counting::on(&server)?;
     for reads in 1..=3 {
@@ -54,7 +55,7 @@ async fn fresh_hit_is_one_get_even_with_herd_protection() -> Result<()> {
 /// Runs all parts, each under its own prefix.
 async fn all(store: Arc<dyn Store>) -> Result<()> {
     let caches = Caches::new(store);
-    let under = |prefix: &str| Prefix::new(prefix).map(|prefix| caches.with_prefix(prefix));
+    let under = |prefix: &str| Prefix::new(&format!("cache-suite:{prefix}")).map(|prefix| caches.with_prefix(prefix));
     values_pass_through_every_stage(&under("values:")?).await?;
     many_entries_work_in_one_call(&under("many:")?).await?;
     any_key_and_cache_name_works(&under("odd{0}:")?).await?;
@@ -84,14 +85,14 @@ fn package(n: u64) -> Package {
     }
 }
 
-fn with(serializer: &str, compressor: &str) -> CacheOptions {
-    CacheOptions { serializer: serializer.into(), compressor: compressor.into(), ..CacheOptions::default() }
+fn with(serializer: &str, compressor: &str) -> CacheSettings {
+    CacheSettings::default().serializer(serializer).compressor(compressor)
 }
 
 async fn values_pass_through_every_stage(caches: &Caches) -> Result<()> {
     for serializer in ["cbor", "json", "postcard"] {
         for compressor in ["zlib", "lz4", "none"] {
-            let cache = caches.open(&format!("{serializer} {compressor}"), Some(with(serializer, compressor)))?;
+            let cache = caches.cache(&format!("{serializer} {compressor}")).settings(with(serializer, compressor)).open()?;
             assert_eq!(cache.get::<Package>("a").await?, None);
             cache.set("a", &package(1), None).await?;
             let content = Key::with_content("a", &BTreeMap::from([("x", 1), ("y", 2)]))?;
@@ -109,14 +110,14 @@ async fn values_pass_through_every_stage(caches: &Caches) -> Result<()> {
             assert!(cache.exists(&content).await?);
         }
     }
-    let raw = caches.open("raw", Some(CacheOptions { serializer: StageChoice::None, ..CacheOptions::default() }))?;
+    let raw = caches.cache("raw").serializer(StageChoice::None).open()?;
     raw.set_bytes("a", b"\x00\xff\r\n", None).await?;
     assert_eq!(raw.get_bytes("a").await?.unwrap(), &b"\x00\xff\r\n"[..]);
     Ok(())
 }
 
 async fn many_entries_work_in_one_call(caches: &Caches) -> Result<()> {
-    let cache = caches.open("packages", None)?;
+    let cache = caches.cache("packages").open()?;
     let keys: Vec<String> = (0..3_000).map(|n| format!("package {n}")).collect();
     let odd = keys.iter().enumerate().filter(|(n, _)| n % 2 == 1);
     cache.set_many(odd.map(|(n, key)| (key, n)), None).await?;
@@ -137,7 +138,7 @@ async fn any_key_and_cache_name_works(caches: &Caches) -> Result<()> {
     let keys =
         ["a\0b", "a\nb", "a\r\nb", "{a}", "a}b{", "{}", "*", "[a]", "a?", "\\", "%", "%00", "a:b", "\u{85}", "ü", "🐑", " "];
     for name in ["{a}", "a}{b", "*", "[a]?", "a b", "ü"] {
-        let cache = caches.open(name, None)?;
+        let cache = caches.cache(name).open()?;
         cache.set_many(keys.map(|key| (key, key)), None).await?;
         for key in keys {
             assert_eq!(cache.get::<String>(key).await?.as_deref(), Some(key), "{name:?} {key:?}");
@@ -147,9 +148,9 @@ async fn any_key_and_cache_name_works(caches: &Caches) -> Result<()> {
         assert_eq!(cache.delete_pattern("*").await?, 0);
     }
     for name in ["a\0b", "a\nb", ""] {
-        assert!(matches!(caches.open(name, None), Err(Error::Invalid(_))));
+        assert!(matches!(caches.cache(name).open(), Err(Error::Invalid(_))));
     }
-    let cache = caches.open("a", None)?;
+    let cache = caches.cache("a").open()?;
     assert_eq!(cache.set("", &1, None).await, Err(Invalid::Empty { what: "key" }.into()));
     assert!(matches!(cache.set("k".repeat(10_000_000), &1, None).await, Err(Error::Limit(_))));
     Ok(())
@@ -157,7 +158,7 @@ async fn any_key_and_cache_name_works(caches: &Caches) -> Result<()> {
 
 async fn caches_with_similar_names_are_separate(caches: &Caches) -> Result<()> {
     let names = ["a", "a:", "a:b", "a*", "*", "[a]", "?", "{a}", "a%3Ab", "aa", "A"];
-    let open = |name: &str| caches.open(name, None).unwrap();
+    let open = |name: &str| caches.cache(name).open().unwrap();
     for name in names {
         for name in names {
             open(name).set_many([("b", name), ("b:c", name)], None).await?;
@@ -172,7 +173,7 @@ async fn caches_with_similar_names_are_separate(caches: &Caches) -> Result<()> {
 }
 
 async fn patterns_delete_what_they_match(caches: &Caches) -> Result<()> {
-    let (cache, other) = (caches.open("sessions", None)?, caches.open("sessions:old", None)?);
+    let (cache, other) = (caches.cache("sessions").open()?, caches.cache("sessions:old").open()?);
     let fill = async |cache: &Cache| cache.set_many((0..2_500).map(|n| (format!("user:{}:{n}", n % 5), n)), None).await;
     fill(&cache).await?;
     fill(&other).await?;
@@ -189,14 +190,14 @@ async fn patterns_delete_what_they_match(caches: &Caches) -> Result<()> {
 
 async fn entries_expire(caches: &Caches) -> Result<()> {
     let minute = Duration::from_mins(1);
-    let cache = caches.open("passing", Some(CacheOptions { expire: Some(minute), ..CacheOptions::default() }))?;
+    let cache = caches.cache("passing").expire(minute).open()?;
     assert_eq!(cache.ttl("a").await?, Ttl::Absent);
     cache.set("a", &1, None).await?;
     cache.set_many([("b", 1)], Some(2 * minute)).await?;
     let within = |ttl, most| matches!(ttl, Ttl::Remaining(left) if left <= most && left > most / 2);
     assert!(within(cache.ttl("a").await?, minute));
     assert!(within(cache.ttl("b").await?, 2 * minute));
-    let lasting = caches.open("passing", None)?;
+    let lasting = caches.cache("passing").open()?;
     lasting.set("a", &2, None).await?;
     assert_eq!(cache.ttl("a").await?, Ttl::Persistent);
     assert_eq!(cache.set("a", &3, Some(Duration::ZERO)).await, Err(Invalid::TooShort { what: "expire" }.into()));
@@ -223,7 +224,7 @@ async fn large_values_fit_and_larger_do_not(caches: &Caches) -> Result<()> {
     .take(16 << 20)
     .collect();
     for compressor in ["zlib", "none"] {
-        let cache = caches.open("large", Some(with("cbor", compressor)))?;
+        let cache = caches.cache("large").settings(with("cbor", compressor)).open()?;
         let most = &noise[..(16 << 20) - 5];
         cache.set_bytes("a", most, None).await?;
         assert!(cache.get_bytes("a").await?.unwrap() == most);
@@ -235,11 +236,11 @@ async fn large_values_fit_and_larger_do_not(caches: &Caches) -> Result<()> {
 }
 
 async fn entry_of_other_stages_is_reported(caches: &Caches) -> Result<()> {
-    caches.open("pages", Some(with("json", "zlib")))?.set("a", &package(1), None).await?;
-    let other = caches.open("pages", Some(with("postcard", "zlib")))?;
+    caches.cache("pages").settings(with("json", "zlib")).open()?.set("a", &package(1), None).await?;
+    let other = caches.cache("pages").settings(with("postcard", "zlib")).open()?;
     let Err(Error::Corrupt(Corrupt::OtherStage { key, wrote, reads, .. })) = other.get::<Package>("a").await else { panic!() };
     assert_eq!((key.as_str(), wrote.as_str(), reads.as_str()), ("other:cache:pages:a", "`json`", "`postcard`"));
-    let none = caches.open("pages", Some(with("json", "none")))?;
+    let none = caches.cache("pages").settings(with("json", "none")).open()?;
     assert!(matches!(none.get_many::<Package, _>(["b", "a"]).await, Err(Error::Corrupt(Corrupt::OtherStage { .. }))));
     other.set_cbor("a", Bytes::from_static(b"\xf6"), None, None).await?;
     assert_eq!(other.get::<Option<Package>>("a").await?, Some(None));

@@ -1,6 +1,5 @@
 //! Locks, caches and stores on real servers: everything that crosses crates and runs no component.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-#![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 mod addresses;
 mod attempts;
@@ -25,6 +24,7 @@ mod lock_scripts;
 mod managed;
 mod resharding;
 mod rights;
+mod shared_servers;
 mod store_faults;
 mod store_outage;
 mod store_suite;

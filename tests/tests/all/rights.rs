@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheOptions, Caches, Found, Herd};
-use bellwether::clock::Wait;
+use bellwether::cache::{Cache, CacheSettings, Caches, Found, Herd};
 use bellwether::error::Error;
-use bellwether::lock::{Lock, LockOptions, Locks};
+use bellwether::lock::{LockHandle, Locks, Quorum};
 use bellwether::names::Prefix;
-use bellwether::store::{self, Entry, Store, StoreOptions};
+use bellwether::store::{Entry, Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
 use bellwether_tests::{Cluster, Server};
 use tokio::time::{Instant, sleep};
@@ -40,19 +39,19 @@ fn assert_no_refusal(server: &Server) {
 
 async fn store(url: &str) -> Arc<dyn Store> {
     let url = url.replace("://", "://bellwether:secret@");
-    store::open(&url, &StoreOptions::default()).await.unwrap()
+    StoreBuilder::new(&url).open().await.unwrap()
 }
 
 fn prefix() -> Prefix {
     Prefix::new("shop:").unwrap()
 }
 
-async fn take_turns(lock: &Lock, other: &Lock) {
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+async fn take_turns(lock: &LockHandle, other: &LockHandle) {
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     guard.extend(SECOND).await.unwrap();
     guard.renew().await.unwrap();
     assert!(guard.held().await.unwrap());
-    let (waited, released) = tokio::join!(other.acquire(Wait::UpTo(10 * SECOND)), guard.release());
+    let (waited, released) = tokio::join!(other.acquire_within(10 * SECOND), guard.release());
     released.unwrap();
     let guard = waited.unwrap().unwrap();
     let adopted = lock.adopt(&guard.hand_over().await.unwrap()).await.unwrap();
@@ -61,18 +60,17 @@ async fn take_turns(lock: &Lock, other: &Lock) {
 
 async fn lock(one: &Locks, other: &Locks) {
     for fair in [false, true] {
-        let options = LockOptions { fair, ..LockOptions::default() };
-        take_turns(&one.open("a", options).unwrap(), &other.open("a", options).unwrap()).await;
+        take_turns(&one.lock("a").fair(fair), &other.lock("a").fair(fair)).await;
     }
-    let reading = one.open_rw("b", LockOptions::default()).unwrap().read(Wait::None).await.unwrap().unwrap();
-    let writing = other.open_rw("b", LockOptions::default()).unwrap();
-    assert!(writing.write(Wait::UpTo(Duration::from_millis(1))).await.unwrap().is_none());
+    let reading = one.read_lock("b").try_acquire().await.unwrap().unwrap();
+    let writing = other.write_lock("b");
+    assert!(writing.acquire_within(Duration::from_millis(1)).await.unwrap().is_none());
     reading.release().await.unwrap();
-    let permits = one.open_semaphore("c", 2, LockOptions::default()).unwrap();
-    let permit = permits.acquire(Wait::None).await.unwrap().unwrap();
-    assert_eq!(permits.available().await.unwrap(), 1);
-    let several = other.open_many(["{d}1", "{d}2"], LockOptions::default()).unwrap();
-    let several = several.acquire(Wait::None).await.unwrap().unwrap();
+    let permits = one.permit("c", 2);
+    let permit = permits.try_acquire().await.unwrap().unwrap();
+    assert_eq!(one.available_permits("c", 2).await.unwrap(), 1);
+    let several = other.multi_lock(["{d}1", "{d}2"]);
+    let several = several.try_acquire().await.unwrap().unwrap();
     let held = one.held_locks().await.unwrap();
     assert_eq!(held.len(), 3, "{held:?}");
     one.break_lock(&held[0], &held[0].holders()[0]).await.unwrap();
@@ -103,13 +101,11 @@ async fn all(url: &str) {
     let (one, other) = (store(url).await, store(url).await);
     lock(&Locks::new(one.clone()).with_prefix(prefix()), &Locks::new(other.clone()).with_prefix(prefix())).await;
     let caches = |store| Caches::new(store).with_prefix(prefix());
-    let herd = Some(Herd { herd_timeout: 10 * SECOND, extend_timeout: SECOND });
-    for options in [
-        CacheOptions::default(),
-        CacheOptions { herd, expire: Some(10 * SECOND), ..CacheOptions::default() },
-        CacheOptions { near: Some(true), ..CacheOptions::default() },
-    ] {
-        let open = |store| caches(store).open("pages", Some(options.clone())).unwrap();
+    let herd = Herd { herd_timeout: 10 * SECOND, extend_timeout: SECOND };
+    for settings in
+        [CacheSettings::default(), CacheSettings::default().herd(herd).expire(10 * SECOND), CacheSettings::default().near(true)]
+    {
+        let open = |store| caches(store).cache("pages").settings(settings.clone()).open().unwrap();
         cache(&open(one.clone()), &open(other.clone())).await;
     }
     let entry = Entry { key: "shop:cache:numbers:a".to_owned(), bytes: "2".into() };
@@ -124,8 +120,8 @@ async fn documented_rights_suffice_on_a_server() {
     all(&server.url()).await;
     all(&format!("redis://127.0.0.1:{}/1", server.port())).await;
     assert_no_refusal(&server);
-    let outside = Locks::new(store(&server.url()).await).open("elsewhere", LockOptions::default()).unwrap();
-    assert!(matches!(outside.acquire(Wait::None).await, Err(Error::Unavailable(_))));
+    let outside = Locks::new(store(&server.url()).await).lock("elsewhere");
+    assert!(matches!(outside.try_acquire().await, Err(Error::Unavailable(_))));
 }
 
 #[tokio::test]
@@ -134,8 +130,7 @@ async fn documented_rights_suffice_on_a_cluster_with_a_quorum() {
     cluster.nodes().iter().for_each(allow);
     all(&cluster.url()).await;
     let locks = Locks::new(store(&cluster.url()).await).with_prefix(prefix());
-    let options = LockOptions { kind: bellwether::lock::Kind::Quorum, lease: Some(10 * SECOND), ..LockOptions::default() };
-    let guard = locks.open("f", options).unwrap().acquire(Wait::UpTo(10 * SECOND)).await.unwrap().unwrap();
+    let guard = locks.lock("f").quorum(Quorum::Majority).lease(10 * SECOND).acquire_within(10 * SECOND).await.unwrap().unwrap();
     guard.release().await.unwrap();
     cluster.nodes().iter().for_each(assert_no_refusal);
 }
@@ -147,7 +142,7 @@ async fn scan_works_without_the_right_to_ask_for_moving_slots() {
     let words: Vec<_> = rule.iter().map(String::as_str).filter(|word| *word != "+cluster|nodes").collect();
     assert_eq!(words.len() + 1, rule.len());
     cluster.nodes().iter().for_each(|node| node.command(&words).unwrap());
-    let cache = Caches::new(store(&cluster.url()).await).with_prefix(prefix()).open("pages", None).unwrap();
+    let cache = Caches::new(store(&cluster.url()).await).with_prefix(prefix()).cache("pages").open().unwrap();
     cache.set_many((0..1_000).map(|n| (n.to_string(), n)), None).await.unwrap();
     assert_eq!(cache.stats(0).await.unwrap().entries, 1_000);
     assert_eq!(cache.clear().await.unwrap(), 1_000);
@@ -161,7 +156,7 @@ async fn near_cache_works_with_these_rights_and_without_some_of_them() {
     for forbidden in ["-readonly", "-role", "-info"] {
         server.command::<()>(&["ACL", "SETUSER", "bellwether", forbidden]).unwrap();
         let caches = Caches::new(store(&server.url()).await).with_prefix(prefix());
-        let cache = caches.open("pages", Some(CacheOptions { near: Some(true), ..CacheOptions::default() })).unwrap();
+        let cache = caches.cache("pages").near(true).open().unwrap();
         cache.set("a", &1, None).await.unwrap();
         let end = Instant::now() + 10 * SECOND;
         loop {

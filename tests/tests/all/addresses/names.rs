@@ -3,12 +3,13 @@
 use std::net::Ipv4Addr;
 
 use bellwether::lock::Quorum;
+use bellwether_tests::Sentinel;
 use bellwether_tests::process::free_port;
 use bellwether_tests::sentinel::SERVICE;
-use bellwether_tests::{Cluster, Sentinel};
 
 use super::resolver::point;
 use super::*;
+use crate::shared_servers::CLUSTER;
 
 /// Enough processes that the first address to accept a connection would be the wrong one for some.
 const PROCESSES: usize = 8;
@@ -35,7 +36,7 @@ fn ip(index: usize) -> Ipv4Addr {
 
 async fn all_processes_get_a_lock(url: &str) {
     for _ in 0..PROCESSES {
-        Locks::new(open(url).await).lock("job").try_acquire().await.unwrap().unwrap().release().await.unwrap();
+        Locks::new(open(url).await).lock("reached by name").try_acquire().await.unwrap().unwrap().release().await.unwrap();
     }
 }
 
@@ -56,10 +57,10 @@ async fn name_of_all_sentinels_works_while_one_hangs_or_knows_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn seed_with_several_addresses_works_while_some_hang_or_know_nothing() {
-    let (cluster, hanging) = (Cluster::start().unwrap(), Server::start().unwrap());
+    let hanging = Server::start().unwrap();
     let new = Server::start_with(ServerOptions::default().with(&["cluster-enabled", "yes"])).unwrap();
     hanging.pause().unwrap();
-    let addresses = Addresses::of("seeds.test", &[hanging.port(), new.port(), cluster.nodes()[0].port()]);
+    let addresses = Addresses::of("seeds.test", &[hanging.port(), new.port(), CLUSTER.nodes()[0].port()]);
     all_processes_get_a_lock(&format!("redis+cluster://seeds.test:{}", addresses.port)).await;
 }
 

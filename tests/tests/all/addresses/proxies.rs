@@ -1,7 +1,5 @@
 //! Envoy in front of one server, of shards, and of a server for each prefix.
 
-use bellwether::clock::Wait;
-use bellwether::lock::LockOptions;
 use bellwether_tests::Envoy;
 use futures_util::future::join_all;
 
@@ -29,8 +27,7 @@ async fn names_of_one_lock_have_to_lead_to_one_server() {
     let [main, billing] = two_servers();
     let envoy = Envoy::start(&[&main], &[("billing:", &billing)]).unwrap();
     let locks = Locks::new(open(&envoy.url()).await);
-    let take =
-        async |names: [&str; 2]| locks.open_many(names, LockOptions::default()).unwrap().acquire(Wait::UpTo(PATIENCE)).await;
+    let take = async |names: [&str; 2]| locks.multi_lock(names).acquire_within(PATIENCE).await;
     take(["account", "order"]).await.unwrap().unwrap().release().await.unwrap();
     for names in [["account", "billing:run"], ["a:{7}", "billing:{7}"]] {
         assert!(matches!(take(names).await, Err(Error::Invalid(Invalid::Apart { .. }))), "{names:?}");

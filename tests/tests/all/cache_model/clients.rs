@@ -4,8 +4,8 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::cache::{self, Cache, CacheOptions, CachePolicy, Caches, Content, Found, Herd, NearLimits, Ttl, Vacancy};
-use bellwether::store::{self, Store, StoreOptions};
+use bellwether::cache::{self, Cache, Caches, Content, Found, Herd, NearLimits, Ttl, Vacancy};
+use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
 use tokio::time::{Instant, sleep};
 
@@ -24,10 +24,10 @@ const AMBIGUOUS: Duration = Duration::from_millis(5);
 const EXPIRY_PAUSE: Duration = Duration::from_millis(4);
 
 pub(crate) async fn stores(url: &str) -> Vec<Arc<dyn Store>> {
-    let options = StoreOptions { connect_timeout: Duration::from_secs(20), response_timeout: Duration::from_secs(20) };
+    let builder = StoreBuilder::new(url).connect_timeout(Duration::from_secs(20)).response_timeout(Duration::from_secs(20));
     let mut stores = Vec::new();
     for _ in 0..CLIENTS {
-        stores.push(store::open(url, &options).await.unwrap());
+        stores.push(builder.clone().open().await.unwrap());
     }
     if url == "memory:" { vec![stores.remove(0); CLIENTS] } else { stores }
 }
@@ -51,9 +51,8 @@ impl Clients {
             let herd = (who != PLAIN).then_some(Herd { herd_timeout: LONG, extend_timeout });
             // With the default age, a copy that was never invalidated would go away by itself and hide the bug.
             let near = NearLimits { age: LONG, ..NearLimits::default() };
-            let caches = Caches::new(store.clone()).with_policy(CachePolicy { near, ..CachePolicy::default() });
-            let options = CacheOptions { herd, near: Some(who == NEAR), ..CacheOptions::default() };
-            let cache = caches.open(name, Some(options)).unwrap();
+            let caches = Caches::new(store.clone()).with_near_limits(near);
+            let cache = caches.cache(name).herd(herd).near(who == NEAR).open().unwrap();
             Client { caches, cache, vacancies: HashMap::new() }
         };
         Self { clients: stores.iter().enumerate().map(client).collect(), ambiguous: false }
@@ -64,8 +63,7 @@ impl Clients {
         const PROBE: &str = "probe";
         self.of(PLAIN).set(PROBE, &0, None).await.unwrap();
         let end = Instant::now() + SOON;
-        let mut asked = u64::MAX;
-        while asked > 0 {
+        loop {
             assert!(Instant::now() < end, "the near cache keeps no copies");
             let near = self.of(NEAR);
             near.get::<u64>(PROBE).await.unwrap();
@@ -73,7 +71,10 @@ impl Clients {
                 server.restart().unwrap();
             }
             near.get::<u64>(PROBE).await.unwrap();
-            asked = servers.iter_mut().map(|server| server.so_far().unwrap().of("get")).sum();
+            if servers.iter_mut().all(|server| server.so_far().unwrap().of("get") == 0) {
+                break;
+            }
+            sleep(Duration::from_millis(10)).await;
         }
         assert!(self.of(PLAIN).delete(PROBE).await.unwrap());
     }

@@ -40,8 +40,8 @@ async fn copy_saves_a_request_and_ends_with_any_change() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_of_a_bare_value_ends_when_another_program_writes() {
     let server = Server::start().unwrap();
-    let plain = CacheOptions { near: Some(true), envelope: EnvelopeChoice::None, ..CacheOptions::default() };
-    let plain = CacheOptions { serializer: "json".into(), compressor: StageChoice::None, ..plain };
+    let plain =
+        CacheSettings::default().near(true).envelope(EnvelopeChoice::None).serializer("json").compressor(StageChoice::None);
     let here = opened(&server.url(), OLD, plain).await;
     let key = here.entry_key("a").await.unwrap();
     let write = |words: &[&str]| server.command::<redis::Value>(words).unwrap();
@@ -104,14 +104,11 @@ fn write_through_any_handle_of_the_same_caches_is_read_at_once() {
     // Only the runtime `listening` receives invalidation messages, and it runs only inside `block_on`.
     let listening = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let working = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let store = working.block_on(store::open(&server.url(), &StoreOptions::default())).unwrap();
-    let policy = CachePolicy { near: NearLimits { age: OLD, ..NearLimits::default() }, ..CachePolicy::default() };
-    let caches = Caches::new(store).with_policy(policy);
+    let store = working.block_on(StoreBuilder::new(server.url()).open()).unwrap();
+    let limits = NearLimits { age: OLD, ..NearLimits::default() };
+    let caches = Caches::new(store).with_near_limits(limits);
     let open = |caches: &Caches, near, serializer: &str| {
-        let reads_serializers = Some(vec!["cbor".into(), "json".into()]);
-        let options =
-            CacheOptions { near: Some(near), serializer: serializer.into(), reads_serializers, ..CacheOptions::default() };
-        caches.open("near", Some(options)).unwrap()
+        caches.cache("near").near(near).serializer(serializer).reads_serializers(["cbor", "json"]).open().unwrap()
     };
     let here = open(&caches, true, "cbor");
     let far = open(&caches, false, "cbor");

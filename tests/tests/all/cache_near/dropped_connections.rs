@@ -47,9 +47,8 @@ async fn silent_node_does_not_hide_changes_on_other_nodes() {
     let cluster = Cluster::start().unwrap();
     cluster.forbid_failovers().unwrap();
     // The response timeout is longer than this test, so the silent node never causes an error.
-    let options = StoreOptions { response_timeout: 3 * SOON, ..StoreOptions::default() };
-    let store = store::open(&cluster.url(), &options).await.unwrap();
-    let here = cached(store, OLD, CacheOptions { near: Some(true), ..CacheOptions::default() });
+    let store = StoreBuilder::new(cluster.url()).response_timeout(3 * SOON).open().await.unwrap();
+    let here = cached(store, OLD, CacheSettings::default().near(true));
     let there = cache(&cluster.url(), false, OLD).await;
     there.set("a", &1, None).await.unwrap();
     let key = here.entry_key("a").await.unwrap();

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheOptions, CachePolicy, Caches, EnvelopeChoice, Found, NearLimits, StageChoice};
+use bellwether::cache::{Cache, CacheSettings, Caches, EnvelopeChoice, Found, NearLimits, StageChoice};
 use bellwether::names::Prefix;
-use bellwether::store::{self, Store, StoreOptions};
+use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions};
 use tokio::time::{Instant, sleep};
 
@@ -21,16 +21,16 @@ const SOON: Duration = Duration::from_secs(10);
 const OLD: Duration = Duration::from_mins(10);
 
 async fn cache(url: &str, near: bool, age: Duration) -> Cache {
-    opened(url, age, CacheOptions { near: Some(near), ..CacheOptions::default() }).await
+    opened(url, age, CacheSettings::default().near(near)).await
 }
 
-async fn opened(url: &str, age: Duration, options: CacheOptions) -> Cache {
-    cached(store::open(url, &StoreOptions::default()).await.unwrap(), age, options)
+async fn opened(url: &str, age: Duration, settings: CacheSettings) -> Cache {
+    cached(StoreBuilder::new(url).open().await.unwrap(), age, settings)
 }
 
-fn cached(store: Arc<dyn Store>, age: Duration, options: CacheOptions) -> Cache {
-    let policy = CachePolicy { near: NearLimits { age, ..NearLimits::default() }, ..CachePolicy::default() };
-    Caches::new(store).with_policy(policy).open("near", Some(options)).unwrap()
+fn cached(store: Arc<dyn Store>, age: Duration, settings: CacheSettings) -> Cache {
+    let limits = NearLimits { age, ..NearLimits::default() };
+    Caches::new(store).with_near_limits(limits).cache("near").settings(settings).open().unwrap()
 }
 
 /// A cache with copies, and one without in another process.

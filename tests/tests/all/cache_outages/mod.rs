@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use bellwether::cache::{CacheOptions, Resilience};
-use bellwether::store::{self, StoreOptions};
+use bellwether::cache::CacheSettings;
+use bellwether::store::StoreBuilder;
 use bellwether::{Cache, Caches};
 use bellwether_tests::Server;
 use futures_util::future::join_all;
@@ -17,8 +17,7 @@ const ANSWER: Duration = Duration::from_millis(500);
 const SOON: Duration = Duration::from_secs(20);
 
 async fn caches(server: &Server) -> Caches {
-    let options = StoreOptions { response_timeout: ANSWER, connect_timeout: ANSWER };
-    Caches::new(store::open(&server.url(), &options).await.unwrap())
+    Caches::new(StoreBuilder::new(server.url()).response_timeout(ANSWER).connect_timeout(ANSWER).open().await.unwrap())
 }
 
 /// Gets the value. On a miss, computes it slowly and counts the computation.
@@ -35,7 +34,7 @@ async fn get(cache: &Cache, value: u32, computed: &AtomicUsize) -> u32 {
 async fn values_are_computed_during_an_outage_and_stored_after_it() {
     for killed in [true, false] {
         let mut server = Server::start().unwrap();
-        let cache = caches(&server).await.open("pages", None).unwrap();
+        let cache = caches(&server).await.cache("pages").open().unwrap();
         let computed = AtomicUsize::new(0);
         assert_eq!(get(&cache, 1, &computed).await, 1);
         if killed {
@@ -70,11 +69,11 @@ async fn values_are_computed_during_an_outage_and_stored_after_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copies_stand_in_for_a_server_that_is_gone() {
     let mut server = Server::start().unwrap();
-    let caches = caches(&server).await.with_resilience(Resilience::default().stale_copies(Duration::from_hours(1)));
-    let cache = caches.open("pages", Some(CacheOptions { near: Some(true), ..CacheOptions::default() })).unwrap();
+    let caches = caches(&server).await.with_defaults(CacheSettings::default().stale_copies(Duration::from_hours(1))).unwrap();
+    let cache = caches.cache("pages").near(true).open().unwrap();
     let computed = AtomicUsize::new(0);
     // Not by the near cache: the server would report this write to it, perhaps after the copy is made.
-    assert_eq!(get(&caches.open("pages", None).unwrap(), 1, &computed).await, 1);
+    assert_eq!(get(&caches.cache("pages").open().unwrap(), 1, &computed).await, 1);
     // A hit in the near cache sends no request.
     let begun = Instant::now();
     loop {
@@ -109,7 +108,7 @@ async fn values_are_computed_whatever_the_server_refuses() {
         "LPUSH cache:pages:a item",
     ] {
         let server = Server::start().unwrap();
-        let cache = caches(&server).await.open("pages", None).unwrap();
+        let cache = caches(&server).await.cache("pages").open().unwrap();
         let mut operator = server.connection().unwrap();
         for command in commands.split(';') {
             redis::Cmd::new().arg(command.split(' ').collect::<Vec<_>>()).exec(&mut operator).unwrap();
@@ -121,9 +120,8 @@ async fn values_are_computed_whatever_the_server_refuses() {
 
 /// Handles that share nothing but the server.
 async fn processes(server: &Server) -> Vec<Cache> {
-    let options = StoreOptions { response_timeout: SOON, connect_timeout: SOON };
-    join_all((0..8).map(async |_| Caches::new(store::open(&server.url(), &options).await.unwrap()).open("pages", None).unwrap()))
-        .await
+    let builder = StoreBuilder::new(server.url()).response_timeout(SOON).connect_timeout(SOON);
+    join_all((0..8).map(async |_| Caches::new(builder.clone().open().await.unwrap()).cache("pages").open().unwrap())).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -21,8 +21,8 @@ impl Pair {
         let new = Server::start_with(ServerOptions { replica_of: Some(old.port()), ..ServerOptions::default() }).unwrap();
         let name = Proxy::start(old.port()).unwrap();
         let address = format!("redis://127.0.0.1:{}", name.port());
-        let store = store::open(&address, &StoreOptions::default()).await.unwrap();
-        let cache = Caches::new(store.clone()).open("pages", None).unwrap();
+        let store = StoreBuilder::new(&address).open().await.unwrap();
+        let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
         cache.set_many((0..PAIR_ENTRIES).map(|n| (n.to_string(), n)), None).await.unwrap();
         until("the replica to have all entries", || Ok((new.command::<u64>(&["DBSIZE"])? == PAIR_ENTRIES).then_some(())))
             .unwrap();

@@ -10,7 +10,7 @@ use bellwether::Caches;
 use bellwether::error::Error;
 use bellwether::glob::Glob;
 use bellwether::store::browse::{Browse, ScannedEntry};
-use bellwether::store::{self, Entry, Store, StoreOptions};
+use bellwether::store::{Entry, Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 
@@ -22,8 +22,8 @@ const ENTRIES: usize = 100_000;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sweep_of_a_hundred_thousand_entries_does_not_block_other_clients() {
     let server = tokio::task::spawn_blocking(Server::start).await.unwrap().unwrap();
-    let caches = Caches::new(store::open(&server.url(), &StoreOptions::default()).await.unwrap());
-    let (swept, kept) = (caches.open("swept", None).unwrap(), caches.open("kept", None).unwrap());
+    let caches = Caches::new(StoreBuilder::new(server.url()).open().await.unwrap());
+    let (swept, kept) = (caches.cache("swept").open().unwrap(), caches.cache("kept").open().unwrap());
     for batch in 0..ENTRIES / 5_000 {
         swept.set_many((0..5_000).map(|n| (format!("{batch}/{n}"), n)), None).await.unwrap();
     }
@@ -65,8 +65,7 @@ async fn sweep_of_a_hundred_thousand_entries_does_not_block_other_clients() {
 
 /// Opens a store with a response timeout that is long enough for a failover.
 async fn store_with_long_timeout(url: &str) -> Arc<dyn Store> {
-    let options = StoreOptions { response_timeout: Duration::from_secs(20), ..StoreOptions::default() };
-    store::open(url, &options).await.unwrap()
+    StoreBuilder::new(url).response_timeout(Duration::from_secs(20)).open().await.unwrap()
 }
 
 async fn write_keys(store: &dyn Store, keys: impl Iterator<Item = String>) {

@@ -123,8 +123,7 @@ async fn scan_finds_keys_moving_to_a_node_without_slots() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scan_reports_slots_on_which_nodes_disagree() {
     let cluster = Cluster::start().unwrap();
-    let options = StoreOptions { response_timeout: Duration::from_millis(500), ..StoreOptions::default() };
-    let store = store::open(&cluster.url(), &options).await.unwrap();
+    let store = StoreBuilder::new(cluster.url()).response_timeout(Duration::from_millis(500)).open().await.unwrap();
     assert_eq!(scan(&*store, |_| {}).await.unwrap(), HashMap::new());
     // This is half of what ends a slot move, as if the move had been interrupted.
     let other: String = cluster.primary_of("{b}").unwrap().command(&["CLUSTER", "MYID"]).unwrap();

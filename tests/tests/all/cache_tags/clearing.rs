@@ -17,7 +17,7 @@ async fn vacancy(cache: &Cache, tags: &[&str]) -> bellwether::cache::Vacancy {
 /// A value that was computed before its tag was invalidated is not stored, even if `clear` removed the tag in between.
 async fn clear_restores_no_invalidated_value(store: Arc<dyn Store>) {
     let caches = Caches::new(store.clone());
-    let (here, there) = (caches.open("pages", None).unwrap(), caches.open("pages", None).unwrap());
+    let (here, there) = (caches.cache("pages").open().unwrap(), caches.cache("pages").open().unwrap());
     let key = here.entry_key("a").await.unwrap();
     for (named, found) in [(&["x"][..], &[][..]), (&[], &["x"])] {
         there.with_tags(["x"]).unwrap().set("b", &1, Some(LONG)).await.unwrap();
@@ -59,13 +59,13 @@ async fn clear_restores_no_invalidated_value(store: Arc<dyn Store>) {
 
 #[tokio::test(start_paused = true)]
 async fn clear_in_memory_restores_no_invalidated_value() {
-    clear_restores_no_invalidated_value(store::open("memory:", &StoreOptions::default()).await.unwrap()).await;
+    clear_restores_no_invalidated_value(StoreBuilder::new("memory:").open().await.unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clear_on_a_server_restores_no_invalidated_value() {
     let server = Server::start().unwrap();
-    clear_restores_no_invalidated_value(store::open(&server.url(), &StoreOptions::default()).await.unwrap()).await;
+    clear_restores_no_invalidated_value(StoreBuilder::new(server.url()).open().await.unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

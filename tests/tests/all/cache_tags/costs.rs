@@ -73,8 +73,8 @@ async fn read_costs_a_second_request_only_for_tagged_entries() {
 /// Counts the scripts and GET commands of a `set_many` in a cache with herd protection, when all its values are recomputed. The
 /// server must already have the scripts.
 async fn cost_of_recomputed_values(server: &Server, tags: &[&str], old_tags: &[&str]) -> (u64, u64) {
-    let herd = Some(Herd { herd_timeout: LONG, extend_timeout: LONG });
-    let cache = cache(&server.url(), CacheOptions { herd, ..CacheOptions::default() }).await;
+    let herd = Herd { herd_timeout: LONG, extend_timeout: LONG };
+    let cache = cache(&server.url(), CacheSettings::default().herd(herd)).await;
     let keys = keys(RECOMPUTED);
     let (tagged, old) = (cache.with_tags(tags).unwrap(), cache.with_tags(old_tags).unwrap());
     let mut counting = Counting::on(server).unwrap();

@@ -13,10 +13,10 @@ const RECOVERY: Duration = Duration::from_secs(20);
 
 /// Opens a cache with its own connections. Its claims outlast the test.
 async fn opened(url: &str, name: &str) -> Cache {
-    let options = StoreOptions { connect_timeout: RECOVERY, response_timeout: Duration::from_secs(1) };
-    let caches = Caches::new(store::open(url, &options).await.unwrap());
-    let herd = Some(Herd { herd_timeout: LONG, extend_timeout: LONG });
-    caches.open(name, Some(CacheOptions { herd, ..CacheOptions::default() })).unwrap()
+    let builder = StoreBuilder::new(url).connect_timeout(RECOVERY).response_timeout(Duration::from_secs(1));
+    let caches = Caches::new(builder.open().await.unwrap());
+    let herd = Herd { herd_timeout: LONG, extend_timeout: LONG };
+    caches.cache(name).herd(herd).open().unwrap()
 }
 
 /// Repeats a call until the store is available, and returns the result.

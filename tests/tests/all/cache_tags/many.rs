@@ -42,9 +42,9 @@ async fn only_entries_with_the_tag_are_removed(here: &Cache, there: &Cache) {
 
 #[tokio::test]
 async fn invalidation_in_memory_removes_only_entries_with_the_tag() {
-    let store = store::open("memory:", &StoreOptions::default()).await.unwrap();
+    let store = StoreBuilder::new("memory:").open().await.unwrap();
     let caches = Caches::new(store);
-    let open = || caches.open("pages", None).unwrap();
+    let open = || caches.cache("pages").open().unwrap();
     only_entries_with_the_tag_are_removed(&open(), &open()).await;
 }
 

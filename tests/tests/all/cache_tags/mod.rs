@@ -8,12 +8,14 @@ mod many;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheOptions, Caches, Found, Herd};
-use bellwether::store::{self, StoreOptions};
+use bellwether::cache::{Cache, CacheSettings, Caches, Found, Herd};
+use bellwether::store::StoreBuilder;
 use bellwether_tests::commands::Counting;
 use bellwether_tests::{Cluster, Server};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
+
+use crate::shared_servers::CLUSTER;
 
 /// How long an invalidation message may take.
 const SOON: Duration = Duration::from_secs(10);
@@ -21,13 +23,16 @@ const SOON: Duration = Duration::from_secs(10);
 /// Longer than any test.
 const LONG: Duration = Duration::from_hours(1);
 
-async fn cache(url: &str, options: CacheOptions) -> Cache {
-    let store = StoreOptions { response_timeout: Duration::from_secs(20), ..StoreOptions::default() };
-    Caches::new(store::open(url, &store).await.unwrap()).open("pages", Some(options)).unwrap()
+async fn caches(url: &str) -> Caches {
+    Caches::new(StoreBuilder::new(url).response_timeout(Duration::from_secs(20)).open().await.unwrap())
+}
+
+async fn cache(url: &str, settings: CacheSettings) -> Cache {
+    caches(url).await.cache("pages").settings(settings).open().unwrap()
 }
 
 async fn plain(url: &str) -> Cache {
-    cache(url, CacheOptions::default()).await
+    cache(url, CacheSettings::default()).await
 }
 
 fn keys(count: usize) -> Vec<String> {
@@ -36,8 +41,8 @@ fn keys(count: usize) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalidation_removes_entries_on_all_nodes_of_a_cluster() {
-    let cluster = Cluster::start().unwrap();
-    let (here, there) = (plain(&cluster.url()).await, plain(&cluster.url()).await);
+    let open = async || caches(&CLUSTER.url()).await.cache("tags on all nodes").open().unwrap();
+    let (here, there) = (open().await, open().await);
     let keys = keys(60);
     let tags: Vec<_> = (0..8).map(|n| format!("tag-{n}")).collect();
     let tagged = here.with_tags(&tags).unwrap();
@@ -59,8 +64,9 @@ async fn invalidation_removes_entries_on_all_nodes_of_a_cluster() {
 /// A writer updates a database row and then invalidates it in the cache, while readers use the cache. A read that begins after an
 /// invalidation must not return an older row.
 async fn no_read_returns_a_row_older_than_the_last_invalidation(url: &str, herd: bool, known: bool) {
+    const CACHE: &str = "invalidated rows";
     let herd = herd.then_some(Herd { herd_timeout: Duration::from_secs(20), extend_timeout: Duration::from_secs(20) });
-    let options = CacheOptions { herd, expire: herd.map(|_| Duration::from_millis(15)), ..CacheOptions::default() };
+    let settings = CacheSettings::default().herd(herd).expire(herd.map(|_| Duration::from_millis(15)));
     let (row, invalidated) = (&AtomicU64::new(1), &AtomicU64::new(1));
     let (filled, begun) = (&AtomicU64::new(0), Instant::now());
     // A busy machine gets more time for enough values and rows.
@@ -70,9 +76,9 @@ async fn no_read_returns_a_row_older_than_the_last_invalidation(url: &str, herd:
         begun.elapsed() < Duration::from_millis(1_500) || filled <= 10 || written <= 10
     };
     let readers = (0..4_u64).map(|number| {
-        let options = options.clone();
+        let settings = settings.clone();
         async move {
-            let cache = cache(url, options).await;
+            let cache = caches(url).await.cache(CACHE).settings(settings).open().unwrap();
             let tagged = if known { cache.with_tags(["row", "table"]).unwrap() } else { cache };
             while goes_on() {
                 let least = invalidated.load(Ordering::SeqCst);
@@ -102,7 +108,7 @@ async fn no_read_returns_a_row_older_than_the_last_invalidation(url: &str, herd:
         }
     });
     let writer = async {
-        let cache = plain(url).await;
+        let cache = caches(url).await.cache(CACHE).open().unwrap();
         let mut written = 1;
         while goes_on() {
             written += 1;
@@ -126,16 +132,15 @@ async fn value_computed_from_old_data_does_not_survive_an_invalidation() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn value_computed_from_old_data_does_not_survive_an_invalidation_on_a_cluster() {
-    let cluster = Cluster::start().unwrap();
     for known in [true, false] {
-        no_read_returns_a_row_older_than_the_last_invalidation(&cluster.url(), true, known).await;
+        no_read_returns_a_row_older_than_the_last_invalidation(&CLUSTER.url(), true, known).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tagged_entry_is_not_kept_in_the_near_cache() {
     let server = Server::start().unwrap();
-    let near = cache(&server.url(), CacheOptions { near: Some(true), ..CacheOptions::default() }).await;
+    let near = cache(&server.url(), CacheSettings::default().near(true)).await;
     let there = plain(&server.url()).await;
     there.set("plain", &1, None).await.unwrap();
     let mut counting = Counting::on(&server).unwrap();

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bellwether::cache::{Cache, CacheOptions, Caches, Found, Herd, Ttl, Vacancy};
+use bellwether::cache::{Cache, Caches, Found, Herd, Ttl, Vacancy};
 use bellwether::clock::Wait;
-use bellwether::lock::{Guard, Lock, LockOptions, Locks};
-use bellwether::store::{self, StoreOptions};
+use bellwether::lock::{Guard, LockHandle, Locks};
+use bellwether::store::StoreBuilder;
 use bellwether_tests::clock::preload;
 use bellwether_tests::process::Process;
 
@@ -76,24 +76,20 @@ fn client_process() {
 struct Commands {
     cache: Cache,
     locks: Locks,
-    lock: Lock,
-    unrenewed: Lock,
+    lock: LockHandle,
+    unrenewed: LockHandle,
     guard: Option<Guard>,
     vacancies: HashMap<String, Vacancy>,
 }
 
 impl Commands {
     async fn new(url: &str) -> Self {
-        let options = StoreOptions { connect_timeout: MINUTE, response_timeout: MINUTE };
-        let store = store::open(url, &options).await.unwrap();
-        let herd = Some(Herd { herd_timeout: MINUTE, extend_timeout: MINUTE });
-        let options = CacheOptions { herd, expire: Some(Duration::from_millis(EXPIRES)), ..CacheOptions::default() };
-        let cache = Caches::new(store.clone()).open("clocks", Some(options)).unwrap();
+        let store = StoreBuilder::new(url).connect_timeout(MINUTE).response_timeout(MINUTE).open().await.unwrap();
+        let herd = Herd { herd_timeout: MINUTE, extend_timeout: MINUTE };
+        let cache = Caches::new(store.clone()).cache("clocks").herd(herd).expire(Duration::from_millis(EXPIRES)).open().unwrap();
         let locks = Locks::new(store);
-        let [lock, unrenewed] = [(LEASE, true), (UNRENEWED, false)].map(|(lease, renew)| {
-            let options = LockOptions { lease: Some(lease), renew, retry: lease / 5, ..LockOptions::default() };
-            locks.open("clocks", options).unwrap()
-        });
+        let [lock, unrenewed] = [(LEASE, true), (UNRENEWED, false)]
+            .map(|(lease, renew)| locks.lock("clocks").lease(lease).renew(renew).retry(lease / 5));
         Self { cache, locks, lock, unrenewed, guard: None, vacancies: HashMap::new() }
     }
 
@@ -142,7 +138,7 @@ impl Commands {
 
     async fn acquire(&mut self, unrenewed: bool, wait: Wait) -> String {
         let lock = if unrenewed { &self.unrenewed } else { &self.lock };
-        let guard = lock.acquire(wait).await.unwrap();
+        let guard = lock.acquire_with(wait).await.unwrap();
         let fence = guard.as_ref().map_or("busy".to_owned(), |guard| guard.fence().to_string());
         if guard.is_some() {
             self.guard = guard;

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::clock::Wait;
 use bellwether::error::{Error, Invalid, Unavailable, UnavailableReason};
-use bellwether::lock::{LockOptions, Locks};
-use bellwether::store::{Store, StoreBuilder, StoreOptions};
+use bellwether::lock::Locks;
+use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::{Server, ServerOptions};
 use tokio::time::{Instant, sleep};
 
@@ -19,14 +18,14 @@ const SOON: Duration = Duration::from_secs(20);
 
 fn builder(url: &str) -> StoreBuilder {
     let timeout = Duration::from_secs(5);
-    StoreBuilder::new(url).options(StoreOptions { connect_timeout: timeout, response_timeout: timeout })
+    StoreBuilder::new(url).connect_timeout(timeout).response_timeout(timeout)
 }
 
 /// Opens a store and acquires a lock there.
 async fn works(builder: StoreBuilder) -> Arc<dyn Store> {
     let store = builder.open().await.unwrap();
     let locks = Locks::new(store.clone());
-    let guard = locks.open("lock", LockOptions::default()).unwrap().acquire(Wait::Forever).await.unwrap().unwrap();
+    let guard = locks.lock("lock").acquire().await.unwrap();
     guard.release().await.unwrap();
     store
 }

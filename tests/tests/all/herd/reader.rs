@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheOptions, Caches, Found, Herd};
+use bellwether::cache::{Cache, Caches, Found, Herd};
 use bellwether::error::Error;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use tokio::task::JoinSet;
 
 use super::expiries::micros;
@@ -56,8 +56,8 @@ pub(crate) fn key(entry: &str) -> String {
 }
 
 async fn read(url: &str) -> u64 {
-    let options = StoreOptions { connect_timeout: Duration::from_secs(20), response_timeout: Duration::from_secs(5) };
-    let caches = Caches::new(store::open(url, &options).await.unwrap());
+    let builder = StoreBuilder::new(url).connect_timeout(Duration::from_secs(20)).response_timeout(Duration::from_secs(5));
+    let caches = Caches::new(builder.open().await.unwrap());
     let (stop, stopped) = tokio::sync::watch::channel(false);
     std::thread::spawn(move || {
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
@@ -66,9 +66,8 @@ async fn read(url: &str) -> u64 {
     let (mut readers, reads) = (JoinSet::new(), Arc::new(AtomicU64::new(0)));
     let minute = Duration::from_mins(1);
     for (entry, herd_timeout) in ENTRIES.into_iter().zip([minute, Duration::from_millis(1), minute]) {
-        let herd = Some(Herd { herd_timeout, extend_timeout: LEASE });
-        let options = CacheOptions { herd, expire: Some(EXPIRES), ..CacheOptions::default() };
-        let cache = caches.open(CACHE, Some(options)).unwrap();
+        let herd = Herd { herd_timeout, extend_timeout: LEASE };
+        let cache = caches.cache(CACHE).herd(herd).expire(EXPIRES).open().unwrap();
         assert_eq!(cache.entry_key(entry).await.unwrap(), key(entry));
         for _ in 0..READERS {
             let (cache, reads, mut stopped) = (cache.clone(), reads.clone(), stopped.clone());

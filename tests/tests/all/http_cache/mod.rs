@@ -10,15 +10,17 @@ use std::time::{Duration, Instant};
 use bellwether::guest::Grant;
 use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
 use bellwether::runtime::GuestPolicy;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use bellwether::{Caches, Runtime};
+use bellwether_tests::Server;
 use bellwether_tests::commands::Counting;
-use bellwether_tests::{Cluster, Server};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use tower::{Layer as _, ServiceExt as _, service_fn};
+
+use crate::shared_servers::CLUSTER;
 
 /// How long the handler takes.
 const WORK: Duration = Duration::from_millis(200);
@@ -36,8 +38,8 @@ struct Process {
 
 impl Process {
     async fn start(server: &Server, options: HttpCacheOptions, calls: &Arc<AtomicUsize>) -> Self {
-        let timeouts = StoreOptions { response_timeout: SOON, connect_timeout: SOON };
-        let caches = Caches::new(store::open(&server.url(), &timeouts).await.unwrap());
+        let builder = StoreBuilder::new(server.url()).response_timeout(SOON).connect_timeout(SOON);
+        let caches = Caches::new(builder.open().await.unwrap());
         Self { cache: HttpCacheLayer::open(&caches, "pages", options).unwrap(), calls: calls.clone() }
     }
 
@@ -92,10 +94,9 @@ async fn http_cache_asks_the_handler_once_for_all_processes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn http_cache_keeps_two_tenants_apart_on_a_cluster() {
-    let (cluster, calls) = (Cluster::start().unwrap(), Arc::<AtomicUsize>::default());
-    cluster.forbid_failovers().unwrap();
-    let runtime = Runtime::builder().store(&*cluster.url()).build().await.unwrap();
-    let [shop, blog] = ["shop", "blog"].map(|id| {
+    let calls = Arc::<AtomicUsize>::default();
+    let runtime = Runtime::builder().store(&*CLUSTER.url()).build().await.unwrap();
+    let [shop, blog] = ["http-shop", "http-blog"].map(|id| {
         let caches = runtime.tenant(id, GuestPolicy::default().grant(Grant::all())).unwrap().caches();
         Process { cache: HttpCacheLayer::open(&caches, "pages", HttpCacheOptions::default()).unwrap(), calls: calls.clone() }
     });

@@ -10,7 +10,7 @@ async fn free_lock_is_granted(url: &str) {
     for wait in [Wait::None, Wait::UpTo(100 * MS)] {
         let locks = locks(url).await;
         for process in ["new", "connected"] {
-            let guard = lock(&locks, Kind::Quorum).acquire(wait).await.unwrap();
+            let guard = lock(&locks, Kind::Quorum).acquire_with(wait).await.unwrap();
             let guard = guard.unwrap_or_else(|| panic!("a {process} process finds the lock busy with {wait:?}"));
             if wait == Wait::None {
                 guard.renew().await.unwrap();

@@ -7,13 +7,13 @@ async fn quorum_lock_survives_a_failover_right_after_it_was_acquired() {
     let cluster = Cluster::start().unwrap();
     let (here, there) = (locks(&cluster.url()).await, locks(&cluster.url()).await);
     for which in [0, 1, 0, 1] {
-        let guard = lock(&here, Kind::Quorum).acquire(LONG).await.unwrap().unwrap();
+        let guard = lock(&here, Kind::Quorum).acquire_within(LONG).await.unwrap().unwrap();
         let replicas = cluster.replicas_of("lock").unwrap();
         cluster.take_over("lock", replicas[which]).unwrap();
         assert!(holder(replicas[which]).is_some(), "the new primary should have the lock");
         assert!(guard.held().await.unwrap());
         for kind in [Kind::Quorum, Kind::Simple] {
-            assert!(lock(&there, kind).acquire(Wait::None).await.unwrap().is_none(), "{kind:?}");
+            assert!(lock(&there, kind).try_acquire().await.unwrap().is_none(), "{kind:?}");
         }
         guard.release().await.unwrap();
         until("the shard to have two replicas", || Ok((cluster.replicas_of("lock")?.len() == 2).then_some(()))).unwrap();
@@ -27,12 +27,12 @@ async fn replica_that_missed_a_lock_loses_a_simple_lock_and_prevents_a_quorum() 
     let (primary, replicas) = (cluster.primary_of("lock").unwrap(), cluster.replicas_of("lock").unwrap());
     cut_off(primary, replicas[0]);
 
-    assert!(lock(&here, Kind::Quorum).acquire(Wait::UpTo(SECOND)).await.unwrap().is_none(), "a quorum needs both replicas");
-    let simple = lock(&here, Kind::Simple).acquire(LONG).await.unwrap().unwrap();
+    assert!(lock(&here, Kind::Quorum).acquire_within(SECOND).await.unwrap().is_none(), "a quorum needs both replicas");
+    let simple = lock(&here, Kind::Simple).acquire_within(LONG).await.unwrap().unwrap();
     // A waiter for a quorum gets it at the new primary, once enough of the new replicas have the lock.
     let waiting = tokio::spawn({
         let lock = lock(&there, Kind::Quorum);
-        async move { lock.acquire(LONG).await }
+        async move { lock.acquire_within(LONG).await }
     });
     cluster.take_over("lock", replicas[0]).unwrap();
     let quorum = waiting.await.unwrap().unwrap().expect("the lock should be free at the new primary");
@@ -51,7 +51,7 @@ async fn quorum_acquire_follows_a_failover_while_it_counts_replicas() {
     cut_off(primary, replicas[0]);
     let waiting = tokio::spawn({
         let lock = lock(&locks, Kind::Quorum);
-        async move { lock.acquire(LONG).await }
+        async move { lock.acquire_within(LONG).await }
     });
     until("the lock to be set", || Ok(holder(replicas[1]))).unwrap();
     cluster.take_over("lock", replicas[0]).unwrap();
@@ -67,15 +67,15 @@ async fn quorum_is_reached_again_after_the_primary_died() {
     let mut cluster = Cluster::start().unwrap();
     let locks = locks(&cluster.url()).await;
     let lock = lock(&locks, Kind::Quorum);
-    let guard = lock.acquire(LONG).await.unwrap().unwrap();
+    let guard = lock.acquire_within(LONG).await.unwrap().unwrap();
     cluster.kill_primary_of("lock").unwrap();
     assert!(guard.held().await.unwrap());
     guard.release().await.unwrap();
     // The quorum is the one replica that is left.
-    lock.acquire(LONG).await.unwrap().unwrap().release().await.unwrap();
+    lock.acquire_within(LONG).await.unwrap().unwrap().release().await.unwrap();
     cluster.revive().unwrap();
-    let all = locks.with_quorum(at_least(2)).open("lock", LockOptions { kind: Kind::Quorum, ..LockOptions::default() }).unwrap();
-    all.acquire(LONG).await.unwrap().unwrap().release().await.unwrap();
+    let all = locks.lock("lock").quorum(at_least(2));
+    all.acquire_within(LONG).await.unwrap().unwrap().release().await.unwrap();
 }
 
 /// During a failover, the promoted replica leaves the old primary first, so the old primary lists only the others. The Sentinels
@@ -89,15 +89,14 @@ async fn lock_acquired_at_any_moment_of_a_sentinel_failover_is_held_after_it() {
         set
     });
     let known = locks(&url).await;
-    let options = LockOptions { kind: Kind::Quorum, lease: Some(60 * SECOND), ..LockOptions::default() };
     let (mut guards, mut number, mut after) = (Vec::new(), 0, 0);
     while after < 20 {
         number += 1;
         after += u32::from(failover.is_finished());
         // Every second attempt comes from a process that knows the replicas already.
         let fresh = if number % 2 == 0 { known.clone() } else { locks(&url).await };
-        let lock = fresh.open(&format!("lock-{number}"), options).unwrap();
-        if let Ok(Some(guard)) = lock.acquire(Wait::None).await {
+        let lock = fresh.lock(&format!("lock-{number}")).quorum(Quorum::Majority).lease(60 * SECOND);
+        if let Ok(Some(guard)) = lock.try_acquire().await {
             guards.push(guard);
         }
     }

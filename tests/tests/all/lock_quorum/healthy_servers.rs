@@ -1,6 +1,7 @@
-//! Quorum locks without failures: on a cluster, behind Sentinel, and on a primary with replicas.
+//! Quorum locks without failures: on a cluster, behind and on a primary with replicas.
 
 use super::*;
+use crate::shared_servers::CLUSTER;
 
 /// Acquires the lock, checks it on the replicas and against other clients, hands it over, and releases it.
 async fn quorum_lock_works(url: &str, replicas: &[&Server]) {
@@ -8,7 +9,7 @@ async fn quorum_lock_works(url: &str, replicas: &[&Server]) {
     for quorum in [Quorum::Majority, Quorum::All, at_least(1)] {
         let mine = lock(&here.with_quorum(quorum), Kind::Quorum);
         let begun = Instant::now();
-        let guard = mine.acquire(LONG).await.unwrap().expect("the lock is free");
+        let guard = mine.acquire_within(LONG).await.unwrap().expect("the lock is free");
         let holding = replicas.iter().filter(|replica| holder(replica).is_some()).count();
         assert!(holding >= if quorum == at_least(1) { 1 } else { 2 }, "{quorum:?}: {holding}");
         let left = guard.remaining().await.unwrap().unwrap();
@@ -17,7 +18,7 @@ async fn quorum_lock_works(url: &str, replicas: &[&Server]) {
             "the lease should start when the lock was requested: {left:?}"
         );
         for kind in [Kind::Quorum, Kind::Simple] {
-            assert!(lock(&there, kind).acquire(Wait::None).await.unwrap().is_none(), "{kind:?}");
+            assert!(lock(&there, kind).try_acquire().await.unwrap().is_none(), "{kind:?}");
         }
         let fence = guard.fence();
         let token = guard.hand_over().await.unwrap();
@@ -31,8 +32,8 @@ async fn quorum_lock_works(url: &str, replicas: &[&Server]) {
         assert!(!mine.is_locked().await.unwrap());
     }
     let waiting = lock(&here, Kind::Quorum);
-    let guard = lock(&there, Kind::Quorum).acquire(Wait::None).await.unwrap().unwrap();
-    let (next, ()) = tokio::join!(waiting.acquire(LONG), async {
+    let guard = lock(&there, Kind::Quorum).try_acquire().await.unwrap().unwrap();
+    let (next, ()) = tokio::join!(waiting.acquire_within(LONG), async {
         tokio::time::sleep(20 * MS).await;
         guard.release().await.unwrap();
     });
@@ -46,11 +47,11 @@ async fn quorum_lock_on_a_cluster_is_acquired_at_every_attempt() {
     quorum_lock_works(&cluster.url(), &replicas).await;
     let locks = locks(&cluster.url()).await;
     let lock = lock(&locks, Kind::Quorum);
-    lock.acquire(Wait::None).await.unwrap().unwrap().release().await.unwrap();
+    lock.try_acquire().await.unwrap().unwrap().release().await.unwrap();
     let connections = || replicas.iter().map(|replica| replica.info("total_connections_received").unwrap()).sum::<u64>();
     let before = connections();
     for attempt in 0..500 {
-        let guard = lock.acquire(Wait::None).await.unwrap();
+        let guard = lock.try_acquire().await.unwrap();
         guard.unwrap_or_else(|| panic!("acquire {attempt} of a free lock failed")).release().await.unwrap();
     }
     // `INFO` makes one connection itself, and the nodes connect to each other now and then.
@@ -58,7 +59,7 @@ async fn quorum_lock_on_a_cluster_is_acquired_at_every_attempt() {
 
     // The slot moves to another shard, and the next quorum counts the replicas there.
     cluster.begin_move("lock").unwrap().finish().unwrap();
-    let guard = lock.acquire(LONG).await.unwrap().unwrap();
+    let guard = lock.acquire_within(LONG).await.unwrap().unwrap();
     assert!(cluster.replicas_of("lock").unwrap().iter().all(|replica| holder(replica).is_some()));
     guard.release().await.unwrap();
 }
@@ -76,25 +77,25 @@ async fn quorum_lock_works_behind_sentinels() {
     quorum_lock_works(&url, &set.replicas().unwrap()).await;
     let locks = locks(&url).await;
     let lock = lock(&locks, Kind::Quorum);
-    let guard = lock.acquire(LONG).await.unwrap().unwrap();
+    let guard = lock.acquire_within(LONG).await.unwrap().unwrap();
     set.failover().unwrap();
-    assert!(lock.acquire(Wait::None).await.is_ok_and(|guard| guard.is_none()), "the lock should be held through the failover");
+    assert!(lock.try_acquire().await.is_ok_and(|guard| guard.is_none()), "the lock should be held through the failover");
     guard.release().await.unwrap();
-    lock.acquire(LONG).await.unwrap().unwrap().release().await.unwrap();
+    lock.acquire_within(LONG).await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[test]
 fn quorum_lock_works_after_the_runtime_that_connected_to_the_replicas_has_ended() {
     let runtime = || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (primary, _replicas) = primary_with(2);
-    let cluster = Cluster::start().unwrap();
-    for url in [primary.url(), cluster.url()] {
+    for url in [primary.url(), CLUSTER.url()] {
         let first = runtime();
         let locks = first.block_on(locks(&url));
-        let lock = lock(&locks, Kind::Quorum);
+        let lock = locks.lock("outlives its runtime").quorum(Quorum::Majority);
         for runtime in [first, runtime(), runtime()] {
             let begun = Instant::now();
-            runtime.block_on(async { lock.acquire(LONG).await.unwrap().expect("the lock is free").release().await.unwrap() });
+            runtime
+                .block_on(async { lock.acquire_within(LONG).await.unwrap().expect("the lock is free").release().await.unwrap() });
             assert!(begun.elapsed() < 5 * SECOND, "{:?}", begun.elapsed());
         }
     }

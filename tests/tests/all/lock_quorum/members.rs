@@ -3,14 +3,14 @@
 use super::*;
 
 async fn is_granted(locks: &Locks) -> bool {
-    let guard = lock(locks, Kind::Quorum).acquire(Wait::None).await.unwrap();
+    let guard = lock(locks, Kind::Quorum).try_acquire().await.unwrap();
     let Some(guard) = guard else { return false };
     guard.release().await.unwrap();
     true
 }
 
 async fn acquire_and_release(locks: &Locks) {
-    lock(locks, Kind::Quorum).acquire(LONG).await.unwrap().expect("the lock is free").release().await.unwrap();
+    lock(locks, Kind::Quorum).acquire_within(LONG).await.unwrap().expect("the lock is free").release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,10 +54,12 @@ async fn old_primary_of_a_cluster_counts_until_it_follows_or_has_failed() {
         until("all nodes to know that the other replica follows", knows).unwrap();
     }
     // The first requests go to the old primary.
-    while lock(&locks, Kind::Simple).is_locked().await.is_err() {}
+    while lock(&locks, Kind::Simple).is_locked().await.is_err() {
+        tokio::time::sleep(MS).await;
+    }
     assert!(!is_granted(&locks).await, "one of two is no majority");
     old.resume().unwrap();
-    let _guard = lock(&locks, Kind::Quorum).acquire(LONG).await.unwrap().unwrap();
+    let _guard = lock(&locks, Kind::Quorum).acquire_within(LONG).await.unwrap().unwrap();
     assert!(holder(old).is_some() && holder(replicas[1]).is_some());
 }
 
@@ -87,12 +89,12 @@ async fn promoted_replica_neither_confirms_for_the_old_primary_nor_counts_as_its
     let (primary, replicas) = primary_with(2);
     let address = Proxy::start(primary.port()).unwrap();
     let locks = locks(&format!("redis://127.0.0.1:{}", address.port())).await;
-    let guard = lock(&locks, Kind::Quorum).acquire(LONG).await.unwrap().unwrap();
+    let guard = lock(&locks, Kind::Quorum).acquire_within(LONG).await.unwrap().unwrap();
     replicas[0].command::<()>(&["REPLICAOF", "NO", "ONE"]).unwrap();
     assert!(guard.renew().await.is_err());
     replicas[1].command::<()>(&["REPLICAOF", "127.0.0.1", &replicas[0].port().to_string()]).unwrap();
     address.lead_to(replicas[0].port());
     address.disconnect();
-    let next = locks.open("next", LockOptions { kind: Kind::Quorum, ..LockOptions::default() }).unwrap();
-    assert!(next.acquire(LONG).await.unwrap().is_some(), "the new primary has one replica, and that one follows");
+    let next = locks.lock("next").quorum(Quorum::Majority);
+    assert!(next.acquire_within(LONG).await.unwrap().is_some(), "the new primary has one replica, and that one follows");
 }

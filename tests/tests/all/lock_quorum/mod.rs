@@ -6,8 +6,8 @@ use std::time::Duration;
 use bellwether::Error;
 use bellwether::clock::Wait;
 use bellwether::error::Invalid;
-use bellwether::lock::{Kind, Lock, LockOptions, Locks, Quorum};
-use bellwether::store::{self, StoreOptions};
+use bellwether::lock::{Kind, LockHandle, LockOptions, Locks, Quorum};
+use bellwether::store::StoreBuilder;
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 use tokio::time::Instant;
 
@@ -25,20 +25,19 @@ const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Longer than any test.
-const LONG: Wait = Wait::UpTo(Duration::from_secs(25));
+const LONG: Duration = Duration::from_secs(25);
 
 /// A port to which a proxy cannot connect.
 const NOWHERE: u16 = 0;
 
 /// Opens locks with their own connections, like another process.
 async fn locks(url: &str) -> Locks {
-    let options = StoreOptions { connect_timeout: 5 * SECOND, response_timeout: 5 * SECOND };
-    Locks::new(store::open(url, &options).await.unwrap())
+    Locks::new(StoreBuilder::new(url).connect_timeout(5 * SECOND).response_timeout(5 * SECOND).open().await.unwrap())
 }
 
 /// Opens the lock `lock`.
-fn lock(locks: &Locks, kind: Kind) -> Lock {
-    locks.open("lock", LockOptions { kind, ..LockOptions::default() }).unwrap()
+fn lock(locks: &Locks, kind: Kind) -> LockHandle {
+    locks.lock("lock").options(LockOptions::default().kind(kind))
 }
 
 fn at_least(count: u32) -> Quorum {

@@ -5,14 +5,13 @@ use super::*;
 #[tokio::test]
 async fn quorum_lock_on_a_store_without_replicas_is_rejected_with_a_remedy() {
     let memory = locks("memory:").await;
-    let options = LockOptions { kind: Kind::Quorum, ..LockOptions::default() };
-    let refused = memory.open("lock", options).unwrap_err();
+    let refused = memory.lock("lock").quorum(Quorum::Majority).check().unwrap_err();
     assert!(matches!(&refused, Error::Invalid(Invalid::NoReplicas { store }) if store == "memory:"), "{refused}");
 
     let server = Server::start().unwrap();
     let locks = locks(&server.url()).await;
     let begun = Instant::now();
-    let refused = lock(&locks, Kind::Quorum).acquire(LONG).await.unwrap_err();
+    let refused = lock(&locks, Kind::Quorum).acquire_within(LONG).await.unwrap_err();
     assert!(matches!(&refused, Error::Invalid(Invalid::NoReplicas { store }) if *store == server.url()), "{refused}");
     assert!(begun.elapsed() < 5 * SECOND, "it should not wait for replicas that do not exist");
     assert!(refused.to_string().contains("use kind simple"), "{refused}");
@@ -21,8 +20,7 @@ async fn quorum_lock_on_a_store_without_replicas_is_rejected_with_a_remedy() {
 
 #[tokio::test]
 async fn quorum_lock_without_a_lease_is_rejected() {
-    let options = LockOptions { kind: Kind::Quorum, lease: None, renew: false, ..LockOptions::default() };
-    let refused = locks("memory:").await.open("lock", options).unwrap_err();
+    let refused = locks("memory:").await.lock("lock").quorum(Quorum::Majority).no_lease().check().unwrap_err();
     assert!(matches!(refused, Error::Invalid(Invalid::QuorumWithoutLease)), "{refused}");
 }
 
@@ -31,27 +29,27 @@ async fn quorum_larger_than_the_replica_count_is_rejected_but_missing_replicas_a
     let (primary, mut replicas) = primary_with(2);
     let locks = locks(&primary.url()).await;
     let three = lock(&locks.with_quorum(at_least(3)), Kind::Quorum);
-    let refused = three.acquire(LONG).await.unwrap_err();
+    let refused = three.acquire_within(LONG).await.unwrap_err();
     assert!(matches!(refused, Error::Invalid(Invalid::TooFewReplicas { wanted: 3, replicas: 2, .. })), "{refused}");
 
     let two = lock(&locks.with_quorum(at_least(2)), Kind::Quorum);
-    two.acquire(Wait::None).await.unwrap().unwrap().release().await.unwrap();
+    two.try_acquire().await.unwrap().unwrap().release().await.unwrap();
     replicas[0].kill();
-    assert!(two.acquire(Wait::UpTo(300 * MS)).await.unwrap().is_none());
+    assert!(two.acquire_within(300 * MS).await.unwrap().is_none());
     let any = lock(&locks, Kind::Quorum);
     assert!(
-        any.acquire(Wait::UpTo(300 * MS)).await.unwrap().is_none(),
+        any.acquire_within(300 * MS).await.unwrap().is_none(),
         "the missing replica may have been promoted, so one of two is no majority"
     );
     let one = lock(&locks.with_quorum(at_least(1)), Kind::Quorum);
-    one.acquire(LONG).await.unwrap().expect("one replica is left").release().await.unwrap();
+    one.acquire_within(LONG).await.unwrap().expect("one replica is left").release().await.unwrap();
     replicas[1].kill();
     assert!(
-        any.acquire(Wait::UpTo(300 * MS)).await.unwrap().is_none(),
+        any.acquire_within(300 * MS).await.unwrap().is_none(),
         "a store that had replicas should be waited for, not rejected"
     );
     for replica in &mut replicas {
         replica.restart().unwrap();
     }
-    two.acquire(LONG).await.unwrap().unwrap().release().await.unwrap();
+    two.acquire_within(LONG).await.unwrap().unwrap().release().await.unwrap();
 }

@@ -22,7 +22,7 @@ async fn survey(store: &dyn Store, lock: &LockKeys, token: &Token, route: Route)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn request_through_an_earlier_connection_is_not_confirmed() {
     let (primary, _replicas) = primary_with(2);
-    let store = store::open(&primary.url(), &StoreOptions::default()).await.unwrap();
+    let store = StoreBuilder::new(primary.url()).open().await.unwrap();
     let (lock, token) = (LockKeys::new(&Prefix::default(), "lock").unwrap(), Token::random().unwrap());
     let request =
         AcquireRequest { token: token.clone(), lease: None, kept: bellwether::clock::Millis::new("kept", SECOND).unwrap() };

@@ -14,12 +14,11 @@ const MOST_COMMANDS: u64 = 60;
 async fn paused_sentinel_does_not_prevent_acquire_or_renewal() {
     let mut set = Sentinel::start().unwrap();
     // An acquire without a wait has a second too, so it fails if it waits for the paused Sentinel.
-    let options = StoreOptions { connect_timeout: SECOND, response_timeout: SECOND };
-    let locks = Locks::new(store::open(&set.url(), &options).await.unwrap());
+    let locks = Locks::new(StoreBuilder::new(set.url()).connect_timeout(SECOND).response_timeout(SECOND).open().await.unwrap());
     set.sentinels()[0].pause().unwrap();
     let before = set.servers()[0].info("total_connections_received").unwrap();
-    let options = LockOptions { kind: Kind::Quorum, lease: Some(3 * SECOND), ..LockOptions::default() };
-    let guard = locks.open("lock", options).unwrap().acquire(Wait::None).await.unwrap().expect("two of three Sentinels answer");
+    let lock = locks.lock("lock").quorum(Quorum::Majority).lease(3 * SECOND);
+    let guard = lock.try_acquire().await.unwrap().expect("two of three Sentinels answer");
     // In this time, the client asks again for the replicas.
     assert!(tokio::time::timeout(7 * SECOND, guard.lost()).await.is_err());
     guard.release().await.unwrap();
@@ -31,15 +30,15 @@ async fn paused_sentinel_does_not_prevent_acquire_or_renewal() {
 async fn primary_restarted_unnoticed_regains_its_quorum_with_the_sentinels() {
     let mut set = Sentinel::start().unwrap();
     let locks = locks(&set.url()).await;
-    lock(&locks, Kind::Quorum).acquire(LONG).await.unwrap().unwrap().release().await.unwrap();
+    lock(&locks, Kind::Quorum).acquire_within(LONG).await.unwrap().unwrap().release().await.unwrap();
     for sentinel in set.sentinels() {
         sentinel.command::<()>(&["SENTINEL", "SET", SERVICE, "down-after-milliseconds", "20000"]).unwrap();
     }
     set.servers()[0].restart().unwrap();
-    lock(&locks, Kind::Simple).acquire(LONG).await.unwrap().unwrap().release().await.unwrap();
+    lock(&locks, Kind::Simple).acquire_within(LONG).await.unwrap().unwrap().release().await.unwrap();
     let before = set.servers()[0].info("total_connections_received").unwrap();
     let asked = set.sentinels()[0].info("total_commands_processed").unwrap();
-    let early = lock(&locks, Kind::Quorum).acquire(Wait::UpTo(2 * SECOND)).await.unwrap();
+    let early = lock(&locks, Kind::Quorum).acquire_within(2 * SECOND).await.unwrap();
     let connections = set.servers()[0].info("total_connections_received").unwrap() - before;
     assert!(connections <= MOST_CONNECTIONS, "{connections} new connections were made instead of using the open one");
     let asked = set.sentinels()[0].info("total_commands_processed").unwrap() - asked;
@@ -47,8 +46,11 @@ async fn primary_restarted_unnoticed_regains_its_quorum_with_the_sentinels() {
     drop(early);
     locks.wait_idle().await;
     // Sentinels ask every server for its role every 10 s.
-    let guard =
-        lock(&locks, Kind::Quorum).acquire(LONG).await.unwrap().expect("the Sentinels should have noticed the restart by now");
+    let guard = lock(&locks, Kind::Quorum)
+        .acquire_within(LONG)
+        .await
+        .unwrap()
+        .expect("the Sentinels should have noticed the restart by now");
     guard.release().await.unwrap();
 }
 
@@ -70,7 +72,7 @@ async fn replica_that_came_and_went_while_the_process_was_idle_counts_behind_sen
     let locks = locks(&set.url()).await;
     let lock = lock(&locks, Kind::Quorum);
     set.servers()[1].kill();
-    lock.acquire(LONG).await.unwrap().expect("the other replica is the majority").release().await.unwrap();
+    lock.acquire_within(LONG).await.unwrap().expect("the other replica is the majority").release().await.unwrap();
     let idle = tokio::time::sleep(SECOND + 100 * MS);
     set.revive().unwrap();
     for sentinel in set.sentinels() {
@@ -82,5 +84,5 @@ async fn replica_that_came_and_went_while_the_process_was_idle_counts_behind_sen
     }
     set.servers()[1].cut_off().unwrap();
     idle.await;
-    assert!(lock.acquire(Wait::None).await.unwrap().is_none(), "one of two is no majority");
+    assert!(lock.try_acquire().await.unwrap().is_none(), "one of two is no majority");
 }

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use bellwether::error::{Error, Invalid, Limit};
 use bellwether::lock::Guard;
 use bellwether::names::Prefix;
+use bellwether_tests::Proxy;
 use bellwether_tests::commands::Counting;
-use bellwether_tests::{Cluster, Proxy};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
 use super::*;
+use crate::shared_servers::CLUSTER;
 
 const CALLERS: usize = 64;
 
@@ -29,19 +30,21 @@ async fn release_all(guards: &[Guard]) {
 
 /// Uses the locks until their requests are in batches.
 async fn in_batches(locks: Locks, server: &Server) -> Locks {
-    let (mut counting, end) = (Counting::on(server).unwrap(), Instant::now() + 60 * SECOND);
+    let (mut counting, begun) = (Counting::on(server).unwrap(), Instant::now());
     loop {
         counting.restart().unwrap();
         release_all(&take_all(&locks).await).await;
         if counting.so_far().unwrap().of("evalsha") <= 12 {
             return locks;
         }
-        assert!(Instant::now() < end, "the requests are still sent one by one");
+        assert!(begun.elapsed() < 60 * SECOND, "the requests are still sent one by one");
+        // The pauses grow, because a store sends no batches for some seconds after one was refused.
+        tokio::time::sleep(begun.elapsed() / 10).await;
     }
 }
 
 async fn open(url: &str) -> Locks {
-    Locks::new(store::open(url, &StoreOptions { response_timeout: 20 * SECOND, ..StoreOptions::default() }).await.unwrap())
+    Locks::new(StoreBuilder::new(url).response_timeout(20 * SECOND).open().await.unwrap())
 }
 
 /// 128 tasks of two processes try 16 names of each of two tenants.
@@ -50,7 +53,7 @@ async fn exclude_each_other(url: &str) {
     let processes = [open(url).await, open(url).await];
     let tasks = (0..128).map(|task| {
         let (tenant, fences) = (task / 2 % 2, Arc::clone(&fences));
-        let locks = processes[task % 2].with_prefix(Prefix::new(&format!("tenant-{tenant}:")).unwrap());
+        let locks = processes[task % 2].with_prefix(Prefix::new(&format!("batched-locks:tenant-{tenant}:")).unwrap());
         tokio::spawn(async move {
             for name in (task..task + 100).map(|turn| turn % 16) {
                 let Some(guard) = locks.lock(&name.to_string()).try_acquire().await.unwrap() else { continue };
@@ -65,13 +68,13 @@ async fn exclude_each_other(url: &str) {
     });
     join_all(tasks).await.into_iter().for_each(Result::unwrap);
     assert!(fences.iter().all(|(_, last)| last.load(SeqCst) > 0));
-    assert!(processes[0].held_locks().await.unwrap().is_empty());
+    assert!(processes[0].with_prefix(Prefix::new("batched-locks:").unwrap()).held_locks().await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batched_locks_of_two_tenants_have_one_holder_and_rising_fences() {
     exclude_each_other(&Server::start().unwrap().url()).await;
-    exclude_each_other(&Cluster::start().unwrap().url()).await;
+    exclude_each_other(&CLUSTER.url()).await;
 }
 
 #[tokio::test]
@@ -90,7 +93,7 @@ async fn batched_release_hands_its_lock_on() {
     let server = Server::start().unwrap();
     let here = in_batches(locks(&server).await, &server).await;
     let mut guards = take_all(&here).await;
-    guards.insert(20, lock(&here, 60 * SECOND, true).acquire(bellwether::clock::Wait::None).await.unwrap().unwrap());
+    guards.insert(20, lock(&here, 60 * SECOND, true).try_acquire().await.unwrap().unwrap());
     let there = locks(&server).await.lock("lock").lease(60 * SECOND).retry(50 * SECOND);
     let waiter = tokio::spawn(async move { there.acquire().await.unwrap() });
     while server.command::<u64>(&["ZCARD", "{lock}:bellwether:queue"]).unwrap() == 0 {

@@ -3,7 +3,6 @@
 //! There are two limits for each case: for the commands that clients send, which are round trips, and for all commands including
 //! those of scripts, which are the server's work. Both are measured values. Raise them only for a known reason.
 
-use bellwether::clock::Wait;
 use bellwether::lock::Guard;
 use bellwether_tests::commands::{Commands, Counting};
 use futures_util::future::select_all;
@@ -23,12 +22,12 @@ const RETRY: Duration = Duration::from_millis(200);
 /// A pause that outlasts the test on any machine.
 const NO_RETRY: Duration = Duration::from_secs(20);
 
-fn open(locks: &Locks, name: &str, retry: Duration) -> Lock {
-    locks.open(name, LockOptions { retry, ..LockOptions::default() }).unwrap()
+fn open(locks: &Locks, name: &str, retry: Duration) -> LockHandle {
+    locks.lock(name).retry(retry)
 }
 
-async fn take(lock: &Lock) -> Guard {
-    lock.acquire(Wait::None).await.unwrap().unwrap()
+async fn take(lock: &LockHandle) -> Guard {
+    lock.try_acquire().await.unwrap().unwrap()
 }
 
 /// Opens locks as two processes, which have sent every script before.
@@ -45,13 +44,13 @@ async fn two_processes(server: &Server) -> (Locks, Locks) {
 }
 
 /// Makes a waiter wait for a held lock and then acquire it. Calls `meanwhile` just before the wait.
-async fn contend(held: &Lock, wanted: &Lock, meanwhile: impl FnOnce()) -> Guard {
+async fn contend(held: &LockHandle, wanted: &LockHandle, meanwhile: impl FnOnce()) -> Guard {
     let holder = take(held).await;
     tokio::time::sleep(SETTLE).await;
     meanwhile();
     let waiter = tokio::spawn({
         let wanted = wanted.clone();
-        async move { wanted.acquire(Wait::Forever).await.unwrap().unwrap() }
+        async move { wanted.acquire().await.unwrap() }
     });
     tokio::time::sleep(SETTLE).await;
     holder.release().await.unwrap();
@@ -88,7 +87,7 @@ async fn fair_acquire_is_one_command_and_so_is_a_release() {
     let server = Server::start().unwrap();
     let (here, _there) = two_processes(&server).await;
     let mut counting = Counting::on(&server).unwrap();
-    let lock = here.open(LOCK, LockOptions { fair: true, ..LockOptions::default() }).unwrap();
+    let lock = here.lock(LOCK).fair(true);
     for _ in 0..2 {
         counting.restart().unwrap();
         let guard = take(&lock).await;
@@ -108,7 +107,7 @@ async fn attempt_at_a_held_lock_is_one_command() {
     let (here, there) = two_processes(&server).await;
     let _guard = take(&open(&here, LOCK, NO_RETRY)).await;
     let mut counting = Counting::on(&server).unwrap();
-    assert!(open(&there, LOCK, NO_RETRY).acquire(Wait::None).await.unwrap().is_none());
+    assert!(open(&there, LOCK, NO_RETRY).try_acquire().await.unwrap().is_none());
     tokio::time::sleep(SETTLE).await;
     assert_bounds("an attempt", &counting.so_far().unwrap(), 1, 7);
 }
@@ -138,7 +137,7 @@ async fn hundred_waiters_cost_as_many_commands_as_one() {
     let waiting = 2 * SECOND;
     let mut counting = Counting::on(&server).unwrap();
     let wanted = open(&there, LOCK, RETRY);
-    let waiters = (0..100).map(|_| Box::pin(wanted.acquire(Wait::Forever)));
+    let waiters = (0..100).map(|_| Box::pin(wanted.acquire()));
     assert!(tokio::time::timeout(waiting, select_all(waiters)).await.is_err());
     there.wait_idle().await;
     // Pauses are between half of `retry` and all of it.

@@ -1,6 +1,6 @@
 //! Processes that died while many of their callers waited for a lock.
 
-use bellwether::clock::Wait;
+use bellwether::lock::Guard;
 use bellwether_tests::commands::Counting;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
@@ -12,21 +12,16 @@ const WAITERS: u64 = 1_000;
 /// A fence far ahead of the clock. Each grant then increases it by exactly 1.
 const AHEAD: u64 = 4_000_000_000_000_000;
 
-/// Places in the wait queue are kept for three times `retry`, which outlasts the test.
-fn options() -> LockOptions {
-    LockOptions { lease: Some(60 * SECOND), retry: 20 * SECOND, fair: true, ..LockOptions::default() }
-}
-
 /// Simulates a process that dies while its callers wait: the runtime ends with all its connections, and withdraws no place.
-fn wait_with_many_callers_and_die(server: &Server, queue: &'static str, lock: fn(&Locks) -> Wanted) {
+fn wait_with_many_callers_and_die(server: &Server, queue: &'static str, lock: fn(&Locks) -> LockHandle) {
     let (url, (end, ended)) = (server.url(), oneshot::channel());
     let dead = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let locks = Locks::new(store::open(&url, &StoreOptions::default()).await.unwrap());
+            let locks = Locks::new(StoreBuilder::new(&url).open().await.unwrap());
             let wanted = lock(&locks);
             tokio::select! {
-                _ = join_all((0..WAITERS).map(|_| wanted.acquire())) => panic!("a caller acquired a lock that is held elsewhere"),
+                _ = join_all((0..WAITERS).map(|_| take(&wanted))) => panic!("a caller acquired a lock that is held elsewhere"),
                 _ = ended => {}
             }
             std::mem::forget(locks);
@@ -43,41 +38,34 @@ fn wait_with_many_callers_and_die(server: &Server, queue: &'static str, lock: fn
         .unwrap();
 }
 
-/// A lock or a semaphore to wait for.
-enum Wanted {
-    Lock(Lock),
-    Semaphore(bellwether::lock::Semaphore),
+async fn take(lock: &LockHandle) -> Guard {
+    lock.acquire_within(60 * SECOND).await.unwrap().unwrap()
 }
 
-impl Wanted {
-    async fn acquire(&self) -> bellwether::lock::Guard {
-        let acquired = match self {
-            Self::Lock(lock) => lock.acquire(Wait::UpTo(60 * SECOND)).await,
-            Self::Semaphore(semaphore) => semaphore.acquire(Wait::UpTo(60 * SECOND)).await,
-        };
-        acquired.unwrap().unwrap()
-    }
+/// Places in the wait queue are kept for three times `retry`, which outlasts the test.
+fn with_lasting_places(lock: LockHandle) -> LockHandle {
+    lock.lease(60 * SECOND).retry(20 * SECOND).fair(true)
 }
 
-fn plain(locks: &Locks) -> Wanted {
-    Wanted::Lock(locks.open("lock", options()).unwrap())
+fn plain(locks: &Locks) -> LockHandle {
+    with_lasting_places(locks.lock("lock"))
 }
 
-fn semaphore(locks: &Locks) -> Wanted {
-    Wanted::Semaphore(locks.open_semaphore("lock", 1, options()).unwrap())
+fn semaphore(locks: &Locks) -> LockHandle {
+    with_lasting_places(locks.permit("lock", 1))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn release_skips_all_places_of_an_unreachable_process_at_once() {
-    let cases = [("{lock}:bellwether:queue", plain as fn(&Locks) -> Wanted), ("{lock}:bellwether:permits:queue", semaphore)];
+    let cases = [("{lock}:bellwether:queue", plain as fn(&Locks) -> LockHandle), ("{lock}:bellwether:permits:queue", semaphore)];
     for (queue, lock) in cases {
         let server = Server::start().unwrap();
         let (here, there) = (locks(&server).await, locks(&server).await);
-        let holder = lock(&here).acquire().await;
+        let holder = take(&lock(&here)).await;
         wait_with_many_callers_and_die(&server, queue, lock);
         let waiter = tokio::spawn({
             let wanted = lock(&there);
-            async move { wanted.acquire().await }
+            async move { take(&wanted).await }
         });
         until("the living waiter to have a place", || {
             Ok((server.command::<u64>(&["ZCARD", queue])? == WAITERS + 1).then_some(()))

@@ -1,21 +1,19 @@
 //! Fair locks, which are granted in the order in which waiters came.
 
-use bellwether::clock::Wait;
 use bellwether::lock::Guard;
 use tokio::sync::mpsc;
 
 use super::*;
 
-fn fair(locks: &Locks, lease: Duration) -> Lock {
-    let options = LockOptions { lease: Some(lease), retry: 200 * MS, fair: true, ..LockOptions::default() };
-    locks.open("lock", options).unwrap()
+fn fair(locks: &Locks, lease: Duration) -> LockHandle {
+    locks.lock("lock").lease(lease).retry(200 * MS).fair(true)
 }
 
 /// Starts a waiter that sends its number and its guard when it has acquired the lock.
-fn wait(lock: Lock, number: usize, acquired: &mpsc::UnboundedSender<(usize, Guard)>) -> tokio::task::JoinHandle<()> {
+fn wait(lock: LockHandle, number: usize, acquired: &mpsc::UnboundedSender<(usize, Guard)>) -> tokio::task::JoinHandle<()> {
     let acquired = acquired.clone();
     tokio::spawn(async move {
-        let guard = lock.acquire(Wait::UpTo(60 * SECOND)).await.unwrap().unwrap();
+        let guard = lock.acquire_within(60 * SECOND).await.unwrap().unwrap();
         let _ = acquired.send((number, guard));
     })
 }
@@ -24,7 +22,7 @@ fn wait(lock: Lock, number: usize, acquired: &mpsc::UnboundedSender<(usize, Guar
 async fn fair_waiters_of_many_processes_are_served_in_order() {
     let server = Server::start().unwrap();
     let processes = [locks(&server).await, locks(&server).await, locks(&server).await];
-    let mut last = fair(&processes[0], 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
+    let mut last = fair(&processes[0], 20 * SECOND).try_acquire().await.unwrap().unwrap();
     let (acquired, mut turns) = mpsc::unbounded_channel();
     for number in 0..30 {
         wait(fair(&processes[number * 7 % 3], 20 * SECOND), number, &acquired);
@@ -46,13 +44,13 @@ async fn fair_waiters_of_one_process_are_served_in_order() {
     let server = Server::start().unwrap();
     let here = locks(&server).await;
     for _ in 0..10 {
-        let holder = fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
+        let holder = fair(&here, 20 * SECOND).try_acquire().await.unwrap().unwrap();
         // A new process has no earlier subscription or wait queue.
         let lock = fair(&locks(&server).await, 20 * SECOND);
         let callers = tokio::spawn(async move {
             let order = std::sync::Mutex::new(Vec::new());
             let call = async |number| {
-                let guard = lock.acquire(Wait::UpTo(60 * SECOND)).await.unwrap().unwrap();
+                let guard = lock.acquire_within(60 * SECOND).await.unwrap().unwrap();
                 order.lock().unwrap().push(number);
                 guard.release().await.unwrap();
             };
@@ -70,8 +68,8 @@ async fn fair_waiter_regains_its_place_after_the_server_was_paused() {
     let server = Server::start().unwrap();
     let here = impatient(&server).await;
     // The default response timeout is longer than the pause, so late replies cause no errors here.
-    let there = Locks::new(store::open(&server.url(), &StoreOptions::default()).await.unwrap());
-    let _holder = fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
+    let there = Locks::new(StoreBuilder::new(server.url()).open().await.unwrap());
+    let _holder = fair(&here, 20 * SECOND).try_acquire().await.unwrap().unwrap();
     let (acquired, _turns) = mpsc::unbounded_channel();
     for number in 0..10 {
         wait(fair(&there, 20 * SECOND), number, &acquired);
@@ -88,13 +86,13 @@ async fn fair_waiter_regains_its_place_after_the_server_was_paused() {
 async fn fair_try_acquire_does_not_overtake_waiters() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
-    let holder = fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = fair(&here, 20 * SECOND).try_acquire().await.unwrap().unwrap();
     let (acquired, mut turns) = mpsc::unbounded_channel();
     wait(fair(&there, 20 * SECOND), 0, &acquired);
     somebody_waits(&server);
     // The lock becomes free without a notification, as after the end of a lease or a release by another program.
     server.command::<()>(&["DEL", "lock"]).unwrap();
-    assert!(fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().is_none(), "an earlier waiter should get the lock");
+    assert!(fair(&here, 20 * SECOND).try_acquire().await.unwrap().is_none(), "an earlier waiter should get the lock");
     let (_, guard) = turns.recv().await.unwrap();
     assert!(guard.held().await.unwrap() && !holder.held().await.unwrap());
 }
@@ -103,14 +101,14 @@ async fn fair_try_acquire_does_not_overtake_waiters() {
 async fn cancelled_waiter_leaves_no_key_in_the_store() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
-    let holder = fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = fair(&here, 20 * SECOND).try_acquire().await.unwrap().unwrap();
     let (acquired, mut turns) = mpsc::unbounded_channel();
     let cancelled = wait(fair(&there, 20 * SECOND), 0, &acquired);
     places_are_taken(&server, 1);
     wait(fair(&there, 20 * SECOND), 1, &acquired);
     places_are_taken(&server, 2);
     cancelled.abort();
-    let timed_out = fair(&there, 20 * SECOND).acquire(Wait::UpTo(50 * MS)).await.unwrap();
+    let timed_out = fair(&there, 20 * SECOND).acquire_within(50 * MS).await.unwrap();
     assert!(timed_out.is_none());
     there.wait_idle().await;
     places_are_taken(&server, 1);
@@ -128,15 +126,15 @@ async fn cancelled_waiter_leaves_no_key_in_the_store() {
 async fn waiters_of_a_dead_process_are_skipped() {
     let server = Server::start().unwrap();
     let here = locks(&server).await;
-    let holder = fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = fair(&here, 20 * SECOND).try_acquire().await.unwrap().unwrap();
     // A runtime that ends with all its connections stands for a process that dies without a notice.
     let url = server.url();
     let dead = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let locks = Locks::new(store::open(&url, &StoreOptions::default()).await.unwrap());
+            let locks = Locks::new(StoreBuilder::new(&url).open().await.unwrap());
             let lock = fair(&locks, 20 * SECOND);
-            let waiters = futures_util::future::join_all((0..3).map(|_| lock.acquire(Wait::Forever)));
+            let waiters = futures_util::future::join_all((0..3).map(|_| lock.acquire()));
             assert!(tokio::time::timeout(SECOND, waiters).await.is_err());
             std::mem::forget(locks);
         });
@@ -157,9 +155,9 @@ async fn waiters_of_a_dead_process_are_skipped() {
 async fn waiter_that_does_not_respond_delays_the_others_only_briefly() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
-    let holder = fair(&here, 20 * SECOND).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = fair(&here, 20 * SECOND).try_acquire().await.unwrap().unwrap();
     let still = fair(&there, 20 * SECOND);
-    let mut still = Box::pin(still.acquire(Wait::Forever));
+    let mut still = Box::pin(still.acquire());
     let begun = Instant::now();
     while places(&server) == 0 {
         assert!(begun.elapsed() < 20 * SECOND, "the waiter takes no place");
@@ -176,7 +174,7 @@ async fn waiter_that_does_not_respond_delays_the_others_only_briefly() {
     let (_, guard) = turns.recv().await.unwrap();
     assert!(released.elapsed() < 5 * SECOND, "{:?}", released.elapsed());
     guard.release().await.unwrap();
-    assert!(still.await.unwrap().unwrap().held().await.unwrap(), "the late waiter should queue again and get the lock");
+    assert!(still.await.unwrap().held().await.unwrap(), "the late waiter should queue again and get the lock");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -191,8 +189,8 @@ async fn fair_lock_excludes_other_programs_and_unfair_waiters() {
     let (_, guard) = turns.recv().await.unwrap();
     assert!(server.command::<Option<String>>(&["SET", "lock", "other-program", "NX"]).unwrap().is_none());
     let unfair = lock(&there, 20 * SECOND, true);
-    assert!(unfair.acquire(Wait::None).await.unwrap().is_none());
-    let waiter = tokio::spawn(async move { unfair.acquire(Wait::Forever).await.unwrap().unwrap() });
+    assert!(unfair.try_acquire().await.unwrap().is_none());
+    let waiter = tokio::spawn(async move { unfair.acquire().await.unwrap() });
     places_are_taken(&server, 1);
     guard.release().await.unwrap();
     assert!(waiter.await.unwrap().held().await.unwrap());

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use bellwether::clock::Wait;
 use bellwether_tests::Cluster;
 use bellwether_tests::commands::Counting;
 use futures_util::FutureExt as _;
@@ -38,10 +37,10 @@ async fn take_turns(url: &str, server: &Server) {
     // A turn has three scripts: an attempt, a question for the time left, and a release. A confirmation is a fourth.
     let full_grants = || (4 * turns.load(SeqCst)).saturating_sub(counting.lock().unwrap().so_far().unwrap().of("evalsha"));
     let processes = (0..3).map(async |_| {
-        let lock = lock(&Locks::new(store::open(url, &StoreOptions::default()).await.unwrap()), LEASE, true);
+        let lock = lock(&Locks::new(StoreBuilder::new(url).open().await.unwrap()), LEASE, true);
         while turns.load(SeqCst) < 1_000 || full_grants() < 100 {
             assert!(turns.load(SeqCst) < 10_000, "only {} of {turns:?} hand-offs had the full lease", full_grants());
-            let guard = lock.acquire(Wait::Forever).await.unwrap().unwrap();
+            let guard = lock.acquire().await.unwrap();
             assert!(last.swap(guard.fence(), SeqCst) < guard.fence());
             let left = guard.remaining().await.unwrap().unwrap();
             assert!(left > LEASE.checked_sub(10 * SECOND).unwrap(), "work began with {left:?}");
@@ -70,10 +69,10 @@ async fn hot_lock_is_handed_on_with_its_full_lease() {
 #[tokio::test]
 async fn waiter_that_is_no_longer_polled_gets_only_a_short_grant() {
     let server = Server::start().unwrap();
-    let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&locks(&server).await, LEASE, true).try_acquire().await.unwrap().unwrap();
     pretend_short_hold(&server);
     let wanted = lock(&locks(&server).await, LEASE, true);
-    let mut waiter = Box::pin(wanted.acquire(Wait::Forever));
+    let mut waiter = Box::pin(wanted.acquire());
     while !matches!(wanted.waiting_for(), Some(bellwether::lock::WaitReason::Others)) {
         assert!(waiter.as_mut().now_or_never().is_none());
         tokio::task::yield_now().await;
@@ -91,10 +90,10 @@ async fn waiter_that_is_no_longer_polled_gets_only_a_short_grant() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_that_was_ready_a_while_ago_gets_only_a_short_grant() {
     let server = Server::start().unwrap();
-    let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&locks(&server).await, LEASE, true).try_acquire().await.unwrap().unwrap();
     pretend_short_hold(&server);
     let wanted = lock(&locks(&server).await, LEASE, true);
-    let (mut waiter, begun) = (Box::pin(wanted.acquire(Wait::Forever)), Instant::now());
+    let (mut waiter, begun) = (Box::pin(wanted.acquire()), Instant::now());
     // Its report is the only key that expires so soon.
     while server.info("expired_keys").unwrap() == 0 {
         assert!(tokio::time::timeout(10 * MS, waiter.as_mut()).await.is_err());
@@ -103,7 +102,7 @@ async fn waiter_that_was_ready_a_while_ago_gets_only_a_short_grant() {
     forget_short_hold(&server);
     holder.release().await.unwrap();
     assert!((1..=SHORT_GRANT).contains(&time_left(&server, "lock")));
-    assert!(waiter.await.unwrap().unwrap().remaining().await.unwrap().unwrap() > LEASE / 2);
+    assert!(waiter.await.unwrap().remaining().await.unwrap().unwrap() > LEASE / 2);
 }
 
 /// Processes of earlier releases take an unknown message for a lost grant, and ask again for all their places.
@@ -121,7 +120,7 @@ async fn waiter_of_an_earlier_release_is_not_called() {
             server.command::<u64>(&["ZADD", "{lock}:bellwether:queue", rank, &place]).unwrap();
             server.command::<u64>(&["ZADD", "{lock}:bellwether:alive", "8000000000000", client]).unwrap();
         }
-        lock.acquire(Wait::None).await.unwrap().unwrap().release().await.unwrap();
+        lock.try_acquire().await.unwrap().unwrap().release().await.unwrap();
         messages.get_message().unwrap().get_payload::<String>().unwrap()
     };
     for _ in 0..20 {
@@ -141,10 +140,10 @@ async fn waiter_of_an_earlier_release_is_not_called() {
 async fn new_holder_calls_the_next_waiter_after_a_hold_that_leaves_time_for_it() {
     const QUEUE: &str = "{lock}:bellwether:queue";
     let server = Server::start().unwrap();
-    let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&locks(&server).await, LEASE, true).try_acquire().await.unwrap().unwrap();
     forget_short_hold(&server);
     let wanted = lock(&locks(&server).await, LEASE, true);
-    let waiter = tokio::spawn(async move { wanted.acquire(Wait::Forever).await });
+    let waiter = tokio::spawn(async move { wanted.acquire().await });
     let places = || server.command::<Vec<String>>(&["ZRANGE", QUEUE, "0", "0"]).unwrap();
     while places().is_empty() || server.command::<Vec<String>>(&["PUBSUB", "CHANNELS"]).unwrap().is_empty() {
         tokio::time::sleep(MS).await;
@@ -155,7 +154,7 @@ async fn new_holder_calls_the_next_waiter_after_a_hold_that_leaves_time_for_it()
     monitor.set_read_timeout(Some(10 * SECOND)).unwrap();
     redis::cmd("MONITOR").exec(&mut monitor).unwrap();
     holder.release().await.unwrap();
-    let _guard = waiter.await.unwrap().unwrap().unwrap();
+    let _guard = waiter.await.unwrap().unwrap();
     let mut commands = std::iter::repeat_with(|| format!("{:?}", monitor.recv_response().unwrap()));
     let call = commands.find(|command| command.contains("token-of-the-second next")).unwrap();
     assert!(call.contains("{lock}:bellwether:grant:second+") && !call.contains(" lua]"), "{call}");
@@ -165,7 +164,7 @@ async fn new_holder_calls_the_next_waiter_after_a_hold_that_leaves_time_for_it()
 #[tokio::test]
 async fn full_grant_is_not_announced_to_a_waiter_that_does_not_get_the_lock() {
     let server = Server::start().unwrap();
-    let holder = lock(&locks(&server).await, LEASE, true).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&locks(&server).await, LEASE, true).try_acquire().await.unwrap().unwrap();
     server.command::<u64>(&["ZADD", "{lock}:bellwether:queue", "1", "token-of-the-waiter 600000 3000 uncounted+ -"]).unwrap();
     server.command::<u64>(&["ZADD", "{lock}:bellwether:alive", "8000000000000", "uncounted+"]).unwrap();
     server.command::<()>(&["SET", "{lock}:bellwether:grant:", "token-of-the-waiter"]).unwrap();

@@ -1,6 +1,5 @@
 //! Many clients of the same lock, in one process and in several.
 
-use bellwether::clock::Wait;
 use bellwether::error::{Error, LossReason};
 use bellwether::lock::Guard;
 use futures_util::future::join_all;
@@ -11,11 +10,11 @@ use super::*;
 async fn release_notifies_a_waiter_in_another_process_at_once() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
-    let mut guard = lock(&here, 60 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let mut guard = lock(&here, 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
     for (from, to) in [(&here, &there), (&there, &here)] {
         let waiter = tokio::spawn({
             let lock = lock(to, 60 * SECOND, true);
-            async move { (lock.acquire(Wait::Forever).await.unwrap().unwrap(), Instant::now()) }
+            async move { (lock.acquire().await.unwrap(), Instant::now()) }
         });
         somebody_waits(&server);
         assert!(!waiter.is_finished());
@@ -33,24 +32,24 @@ async fn release_notifies_a_waiter_in_another_process_at_once() {
 async fn dropped_guard_frees_the_lock() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
-    drop(lock(&here, 60 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap());
+    drop(lock(&here, 60 * SECOND, true).try_acquire().await.unwrap().unwrap());
     here.wait_idle().await;
     let lock = lock(&there, 60 * SECOND, true);
     assert!(!lock.is_locked().await.unwrap());
-    assert!(lock.acquire(Wait::None).await.unwrap().is_some());
+    assert!(lock.try_acquire().await.unwrap().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lock_is_handed_over_to_another_process() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
-    let giver = lock(&here, SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let giver = lock(&here, SECOND, true).try_acquire().await.unwrap().unwrap();
     let token = giver.hand_over().await.unwrap();
     drop(giver);
     here.wait_idle().await;
     let lock = lock(&there, SECOND, true);
     let taker = lock.adopt(&token).await.unwrap();
-    assert!(lock.acquire(Wait::None).await.unwrap().is_none());
+    assert!(lock.try_acquire().await.unwrap().is_none());
     tokio::time::sleep(1_500 * MS).await;
     assert!(taker.held().await.unwrap(), "the new holder should renew the lock");
     assert!(taker.remaining().await.unwrap().unwrap() <= SECOND);
@@ -62,7 +61,7 @@ async fn lock_is_handed_over_to_another_process() {
 async fn stolen_lock_is_noticed() {
     let server = Server::start().unwrap();
     let locks = locks(&server).await;
-    let guard = lock(&locks, 6 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock(&locks, 6 * SECOND, true).try_acquire().await.unwrap().unwrap();
     server.command::<()>(&["SET", "lock", "thief"]).unwrap();
     // The renewal reports the loss. At the end of the lease, the reason would be `Expired`.
     assert_eq!(guard.lost().await, LossReason::Gone);
@@ -79,12 +78,12 @@ async fn stolen_lock_is_noticed() {
 async fn thousand_waiters_in_two_processes_all_get_their_turn() {
     let server = Server::start().unwrap();
     let both = [locks(&server).await, locks(&server).await];
-    let guard = lock(&both[0], 60 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock(&both[0], 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
     let waiters: Vec<_> = (0..1_000)
         .map(|n| {
             let lock = lock(&both[n % 2], 60 * SECOND, true);
             tokio::spawn(async move {
-                let guard = lock.acquire(Wait::Forever).await.unwrap().unwrap();
+                let guard = lock.acquire().await.unwrap();
                 guard.release().await.unwrap();
                 guard.fence()
             })
@@ -106,10 +105,9 @@ async fn thousand_waiters_in_two_processes_all_get_their_turn() {
 async fn two_thousand_locks_are_renewed() {
     let server = Server::start().unwrap();
     let locks = locks(&server).await;
-    let options = LockOptions { lease: Some(2 * SECOND), ..LockOptions::default() };
     let guards = join_all((0..2_000).map(|n| {
-        let lock = locks.open(&format!("lock-{n}"), options).unwrap();
-        async move { lock.acquire(Wait::None).await.unwrap().unwrap() }
+        let lock = locks.lock(&format!("lock-{n}")).lease(2 * SECOND);
+        async move { lock.try_acquire().await.unwrap().unwrap() }
     }))
     .await;
     tokio::time::sleep(5 * SECOND).await;
@@ -127,7 +125,7 @@ async fn acquires_cancelled_at_any_moment_leave_the_lock_free() {
     let lock = lock(&locks, 60 * SECOND, true);
     for n in 0..300 {
         let wait = Duration::from_micros(n * 5);
-        let _ = tokio::time::timeout(wait, lock.acquire(Wait::Forever)).await;
+        let _ = tokio::time::timeout(wait, lock.acquire()).await;
     }
     locks.wait_idle().await;
     assert!(!lock.is_locked().await.unwrap());

@@ -1,11 +1,7 @@
 //! Many waiters of one process for a semaphore or a read-write lock.
 
-use bellwether::clock::Wait;
-use bellwether::error::Error;
-use bellwether::lock::Guard;
 use bellwether::names::{LockKeys, LockMode, Prefix};
 use bellwether_tests::commands::Counting;
-use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 
 use super::*;
@@ -17,26 +13,8 @@ const PLACES: u64 = 16;
 
 const PERMITS: u32 = 4;
 
-type Acquire = Arc<dyn Fn() -> BoxFuture<'static, Result<Option<Guard>, Error>> + Send + Sync>;
-
-fn permits(locks: &Locks) -> Acquire {
-    let semaphore = locks.open_semaphore("lock", PERMITS, LockOptions::default()).unwrap();
-    Arc::new(move || {
-        let semaphore = semaphore.clone();
-        Box::pin(async move { semaphore.acquire(Wait::Forever).await })
-    })
-}
-
-fn writers(locks: &Locks) -> Acquire {
-    let rw = locks.open_rw("lock", LockOptions::default()).unwrap();
-    Arc::new(move || {
-        let rw = rw.clone();
-        Box::pin(async move { rw.write(Wait::Forever).await })
-    })
-}
-
 /// Many callers of one process and one of another wait while another process holds everything. Then all get their turn.
-async fn take_turns(holders: u32, share: LockMode, open: fn(&Locks) -> Acquire) {
+async fn take_turns(holders: u32, share: LockMode, open: fn(&Locks) -> LockHandle) {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
     let (callers, other) = (open(&here), open(&there));
@@ -45,14 +23,14 @@ async fn take_turns(holders: u32, share: LockMode, open: fn(&Locks) -> Acquire) 
     let places_are = |count| until("places to be taken", || Ok((places()? == count).then_some(()))).unwrap();
     let mut held = Vec::new();
     for _ in 0..holders {
-        held.push(other().await.unwrap().unwrap());
+        held.push(other.acquire().await.unwrap());
     }
     let mut counting = Counting::on(&server).unwrap();
     let mut turns = JoinSet::new();
-    let mut wait = |acquire: &Acquire, is_here: bool| {
-        let acquire = Arc::clone(acquire);
+    let mut wait = |lock: &LockHandle, is_here: bool| {
+        let lock = lock.clone();
         turns.spawn(async move {
-            let guard = acquire().await.unwrap().unwrap();
+            let guard = lock.acquire().await.unwrap();
             let fence = guard.fence();
             guard.release().await.unwrap();
             (fence, is_here)
@@ -92,25 +70,25 @@ async fn take_turns(holders: u32, share: LockMode, open: fn(&Locks) -> Acquire) 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn permit_waiters_of_one_process_take_few_places_in_the_queue() {
-    take_turns(PERMITS, LockMode::Permit { of: std::num::NonZeroU32::new(PERMITS).unwrap() }, permits).await;
+    let mode = LockMode::Permit { of: std::num::NonZeroU32::new(PERMITS).unwrap() };
+    take_turns(PERMITS, mode, |locks| locks.permit("lock", PERMITS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writers_of_one_process_take_few_places_in_the_queue() {
-    take_turns(1, LockMode::Writer, writers).await;
+    take_turns(1, LockMode::Writer, |locks| locks.write_lock("lock")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fair_waiters_of_one_process_all_have_places() {
     let server = Server::start().unwrap();
     let (here, there) = (locks(&server).await, locks(&server).await);
-    let options = LockOptions { fair: true, ..LockOptions::default() };
-    let [callers, other] = [&here, &there].map(|locks| locks.open_rw("lock", options).unwrap());
-    let holder = other.write(Wait::None).await.unwrap().unwrap();
+    let [callers, other] = [&here, &there].map(|locks| locks.write_lock("lock").fair(true));
+    let holder = other.try_acquire().await.unwrap().unwrap();
     let waiters: Vec<_> = (0..3 * PLACES)
         .map(|_| {
             let callers = callers.clone();
-            tokio::spawn(async move { callers.write(Wait::Forever).await.unwrap().unwrap().release().await.unwrap() })
+            tokio::spawn(async move { callers.acquire().await.unwrap().release().await.unwrap() })
         })
         .collect();
     let keys = LockKeys::with_mode(&Prefix::default(), "lock", LockMode::Writer).unwrap();

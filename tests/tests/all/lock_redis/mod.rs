@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::lock::{Lock, LockOptions, Locks};
-use bellwether::store::{self, Store, StoreOptions};
+use bellwether::lock::{LockHandle, Locks};
+use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::{Server, until};
 use tokio::time::Instant;
 
@@ -36,15 +36,14 @@ async fn impatient(server: &Server) -> Locks {
 }
 
 async fn locks_within(server: &Server, response_timeout: Duration) -> Locks {
-    let options = StoreOptions { response_timeout, ..StoreOptions::default() };
-    let store: Arc<dyn Store> = store::open(&server.url(), &options).await.unwrap();
+    let store: Arc<dyn Store> = StoreBuilder::new(server.url()).response_timeout(response_timeout).open().await.unwrap();
     Locks::new(store)
 }
 
 /// Opens the lock `lock`. It polls so rarely that only a notification ends a wait in time.
-fn lock(locks: &Locks, lease: Duration, renew: bool) -> Lock {
+fn lock(locks: &Locks, lease: Duration, renew: bool) -> LockHandle {
     let retry = lease.checked_sub(MS).unwrap();
-    locks.open("lock", LockOptions { lease: Some(lease), renew, retry, ..LockOptions::default() }).unwrap()
+    locks.lock("lock").lease(lease).renew(renew).retry(retry)
 }
 
 /// Waits until the wait queue of the lock `lock` has this many places.

@@ -9,7 +9,7 @@ use super::*;
 async fn holder_is_notified_of_a_dead_server_by_the_end_of_its_lease() {
     let mut server = Server::start().unwrap();
     let locks = impatient(&server).await;
-    let guard = lock(&locks, 2 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock(&locks, 2 * SECOND, true).try_acquire().await.unwrap().unwrap();
     tokio::time::sleep(SECOND).await;
     server.kill();
     let killed = Instant::now();
@@ -26,7 +26,7 @@ async fn lock_lost_in_a_restart_is_noticed_and_can_be_taken_again() {
     let mut server = Server::start().unwrap();
     let locks = impatient(&server).await;
     let lock = lock(&locks, 3 * SECOND, true);
-    let guard = lock.acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock.try_acquire().await.unwrap().unwrap();
     server.kill();
     server.restart().unwrap();
     let restarted = Instant::now();
@@ -36,7 +36,7 @@ async fn lock_lost_in_a_restart_is_noticed_and_can_be_taken_again() {
         "the reply of the store should end the lock, not the end of the lease: {:?}",
         restarted.elapsed()
     );
-    let next = lock.acquire(Wait::UpTo(5 * SECOND)).await.unwrap().unwrap();
+    let next = lock.acquire_within(5 * SECOND).await.unwrap().unwrap();
     assert!(next.fence() > guard.fence(), "fences should increase although the server has lost the last one");
 }
 
@@ -44,10 +44,10 @@ async fn lock_lost_in_a_restart_is_noticed_and_can_be_taken_again() {
 async fn waiter_survives_a_restart_of_the_server() {
     let mut server = Server::start().unwrap();
     let (here, there) = (impatient(&server).await, impatient(&server).await);
-    let _holder = lock(&here, 60 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let _holder = lock(&here, 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
     let waiter = tokio::spawn({
         let lock = lock(&there, 60 * SECOND, true);
-        async move { lock.acquire(Wait::Forever).await.unwrap().unwrap() }
+        async move { lock.acquire().await.unwrap() }
     });
     somebody_waits(&server);
     server.kill();
@@ -62,10 +62,10 @@ async fn waiter_survives_a_restart_of_the_server() {
 async fn waiter_survives_a_paused_server() {
     let server = Server::start().unwrap();
     let (here, there) = (impatient(&server).await, impatient(&server).await);
-    let holder = lock(&here, 60 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let holder = lock(&here, 60 * SECOND, true).try_acquire().await.unwrap().unwrap();
     let waiter = tokio::spawn({
         let lock = lock(&there, 60 * SECOND, true);
-        async move { lock.acquire(Wait::Forever).await.unwrap().unwrap() }
+        async move { lock.acquire().await.unwrap() }
     });
     somebody_waits(&server);
     server.pause().unwrap();
@@ -84,7 +84,7 @@ async fn acquire_during_an_outage_fails_when_its_wait_ends() {
     server.pause().unwrap();
     for (wait, least) in [(Wait::None, 400 * MS), (Wait::UpTo(2 * SECOND), 2 * SECOND)] {
         let began = Instant::now();
-        let Err(Error::Unavailable(why)) = lock.acquire(wait).await else {
+        let Err(Error::Unavailable(why)) = lock.acquire_with(wait).await else {
             panic!("an acquire without a server should fail as unavailable")
         };
         assert!(why.to_string().contains(&server.url()), "{why}");
@@ -102,7 +102,7 @@ async fn acquire_cancelled_while_the_server_is_paused_leaves_the_lock_free() {
     let lock = lock(&locks, 60 * SECOND, true);
     server.pause().unwrap();
     for time in [1, 20, 200, 700, 1_200] {
-        assert!(tokio::time::timeout(time * MS, lock.acquire(Wait::Forever)).await.is_err());
+        assert!(tokio::time::timeout(time * MS, lock.acquire()).await.is_err());
     }
     server.resume().unwrap();
     locks.wait_idle().await;
@@ -113,7 +113,7 @@ async fn acquire_cancelled_while_the_server_is_paused_leaves_the_lock_free() {
 async fn lock_survives_a_pause_shorter_than_its_lease() {
     let server = Server::start().unwrap();
     let locks = impatient(&server).await;
-    let guard = lock(&locks, 6 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock(&locks, 6 * SECOND, true).try_acquire().await.unwrap().unwrap();
     server.pause().unwrap();
     // The pause covers the first renewal, due after 2 s, and its timeout.
     tokio::time::sleep(3 * SECOND).await;

@@ -2,7 +2,6 @@
 
 use std::process::Stdio;
 
-use bellwether::clock::Wait;
 use bellwether_tests::python_with;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
@@ -16,14 +15,14 @@ const PACKAGE: &str = "redis==8.1.0";
 async fn redis_py_lock_excludes_our_clients() {
     let server = Server::start().unwrap();
     let locks = locks(&server).await;
-    let lock = locks.open("lock", LockOptions::default()).unwrap();
+    let lock = locks.lock("lock");
     let mut python = Python::start(&server).await;
     assert_eq!(python.ask("acquire").await, "True");
     assert!(lock.is_locked().await.unwrap());
-    assert!(lock.acquire(Wait::None).await.unwrap().is_none());
+    assert!(lock.try_acquire().await.unwrap().is_none());
     let waiter = tokio::spawn({
         let lock = lock.clone();
-        async move { (lock.acquire(Wait::UpTo(10 * SECOND)).await.unwrap(), Instant::now()) }
+        async move { (lock.acquire_within(10 * SECOND).await.unwrap(), Instant::now()) }
     });
     somebody_waits(&server);
     assert_eq!(python.ask("release").await, "None");
@@ -37,7 +36,7 @@ async fn redis_py_lock_excludes_our_clients() {
 async fn our_lock_cannot_be_taken_or_released_by_redis_py() {
     let server = Server::start().unwrap();
     let locks = locks(&server).await;
-    let guard = lock(&locks, 2 * SECOND, true).acquire(Wait::None).await.unwrap().unwrap();
+    let guard = lock(&locks, 2 * SECOND, true).try_acquire().await.unwrap().unwrap();
     let mut python = Python::start(&server).await;
     assert_eq!(python.ask("locked").await, "True");
     assert_eq!(python.ask("acquire").await, "False");
@@ -57,7 +56,7 @@ async fn redis_py_lease_ends_for_our_clients_too() {
     let mut python = Python::start(&server).await;
     assert_eq!(python.ask("acquire-brief").await, "True");
     let began = Instant::now();
-    let guard = lock(&locks, 60 * SECOND, true).acquire(Wait::UpTo(10 * SECOND)).await.unwrap().unwrap();
+    let guard = lock(&locks, 60 * SECOND, true).acquire_within(10 * SECOND).await.unwrap().unwrap();
     assert!(
         began.elapsed() < 2 * SECOND,
         "the wait should end with the lease of 1 s, not with the next poll: {:?}",

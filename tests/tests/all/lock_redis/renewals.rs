@@ -1,19 +1,20 @@
 //! A healthy holder keeps its lock or its claim, whatever else its process does.
 
-use bellwether::Caches;
 use bellwether::cache::{Found, Herd};
 use bellwether::lock::Quorum;
-use bellwether::store::StoreBuilder;
-use bellwether_tests::{Cluster, Proxy, Sentinel, ServerOptions};
+use bellwether::{Caches, Prefix};
+use bellwether_tests::{Proxy, ServerOptions};
 
 use super::*;
+use crate::shared_servers::{CLUSTER, SENTINEL};
 
 const LEASE: Duration = Duration::from_secs(2);
 
 /// Blocks the caller's thread for two leases while it holds locks and a claim.
 async fn block_while_holding(url: &str, quorum: bool) {
     let store = StoreBuilder::new(url).open().await.unwrap();
-    let locks = Locks::new(store.clone());
+    let prefix = Prefix::new("blocked-holder:").unwrap();
+    let locks = Locks::new(store.clone()).with_prefix(prefix.clone());
     let mut guards = Vec::new();
     if quorum {
         guards.push(locks.lock("quorum").lease(LEASE).quorum(Quorum::Majority).acquire().await.unwrap());
@@ -22,7 +23,8 @@ async fn block_while_holding(url: &str, quorum: bool) {
         guards.push(locks.lock(name).lease(LEASE).acquire().await.unwrap());
         guards.push(locks.permit(name, 2).lease(LEASE).acquire().await.unwrap());
     }
-    let cache = Caches::new(store).cache("c").herd(Herd { herd_timeout: 60 * SECOND, extend_timeout: LEASE }).open().unwrap();
+    let caches = Caches::new(store).with_prefix(prefix);
+    let cache = caches.cache("c").herd(Herd { herd_timeout: 60 * SECOND, extend_timeout: LEASE }).open().unwrap();
     let Found::Vacant(vacancy) = cache.lookup::<u8>("key", Duration::ZERO).await.unwrap() else { panic!("it has a value") };
     std::thread::sleep(2 * LEASE);
     for guard in guards {
@@ -38,12 +40,12 @@ async fn renewals_continue_while_the_holder_blocks() {
 
 #[tokio::test]
 async fn renewals_continue_while_the_holder_blocks_behind_sentinels() {
-    block_while_holding(&Sentinel::start().unwrap().url(), true).await;
+    block_while_holding(&SENTINEL.url(), true).await;
 }
 
 #[tokio::test]
 async fn renewals_continue_while_the_holder_blocks_in_a_cluster() {
-    block_while_holding(&Cluster::start().unwrap().url(), true).await;
+    block_while_holding(&CLUSTER.url(), true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

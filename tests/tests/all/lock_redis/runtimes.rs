@@ -1,6 +1,5 @@
 //! Several runtimes of one process share its locks, and one of them ends.
 
-use bellwether::clock::Wait;
 use tokio::runtime::{Builder, Runtime};
 
 use super::*;
@@ -12,15 +11,15 @@ fn runtime() -> Runtime {
 /// Releases the lock in another process while a caller waits in this runtime. Returns how long the waiter took to acquire it.
 fn notification_delay(
     server: &Server,
-    [theirs, mine]: [&Lock; 2],
+    [theirs, mine]: [&LockHandle; 2],
     [other, runtime]: [&Runtime; 2],
     meanwhile: impl FnOnce(),
 ) -> Duration {
-    let guard = other.block_on(theirs.acquire(Wait::Forever)).unwrap().unwrap();
+    let guard = other.block_on(theirs.acquire()).unwrap();
     let waiter = runtime.spawn({
         let mine = mine.clone();
         async move {
-            let guard = mine.acquire(Wait::Forever).await.unwrap().unwrap();
+            let guard = mine.acquire().await.unwrap();
             let acquired = Instant::now();
             guard.release().await.unwrap();
             acquired

@@ -39,8 +39,8 @@ async fn eviction_policy_is_requested_once_per_store_after_a_lock_is_acquired() 
     let mut own = 1;
     for _ in 0..3 {
         for store in &stores {
-            let lock = Locks::new(store.clone()).open("lock", LockOptions::default()).unwrap();
-            lock.acquire(Wait::None).await.unwrap().unwrap().release().await.unwrap();
+            let lock = Locks::new(store.clone()).lock("lock");
+            lock.try_acquire().await.unwrap().unwrap().release().await.unwrap();
         }
     }
     until("the request for the eviction policy", || {

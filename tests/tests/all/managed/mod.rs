@@ -4,11 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheOptions, Caches};
-use bellwether::clock::Wait;
+use bellwether::cache::{Cache, Caches};
 use bellwether::error::{Error, Invalid, Unavailable, UnavailableReason};
-use bellwether::lock::{LockOptions, Locks};
-use bellwether::store::{self, Store, StoreOptions};
+use bellwether::lock::Locks;
+use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
 use bellwether_tests::{Server, ServerOptions, until};
 use tokio::time::{Instant, sleep};
@@ -19,7 +18,7 @@ mod shards;
 const SECOND: Duration = Duration::from_secs(1);
 
 async fn open(url: &str) -> Arc<dyn Store> {
-    store::open(url, &StoreOptions::default()).await.unwrap()
+    StoreBuilder::new(url).open().await.unwrap()
 }
 
 /// Starts a server without these commands.
@@ -31,10 +30,10 @@ fn without(commands: &[&str]) -> Server {
 /// Uses all operations that scan keys.
 async fn scans_work(store: &Arc<dyn Store>) {
     let locks = Locks::new(store.clone());
-    let guard = locks.open("held", LockOptions::default()).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let guard = locks.lock("held").try_acquire().await.unwrap().unwrap();
     assert_eq!(locks.held_locks().await.unwrap().len(), 1);
     guard.release().await.unwrap();
-    let cache = Caches::new(store.clone()).open("pages", None).unwrap();
+    let cache = Caches::new(store.clone()).cache("pages").open().unwrap();
     cache.set_many((0..700).map(|number| (number.to_string(), number)), None).await.unwrap();
     assert_eq!(cache.stats(0).await.unwrap().entries, 700);
     assert_eq!(cache.delete_pattern("69*").await.unwrap(), 11);
@@ -65,7 +64,7 @@ async fn near_cache_works(server: &Server, store: &Arc<dyn Store>) {
 }
 
 fn near(store: &Arc<dyn Store>) -> Cache {
-    Caches::new(store.clone()).open("near", Some(CacheOptions { near: Some(true), ..CacheOptions::default() })).unwrap()
+    Caches::new(store.clone()).cache("near").near(true).open().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -117,8 +116,8 @@ async fn near_cache_reads_from_a_server_that_forbids_tracking() {
 async fn waiter_on_a_replica_acquires_the_lock_after_its_promotion() {
     let primary = Server::start().unwrap();
     let replica = Server::start_with(ServerOptions { replica_of: Some(primary.port()), ..ServerOptions::default() }).unwrap();
-    let lock = Locks::new(open(&replica.url()).await).open("lock", LockOptions::default()).unwrap();
-    match lock.acquire(Wait::None).await {
+    let lock = Locks::new(open(&replica.url()).await).lock("lock");
+    match lock.try_acquire().await {
         Err(Error::Unavailable(why)) if why.why == UnavailableReason::ReadOnly => {
             assert!(why.to_string().contains("read-only replica"), "{why}");
         }
@@ -126,7 +125,7 @@ async fn waiter_on_a_replica_acquires_the_lock_after_its_promotion() {
     }
     let waiting = tokio::spawn({
         let lock = lock.clone();
-        async move { lock.acquire(Wait::UpTo(20 * SECOND)).await }
+        async move { lock.acquire_within(20 * SECOND).await }
     });
     sleep(SECOND).await;
     assert!(!waiting.is_finished());

@@ -21,18 +21,18 @@ fn node(options: ServerOptions) -> Server {
 async fn multi_lock_over_several_shards_is_rejected_with_a_remedy() {
     let server = node(ServerOptions::default());
     let locks = Locks::new(open(&server.url()).await);
-    let several = |names: [&str; 3]| locks.open_many(names, LockOptions::default()).unwrap();
-    let error = several(["{a}1", "{a}2", "b"]).acquire(Wait::UpTo(10 * SECOND)).await.unwrap_err();
+    let several = |names: [&str; 3]| locks.multi_lock(names);
+    let error = several(["{a}1", "{a}2", "b"]).acquire_within(10 * SECOND).await.unwrap_err();
     assert!(matches!(&error, Error::Invalid(Invalid::Apart { one, other }) if (one == "b") != (other == "b")), "{error}");
     assert!(error.to_string().contains("{hash tag}"), "{error}");
-    several(["{a}1", "{a}2", "{a}3"]).acquire(Wait::None).await.unwrap().unwrap().release().await.unwrap();
+    several(["{a}1", "{a}2", "{a}3"]).try_acquire().await.unwrap().unwrap().release().await.unwrap();
     scans_work(&open(&server.url()).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_over_several_shards_is_stored() {
     let server = node(ServerOptions::default());
-    let cache = bellwether::Caches::new(open(&server.url()).await).open("pages", None).unwrap();
+    let cache = bellwether::Caches::new(open(&server.url()).await).cache("pages").open().unwrap();
     for keys in [["a", "b", "c"], ["d", "e", "f"]] {
         cache.get_or_insert_many_with(keys, |_| async { vec![1, 2, 3] }).await.unwrap();
         assert_eq!(cache.get_many::<u8, _>(keys).await.unwrap(), [Some(1), Some(2), Some(3)]);
@@ -46,9 +46,12 @@ async fn cluster_that_announces_unreachable_addresses_is_explained() {
     for announced in [free_port().unwrap(), silent.local_addr().unwrap().port()] {
         let server = node(ServerOptions::default().with(&["cluster-announce-port", &announced.to_string()]));
         let timeout = 4 * SECOND;
-        let options = StoreOptions { connect_timeout: timeout, ..StoreOptions::default() };
         let begun = Instant::now();
-        let error = store::open(&format!("redis+cluster://127.0.0.1:{}", server.port()), &options).await.unwrap_err();
+        let error = StoreBuilder::new(format!("redis+cluster://127.0.0.1:{}", server.port()))
+            .connect_timeout(timeout)
+            .open()
+            .await
+            .unwrap_err();
         assert!(begun.elapsed() < timeout * 3 / 2, "it has waited twice: {:?}", begun.elapsed());
         assert!(matches!(&error, Error::Unavailable(Unavailable { why: UnavailableReason::Unusable(_), .. })), "{error}");
         let text = error.to_string();

@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test]
 async fn entries_and_claims_work_on_both_nodes_of_a_move() {
     let cluster = cluster();
-    let cache = async || Caches::new(open(&cluster).await).with_prefix(prefix()).open("pages", None).unwrap();
+    let cache = async || Caches::new(open(&cluster).await).with_prefix(prefix()).cache("pages").open().unwrap();
     let (one, other) = (cache().await, cache().await);
     let claim = async |key: &str| match one.lookup::<u32>(key, SECOND).await.unwrap() {
         Found::Vacant(vacancy) => vacancy,

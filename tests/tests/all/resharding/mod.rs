@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether::clock::Millis;
 use bellwether::lock::Locks;
 use bellwether::names::{LockKeys, LockMode, Prefix};
-use bellwether::store::{self, Attempt, LeaseStatus, Release, ReleaseOutcome, Renewal, Store, StoreOptions, Token};
+use bellwether::store::{Attempt, LeaseStatus, Release, ReleaseOutcome, Renewal, Store, StoreBuilder, Token};
 use bellwether_tests::cluster::Move;
 use bellwether_tests::{Cluster, until};
 
@@ -37,7 +37,7 @@ async fn open(cluster: &Cluster) -> Arc<dyn Store> {
 }
 
 async fn open_within(cluster: &Cluster, response_timeout: Duration) -> Arc<dyn Store> {
-    store::open(&cluster.url(), &StoreOptions { connect_timeout: 20 * SECOND, response_timeout }).await.unwrap()
+    StoreBuilder::new(cluster.url()).connect_timeout(20 * SECOND).response_timeout(response_timeout).open().await.unwrap()
 }
 
 fn prefix() -> Prefix {

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bellwether::Error;
-use bellwether::cache::{CacheOptions, Caches, Found, Herd, Tuning};
+use bellwether::cache::{Caches, Found, Herd};
 use bellwether::clock::{Millis, Wait};
 use bellwether::error::{Invalid, Limit, Unavailable, UnavailableReason};
 use bellwether::glob::Glob;
-use bellwether::lock::{LockOptions, Locks};
+use bellwether::lock::Locks;
 use bellwether::names::{LockKeys, LockMode, Prefix};
 use bellwether::store::{
-    self, Attempt, Entry, LeaseStatus, Notification, Release, ReleaseOutcome, Renewal, Store, StoreOptions, Token,
+    Attempt, Entry, LeaseStatus, Notification, Release, ReleaseOutcome, Renewal, Store, StoreBuilder, Token,
 };
 use bellwether_tests::{Cluster, Sentinel, Server, ServerOptions, until};
 use futures_util::future::join_all;
@@ -34,17 +34,17 @@ const SLACK: Duration = Duration::from_millis(1500);
 
 const RECOVERY: Duration = Duration::from_secs(20);
 
-fn options() -> StoreOptions {
-    StoreOptions { connect_timeout: LIMIT, response_timeout: LIMIT }
+fn builder(url: &str) -> StoreBuilder {
+    StoreBuilder::new(url).connect_timeout(LIMIT).response_timeout(LIMIT)
 }
 
 async fn open(url: &str) -> Arc<dyn Store> {
-    store::open(url, &options()).await.unwrap()
+    builder(url).open().await.unwrap()
 }
 
 async fn refused(url: &str) -> Unavailable {
     let begin = Instant::now();
-    let error = store::open(url, &options()).await.unwrap_err();
+    let error = builder(url).open().await.unwrap_err();
     assert!(begin.elapsed() < LIMIT + SLACK, "opening took {:?}", begin.elapsed());
     match error {
         Error::Unavailable(why) => why,

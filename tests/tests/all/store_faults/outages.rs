@@ -96,10 +96,10 @@ async fn watch_survives_its_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_value_replaces_an_error_even_if_the_store_is_unavailable() {
     let server = Server::start().unwrap();
-    let herd = Some(Herd { herd_timeout: RECOVERY, extend_timeout: RECOVERY });
-    let tuning = Some(Tuning { stale_if_error: Some(Duration::from_hours(1)), ..Tuning::default() });
-    let options = CacheOptions { herd, tuning, expire: Some(Duration::from_millis(1)), ..CacheOptions::default() };
-    let cache = Caches::new(open(&server.url()).await).open("pages", Some(options)).unwrap();
+    let herd = Herd { herd_timeout: RECOVERY, extend_timeout: RECOVERY };
+    let caches = Caches::new(open(&server.url()).await);
+    let cache =
+        caches.cache("pages").herd(herd).expire(Duration::from_millis(1)).stale_if_error(Duration::from_hours(1)).open().unwrap();
     cache.set("a", &1, None).await.unwrap();
     let vacancy = loop {
         if let Found::Vacant(vacancy) = cache.lookup::<u8>("a", Duration::ZERO).await.unwrap() {
@@ -136,7 +136,7 @@ async fn scripts_that_were_flushed_are_loaded_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_uses_two_connections_for_any_number_of_calls() {
     let server = Server::start().unwrap();
-    let store = store::open(&server.url(), &StoreOptions { response_timeout: RECOVERY, ..options() }).await.unwrap();
+    let store = builder(&server.url()).response_timeout(RECOVERY).open().await.unwrap();
     let locks: Vec<_> = (0..100).map(|number| lock(&format!("many-{number}"))).collect();
     let watches = join_all(locks.iter().map(|lock| store.watch(lock))).await;
     let calls = (0..1000).map(|number| {

@@ -75,10 +75,16 @@ async fn replaced_primary_is_not_used_again_even_if_a_sentinel_names_it() {
     let key = |number: usize| format!("key-{number}");
     let written = async |number: usize| {
         // A request that was sent just before the connection closed may fail.
-        while store.set(&entry(&key(number), 10), None).await.is_err() {}
+        while store.set(&entry(&key(number), 10), None).await.is_err() {
+            sleep(Duration::from_millis(1)).await;
+        }
         new.command::<bool>(&["EXISTS", &key(number)]).unwrap()
     };
-    let left = async { while !written(0).await {} };
+    let left = async {
+        while !written(0).await {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
     timeout(RECOVERY, left).await.expect("writes still go to the replaced primary");
     for number in 1..=TIMES {
         new.command::<u64>(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();

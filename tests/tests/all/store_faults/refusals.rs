@@ -74,7 +74,7 @@ async fn tls_connection_requires_certificates_on_both_sides() {
     assert!(error.to_string().to_lowercase().contains("certificate"), "{error}");
     refused(&format!("{host}?ca={}", server.file("ca.pem"))).await;
     refused(&format!("redis://127.0.0.1:{}", server.port())).await;
-    let missing = store::open(&format!("{host}?ca=/nowhere/ca.pem"), &options()).await.unwrap_err();
+    let missing = builder(&format!("{host}?ca=/nowhere/ca.pem")).open().await.unwrap_err();
     assert!(matches!(&missing, Error::Invalid(Invalid::StoreUrl { why, .. }) if why.contains("/nowhere/ca.pem")), "{missing}");
 }
 
@@ -94,7 +94,7 @@ async fn replica_is_read_only() {
     assert!(refusals.iter().all(is_read_only), "{refusals:?}");
     assert_eq!(store.get("key").await.unwrap(), None);
     let locks = Locks::new(store);
-    let acquire = async |wait| locks.open("lock", LockOptions::default()).unwrap().acquire(wait).await;
+    let acquire = async |wait| locks.lock("lock").acquire_with(wait).await;
     let why = outage(timeout(RECOVERY, acquire(Wait::UpTo(LIMIT))).await.unwrap());
     assert!(is_read_only(&why), "{why:?}");
     // The promotion has the same effect as a host name that now leads to the new primary.

@@ -8,7 +8,7 @@ use super::*;
 
 async fn open_lazily(url: &str) -> Result<Arc<dyn Store>, Error> {
     let begun = Instant::now();
-    let opened = StoreBuilder::new(url).options(options()).lazy(true).open().await;
+    let opened = builder(url).lazy(true).open().await;
     assert!(begun.elapsed() < LIMIT + SLACK, "opening took {:?}", begun.elapsed());
     opened
 }
@@ -53,7 +53,7 @@ async fn works(store: &dyn Store, copies: &Copies) {
 async fn store_works_once_its_server_starts() {
     let mut server = Server::start().unwrap();
     server.kill();
-    store::open(&server.url(), &options()).await.unwrap_err();
+    builder(&server.url()).open().await.unwrap_err();
     let (store, copies) = (open_lazily(&server.url()).await.unwrap(), Arc::new(Copies::default()));
     let _tracking = store.track("", copies.clone()).unwrap();
     let took = all_fail(&*store, "key").await;

@@ -7,7 +7,7 @@ use bellwether::Error;
 use bellwether::clock::Millis;
 use bellwether::error::{Unavailable, UnavailableReason};
 use bellwether::names::{LockKeys, Prefix};
-use bellwether::store::{self, Attempt, Entry, Release, ReleaseOutcome, Store, StoreBuilder, StoreOptions, Token};
+use bellwether::store::{Attempt, Entry, Release, ReleaseOutcome, Store, StoreBuilder, Token};
 use bellwether_tests::{Cluster, Proxy, Sentinel, Server, ServerOptions, until};
 use tokio::time::{Instant, sleep};
 
@@ -29,12 +29,12 @@ const SLACK: Duration = Duration::from_secs(1);
 /// How soon the store must notice that a server is available again.
 const BACK: Duration = Duration::from_millis(1500);
 
-fn options() -> StoreOptions {
-    StoreOptions { connect_timeout: LIMIT, response_timeout: LIMIT }
+fn builder(url: &str) -> StoreBuilder {
+    StoreBuilder::new(url).connect_timeout(LIMIT).response_timeout(LIMIT)
 }
 
 async fn open(url: &str) -> Arc<dyn Store> {
-    store::open(url, &options()).await.unwrap()
+    builder(url).open().await.unwrap()
 }
 
 fn entry(key: &str) -> Entry {

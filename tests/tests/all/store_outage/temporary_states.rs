@@ -6,7 +6,7 @@ use super::*;
 
 /// Opens a store with a long response timeout.
 async fn store_with_long_timeout(url: &str) -> Arc<dyn Store> {
-    store::open(url, &StoreOptions { connect_timeout: LIMIT, response_timeout: 10 * LIMIT }).await.unwrap()
+    StoreBuilder::new(url).connect_timeout(LIMIT).response_timeout(10 * LIMIT).open().await.unwrap()
 }
 
 /// Runs an action after a while, in parallel to the test.
@@ -127,8 +127,12 @@ async fn refusal_of_a_replica_is_reported_if_no_time_is_left_to_connect_again() 
     let nowhere = bellwether_tests::process::free_port().unwrap();
     let replica = Server::start_with(ServerOptions { replica_of: Some(nowhere), ..ServerOptions::default() }).unwrap();
     let link = Proxy::start(replica.port()).unwrap();
-    let options = StoreOptions { connect_timeout: 5 * LIMIT, response_timeout: 5 * LIMIT };
-    let store = store::open(&format!("redis://127.0.0.1:{}", link.port()), &options).await.unwrap();
+    let store = StoreBuilder::new(format!("redis://127.0.0.1:{}", link.port()))
+        .connect_timeout(5 * LIMIT)
+        .response_timeout(5 * LIMIT)
+        .open()
+        .await
+        .unwrap();
     // The refusal takes three fifths of the request's time, and a new connection would take as long.
     link.delay(LIMIT * 3 / 2);
     let why = outage(store.set(&entry("key"), None).await);

@@ -1,31 +1,30 @@
 //! Mistakes of callers, tried with the locks of every store: each one is reported, and no lock of another client is affected.
 
-use bellwether::clock::Wait;
 use bellwether::error::LossReason;
-use bellwether::lock::{Guard, Kind, Lock, LockOptions, Locks};
+use bellwether::lock::{Guard, LockHandle, Locks, Quorum};
 
 use super::*;
 
 /// A lease that soon ends, but is long enough for a busy machine to hand the lock over first.
 const BRIEF: Duration = Duration::from_millis(500);
 
-fn brief() -> LockOptions {
-    LockOptions { lease: Some(BRIEF), renew: false, retry: BRIEF / 2, ..LockOptions::default() }
+fn brief<L>(lock: LockHandle<L>) -> LockHandle<L> {
+    lock.lease(BRIEF).renew(false).retry(BRIEF / 2)
 }
 
-fn open(store: Shared, name: &str) -> (Locks, Lock) {
+fn open(store: Shared, name: &str) -> (Locks, LockHandle) {
     let locks = Locks::new(store);
-    let lock = locks.open(name, LockOptions::default()).unwrap();
+    let lock = locks.lock(name);
     (locks, lock)
 }
 
-async fn take(lock: &Lock) -> Guard {
-    lock.acquire(Wait::None).await.unwrap().unwrap()
+async fn take(lock: &LockHandle) -> Guard {
+    lock.try_acquire().await.unwrap().unwrap()
 }
 
 /// Returns a guard whose lease has ended.
 async fn expired(locks: &Locks, name: &str) -> Guard {
-    let guard = take(&locks.open(name, brief()).unwrap()).await;
+    let guard = take(&brief(locks.lock(name))).await;
     assert_eq!(guard.lost().await, LossReason::Expired);
     guard
 }
@@ -53,7 +52,7 @@ pub(crate) async fn unknown_token_has_no_rights(store: Shared, name: &str) {
 
 pub(crate) async fn expired_lock_is_not_adopted(store: Shared, name: &str) {
     let locks = Locks::new(store);
-    let lock = locks.open(name, brief()).unwrap();
+    let lock = brief(locks.lock(name));
     let token = take(&lock).await.hand_over().await.unwrap();
     let end = Instant::now() + Duration::from_secs(10);
     while lock.is_locked().await.unwrap() {
@@ -61,7 +60,7 @@ pub(crate) async fn expired_lock_is_not_adopted(store: Shared, name: &str) {
         sleep(Duration::from_millis(5)).await;
     }
     assert!(is_lost(&lock.adopt(&token).await));
-    let next = take(&locks.open(name, LockOptions::default()).unwrap()).await;
+    let next = take(&locks.lock(name)).await;
     assert!(is_lost(&lock.adopt(&token).await));
     assert!(next.held().await.unwrap(), "the next holder should keep the lock");
 }
@@ -74,14 +73,14 @@ pub(crate) async fn second_release_reports_that_the_lock_is_not_held(store: Shar
     assert!(is_lost(&guard.release().await));
     assert!(next.held().await.unwrap(), "the next holder should keep the lock");
 
-    let reader = locks.open_rw(name, LockOptions::default()).unwrap().read(Wait::None).await.unwrap().unwrap();
-    let permit = locks.open_semaphore(name, 1, LockOptions::default()).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let reader = locks.read_lock(name).try_acquire().await.unwrap().unwrap();
+    let permit = locks.permit(name, 1).try_acquire().await.unwrap().unwrap();
     for guard in [reader, permit] {
         guard.release().await.unwrap();
         assert!(is_lost(&guard.release().await));
     }
     let names = ["1", "2"].map(|number| format!("{{{name}}}{number}"));
-    let both = locks.open_many(&names, LockOptions::default()).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let both = locks.multi_lock(&names).try_acquire().await.unwrap().unwrap();
     both.release().await.unwrap();
     assert!(is_lost(&both.release().await));
 }
@@ -90,10 +89,10 @@ pub(crate) async fn lost_lock_cannot_be_extended(store: Shared, name: &str) {
     let locks = Locks::new(store);
     let lost = expired(&locks, name).await;
     // The guard reports the end of its lease slightly earlier than the store, which counts from when it received the request.
-    let next = locks.open(name, LockOptions::default()).unwrap().acquire(Wait::UpTo(Duration::from_secs(10))).await;
+    let next = locks.lock(name).acquire_within(Duration::from_secs(10)).await;
     let next = next.unwrap().unwrap();
-    let reader = locks.open_rw(name, brief()).unwrap().read(Wait::None).await.unwrap().unwrap();
-    let permit = locks.open_semaphore(name, 1, brief()).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let reader = brief(locks.read_lock(name)).try_acquire().await.unwrap().unwrap();
+    let permit = brief(locks.permit(name, 1)).try_acquire().await.unwrap().unwrap();
     for guard in [lost, reader, permit] {
         assert_eq!(guard.lost().await, LossReason::Expired);
         assert!(is_lost(&guard.extend(Duration::from_secs(1)).await) && is_lost(&guard.renew().await));
@@ -101,7 +100,7 @@ pub(crate) async fn lost_lock_cannot_be_extended(store: Shared, name: &str) {
         assert!(!guard.held().await.unwrap() && is_lost(&guard.release().await));
     }
     let names = ["1", "2"].map(|number| format!("{{{name}}}{number}"));
-    let both = locks.open_many(&names, brief()).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let both = brief(locks.multi_lock(&names)).try_acquire().await.unwrap().unwrap();
     assert_eq!(both.lost().await, LossReason::Expired);
     assert!(
         is_lost(&both.extend(Duration::from_secs(1)).await) && is_lost(&both.renew().await) && is_lost(&both.release().await)
@@ -118,20 +117,20 @@ fn not_handed(error: Error) -> Result<String, Error> {
 pub(crate) async fn unsupported_lock_options_are_explained(store: Shared, name: &str) {
     assert!(store.check().await.is_ok(), "the store should be available");
     let locks = Locks::new(store);
-    let quorum = LockOptions { kind: Kind::Quorum, ..LockOptions::default() };
     let said = |error: Error| {
         assert!(matches!(error, Error::Invalid(_)), "{error:?}");
         error.to_string()
     };
-    let none = said(locks.open_semaphore(name, 0, LockOptions::default()).unwrap_err());
+    let none = said(locks.permit(name, 0).check().unwrap_err());
     assert!(none.contains("a semaphore with 0 permits"), "{none}");
     for refused in [
-        said(locks.open_rw(name, quorum).unwrap_err()),
-        said(locks.open_semaphore(name, 1, quorum).unwrap_err()),
-        said(locks.open_many([name], quorum).unwrap_err()),
+        said(locks.read_lock(name).quorum(Quorum::Majority).check().unwrap_err()),
+        said(locks.write_lock(name).quorum(Quorum::Majority).check().unwrap_err()),
+        said(locks.permit(name, 1).quorum(Quorum::Majority).check().unwrap_err()),
+        said(locks.multi_lock([name]).quorum(Quorum::Majority).check().unwrap_err()),
     ] {
         assert!(refused.contains("of kind quorum is not available") && refused.ends_with("use kind simple"), "{refused}");
     }
-    let nothing = said(locks.open_many([""; 0], LockOptions::default()).unwrap_err());
+    let nothing = said(locks.multi_lock([""; 0]).check().unwrap_err());
     assert!(nothing.contains("there are no names"), "{nothing}");
 }

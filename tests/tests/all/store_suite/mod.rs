@@ -11,23 +11,21 @@ use bellwether::glob::Glob;
 use bellwether::names::{LockKeys, Prefix};
 use bellwether::store::{
     self, AcquireRequest, Attempt, Entry, LeaseStatus, Notification, QueueMode, Release, ReleaseOutcome, Renewal, Store,
-    StoreOptions, Token, Ttl, Watch,
+    StoreBuilder, Token, Ttl, Watch,
 };
-use bellwether_tests::{Cluster, Sentinel, Server};
+use bellwether_tests::{Cluster, Server};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 static SERVER: LazyLock<Server> = LazyLock::new(|| Server::start().unwrap());
-static SENTINEL: LazyLock<Sentinel> = LazyLock::new(|| Sentinel::start().unwrap());
-static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start().unwrap());
 
 type Shared = Arc<dyn Store>;
 
 async fn opened(url: &str) -> Shared {
     // The timeouts are long, because many tests share two processors. Other modules test faults.
-    let options = StoreOptions { connect_timeout: Duration::from_secs(20), response_timeout: Duration::from_secs(20) };
-    store::open(url, &options).await.unwrap()
+    let limit = Duration::from_secs(20);
+    StoreBuilder::new(url).connect_timeout(limit).response_timeout(limit).open().await.unwrap()
 }
 
 mod bad_input;
@@ -46,6 +44,7 @@ mod wait_queues;
 mod watches;
 
 use crate::attempts::{Attempts, acquire_request};
+use crate::shared_servers::{CLUSTER, SENTINEL};
 
 macro_rules! every_store {
     ($($group:ident::$test:ident)*) => {

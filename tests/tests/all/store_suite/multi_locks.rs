@@ -1,7 +1,6 @@
 //! Multi-locks, which acquire several locks in one step, as every store must handle them.
 
-use bellwether::clock::Wait;
-use bellwether::lock::{LockOptions, Locks};
+use bellwether::lock::Locks;
 use bellwether::store::AttemptAll;
 
 use super::*;
@@ -93,11 +92,11 @@ pub(crate) async fn multi_locks_take_turns(store: Shared, name: &str) {
         // Every second caller takes only two of the locks. Any two callers have at least one in common.
         names.truncate(3 - n % 2);
         let locks = if n < 4 { &locks } else { &others };
-        let lock = locks.open_many(&names, LockOptions { fair: n.is_multiple_of(3), ..LockOptions::default() }).unwrap();
+        let lock = locks.multi_lock(&names).fair(n.is_multiple_of(3));
         let inside = Arc::clone(&inside);
         tokio::spawn(async move {
             for _ in 0..8 {
-                let guard = lock.acquire(Wait::Forever).await.unwrap().unwrap();
+                let guard = lock.acquire().await.unwrap();
                 assert_eq!(inside.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
                 tokio::task::yield_now().await;
                 inside.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
@@ -114,14 +113,14 @@ pub(crate) async fn multi_locks_take_turns(store: Shared, name: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn multi_lock_over_different_slots_is_rejected() {
     let locks = Locks::new(opened(&CLUSTER.url()).await);
-    let apart = locks.open_many(["many-a", "many-b"], LockOptions::default());
+    let apart = locks.multi_lock(["many-a", "many-b"]).check();
     assert!(matches!(&apart, Err(Error::Invalid(Invalid::Apart { .. }))), "{apart:?}");
     assert!(apart.unwrap_err().to_string().contains("{hash tag}"));
-    let together = locks.open_many(["{many}a", "{many}b"], LockOptions::default()).unwrap();
-    assert!(together.acquire(Wait::None).await.unwrap().is_some());
+    let together = locks.multi_lock(["{many}a", "{many}b"]);
+    assert!(together.try_acquire().await.unwrap().is_some());
     let anywhere = Locks::new(opened(&SERVER.url()).await);
-    let anywhere = anywhere.open_many(["many-a", "many-b"], LockOptions::default()).unwrap();
-    assert!(anywhere.acquire(Wait::None).await.unwrap().is_some());
+    let anywhere = anywhere.multi_lock(["many-a", "many-b"]);
+    assert!(anywhere.try_acquire().await.unwrap().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,6 @@
 //! Read-write locks and semaphores, as every store must handle them.
 
-use bellwether::clock::Wait;
-use bellwether::lock::{LockOptions, Locks};
+use bellwether::lock::Locks;
 use bellwether::names::LockMode;
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -186,15 +185,15 @@ pub(crate) async fn readers_and_writers_take_turns(store: Shared, name: &str) {
     let within = Arc::new(AtomicI64::new(0));
     let turns = (0..12).map(|n: i64| {
         let locks = if n % 2 == 0 { &locks } else { &others };
-        let rw = locks.open_rw(name, LockOptions::default()).unwrap();
-        let semaphore = locks.open_semaphore(name, 3, LockOptions::default()).unwrap();
+        let (reader, writer) = (locks.read_lock(name), locks.write_lock(name));
+        let semaphore = locks.permit(name, 3);
         let within = Arc::clone(&within);
         tokio::spawn(async move {
             // A writer counts as a thousand readers.
             let weight = if n % 4 == 0 { 1000 } else { 1 };
             for _ in 0..10 {
-                let guard = if weight > 1 { rw.write(Wait::Forever).await } else { rw.read(Wait::Forever).await };
-                let guard = guard.unwrap().unwrap();
+                let lock = if weight > 1 { &writer } else { &reader };
+                let guard = lock.acquire().await.unwrap();
                 let before = within.fetch_add(weight, Ordering::SeqCst);
                 assert!(
                     if weight > 1 { before == 0 } else { before < 1000 },
@@ -203,7 +202,7 @@ pub(crate) async fn readers_and_writers_take_turns(store: Shared, name: &str) {
                 tokio::task::yield_now().await;
                 within.fetch_sub(weight, Ordering::SeqCst);
                 guard.release().await.unwrap();
-                drop(semaphore.acquire(Wait::Forever).await.unwrap().unwrap());
+                drop(semaphore.acquire().await.unwrap());
             }
         })
     });
@@ -213,8 +212,7 @@ pub(crate) async fn readers_and_writers_take_turns(store: Shared, name: &str) {
     }
     locks.wait_idle().await;
     others.wait_idle().await;
-    let semaphore = locks.open_semaphore(name, 3, LockOptions::default()).unwrap();
-    assert_eq!(semaphore.available().await.unwrap(), 3);
+    assert_eq!(locks.available_permits(name, 3).await.unwrap(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
