@@ -5,7 +5,6 @@
 //! harness.
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "a test fails by panicking")]
-#![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -13,8 +12,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use bellwether::error::Invalid;
-use bellwether::runtime::{CodeCache, CompileLimits, Wasm};
-use bellwether::{Error, GuestRun, Runtime};
+use bellwether::runtime::{CodeCache, CompileLimits, StageOptions, Wasm};
+use bellwether::{Error, GuestPolicy, GuestRun, Runtime};
 
 /// The tests, by their names.
 const TESTS: [(&str, fn()); 6] = [
@@ -107,8 +106,9 @@ fn refuse(kind: &str, wasm: &[u8], limits: &CompileLimits, text: &str, time: Dur
     };
     let component = || Wasm::named("hard", wasm.to_vec());
     let runtime = tokio.block_on(builder().build()).unwrap();
-    let as_guest = || runtime.load(component()).map(drop);
-    let as_stage = || tokio.block_on(builder().stage("hard", component()).build()).map(drop);
+    let tenant = runtime.tenant("shop", GuestPolicy::default()).unwrap();
+    let as_guest = || tokio.block_on(tenant.load(component())).map(drop);
+    let as_stage = || tokio.block_on(builder().stage_with("hard", component(), StageOptions::default()).build()).map(drop);
     for (what, load) in [("guest", &as_guest as &dyn Fn() -> Result<(), Error>), ("stage", &as_stage)] {
         let began = Instant::now();
         let Err(Error::Invalid(Invalid::Component { why, .. })) = load() else { panic!("{kind}: the {what} was not refused") };
@@ -149,7 +149,8 @@ fn good_guest_runs() {
     tokio.block_on(async {
         let code_cache = CodeCache::Directory(directory.path().to_owned());
         let runtime = Runtime::builder().code_cache(code_cache).build().await.unwrap();
-        let guest = runtime.load(Wasm::named("good", guest(""))).unwrap();
+        let tenant = runtime.tenant("shop", GuestPolicy::default()).unwrap();
+        let guest = tenant.load(Wasm::named("good", guest(""))).await.unwrap();
         assert!(guest.run(GuestRun::default()).await.unwrap().success());
     });
 }
@@ -177,7 +178,8 @@ fn interpreter_is_shared() {
     let tokio = tokio::runtime::Runtime::new().unwrap();
     let code_cache = CodeCache::Directory(directory.path().to_owned());
     let runtime = tokio.block_on(Runtime::builder().code_cache(code_cache).build()).unwrap();
-    let load = |program| runtime.load(Wasm::named("program", guest(&snapshot(program)))).unwrap();
+    let tenant = runtime.tenant("shop", GuestPolicy::default()).unwrap();
+    let load = |program| tokio.block_on(tenant.load(Wasm::named("program", guest(&snapshot(program))))).unwrap();
     let code = directory.path().join("bellwether-code/modules");
     let files = |is_wanted: fn(&str) -> bool| {
         let files = fs::read_dir(&code).unwrap().flat_map(|folder| fs::read_dir(folder.unwrap().path()).unwrap()).flatten();

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use bellwether::error::{Error, Invalid};
 use bellwether::stage::component::{CodeCache, CompileLimits, StageEngine, StageEngineOptions, StageLimits};
-use bellwether_tests::component;
+
+use crate::loads::stage;
 
 const FOLDER: &str = "bellwether-code";
 
@@ -15,11 +16,11 @@ fn engine(directory: &Path) -> Result<StageEngine, Error> {
 }
 
 /// Loads a stage whose bytes differ for each number.
-fn load(engine: &StageEngine, number: u8) {
-    let mut wasm = fs::read(component("example-lz4").unwrap()).unwrap();
-    // A custom section with the name `n`.
-    wasm.extend([0, 3, 1, b'n', number]);
-    engine.load("lz4", &wasm, StageLimits::default()).unwrap();
+fn load(engine: &StageEngine, number: usize) {
+    // The cache counts whole blocks, so the code needs several of them, even when it is compressed.
+    let store = |at: u64| format!("(i64.store (i32.const {at}) (i64.const {}))", at.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let start: String = (0..1_500).map(store).collect();
+    engine.load("stage", &stage(number, &start), StageLimits::default()).unwrap();
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {

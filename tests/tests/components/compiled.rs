@@ -1,11 +1,11 @@
 //! The code cache that these tests share, and components whose code is in it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex, Once, OnceLock};
 
 use bellwether::Runtime;
-use bellwether::runtime::CodeCache;
+use bellwether::runtime::{CodeCache, ComponentDigest, Wasm};
 
 /// The code cache of all tests that are not about the code cache.
 pub(crate) fn code_cache() -> CodeCache {
@@ -18,10 +18,25 @@ pub(crate) fn code_cache() -> CodeCache {
 pub(crate) fn compiled(package: &'static str) -> PathBuf {
     static FILES: Mutex<BTreeMap<&str, Arc<OnceLock<PathBuf>>>> = Mutex::new(BTreeMap::new());
     let file = Arc::clone(FILES.lock().unwrap().entry(package).or_default());
-    let compile = || {
+    let prepare = || {
         let file = bellwether_tests::component(package).unwrap();
-        Runtime::builder().code_cache(code_cache()).compiler().unwrap().compile(&file).unwrap();
+        compile(&file);
         file
     };
-    file.get_or_init(compile).clone()
+    file.get_or_init(prepare).clone()
+}
+
+/// The same for a component that a test has derived from another one.
+pub(crate) fn compiled_bytes(wasm: Vec<u8>) -> Vec<u8> {
+    static BUILDS: LazyLock<Mutex<HashMap<ComponentDigest, Arc<Once>>>> = LazyLock::new(Mutex::default);
+    let digest = ComponentDigest::of(&wasm);
+    let once = Arc::clone(BUILDS.lock().unwrap().entry(digest).or_insert_with(|| Arc::new(Once::new())));
+    once.call_once(|| compile(&wasm[..]));
+    wasm
+}
+
+fn compile(wasm: impl Into<Wasm>) {
+    let mut compiler = Runtime::builder().code_cache(code_cache()).trap_unknown_imports(true).compiler().unwrap();
+    // Linking can fail without the imports of the test's platform. The code is cached by then, and a load reports any other error.
+    let _ = compiler.compile(wasm);
 }

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bellwether::Runtime;
 use bellwether::guest::Grant;
-use bellwether::lock::LockOptions;
-use bellwether::runtime::{GuestPolicy, GuestRun, HttpGuest, HttpLimits, ResponseBody};
+use bellwether::runtime::{CallLimits, GuestPolicy, GuestRun, HttpGuest, ResponseBody};
 use bellwether_tests::Server;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -18,19 +17,29 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use crate::compiled::{code_cache, compiled};
+use crate::fixtures::unlisted;
 
 async fn runtime(store: &str) -> Runtime {
-    Runtime::builder().store(store).grant(Grant::all()).code_cache(code_cache()).build().await.unwrap()
+    Runtime::builder().store(store).code_cache(code_cache()).build().await.unwrap()
 }
 
-fn load(runtime: &Runtime, package: &'static str) -> HttpGuest {
-    runtime.load_http(compiled(package)).unwrap()
+/// A policy that grants all locks and caches, with exactly these limits.
+fn limited(limits: CallLimits) -> GuestPolicy {
+    GuestPolicy::default().grant(Grant::all()).call_limits(limits)
+}
+
+async fn load(runtime: &Runtime, package: &'static str) -> HttpGuest {
+    load_under(runtime, package, limited(CallLimits::default())).await
+}
+
+async fn load_under(runtime: &Runtime, package: &'static str, policy: GuestPolicy) -> HttpGuest {
+    unlisted(runtime, policy).load_http(compiled(package)).await.unwrap()
 }
 
 /// The handlers of WASI 0.3 and 0.2, and then the same inline.
 async fn both() -> (Runtime, [HttpGuest; 4]) {
     let runtime = runtime("memory:").await;
-    let [new, old] = ["test-http", "test-http-0-2"].map(|package| load(&runtime, package));
+    let (new, old) = (load(&runtime, "test-http").await, load(&runtime, "test-http-0-2").await);
     (runtime, [new.clone(), old.clone(), new.inline(), old.inline()])
 }
 
@@ -50,7 +59,7 @@ fn ok(text: &str) -> (u16, Option<String>) {
 }
 
 async fn is_locked(runtime: &Runtime, name: &str) -> bool {
-    runtime.locks().open(name, LockOptions::default()).unwrap().is_locked().await.unwrap()
+    runtime.locks().lock(name).is_locked().await.unwrap()
 }
 
 #[tokio::test]
@@ -87,7 +96,7 @@ async fn http_guest_that_is_inline_has_ended_with_a_short_response_of_known_leng
 async fn http_guests_of_two_runtimes_share_locks_and_caches() {
     let server = Server::start().unwrap();
     let (one, two) = (runtime(&server.url()).await, runtime(&server.url()).await);
-    let guests = [load(&one, "test-http"), load(&two, "test-http"), load(&two, "test-http-0-2")];
+    let guests = [load(&one, "test-http").await, load(&two, "test-http").await, load(&two, "test-http-0-2").await];
     let counts = join_all((0..18).map(|n| get(&guests[n % 3], "/count/home"))).await;
     let mut counts: Vec<u8> = counts.into_iter().map(|(_, count)| count.unwrap().parse().unwrap()).collect();
     counts.sort_unstable();
@@ -97,7 +106,7 @@ async fn http_guests_of_two_runtimes_share_locks_and_caches() {
 #[tokio::test]
 async fn http_guest_echoes_a_body_up_to_its_limit() {
     let runtime = runtime("memory:").await;
-    let guest = load(&runtime, "test-http").with_limits(HttpLimits::default().request_body(100_000));
+    let guest = load_under(&runtime, "test-http", limited(CallLimits::default().http_body(100_000))).await;
     let echo = async |sizes: &[usize], known: bool| {
         let frames = sizes.iter().map(|size| Ok::<_, std::io::Error>(http_body::Frame::data(Bytes::from(vec![b'x'; *size]))));
         let body = StreamBody::new(futures_util::stream::iter(frames.collect::<Vec<_>>()));
@@ -133,7 +142,7 @@ async fn http_guest_that_fails_gives_an_error_and_harms_no_other_request() {
 async fn http_guest_that_does_not_respond_in_time_is_ended() {
     let runtime = runtime("memory:").await;
     let _guard = runtime.locks().lock("busy").try_acquire().await.unwrap().unwrap();
-    let guest = load(&runtime, "test-http").with_limits(HttpLimits::default().response(Duration::from_millis(300)));
+    let guest = load_under(&runtime, "test-http", limited(CallLimits::default().http_response(Duration::from_millis(300)))).await;
     for guest in [guest.inline(), guest] {
         for path in ["/loop", "/wait/busy"] {
             assert_eq!(get(&guest, path).await.0, 504, "{path}");
@@ -146,8 +155,8 @@ async fn http_guest_that_does_not_respond_in_time_is_ended() {
 async fn http_request_over_the_limit_is_told_to_come_again() {
     let runtime = runtime("memory:").await;
     let guard = runtime.locks().lock("busy").try_acquire().await.unwrap().unwrap();
-    let limits = HttpLimits::default().concurrency(2).wait(Duration::from_millis(200));
-    let guest = load(&runtime, "test-http").with_limits(limits);
+    let limits = CallLimits::default().http_concurrency(2).http_wait(Duration::from_millis(200));
+    let guest = load_under(&runtime, "test-http", limited(limits)).await;
     let release = async {
         // Both turns are taken, until the lock is free.
         let third = async {
@@ -167,7 +176,7 @@ async fn http_request_over_the_limit_is_told_to_come_again() {
 async fn http_client_that_leaves_ends_its_guest() {
     let runtime = runtime("memory:").await;
     let guard = runtime.locks().lock("busy").try_acquire().await.unwrap().unwrap();
-    let guest = load(&runtime, "test-http").with_limits(HttpLimits::default().concurrency(1));
+    let guest = load_under(&runtime, "test-http", limited(CallLimits::default().http_concurrency(1))).await;
     for guest in [guest.inline(), guest] {
         assert!(tokio::time::timeout(Duration::from_millis(300), get(&guest, "/wait/busy")).await.is_err());
         assert_eq!(get(&guest, "/hello").await.0, 200, "its turn is free");
@@ -183,7 +192,7 @@ async fn http_client_that_leaves_ends_its_guest() {
 #[tokio::test]
 async fn http_guest_releases_its_locks_after_each_request() {
     let runtime = runtime("memory:").await;
-    let guest = load(&runtime, "test-http");
+    let guest = load(&runtime, "test-http").await;
     for _ in 0..2 {
         assert_eq!(tokio::time::timeout(Duration::from_secs(30), get(&guest, "/hold/kept")).await.unwrap(), ok("held"));
     }
@@ -194,8 +203,11 @@ async fn http_guest_releases_its_locks_after_each_request() {
 
 /// The handlers of WASI 0.3 and 0.2, with reuse.
 async fn both_reused() -> (Runtime, [HttpGuest; 4]) {
-    let (runtime, guests) = both().await;
-    (runtime, guests.map(|guest| guest.with_policy(guest.policy().clone().reuse(u32::MAX)).unwrap()))
+    let runtime = runtime("memory:").await;
+    let load = |package| load_under(&runtime, package, limited(CallLimits::default()).reuse(u32::MAX));
+    let (new, old) = ("test-http", "test-http-0-2");
+    let guests = [load(new).await, load(old).await, load(new).await.inline(), load(old).await.inline()];
+    (runtime, guests)
 }
 
 /// How often the instance that gets the next request has been asked this.
@@ -275,17 +287,21 @@ async fn http_guest_goes_on_after_it_has_broken_its_response_off() {
 
 #[tokio::test]
 async fn http_guest_with_reuse_keeps_an_instance_until_its_work_after_the_response_ends() {
-    let (runtime, [guest, ..]) = both_reused().await;
+    let runtime = runtime("memory:").await;
+    let reused = |limits| limited(limits).reuse(u32::MAX);
+    let tenant = unlisted(&runtime, reused(CallLimits::default()));
+    let guest = tenant.load_http(compiled("test-http")).await.unwrap();
     // New settings mean new instances.
     for guest in [guest.with_settings(GuestRun::default()).inline(), guest] {
         let guard = runtime.locks().lock("busy").acquire().await.unwrap();
+        tenant.set_policy(reused(CallLimits::default().http_response(Duration::from_secs(2)))).unwrap();
         assert_eq!(served(&guest).await, 1);
-        let impatient = guest.with_limits(HttpLimits::default().response(Duration::from_secs(2)));
         for path in ["/wait-later/busy", "/wait/busy"] {
-            get(&impatient, path).await;
-            impatient.wait_idle().await;
+            get(&guest, path).await;
             assert_eq!(served(&guest).await, 1, "{path} has timed out");
         }
+        tenant.set_policy(reused(CallLimits::default())).unwrap();
+        assert_eq!(served(&guest).await, 1);
         assert_eq!(get(&guest, "/wait-later/busy").await, ok("later"));
         assert_eq!(get(&guest, "/served").await, ok("1"), "the first instance is still busy");
         guard.release().await.unwrap();
@@ -323,7 +339,7 @@ async fn http_guest_sends_requests_to_allowed_hosts_only() {
     let (other, _) = mirror().await;
     let runtime = runtime("memory:").await;
     let policy = GuestPolicy::default().allow(format!("localhost:{port}").parse().unwrap());
-    let guest = load(&runtime, "test-http").with_policy(policy).unwrap();
+    let guest = load_under(&runtime, "test-http", policy).await;
     let (status, there) = get(&guest, &format!("/fetch/http/localhost:{port}/1000")).await;
     let there = there.unwrap().to_ascii_lowercase();
     assert_eq!((status, there.lines().next()), (200, Some("get /there http/1.1")), "{there}");
@@ -340,7 +356,7 @@ async fn http_guests_use_connections_again() {
     let (port, connections) = mirror().await;
     let runtime = runtime("memory:").await;
     let policy = GuestPolicy::default().allow(format!("localhost:{port}").parse().unwrap());
-    let guest = load(&runtime, "test-http").with_policy(policy).unwrap();
+    let guest = load_under(&runtime, "test-http", policy).await;
     for _ in 0..500 {
         assert_eq!(get(&guest, &format!("/fetch/http/localhost:{port}/1000")).await.0, 200);
     }
@@ -353,7 +369,7 @@ async fn http_request_to_a_server_without_tls_ends_at_its_connect_timeout() {
     let port = silent.local_addr().unwrap().port();
     let runtime = runtime("memory:").await;
     let policy = GuestPolicy::default().allow(format!("localhost:{port}").parse().unwrap());
-    let guest = load(&runtime, "test-http").with_policy(policy).unwrap();
+    let guest = load_under(&runtime, "test-http", policy).await;
     let fetch = format!("/fetch/https/localhost:{port}/200");
     let answer = tokio::time::timeout(Duration::from_secs(20), get(&guest, &fetch)).await.unwrap();
     assert_eq!(answer, (502, Some("ErrorCode::ConnectionTimeout".to_owned())));
@@ -362,7 +378,7 @@ async fn http_request_to_a_server_without_tls_ends_at_its_connect_timeout() {
 #[tokio::test]
 async fn http_guest_that_exits_after_its_response_loses_no_byte() {
     let runtime = runtime("memory:").await;
-    let guest = load(&runtime, "test-http");
+    let guest = load(&runtime, "test-http").await;
     for _ in 0..5 {
         let (status, body) = get(&guest, "/exit-later/2000000").await;
         assert_eq!((status, body.map(|body| body.len())), (200, Some(2_000_000)));
@@ -372,6 +388,6 @@ async fn http_guest_that_exits_after_its_response_loses_no_byte() {
 #[tokio::test]
 async fn component_without_an_http_handler_is_refused() {
     let runtime = runtime("memory:").await;
-    let why = runtime.load_http(bellwether_tests::component("test-probe").unwrap()).unwrap_err().to_string();
+    let why = unlisted(&runtime, GuestPolicy::default()).load_http(compiled("test-probe")).await.unwrap_err().to_string();
     assert!(why.contains("wasi:cli/run") && why.contains("wasi:http/handler@0.3.0"), "{why}");
 }

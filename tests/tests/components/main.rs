@@ -1,9 +1,10 @@
 //! Tests of guests and stages that are components, built from source and run by the library.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-#![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 mod code_cache;
 mod compiled;
+mod fixtures;
+mod former_api;
 mod guest_runs;
 mod guest_sdk;
 mod hostile;

@@ -4,14 +4,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use bellwether::guest::Grant;
-use bellwether::lock::LockOptions;
 use bellwether::runtime::{GuestPolicy, Host, Plugin, Plugins};
 use bellwether::wasmtime::component::HasSelf;
-use bellwether::{GuestError, GuestLimits, Runtime};
+use bellwether::{CallLimits, GuestError, Runtime};
 use bellwether_tests::Server;
 
-use crate::compiled::{code_cache, compiled};
+use crate::compiled::{code_cache, compiled, compiled_bytes};
+use crate::fixtures::{granted, unlisted, within};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -68,14 +67,19 @@ impl wit::RuleImports for Prices {
 type Rule = Plugin<wit::Rule>;
 
 async fn runtime(store: &str) -> (Runtime, Plugins) {
-    let runtime = Runtime::builder().store(store).grant(Grant::all()).code_cache(code_cache()).build().await.unwrap();
+    let runtime = Runtime::builder().store(store).code_cache(code_cache()).build().await.unwrap();
     let plugins = runtime.plugins(|linker| wit::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own)).unwrap();
     (runtime, plugins)
 }
 
+async fn load(runtime: &Runtime, plugins: &Plugins, policy: GuestPolicy) -> Rule {
+    unlisted(runtime, policy).load_plugin_with(plugins, &PLUGIN[..]).await.unwrap()
+}
+
 async fn rule() -> (Runtime, Rule) {
     let (runtime, plugins) = runtime("memory:").await;
-    (runtime, plugins.load(&PLUGIN[..]).unwrap())
+    let rule = load(&runtime, &plugins, granted()).await;
+    (runtime, rule)
 }
 
 async fn misbehave(rule: &Rule, how: &'static str) -> Result<(), GuestError> {
@@ -83,7 +87,7 @@ async fn misbehave(rule: &Rule, how: &'static str) -> Result<(), GuestError> {
 }
 
 async fn is_locked(runtime: &Runtime, name: &str) -> bool {
-    runtime.locks().open(name, LockOptions::default()).unwrap().is_locked().await.unwrap()
+    runtime.locks().lock(name).is_locked().await.unwrap()
 }
 
 #[tokio::test]
@@ -93,8 +97,8 @@ async fn plugin_computes_once_for_all_instances_on_a_server() {
         rule.call(|rule, store| Box::pin(async move { rule.call_total(store, &["pear".to_owned(), "fig".to_owned()]).await }))
             .await
     };
-    let ((_one, here), (_two, there)) = (runtime(&server.url()).await, runtime(&server.url()).await);
-    let (here, there): (Rule, Rule) = (here.load(&PLUGIN[..]).unwrap(), there.load(&PLUGIN[..]).unwrap());
+    let ((one, here), (two, there)) = (runtime(&server.url()).await, runtime(&server.url()).await);
+    let (here, there) = (load(&one, &here, granted()).await, load(&two, &there, granted()).await);
     let before = PRICES.load(Ordering::Relaxed);
     let totals = futures_util::future::join_all((0..64).map(|n| total(if n % 2 == 0 { &here } else { &there }))).await;
     assert!(totals.iter().all(|total| *total == Ok(Ok(7))), "{totals:?}");
@@ -146,11 +150,10 @@ async fn plugin_call_releases_its_locks_however_it_ends() {
 
 #[tokio::test]
 async fn plugin_call_ends_at_its_deadline_and_with_typed_errors() {
-    let (runtime, rule) = rule().await;
+    let (runtime, plugins) = runtime("memory:").await;
+    let rule = load(&runtime, &plugins, granted()).await;
     let _guard = runtime.locks().lock("busy").try_acquire().await.unwrap().unwrap();
-    let deadline = Some(Duration::from_millis(300));
-    let policy = GuestPolicy::default().grant(Grant::all()).limits(GuestLimits { deadline, ..GuestLimits::default() });
-    let limited = rule.with_policy(policy).unwrap();
+    let limited = load(&runtime, &plugins, within(CallLimits::default().deadline(Duration::from_millis(300)))).await;
     for how in ["loop", "wait busy"] {
         let end = misbehave(&limited, how).await;
         assert!(matches!(end, Err(GuestError::Deadline { .. })), "{how}: {end:?}");
@@ -177,15 +180,16 @@ async fn plugin_has_an_instance_for_each_call_unless_one_is_started() {
 #[tokio::test]
 async fn plugin_that_does_not_fit_is_refused_with_both_types() {
     let (runtime, plugins) = runtime("memory:").await;
-    let why = plugins.load::<other_wit::Calls>(&PLUGIN[..]).err().unwrap().to_string();
+    let tenant = unlisted(&runtime, granted());
+    let why = tenant.load_plugin_with::<other_wit::Calls>(&plugins, &PLUGIN[..]).await.err().unwrap().to_string();
     assert!(why.contains("`calls`") && why.contains("u32") && why.contains("string"), "{why}");
-    let why = plugins.load::<other_wit::more::More>(&PLUGIN[..]).err().unwrap().to_string();
+    let why = tenant.load_plugin_with::<other_wit::more::More>(&plugins, &PLUGIN[..]).await.err().unwrap().to_string();
     assert!(why.contains("`more`"), "{why}");
-    let why = runtime.load_plugin::<wit::Rule>(&PLUGIN[..]).err().unwrap().to_string();
+    let why = tenant.load_plugin::<wit::Rule>(&PLUGIN[..]).await.err().unwrap().to_string();
     assert!(why.contains("price"), "the platform's import is missing: {why}");
 
     let waits = r#"(component (import "bellwether:core/lock@0.2.0" (instance (export "wait" (func async)))))"#;
-    let why = plugins.load::<wit::Rule>(wat::parse_str(waits).unwrap()).err().unwrap().to_string();
+    let why = tenant.load_plugin_with::<wit::Rule>(&plugins, wat::parse_str(waits).unwrap()).await.err().unwrap().to_string();
     assert!(why.contains("could not wait") && why.contains("`bellwether:sync@0.2.1`"), "{why}");
 }
 
@@ -194,7 +198,7 @@ async fn plugin_is_replaced_while_it_is_called() {
     let (_runtime, rule) = rule().await;
     let (old, new) = (b"build 1", b"build 2");
     let at = PLUGIN.windows(old.len()).position(|bytes| bytes == old).unwrap();
-    let next = [&PLUGIN[..at], new, &PLUGIN[at + old.len()..]].concat();
+    let next = compiled_bytes([&PLUGIN[..at], new, &PLUGIN[at + old.len()..]].concat());
     let rule = Arc::new(rule);
     let calling = (0..4).map(|_| {
         let rule = Arc::clone(&rule);
@@ -207,9 +211,8 @@ async fn plugin_is_replaced_while_it_is_called() {
         })
     });
     let calling: Vec<_> = calling.collect();
-    assert!(rule.replace(&b"no component"[..]).is_err());
-    let replacing = Arc::clone(&rule);
-    tokio::task::spawn_blocking(move || replacing.replace(next)).await.unwrap().unwrap();
+    assert!(rule.replace_async(&b"no component"[..]).await.is_err());
+    rule.replace_async(next).await.unwrap();
     for task in calling {
         let builds = task.await.unwrap();
         assert!(builds.is_sorted() && builds.iter().all(|build| build.starts_with("build ")), "{builds:?}");
@@ -250,9 +253,10 @@ impl meeting_wit::MeetingImports for Place {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_calls_of_plugins_are_in_progress_at_once() {
-    let runtime = Runtime::builder().build().await.unwrap();
+    let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
     let plugins = runtime.plugins(|linker| meeting_wit::Meeting::add_to_linker::<_, HasSelf<Place>>(linker, Host::own)).unwrap();
-    let plugin = plugins.load::<meeting_wit::Meeting>(wat::parse_str(MEETING).unwrap()).unwrap();
+    let tenant = unlisted(&runtime, granted());
+    let plugin = tenant.load_plugin_with::<meeting_wit::Meeting>(&plugins, wat::parse_str(MEETING).unwrap()).await.unwrap();
     let calls = (0..10_000).map(|_| {
         let plugin = plugin.clone();
         tokio::spawn(async move { plugin.call(|meeting, store| Box::pin(meeting.call_come(store))).await })

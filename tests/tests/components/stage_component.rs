@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use bellwether::cache::{CacheOptions, Caches};
+use bellwether::cache::Caches;
 use bellwether::envelope::{Envelope, StageId};
 use bellwether::error::{Error, Invalid, StageFault, StageKind};
 use bellwether::stage::component::{CodeCache, INLINE, StageComponent, StageEngine, StageEngineOptions, StageLimits};
@@ -220,9 +220,8 @@ async fn is_leaked(component: &StageComponent) -> bool {
     let stages = Stages::builtin().with_compressor("odd", component.compressor().unwrap()).unwrap();
     let store = Arc::new(MemoryStore::new());
     let caches = Caches::new(store.clone()).with_stages(stages);
-    let options = CacheOptions { serializer: "none".into(), compressor: "odd".into(), ..CacheOptions::default() };
     for (tenant, value) in [("one", "last the secret of one"), ("two", "last a text that is longer than the secret")] {
-        let cache = caches.with_tenant(tenant).open("pages", Some(options.clone())).unwrap();
+        let cache = caches.with_tenant(tenant).cache("pages").serializer("none").compressor("odd").open().unwrap();
         cache.set_bytes(tenant, value.as_bytes(), None).await.unwrap();
     }
     store.get("cache:pages:two").await.unwrap().unwrap().ends_with(b"the secret of one")
@@ -380,8 +379,7 @@ async fn dropped_stage_frees_its_places() {
 async fn cache_rejects_stage_output_that_is_not_cbor() {
     let stages = Stages::builtin().with_compressor("odd", load(limits()).compressor().unwrap()).unwrap();
     let store = Arc::new(MemoryStore::new());
-    let options = CacheOptions { compressor: "odd".into(), ..CacheOptions::default() };
-    let cache = Caches::new(store.clone()).with_stages(stages).open("pages", Some(options)).unwrap();
+    let cache = Caches::new(store.clone()).with_stages(stages).cache("pages").compressor("odd").open().unwrap();
     let envelope =
         Envelope { compressed: true, serializer: StageId::CBOR, compressor: StageId::named("odd"), ..Envelope::default() };
     let put = async |payload: &[u8]| {
@@ -471,12 +469,14 @@ fn code_cache_is_used_for_a_known_component() {
     let directory = tempfile::tempdir().unwrap();
     let code_cache = CodeCache::Directory(directory.path().join("made/if/need/be"));
     let options = StageEngineOptions { code_cache, ..StageEngineOptions::default() };
+    // The smallest component that has all three stages.
+    let wasm = std::fs::read(bellwether_tests::component("test-stages-v0-1").unwrap()).unwrap();
     let first = StageEngine::new(&options).unwrap();
-    first.load("misbehaving", &WASM, limits()).unwrap();
+    first.load("small", &wasm, limits()).unwrap();
     assert_eq!(first.code_cache_hits(), 0);
     drop(first);
     let second = StageEngine::new(&options).unwrap();
-    let stage = second.load("misbehaving", &WASM, limits()).unwrap();
+    let stage = second.load("small", &wasm, limits()).unwrap();
     assert_eq!(second.code_cache_hits(), 1);
     assert!(stage.identity().is_some() && stage.serializer().is_some() && stage.compressor().is_some());
 }

@@ -3,41 +3,44 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheOptions, Caches, EntryDetails, EntryForm, Found, FoundEntry, Herd, Ttl};
+use bellwether::cache::{Cache, CacheSettings, Caches, EntryDetails, EntryForm, Found, FoundEntry, Herd, Ttl};
 use bellwether::error::{Corrupt, Error, StageKind};
 use bellwether::stage::Stages;
 use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptions, StageLimits};
 use bellwether::store::memory::MemoryStore;
 use bellwether::store::{Entry, EntryStore, Store, StoreBuilder};
-use bellwether_tests::{Server, component};
+use bellwether_tests::Server;
 use bytes::Bytes;
 
-use crate::compiled::code_cache;
+use crate::compiled::{code_cache, compiled, compiled_bytes};
 
 const KEY: &str = "cache:pages:pages/a/0";
 
 /// A stage of all three kinds, in one of several builds that do the same.
 fn build(number: u8) -> StageComponent {
-    let mut wasm = std::fs::read(component("test-stages-v0-1").unwrap()).unwrap();
-    // A custom section, as tools add it, with an empty name and the number.
-    wasm.extend([0, 2, 0, number]);
+    let mut wasm = std::fs::read(compiled("test-stages-v0-1")).unwrap();
+    if number > 1 {
+        // A custom section, as tools add it, with an empty name and the number.
+        wasm.extend([0, 2, 0, number]);
+        wasm = compiled_bytes(wasm);
+    }
     let engine = StageEngine::new(&StageEngineOptions { code_cache: code_cache(), reserved: 0 }).unwrap();
     engine.load("old", &wasm, StageLimits::default()).unwrap()
 }
 
 /// The cache of a process that uses the component for all three stages.
-fn open(store: Arc<dyn Store>, component: &StageComponent, options: CacheOptions) -> Cache {
+fn open(store: Arc<dyn Store>, component: &StageComponent, settings: CacheSettings) -> Cache {
     let stages = Stages::builtin().with_identity("old", component.identity().unwrap()).unwrap();
     let stages = stages.with_serializer("old", component.serializer().unwrap()).unwrap();
     let stages = stages.with_compressor("old", component.compressor().unwrap()).unwrap();
-    let options = CacheOptions { identity: "old".into(), serializer: "old".into(), compressor: "old".into(), ..options };
-    Caches::new(store).with_stages(stages).open("pages", Some(options)).unwrap()
+    let settings = settings.identity("old").serializer("old").compressor("old");
+    Caches::new(store).with_stages(stages).cache("pages").settings(settings).open().unwrap()
 }
 
 #[tokio::test]
 async fn entry_of_another_build_is_reported_unless_the_format_is_the_same() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
-    let of = |component: &StageComponent| open(store.clone(), component, CacheOptions::default());
+    let of = |component: &StageComponent| open(store.clone(), component, CacheSettings::default());
     let (first, second) = (build(1), build(2));
     of(&first).set("a", &1, None).await.unwrap();
     assert_eq!(of(&first).get("a").await.unwrap(), Some(1));
@@ -70,7 +73,7 @@ async fn entries_of_former_programs_stay_readable_by_any_build() {
     for (bytes, value) in FORMER {
         store.set(&Entry { key: KEY.to_owned(), bytes: Bytes::from_static(bytes) }, None).await.unwrap();
         for component in [build(1), build(2).format("2")] {
-            let cache = open(store.clone(), &component, CacheOptions::default());
+            let cache = open(store.clone(), &component, CacheSettings::default());
             assert_eq!(cache.get::<String>("a").await.unwrap().as_deref(), Some(value));
         }
     }
@@ -80,15 +83,12 @@ async fn entries_of_former_programs_stay_readable_by_any_build() {
 async fn entries_of_components_are_refreshed_and_invalidated_on_a_server() {
     let server = Server::start().unwrap();
     let (component, herd) = (build(1), Duration::from_secs(5));
-    let options = CacheOptions {
-        expire: Some(Duration::from_millis(300)),
-        herd: Some(Herd { herd_timeout: herd, extend_timeout: herd }),
-        ..CacheOptions::default()
-    };
+    let settings =
+        CacheSettings::default().expire(Duration::from_millis(300)).herd(Herd { herd_timeout: herd, extend_timeout: herd });
     let mut caches = Vec::new();
     for _ in 0..2 {
         let store = StoreBuilder::new(server.url()).open().await.unwrap();
-        caches.push(open(store, &component, options.clone()).with_tags(["t"]).unwrap());
+        caches.push(open(store, &component, settings.clone()).with_tags(["t"]).unwrap());
     }
     let [one, other] = &caches[..] else { unreachable!() };
     assert_eq!(one.get_or_insert_with("a", async || 1).await.unwrap(), 1);

@@ -4,18 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use bellwether::cache::{Cache, CacheOptions};
+use bellwether::cache::Cache;
 use bellwether::envelope::digests;
 use bellwether::error::{Corrupt, Error, Invalid};
-use bellwether::runtime::Wasm;
+use bellwether::runtime::{StageOptions, StoreChoice, Wasm};
 use bellwether::store::EntryStore;
 use bellwether::store::memory::MemoryStore;
 use bellwether::{Runtime, RuntimeBuilder};
-use bellwether_tests::component;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::compiled::code_cache;
+use crate::compiled::{code_cache, compiled, compiled_bytes};
 
 /// The value that the stages of [`build`] can store.
 const VALUE: [u8; 100] = [0; 100];
@@ -97,8 +96,7 @@ fn builder() -> RuntimeBuilder {
 }
 
 fn open(runtime: &Runtime, stage: &str) -> Cache {
-    let options = CacheOptions { serializer: stage.into(), compressor: stage.into(), ..CacheOptions::default() };
-    runtime.caches().open("pages", Some(options)).unwrap()
+    runtime.caches().cache("pages").serializer(stage).compressor(stage).open().unwrap()
 }
 
 /// The builds that serialized and compressed an entry, and the format that its label says.
@@ -113,7 +111,12 @@ async fn written_by(store: &MemoryStore, key: &str) -> ([u8; 2], String) {
 #[tokio::test]
 async fn replaced_stage_is_used_by_open_caches() {
     let store = Arc::new(MemoryStore::new());
-    let runtime = builder().opened_store(store.clone()).stage("mine", wasm(1)).stage_format("a").build().await.unwrap();
+    let runtime = builder()
+        .store(StoreChoice::Opened(store.clone()))
+        .stage_with("mine", wasm(1), StageOptions::default().format("a"))
+        .build()
+        .await
+        .unwrap();
     let native = open(&runtime, "mine");
     let tenant = open(&runtime, "mine");
     native.set_bytes("one", &VALUE, None).await.unwrap();
@@ -138,10 +141,15 @@ async fn replaced_stage_is_used_by_open_caches() {
 #[tokio::test]
 async fn stage_stays_as_it_is_if_the_new_build_cannot_replace_it() {
     let store = Arc::new(MemoryStore::new());
-    let runtime = builder().opened_store(store.clone()).stage("mine", wasm(1)).build().await.unwrap();
+    let runtime = builder()
+        .store(StoreChoice::Opened(store.clone()))
+        .stage_with("mine", wasm(1), StageOptions::default())
+        .build()
+        .await
+        .unwrap();
     let cache = open(&runtime, "mine");
     cache.set_bytes("a", &VALUE, None).await.unwrap();
-    let only_lz4 = component("example-lz4").unwrap();
+    let only_lz4 = compiled("example-lz4");
     for (name, wasm, expected) in [
         ("mine", Wasm::named("bad", &b"\0asm"[..]), "cut off"),
         ("mine", Wasm::from(only_lz4), "exports no serializer, which caches may use"),
@@ -195,7 +203,12 @@ fn cbor(bytes: &[u8]) -> Bytes {
 async fn operations_in_flight_never_mix_two_builds() {
     assert_eq!(cbor(&VALUE).len(), CBOR);
     let store = Arc::new(MemoryStore::new());
-    let runtime = builder().opened_store(store.clone()).stage("mine", wasm(0)).stage_format("a").build().await.unwrap();
+    let runtime = builder()
+        .store(StoreChoice::Opened(store.clone()))
+        .stage_with("mine", wasm(0), StageOptions::default().format("a"))
+        .build()
+        .await
+        .unwrap();
     let cache = open(&runtime, "mine");
     let replace = async {
         for number in 1..=60 {
@@ -212,31 +225,30 @@ async fn operations_in_flight_never_mix_two_builds() {
     assert!(calls > 100, "{calls} calls");
 }
 
-/// Another build of a component: with a custom section, it is another file that does the same.
-fn rebuilt(wasm: &[u8], number: u8) -> Wasm {
-    Wasm::named(format!("build {number}"), [wasm, &[0, 3, 1, b'n', number]].concat())
+/// Two builds of a component. With a custom section, the second is another file that does the same.
+fn two_builds(package: &'static str) -> [Wasm; 2] {
+    let first = std::fs::read(compiled(package)).unwrap();
+    let second = compiled_bytes([&first[..], &[0, 2, 1, b'n']].concat());
+    [Wasm::named("build 0", first), Wasm::named("build 1", second)]
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn components_written_in_rust_are_replaced_under_load() {
     const TEXT: &[u8] = &[b'x'; 3000];
-    let [msgpack, lz4] = ["example-msgpack", "example-lz4"].map(|name| std::fs::read(component(name).unwrap()).unwrap());
+    let [msgpack, lz4] = ["example-msgpack", "example-lz4"].map(two_builds);
     let runtime = builder()
-        .stage("msgpack", rebuilt(&msgpack, 0))
-        .stage_format("1")
-        .stage("lz4", rebuilt(&lz4, 0))
-        .stage_format("1")
+        .stage_with("msgpack", msgpack[0].clone(), StageOptions::default().format("1"))
+        .stage_with("lz4", lz4[0].clone(), StageOptions::default().format("1"))
         .build()
         .await
         .unwrap();
-    let options = CacheOptions { serializer: "msgpack".into(), compressor: "lz4".into(), ..CacheOptions::default() };
-    let cache = runtime.caches().with_tenant("guest").open("pages", Some(options)).unwrap();
+    let cache = runtime.caches().with_tenant("guest").cache("pages").serializer("msgpack").compressor("lz4").open().unwrap();
     let replace = async {
         for number in 1..=10 {
-            let number = number % 3;
+            let number = number % 2;
             tokio::try_join!(
-                runtime.replace_stage("msgpack", rebuilt(&msgpack, number)),
-                runtime.replace_stage("lz4", rebuilt(&lz4, number))
+                runtime.replace_stage("msgpack", msgpack[number].clone()),
+                runtime.replace_stage("lz4", lz4[number].clone())
             )
             .unwrap();
         }
@@ -247,7 +259,7 @@ async fn components_written_in_rust_are_replaced_under_load() {
 
 #[tokio::test]
 async fn operation_goes_on_with_the_new_build_if_only_that_can_read_the_entry() {
-    let runtime = builder().stage("mine", wasm(1)).stage_format("a").build().await.unwrap();
+    let runtime = builder().stage_with("mine", wasm(1), StageOptions::default().format("a")).build().await.unwrap();
     let cache = open(&runtime, "mine");
     let Ok(bellwether::cache::Found::Vacant(vacancy)) = cache.lookup::<u8>("k", Duration::ZERO).await else { panic!() };
     let waiting = tokio::spawn({
@@ -271,6 +283,8 @@ fn resident() -> u64 {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn replaced_stages_leave_no_memory_behind() {
+    // Fills the code cache for the child process.
+    two_builds("example-lz4");
     let program = std::env::current_exe().unwrap();
     let test = "stage_replacement::memory_of_a_hundred_builds";
     let done = std::process::Command::new(program).args(["--exact", test, "--ignored", "--nocapture"]).output().unwrap();
@@ -281,14 +295,13 @@ fn replaced_stages_leave_no_memory_behind() {
 #[tokio::test]
 #[ignore = "child process, because the other tests use memory too"]
 async fn memory_of_a_hundred_builds() {
-    let lz4 = std::fs::read(component("example-lz4").unwrap()).unwrap();
-    let runtime = builder().stage("lz4", rebuilt(&lz4, 0)).stage_format("1").build().await.unwrap();
-    let options = CacheOptions { compressor: "lz4".into(), ..CacheOptions::default() };
-    let cache = runtime.caches().open("pages", Some(options)).unwrap();
+    let lz4 = two_builds("example-lz4");
+    let runtime = builder().stage_with("lz4", lz4[0].clone(), StageOptions::default().format("1")).build().await.unwrap();
+    let cache = runtime.caches().cache("pages").compressor("lz4").open().unwrap();
     let mut after = Vec::new();
     for number in 0..150 {
         // The code of two builds is found in the code cache, so that nothing but the replacement is measured.
-        runtime.replace_stage("lz4", rebuilt(&lz4, number % 2)).await.unwrap();
+        runtime.replace_stage("lz4", lz4[number % 2].clone()).await.unwrap();
         cache.set_bytes("a", &[b'x'; 3000], None).await.unwrap();
         assert_eq!(cache.get_bytes("a").await.unwrap().unwrap().len(), 3000);
         after.push(resident());

@@ -4,14 +4,15 @@ use std::path::{Path, PathBuf};
 
 use bellwether::cache::{Cache, Caches, EnvelopeChoice};
 use bellwether::error::{Corrupt, Error};
-use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, StageSettings};
+use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, StageSettings, StoreChoice};
 use bellwether::stage::component::{StageComponent, StageEngine, StageEngineOptions};
 use bellwether::store::memory::MemoryStore;
 use bellwether::{Runtime, RuntimeBuilder};
-use bellwether_tests::{Cluster, component};
+use bellwether_tests::component;
 use bytes::Bytes;
 
 use crate::compiled::{code_cache, compiled};
+use crate::fixtures::CLUSTER;
 
 fn zstd() -> PathBuf {
     compiled("stage-zstd")
@@ -52,7 +53,7 @@ fn stage_settings_that_are_invalid_fail_the_load_without_their_value() {
         (zstd(), secret("levle"), "there is no setting `levle`: choose from `level`, `dictionary`"),
         (zstd(), StageSettings::default().file("dictionary", "missing.dict"), "whose file missing.dict cannot be read"),
         (component("stage-protobuf").unwrap(), StageSettings::default(), "`descriptor_set` is missing"),
-        (component("test-stages-v0-1").unwrap(), secret("level"), "takes no settings: leave out `level`"),
+        (compiled("test-stages-v0-1"), secret("level"), "takes no settings: leave out `level`"),
     ] {
         let why = load(&file, StageLimits::default(), &settings).unwrap_err().to_string();
         assert!(why.contains(expected) && !why.contains("secret"), "{why}");
@@ -65,8 +66,9 @@ fn stage_settings_that_are_invalid_fail_the_load_without_their_value() {
 async fn stage_settings_are_part_of_the_format() {
     let store = std::sync::Arc::new(MemoryStore::new());
     let open = async |options: StageOptions| -> Cache {
-        let runtime = builder().opened_store(store.clone()).stage_with("zstd", zstd(), options).build().await.unwrap();
-        runtime.caches().open("records", None).unwrap()
+        let runtime =
+            builder().store(StoreChoice::Opened(store.clone())).stage_with("zstd", zstd(), options).build().await.unwrap();
+        runtime.caches().cache("records").open().unwrap()
     };
     for named in [|options| options, |options: StageOptions| options.format("1")] {
         open(named(with_dictionary("order"))).await.set("a", &record("order", 1), None).await.unwrap();
@@ -86,7 +88,7 @@ async fn stage_settings_outlive_their_file_and_the_build() {
     let options = StageOptions::default().settings(StageSettings::default().file("dictionary", file.path())).format("1");
     let runtime = builder().stage_with("zstd", zstd(), options.by_default(true)).build().await.unwrap();
     drop(file);
-    let records = runtime.caches().open("records", None).unwrap();
+    let records = runtime.caches().cache("records").open().unwrap();
     records.set("a", &record("order", 1), None).await.unwrap();
     runtime.replace_stage("zstd", zstd()).await.unwrap();
     assert_eq!(records.get("a").await, Ok(Some(record("order", 1))));
@@ -94,8 +96,7 @@ async fn stage_settings_outlive_their_file_and_the_build() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stage_settings_of_two_tenants_stay_apart_on_a_cluster() {
-    let cluster = Cluster::start().unwrap();
-    let runtime = builder().store(cluster.url()).build().await.unwrap();
+    let runtime = builder().store(CLUSTER.url()).build().await.unwrap();
     let mut tenants = Vec::new();
     for subject in ["order", "invoice"] {
         let tenant = runtime.tenant(subject, GuestPolicy::default()).unwrap();

@@ -49,7 +49,7 @@ async fn key_content_is_canonical_and_null_is_a_value() {
 async fn guest_and_host_share_entries() {
     let (runtime, guest) = probe().await;
     assert_eq!(run(&guest, "cache set shared key from-the-guest").await.lines(), ["Ok(())"]);
-    let cache = runtime.caches().open("shared", None).unwrap();
+    let cache = runtime.caches().cache("shared").open().unwrap();
     assert_eq!(cache.get::<String>("key").await.unwrap().as_deref(), Some("from-the-guest"));
     cache.set("key", "native", None).await.unwrap();
     let ran = run(&guest, "cache get shared key").await;
@@ -99,9 +99,9 @@ async fn guest_selects_the_stages_of_a_cache() {
 
 #[tokio::test]
 async fn guest_cannot_replace_a_stage_that_the_platform_pins() {
-    use bellwether::cache::{CachePolicy, Pins};
-    let policy = CachePolicy { pins: Pins { serializer: true, ..Pins::default() }, ..CachePolicy::default() };
-    let (_runtime, guest) = load(builder().cache_policy(policy)).await;
+    use bellwether::cache::{CacheSettings, Pinned};
+    let pinned = CacheSettings::default().pin([Pinned::Serializer]);
+    let (_runtime, guest) = load(builder().cache_defaults(pinned)).await;
     let ran = run(&guest, "cache stages default json default").await;
     assert!(ran.lines()[0].starts_with("open Error::Denied(\"the platform pins serializer to "), "{ran:?}");
     assert_eq!(run(&guest, "cache stages default default none").await.lines(), ["set Ok(())", "get Ok(true)"]);

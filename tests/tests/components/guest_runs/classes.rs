@@ -67,8 +67,8 @@ async fn lock_class_is_notified_of_each_release() {
 #[tokio::test]
 async fn lock_of_a_class_excludes_locks_without_one() {
     let (noted, runtime, guest) = noted().await;
-    let native = runtime.locks().open_as("noted", "a", Some("native"), LockOptions::default()).unwrap();
-    let guard = native.acquire(bellwether::clock::Wait::None).await.unwrap().unwrap();
+    let native = runtime.locks().lock("a").class("noted", Some("native"));
+    let guard = native.try_acquire().await.unwrap().unwrap();
     assert_eq!(run(&guest, "lock try a").await.lines(), ["Ok(false)"]);
     let (ran, released) = tokio::join!(run(&guest, "class noted a release guest"), guard.release());
     released.unwrap();
@@ -89,7 +89,7 @@ async fn lock_class_rejection_contains_its_own_reason() {
 
 #[tokio::test]
 async fn lock_class_must_be_registered_and_granted() {
-    let (_noted, _runtime, guest) = noted().await;
+    let (_noted, runtime, guest) = noted().await;
     assert_eq!(
         run(&guest, "class knotted a release").await.lines(),
         ["Error::Invalid(\"no lock class is registered as \\\"knotted\\\": the registered ones are `noted`\")"]
@@ -97,12 +97,12 @@ async fn lock_class_must_be_registered_and_granted() {
     let plain = Grant { locks: Names::All, ..Grant::none() };
     for class in ["noted", "knotted"] {
         assert_eq!(
-            run_with(&guest, &format!("class {class} a release"), GuestRun::default().grant(plain.clone())).await.lines(),
+            run_under(&runtime, &format!("class {class} a release"), GuestPolicy::default().grant(plain.clone())).await.lines(),
             [format!("Error::Denied(\"the lock class \\\"{class}\\\" is not granted to this guest: ask the platform for it\")")]
         );
     }
     let others = Grant { lock_classes: Names::All, locks: Names::matching(["b"]).unwrap(), ..Grant::none() };
-    let ran = run_with(&guest, "class noted a release", GuestRun::default().grant(others)).await;
+    let ran = run_under(&runtime, "class noted a release", GuestPolicy::default().grant(others)).await;
     assert!(ran.lines()[0].starts_with("Error::Denied(\"the lock \\\"a\\\""), "{ran:?}");
     let long = format!("class noted a release {}", "n".repeat(1025));
     assert_eq!(run(&guest, &long).await.lines(), ["Error::Limit(\"the note has 1025 bytes, and at most 1024 are allowed\")"]);

@@ -1,12 +1,17 @@
 //! Files that are not guests, and the errors for them.
 
+use bellwether::Tenant;
 use bellwether::runtime::Wasm;
 
 use super::*;
 
+async fn tenant() -> Tenant {
+    unlisted(&builder().build().await.unwrap(), granted())
+}
+
 async fn refusal(bytes: &[u8]) -> String {
-    let runtime = builder().build().await.unwrap();
-    runtime.load(Wasm::named("bad.wasm", bytes.to_vec())).unwrap_err().to_string()
+    let tenant = tenant().await;
+    tenant.load(Wasm::named("bad.wasm", bytes.to_vec())).await.unwrap_err().to_string()
 }
 
 async fn refusal_of_text(text: &str) -> String {
@@ -43,8 +48,8 @@ async fn error_for_a_file_that_is_no_component_explains_how_to_build_one() {
     let mut component = wat::parse_str(command("")).unwrap();
     component.truncate(component.len() - 9);
     assert_says(&refusal(&component).await, &["is damaged or cut off", "copy it or build it again"]);
-    let runtime = builder().build().await.unwrap();
-    assert_says(&runtime.load("no/such.wasm").unwrap_err().to_string(), &["no/such.wasm", "cannot be read"]);
+    let tenant = tenant().await;
+    assert_says(&tenant.load("no/such.wasm").await.unwrap_err().to_string(), &["no/such.wasm", "cannot be read"]);
 }
 
 #[tokio::test]
@@ -79,8 +84,8 @@ async fn error_for_an_unknown_import_names_it() {
 
 #[tokio::test]
 async fn synchronous_command_runs_unless_it_has_to_wait() {
-    let runtime = builder().build().await.unwrap();
-    let guest = runtime.load(Wasm::named("good.wasm", wat::parse_str(command("")).unwrap())).unwrap();
+    let tenant = tenant().await;
+    let guest = tenant.load(Wasm::named("good.wasm", wat::parse_str(command("")).unwrap())).await.unwrap();
     assert!(guest.run(GuestRun::default()).await.unwrap().success());
 
     let waits = command(
@@ -120,8 +125,8 @@ async fn guest_can_import_every_package_that_is_accepted() {
         ("bellwether:sync/lock@0.2.1", resource("lock")),
     ];
     let imports = imports.map(|(name, item)| format!(r#"(import "{name}" (instance {item}))"#)).concat();
-    let runtime = builder().build().await.unwrap();
-    let guest = runtime.load(Wasm::named("all.wasm", wat::parse_str(command(&imports)).unwrap())).unwrap();
+    let tenant = tenant().await;
+    let guest = tenant.load(Wasm::named("all.wasm", wat::parse_str(command(&imports)).unwrap())).await.unwrap();
     assert!(guest.run(GuestRun::default()).await.unwrap().success());
 }
 
@@ -138,14 +143,14 @@ async fn guest_is_replaced_while_it_runs() {
         );
         wat::parse_str(text).unwrap()
     };
-    let limits = GuestLimits { deadline: Some(Duration::from_secs(2)), ..GuestLimits::default() };
-    let runtime = builder().build().await.unwrap();
-    let guest = runtime.load(build("(loop (br 0))")).unwrap();
-    let mut running = Box::pin(guest.run(GuestRun::default().limits(limits)));
+    let limits = CallLimits::default().deadline(Duration::from_secs(2));
+    let tenant = unlisted(&builder().build().await.unwrap(), within(limits));
+    let guest = tenant.load(build("(loop (br 0))")).await.unwrap();
+    let mut running = Box::pin(guest.run(GuestRun::default()));
     assert!(tokio::time::timeout(Duration::from_millis(100), running.as_mut()).await.is_err());
 
-    assert!(guest.replace(&b"no component"[..]).is_err());
-    guest.clone().replace(build("")).unwrap();
+    assert!(guest.replace_async(&b"no component"[..]).await.is_err());
+    guest.clone().replace_async(build("")).await.unwrap();
     assert!(guest.run(GuestRun::default()).await.unwrap().success());
     assert!(matches!(running.await, Err(GuestError::Deadline { .. })), "it ends with the build that it began with");
 }

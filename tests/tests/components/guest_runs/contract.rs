@@ -18,9 +18,10 @@ impl LockClass for PlainClass {
 /// Loads the guest into a runtime with these lines of configuration.
 async fn load_contract(store: &str, settings: &str) -> (Runtime, Guest) {
     let config = Config::parse(&format!("version = 1\n{settings}")).unwrap().with_store(store);
-    let builder = config.into_builder().unwrap().grant(Grant::all()).code_cache(code_cache());
+    let policy = config.guest_policy().clone().grant(Grant::all());
+    let builder = config.into_builder().unwrap().code_cache(code_cache());
     let runtime = builder.lock_class("audited", std::sync::Arc::new(PlainClass)).build().await.unwrap();
-    let guest = runtime.load(bellwether_tests::component("test-contract").unwrap()).unwrap();
+    let guest = unlisted(&runtime, policy).load(compiled("test-contract")).await.unwrap();
     (runtime, guest)
 }
 

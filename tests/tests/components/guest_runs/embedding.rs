@@ -1,12 +1,13 @@
 //! A host with its own linker and store data, like that of an embedder.
 
-use bellwether::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, Quotas, add_to_linker};
+use bellwether::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, add_to_linker};
 use bellwether::runtime::{GuestLimiter, GuestMeter};
 use bellwether::store::memory::MemoryStore;
 use bellwether::{Caches, Locks};
 use std::sync::Arc;
 use wasmtime::component::{Component, Linker, ResourceTable};
-use wasmtime::{Config, Engine, Store};
+use wasmtime::{Config, Engine, OptLevel, RegallocAlgorithm, Store};
+use wasmtime_wasi::p2::pipe::MemoryOutputPipe;
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 
 use super::*;
@@ -29,26 +30,35 @@ impl BellwetherView for State {
     }
 }
 
-#[tokio::test]
-async fn bellwether_interfaces_can_be_added_to_any_linker() {
-    let mut config = Config::new();
-    config.wasm_component_model_async(true);
-    let engine = Engine::new(&config).unwrap();
-    let mut linker = Linker::<State>::new(&engine);
+/// Runs the guest `probe` with this context, and returns what it has printed.
+pub(crate) async fn run_embedded(bellwether: BellwetherCtx, args: &str) -> String {
+    static COMPONENT: LazyLock<Component> = LazyLock::new(|| {
+        let mut config = Config::new();
+        // The code cache has nothing for this engine, so it compiles in the quickest way.
+        config.cranelift_opt_level(OptLevel::None).cranelift_regalloc_algorithm(RegallocAlgorithm::SinglePass);
+        Component::from_file(&Engine::new(config.wasm_component_model_async(true)).unwrap(), &*PROBE).unwrap()
+    });
+    let mut linker = Linker::<State>::new(COMPONENT.engine());
     wasmtime_wasi::p2::add_to_linker_async(&mut linker).unwrap();
     wasmtime_wasi::p3::add_to_linker(&mut linker).unwrap();
     add_to_linker(&mut linker).unwrap();
 
-    let memory = Arc::new(MemoryStore::new());
-    let (locks, caches) = (Locks::new(memory.clone()), Caches::new(memory));
-    let bellwether = BellwetherCtx::new(locks, caches.clone(), Grant::all(), Quotas::default());
-    let wasi = WasiCtx::builder().args(&["probe", "cache", "set", "mine", "key", "value"]).build();
-    let mut store = Store::new(&engine, State { table: ResourceTable::new(), wasi, bellwether });
-    let component = Component::from_file(&engine, &*PROBE).unwrap();
-    let command = wasmtime_wasi::p3::bindings::Command::instantiate_async(&mut store, &component, &linker).await.unwrap();
+    let (args, stdout) = (args.split_whitespace().collect::<Vec<_>>(), MemoryOutputPipe::new(4096));
+    let wasi = WasiCtx::builder().arg("probe").args(&args).stdout(stdout.clone()).build();
+    let mut store = Store::new(COMPONENT.engine(), State { table: ResourceTable::new(), wasi, bellwether });
+    let command = wasmtime_wasi::p3::bindings::Command::instantiate_async(&mut store, &COMPONENT, &linker).await.unwrap();
     let end = store.run_concurrent(async |store| command.wasi_cli_run().call_run(store).await).await;
     assert_eq!(end.unwrap().unwrap(), Ok(()));
-    assert_eq!(caches.open("mine", None).unwrap().get::<String>("key").await.unwrap().as_deref(), Some("value"));
+    String::from_utf8(stdout.contents().into()).unwrap()
+}
+
+#[tokio::test]
+async fn bellwether_interfaces_can_be_added_to_any_linker() {
+    let memory = Arc::new(MemoryStore::new());
+    let (locks, caches) = (Locks::new(memory.clone()), Caches::new(memory));
+    let bellwether = BellwetherCtx::with_limits(locks, &caches, Grant::all(), &CallLimits::default());
+    run_embedded(bellwether, "cache set mine key value").await;
+    assert_eq!(caches.cache("mine").open().unwrap().get::<String>("key").await.unwrap().as_deref(), Some("value"));
 }
 
 struct Limited {
@@ -56,12 +66,12 @@ struct Limited {
 }
 
 /// Runs `main` of a core module in a store of the platform's own.
-async fn run_limited(limits: GuestLimits, body: &str) -> Result<(), GuestError> {
+async fn run_limited(limits: CallLimits, body: &str) -> Result<(), GuestError> {
     let engine = Engine::new(Config::new().epoch_interruption(true)).unwrap();
     let text = format!("(module (memory 1) (func (export \"main\") {body}))");
     let module = wasmtime::Module::new(&engine, wat::parse_str(text).unwrap()).unwrap();
     let limiter = GuestLimiter::new(&engine).unwrap();
-    let store = Store::new(&engine, Limited { meter: GuestMeter::new(limits) });
+    let store = Store::new(&engine, Limited { meter: GuestMeter::with_limits(&limits) });
     let end = limiter.run(
         "main.wasm",
         store,
@@ -80,9 +90,9 @@ async fn run_limited(limits: GuestLimits, body: &str) -> Result<(), GuestError> 
 
 #[tokio::test]
 async fn platform_with_its_own_linker_applies_the_same_limits() {
-    let limits = GuestLimits { deadline: Some(Duration::from_millis(200)), memory: 1 << 20, ..GuestLimits::default() };
-    assert_eq!(run_limited(limits.clone(), "").await, Ok(()));
-    let looping = run_limited(limits.clone(), "(loop br 0)").await;
+    let limits = CallLimits::default().deadline(Duration::from_millis(200)).memory(1 << 20);
+    assert_eq!(run_limited(limits, "").await, Ok(()));
+    let looping = run_limited(limits, "(loop br 0)").await;
     assert!(matches!(&looping, Err(GuestError::Deadline { guest, .. }) if guest == "main.wasm"), "{looping:?}");
     let growing = run_limited(limits, "(if (i32.eq (memory.grow (i32.const 16)) (i32.const -1)) (then unreachable))").await;
     assert!(matches!(growing, Err(GuestError::Memory { max: 1_048_576, .. })), "{growing:?}");

@@ -4,13 +4,13 @@ use std::net::TcpListener;
 
 use bellwether::config::Config;
 use bellwether::guest::{Directory, Names};
-use bellwether::runtime::{AllowedHost, GuestPolicy};
+use bellwether::runtime::AllowedHost;
 
 use super::*;
 
 #[tokio::test]
 async fn guest_without_a_grant_has_no_rights() {
-    let (_runtime, guest) = load(builder().grant(Grant::none())).await;
+    let guest = load_under(&builder().build().await.unwrap(), GuestPolicy::default()).await;
     assert_eq!(
         run(&guest, "lock open a").await.lines(),
         ["Err(Error::Denied(\"the lock \\\"a\\\" is not granted to this guest: ask the platform for it\"))"]
@@ -25,12 +25,11 @@ async fn guest_without_a_grant_has_no_rights() {
 async fn grant_names_locks_and_caches_by_patterns() {
     let grant =
         Grant { locks: Names::matching(["jobs-*"]).unwrap(), caches: Names::matching(["pages"]).unwrap(), ..Grant::none() };
-    let (_runtime, guest) = load(builder().grant(Grant::none())).await;
-    let granted = || GuestRun::default().grant(grant.clone());
-    assert_eq!(run_with(&guest, "lock open jobs-7", granted()).await.lines(), ["Ok(())"]);
-    assert!(run_with(&guest, "lock open job", granted()).await.lines()[0].starts_with("Err(Error::Denied("));
-    assert_eq!(run_with(&guest, "cache open pages", granted()).await.lines(), ["Ok(())"]);
-    assert!(run_with(&guest, "cache open pages2", granted()).await.lines()[0].starts_with("Err(Error::Denied("));
+    let guest = load_under(&builder().build().await.unwrap(), GuestPolicy::default().grant(grant)).await;
+    assert_eq!(run(&guest, "lock open jobs-7").await.lines(), ["Ok(())"]);
+    assert!(run(&guest, "lock open job").await.lines()[0].starts_with("Err(Error::Denied("));
+    assert_eq!(run(&guest, "cache open pages").await.lines(), ["Ok(())"]);
+    assert!(run(&guest, "cache open pages2").await.lines()[0].starts_with("Err(Error::Denied("));
 }
 
 #[tokio::test]
@@ -38,8 +37,8 @@ async fn guest_cannot_use_names_outside_the_prefix() {
     let (runtime, guest) = load(builder().prefix("tenant-a:")).await;
     assert_eq!(run(&guest, "cache set pages key value").await.lines(), ["Ok(())"]);
     let other = bellwether::Caches::new(runtime.store());
-    assert!(!other.open("pages", None).unwrap().exists("key").await.unwrap());
-    assert!(runtime.caches().open("pages", None).unwrap().exists("key").await.unwrap());
+    assert!(!other.cache("pages").open().unwrap().exists("key").await.unwrap());
+    assert!(runtime.caches().cache("pages").open().unwrap().exists("key").await.unwrap());
     assert_eq!(run(&guest, "lock hand-out tenant-b:a").await.lines().len(), 1);
     assert!(is_held(&Locks::new(runtime.store()), "tenant-a:tenant-b:a").await);
     assert!(!is_held(&Locks::new(runtime.store()), "tenant-b:a").await);
@@ -47,40 +46,41 @@ async fn guest_cannot_use_names_outside_the_prefix() {
 
 #[tokio::test]
 async fn granted_directory_is_readable_or_writable() {
-    let (_runtime, guest) = probe().await;
+    let (runtime, _keeps_the_code) = probe().await;
     let directory = tempfile::tempdir().unwrap();
     let granted = |write| {
         let directory = Directory { host: directory.path().to_owned(), guest: "/data".to_owned(), write };
-        GuestRun::default().grant(Grant { directories: vec![directory], ..Grant::none() })
+        GuestPolicy::default().grant(Grant { directories: vec![directory], ..Grant::none() })
     };
-    assert!(run_with(&guest, "write /data/file", granted(false)).await.lines()[0].starts_with("Err("));
-    assert_eq!(run_with(&guest, "write /data/file", granted(true)).await.lines(), ["Ok(())"]);
-    assert_eq!(run_with(&guest, "list /data", granted(false)).await.lines(), ["Ok(1)"]);
+    assert!(run_under(&runtime, "write /data/file", granted(false)).await.lines()[0].starts_with("Err("));
+    assert_eq!(run_under(&runtime, "write /data/file", granted(true)).await.lines(), ["Ok(())"]);
+    assert_eq!(run_under(&runtime, "list /data", granted(false)).await.lines(), ["Ok(1)"]);
     assert_eq!(std::fs::read_to_string(directory.path().join("file")).unwrap(), "probe");
 
     let missing = Directory { host: directory.path().join("missing"), guest: "/data".to_owned(), write: false };
     let ran =
-        run_with(&guest, "list /data", GuestRun::default().grant(Grant { directories: vec![missing], ..Grant::none() })).await;
+        run_under(&runtime, "list /data", GuestPolicy::default().grant(Grant { directories: vec![missing], ..Grant::none() }))
+            .await;
     assert!(matches!(&ran.end, Err(GuestError::Directory { path, .. }) if path.ends_with("missing")), "{ran:?}");
 }
 
 #[tokio::test]
 async fn network_is_granted_as_a_whole() {
-    let (_runtime, guest) = probe().await;
+    let (runtime, guest) = probe().await;
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let connect = format!("connect {}", server.local_addr().unwrap());
-    let network = GuestRun::default().grant(Grant { network: true, ..Grant::none() });
-    assert_eq!(run_with(&guest, &connect, network).await.lines(), ["Ok(())"]);
+    let network = GuestPolicy::default().grant(Grant { network: true, ..Grant::none() });
+    assert_eq!(run_under(&runtime, &connect, network).await.lines(), ["Ok(())"]);
     assert!(run(&guest, &connect).await.lines()[0].contains("PermissionDenied"));
 }
 
 #[tokio::test]
 async fn guest_connects_to_allowed_hosts_only() {
-    let (_runtime, guest) = probe().await;
+    let (runtime, _keeps_the_code) = probe().await;
     let servers = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [port, other] = servers.each_ref().map(|server| server.local_addr().unwrap().port());
     let connect = async |policy: GuestPolicy, address: &str| {
-        let ran = run(&guest.with_policy(policy).unwrap(), &format!("connect {address}")).await;
+        let ran = run_under(&runtime, &format!("connect {address}"), policy).await;
         ran.lines()[0].to_owned()
     };
     let ip = format!("127.0.0.1:{port}");
@@ -99,20 +99,21 @@ async fn guest_connects_to_allowed_hosts_only() {
 
 #[tokio::test]
 async fn guest_has_its_policy_and_a_run_can_add_to_it() {
-    let (runtime, guest) = load(builder().prefix("app:").grant(Grant::none())).await;
+    let runtime = builder().prefix("app:").build().await.unwrap();
     let grant = Grant { caches: Names::matching(["pages"]).unwrap(), ..Grant::none() };
-    let guest = guest.with_policy(GuestPolicy::default().grant(grant).prefix("a:").env("COLOUR", "blue")).unwrap();
+    let tenant = runtime.tenant("a", GuestPolicy::default().grant(grant).prefix("a:").env("COLOUR", "blue")).unwrap();
+    let guest = tenant.load(&*PROBE).await.unwrap();
     assert_eq!(run(&guest, "cache set pages key value").await.lines(), ["Ok(())"]);
     assert!(run(&guest, "cache open other").await.lines()[0].starts_with("Err(Error::Denied("));
-    assert!(!runtime.caches().open("pages", None).unwrap().exists("key").await.unwrap());
+    assert!(!runtime.caches().cache("pages").open().unwrap().exists("key").await.unwrap());
     let prefix = bellwether::names::Prefix::new("app:a:").unwrap();
-    assert!(runtime.caches().with_prefix(prefix).open("pages", None).unwrap().exists("key").await.unwrap());
+    assert!(runtime.caches().with_prefix(prefix).cache("pages").open().unwrap().exists("key").await.unwrap());
 
     assert_eq!(run(&guest, "env COLOUR").await.lines(), ["Ok(\"blue\")"]);
     let red = GuestRun::default().env("COLOUR", "red");
     assert_eq!(run_with(&guest, "env COLOUR", red).await.lines(), ["Ok(\"red\")"]);
-    let none = GuestRun::default().grant(Grant::none());
-    assert!(run_with(&guest, "cache open pages", none).await.lines()[0].starts_with("Err(Error::Denied("));
+    let without_rights = tenant.with_policy(GuestPolicy::default()).unwrap().load(&*PROBE).await.unwrap();
+    assert!(run(&without_rights, "cache open pages").await.lines()[0].starts_with("Err(Error::Denied("));
 }
 
 #[tokio::test]
@@ -126,9 +127,11 @@ async fn configured_guest_runs_only_with_its_digest() {
         Config::load(&file).unwrap()
     };
     let runtime = builder().build().await.unwrap();
-    let why = config(&"0".repeat(64)).guest("probe").unwrap().load(&runtime).unwrap_err().to_string();
+    let wrong = config(&"0".repeat(64));
+    let tenant = wrong.guest("probe").unwrap().tenant(&runtime).unwrap();
+    let why = tenant.load(wrong.guest("probe").unwrap().source()).await.unwrap_err().to_string();
     let (_, found) = why.split_once("has the sha256 ").unwrap();
-    let guest = config(found.get(..64).unwrap()).guest("probe").unwrap().load(&runtime).unwrap();
+    let guest = tenant.load(config(found.get(..64).unwrap()).guest("probe").unwrap().source()).await.unwrap();
     assert_eq!(run(&guest, "lock open a").await.lines(), ["Ok(())"]);
     assert!(run(&guest, "lock open b").await.lines()[0].starts_with("Err(Error::Denied("));
 }
@@ -151,13 +154,14 @@ async fn configuration_grants_only_the_listed_rights() {
         [[guest.directory]]
         host = "data"
         guest = "/data"
-        [code]
-        cache = false
     "#;
     std::fs::write(&file, text).unwrap();
-    let (runtime, guest) = load(Config::load(&file).unwrap().into_builder().unwrap()).await;
+    let config = Config::load(&file).unwrap();
+    let policy = config.guest_policy().clone();
+    let runtime = config.into_builder().unwrap().code_cache(code_cache()).build().await.unwrap();
+    let guest = load_under(&runtime, policy).await;
     assert_eq!(run(&guest, "cache set pages key value").await.lines(), ["Ok(())"]);
-    let pages = runtime.caches().open("pages", None).unwrap();
+    let pages = runtime.caches().cache("pages").open().unwrap();
     assert_eq!(pages.stage(bellwether::error::StageKind::Serializer), "json");
     assert!(pages.entry_key("key").await.unwrap().starts_with("tenant-a:"));
     assert!(run(&guest, "cache open other").await.lines()[0].starts_with("Err(Error::Denied("));

@@ -1,8 +1,7 @@
 //! Claims to compute an entry, made by guests.
 
-use bellwether::cache::{CacheOptions, CachePolicy, Found, Herd, Tuning};
-use bellwether::guest::Quotas;
-use bellwether::store::StoreOptions;
+use bellwether::cache::{CacheSettings, Found, Herd};
+use bellwether::store::StoreBuilder;
 use bellwether_tests::Server;
 
 use super::*;
@@ -10,8 +9,8 @@ use super::*;
 /// Returns a runtime with a memory store, and one with a Redis store.
 async fn both() -> (Server, [(Runtime, Guest); 2]) {
     let server = Server::start().unwrap();
-    let options = StoreOptions { response_timeout: Duration::from_secs(10), ..StoreOptions::default() };
-    let on_server = load(builder().store(server.url()).store_options(options)).await;
+    let store = StoreBuilder::new(server.url()).response_timeout(Duration::from_secs(10));
+    let on_server = load(builder().store(store)).await;
     (server, [probe().await, on_server])
 }
 
@@ -33,8 +32,8 @@ async fn guest_that_ends_in_any_way_abandons_its_claim() {
     for (runtime, guest) in &runtimes {
         let ran = run(guest, "herd hold-and trap a").await;
         assert!(matches!(ran.end, Err(GuestError::Trapped { .. })), "{ran:?}");
-        let deadline = GuestLimits { deadline: Some(Duration::from_millis(300)), ..GuestLimits::default() };
-        let ran = run_with(guest, "herd hold-and loop b", GuestRun::default().limits(deadline)).await;
+        let deadline = CallLimits::default().deadline(Duration::from_millis(300));
+        let ran = run_under(runtime, "herd hold-and loop b", within(deadline)).await;
         assert!(matches!(ran.end, Err(GuestError::Deadline { .. })), "{ran:?}");
         run(guest, "herd drop c").await.lines();
         runtime.wait_idle().await;
@@ -49,7 +48,7 @@ async fn guest_that_ends_in_any_way_abandons_its_claim() {
 async fn guest_waits_for_the_vacancy_of_another_runtime() {
     let server = Server::start().unwrap();
     let [(_one, here), (two, _there)] = [load(builder().store(server.url())).await, load(builder().store(server.url())).await];
-    let cache = two.caches().open("a", None).unwrap();
+    let cache = two.caches().cache("a").open().unwrap();
     let Ok(Found::Vacant(vacancy)) = cache.lookup::<u8>("key", Duration::ZERO).await else { panic!() };
     assert_eq!(run(&here, "herd look a 0").await.lines(), ["busy"]);
     assert_eq!(run(&here, "herd look a 50").await.lines(), ["busy"]);
@@ -90,7 +89,7 @@ async fn computation_failure_is_remembered_for_a_while() {
         let ran = run(guest, "herd look a 60000").await;
         assert!(ran.lines()[0].starts_with("Error::Unavailable("), "{ran:?}");
         assert!(ran.lines()[0].contains("computing it failed recently: no luck"), "{ran:?}");
-        let cache = runtime.caches().open("a", None).unwrap();
+        let cache = runtime.caches().cache("a").open().unwrap();
         assert!(matches!(cache.lookup::<u8>("key", Duration::ZERO).await, Ok(Found::Failed(why)) if why == "no luck"));
     }
 }
@@ -98,37 +97,33 @@ async fn computation_failure_is_remembered_for_a_while() {
 #[tokio::test]
 async fn computation_failure_is_handled_as_the_platform_configures() {
     let (_server, runtimes) = both().await;
-    for (_, guest) in &runtimes {
+    for (runtime, guest) in &runtimes {
         let ran = run(guest, "herd failed a 2000").await;
         assert_eq!(ran.lines(), ["failed Ok(None)", "fill Ok(true)", "failed Ok(None)", "get Ok(Some([1]))"]);
         // A reported vacancy no longer counts, so the guest can get the next one.
-        let quotas = Quotas { resources: 2, ..Quotas::default() };
-        let given = GuestRun::default().limits(GuestLimits { quotas, ..GuestLimits::default() });
-        assert_eq!(run_with(guest, "herd failed-often b 10", given).await.lines(), ["failed 10 times"]);
+        let limits = CallLimits::default().resources(2);
+        assert_eq!(run_under(runtime, "herd failed-often b 10", within(limits)).await.lines(), ["failed 10 times"]);
     }
-    let (_runtime, guest) = load(builder().cache_policy(remembers_failures())).await;
+    let (_runtime, guest) = load(builder().cache_defaults(remembers_failures())).await;
     assert_eq!(run(&guest, "herd failed a 2000").await.lines(), ["failed Ok(None)", "kept 1024 of 2000"]);
 }
 
-/// Returns a policy that remembers failures for an hour, and keeps claims as long without a renewal.
-fn remembers_failures() -> CachePolicy {
+/// Returns settings that remember failures for an hour, and keep claims as long without a renewal.
+fn remembers_failures() -> CacheSettings {
     let hour = Duration::from_hours(1);
-    let tuning = Some(Tuning { failures: Some(hour), ..Tuning::default() });
-    let herd = Some(Herd { herd_timeout: hour, extend_timeout: hour });
-    CachePolicy { defaults: CacheOptions { herd, tuning, ..CacheOptions::default() }, ..CachePolicy::default() }
+    CacheSettings::default().cache_failures(hour).herd(Herd { herd_timeout: hour, extend_timeout: hour })
 }
 
 #[tokio::test]
 async fn vacancy_is_abandoned_if_its_failure_cannot_be_stored() {
-    let (_runtime, guest) = load(builder().cache_policy(remembers_failures())).await;
-    let quotas = Quotas { bytes: 1_000, ..Quotas::default() };
-    let given = GuestRun::default().limits(GuestLimits { quotas, ..GuestLimits::default() });
-    let ran = run_with(&guest, "herd failed a 2000", given).await;
+    let (runtime, _keeps_the_code) = load(builder().cache_defaults(remembers_failures())).await;
+    let limits = CallLimits::default().bytes(1_000);
+    let ran = run_under(&runtime, "herd failed a 2000", within(limits)).await;
     let refused = "failed Err(Error::Limit(\"bytes of arguments in flight: at most 1000 are allowed at once (`bytes`)\"))";
     assert_eq!(ran.lines(), [refused, "fill Ok(true)", "failed Ok(None)", "get Ok(Some([1]))"]);
 
     let server = Server::start().unwrap();
-    let (_runtime, guest) = load(builder().store(server.url()).cache_policy(remembers_failures())).await;
+    let (_runtime, guest) = load(builder().store(server.url()).cache_defaults(remembers_failures())).await;
     for n in 0..10 {
         let ran = run(&guest, &format!("herd failed-cancelled {n}")).await;
         assert!(["noted", "given up"].contains(&ran.lines()[0]), "{ran:?}");
@@ -158,7 +153,7 @@ async fn vacancy_that_a_guest_did_not_receive_goes_to_the_next_reader() {
     let key = left.lines()[0];
     let hour = Duration::from_hours(1);
     let herd = Some(Herd { herd_timeout: hour, extend_timeout: hour });
-    let cache = runtime.caches().open("a", Some(CacheOptions { herd, ..CacheOptions::default() })).unwrap();
+    let cache = runtime.caches().cache("a").herd(herd).open().unwrap();
     assert!(cache.exists(key).await.unwrap());
     until("the claim to recompute the entry", async || cache.get::<u8>(key).await.unwrap().is_none()).await;
     assert_eq!(cache.get::<u8>(key).await.unwrap(), Some(1), "the entry should be claimed by the previous read");
@@ -167,9 +162,8 @@ async fn vacancy_that_a_guest_did_not_receive_goes_to_the_next_reader() {
 #[tokio::test]
 async fn vacancies_count_as_resources() {
     let (runtime, guest) = probe().await;
-    let quotas = Quotas { resources: 4, ..Quotas::default() };
-    let given = GuestRun::default().limits(GuestLimits { quotas, ..GuestLimits::default() });
-    let ran = run_with(&guest, "herd many a 10", given).await;
+    let limits = CallLimits::default().resources(4);
+    let ran = run_under(&runtime, "herd many a 10", within(limits)).await;
     let refused =
         "3 taken, then Error::Limit(\"open locks, guards, caches and vacancies: at most 4 are allowed at once (`resources`)\")";
     assert_eq!(ran.lines(), [refused]);

@@ -60,10 +60,11 @@ fn measure(server: &Server, doing: &str, deadline: Duration) -> Measured {
 async fn child() {
     // Without a task, all ignored tests were asked for.
     let [Ok(store), Ok(doing), Ok(deadline)] = TASK.map(std::env::var) else { return };
-    let (_runtime, guest) = load(builder().store(store)).await;
     let deadline = Some(Duration::from_millis(deadline.parse().unwrap()));
+    let runtime = builder().store(store).build().await.unwrap();
+    let guest = load_under(&runtime, within(CallLimits::default().deadline(deadline))).await;
     let began = Instant::now();
-    let ran = run_with(&guest, &doing, GuestRun::default().limits(GuestLimits { deadline, ..GuestLimits::default() })).await;
+    let ran = run(&guest, &doing).await;
     println!("\ntook: {}", began.elapsed().as_millis());
     println!("end: {:?} {}", ran.end, ran.stdout.trim());
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
@@ -75,7 +76,7 @@ async fn child() {
 async fn server() -> Server {
     let server = Server::start().unwrap();
     let caches = Caches::new(StoreBuilder::new(server.url()).open().await.unwrap());
-    let cache = caches.open("large", None).unwrap();
+    let cache = caches.cache("large").open().unwrap();
     let mut state = 1_u64;
     let noise = std::iter::repeat_with(|| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

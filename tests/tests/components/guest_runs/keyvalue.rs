@@ -1,8 +1,7 @@
 //! Components that were written for `wasi:keyvalue`, in memory and on Redis.
 
-use bellwether::cache::{CacheOptions, Pins};
+use bellwether::cache::CacheSettings;
 use bellwether::guest::Names;
-use bellwether::runtime::GuestPolicy;
 use bellwether_tests::Server;
 use bellwether_tests::commands::Counting;
 
@@ -10,22 +9,28 @@ use super::*;
 
 static GUEST: LazyLock<PathBuf> = LazyLock::new(|| compiled("test-keyvalue"));
 
+async fn load_keyvalue(runtime: &Runtime, policy: GuestPolicy) -> Guest {
+    unlisted(runtime, policy).load(&*GUEST).await.unwrap()
+}
+
 async fn load_on(store: &str) -> (Runtime, Guest) {
     let runtime = builder().store(store).build().await.unwrap();
-    let guest = runtime.load(&*GUEST).unwrap();
+    let guest = load_keyvalue(&runtime, granted()).await;
     (runtime, guest)
 }
 
 /// Runs the same on a store in memory and on a server.
-async fn on_each_store(test: impl AsyncFn(&Guest)) {
-    test(&load_on("memory:").await.1).await;
+async fn on_each_store(test: impl AsyncFn(&Runtime, &Guest)) {
     let server = Server::start().unwrap();
-    test(&load_on(&server.url()).await.1).await;
+    for store in ["memory:", &server.url()] {
+        let (runtime, guest) = load_on(store).await;
+        test(&runtime, &guest).await;
+    }
 }
 
 #[tokio::test]
 async fn keyvalue_links_both_drafts() {
-    on_each_store(async |guest| {
+    on_each_store(async |_, guest| {
         let ran = run(guest, "drafts both").await;
         let expected = [
             "get Ok(Some(\"1\"))",
@@ -45,7 +50,7 @@ async fn keyvalue_links_both_drafts() {
 
 #[tokio::test]
 async fn keyvalue_batch_answers_in_order() {
-    on_each_store(async |guest| {
+    on_each_store(async |_, guest| {
         let ran = run(guest, "many b").await;
         let expected = ["[Some((\"b\", \"2\")), None, Some((\"c\", \"\")), Some((\"a\", \"1\"))]", "Ok(false) Ok(true)"];
         assert_eq!(ran.lines(), expected);
@@ -55,7 +60,7 @@ async fn keyvalue_batch_answers_in_order() {
 
 #[tokio::test]
 async fn keyvalue_swap_succeeds_unless_the_value_has_changed() {
-    on_each_store(async |guest| {
+    on_each_store(async |_, guest| {
         let ran = run(guest, "swap b").await;
         assert_eq!(ran.lines(), ["Ok(None)", "Ok(())", "changed to Ok(Some(\"2\"))", "Ok(())", "Ok(Some(\"3\"))"]);
     })
@@ -64,8 +69,8 @@ async fn keyvalue_swap_succeeds_unless_the_value_has_changed() {
 
 #[tokio::test]
 async fn keyvalue_guests_share_a_bucket_and_lose_no_change() {
-    on_each_store(async |guest| {
-        let other = guest.with_policy(GuestPolicy::default().grant(Grant::all())).unwrap();
+    on_each_store(async |runtime, guest| {
+        let other = load_keyvalue(runtime, granted()).await;
         let (one, two) = tokio::join!(run(guest, "count shared 200"), run(&other, "count shared 200"));
         assert_eq!((one.lines(), two.lines()), (vec!["true"], vec!["true"]));
         assert_eq!(run(guest, "get shared count").await.lines(), ["Ok(Some(\"400\"))"]);
@@ -78,7 +83,7 @@ async fn keyvalue_guests_share_a_bucket_and_lose_no_change() {
 
 #[tokio::test]
 async fn keyvalue_buckets_do_not_mix() {
-    on_each_store(async |guest| {
+    on_each_store(async |runtime, guest| {
         for (bucket, key) in [("a:b", "c"), ("a", "b:c"), ("t[1]", "x"), ("t1", "y")] {
             assert_eq!(run(guest, &format!("set {bucket} {key} of-{bucket}")).await.lines(), ["Ok(())"]);
         }
@@ -86,7 +91,7 @@ async fn keyvalue_buckets_do_not_mix() {
         assert_eq!(run(guest, "get a b:c").await.lines(), ["Ok(Some(\"of-a\"))"]);
         let listed = run(guest, "list t[1] 0").await;
         assert_eq!(listed.lines()[0], "1 keys, 1 different, 1 pages, Some(\"x\")");
-        let tenant = guest.with_policy(GuestPolicy::default().grant(Grant::all()).prefix("tenant:")).unwrap();
+        let tenant = load_keyvalue(runtime, granted().prefix("tenant:")).await;
         assert_eq!(run(&tenant, "get a b:c").await.lines(), ["Ok(None)"], "another prefix is another store");
     })
     .await;
@@ -109,9 +114,9 @@ async fn keyvalue_lists_large_buckets_by_scans_over_the_same_connection() {
 #[tokio::test]
 async fn keyvalue_values_are_plain_and_expire_as_configured() {
     let server = Server::start().unwrap();
-    let expire = CacheOptions::default().expire(Duration::from_mins(1));
-    let runtime = builder().store(server.url()).cache_policy_of("sessions", expire, Pins::default()).build().await.unwrap();
-    let guest = runtime.load(&*GUEST).unwrap();
+    let expire = CacheSettings::default().expire(Duration::from_mins(1));
+    let runtime = builder().store(server.url()).cache_settings("sessions", expire).build().await.unwrap();
+    let guest = load_keyvalue(&runtime, granted()).await;
     assert_eq!(run(&guest, "set sessions ann logged-in").await.lines(), ["Ok(())"]);
     assert_eq!(server.command::<String>(&["GET", "cache:sessions:ann"]).unwrap(), "logged-in");
     let left: i64 = server.command(&["PTTL", "cache:sessions:ann"]).unwrap();
@@ -120,9 +125,9 @@ async fn keyvalue_values_are_plain_and_expire_as_configured() {
 
 #[tokio::test]
 async fn keyvalue_is_granted_and_limited_as_caches_are() {
-    let (_runtime, guest) = load_on("memory:").await;
+    let runtime = builder().build().await.unwrap();
     let grant = Grant { caches: Names::matching(["default", "b"]).unwrap(), ..Grant::none() };
-    let guest = guest.with_policy(GuestPolicy::default().grant(grant).write_bytes(100)).unwrap();
+    let guest = load_keyvalue(&runtime, within(CallLimits::default().write_bytes(100)).grant(grant)).await;
     assert_eq!(run(&guest, "open b").await.lines(), ["Ok(())"]);
     assert_eq!(run(&guest, "open c").await.lines(), ["Err(Error::AccessDenied)"]);
     assert_eq!(run(&guest, "open").await.lines(), ["Ok(())"], "the empty name stands for `default`");

@@ -1,7 +1,6 @@
 //! Read-write locks, semaphores and multi-locks in guests.
 
-use bellwether::clock::Wait;
-use bellwether::guest::{Names, Quotas};
+use bellwether::guest::Names;
 use bellwether_tests::Server;
 
 use super::*;
@@ -54,7 +53,7 @@ async fn guest_uses_locks_of_all_types_on_a_server() {
 #[tokio::test]
 async fn guest_and_host_exclude_each_other() {
     let (runtime, guest) = probe().await;
-    let guard = runtime.locks().open("a", LockOptions::default()).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let guard = runtime.locks().lock("a").try_acquire().await.unwrap().unwrap();
     assert_eq!(run(&guest, "kinds multi a b").await.lines(), ["busy"]);
     assert!(!is_held(&runtime.locks(), "b").await, "a multi-lock should acquire all locks or none");
     // The semaphore `a` is separate from the lock `a`.
@@ -69,17 +68,17 @@ async fn guest_that_traps_releases_locks_of_all_types() {
     assert!(ran.stderr.contains("locks of all types") && matches!(ran.end, Err(GuestError::Trapped { .. })), "{ran:?}");
     runtime.wait_idle().await;
     let locks = runtime.locks();
-    assert!(!locks.open_rw("a", LockOptions::default()).unwrap().is_locked().await.unwrap());
-    assert_eq!(locks.open_semaphore("a", 1, LockOptions::default()).unwrap().available().await.unwrap(), 1);
+    assert!(!locks.write_lock("a").is_locked().await.unwrap());
+    assert_eq!(locks.available_permits("a", 1).await.unwrap(), 1);
     assert!(!is_held(&locks, "a").await && !is_held(&locks, "other").await);
 }
 
 #[tokio::test]
 async fn grant_applies_to_locks_of_all_types() {
-    let (_runtime, guest) = probe().await;
-    let granted = || GuestRun::default().grant(Grant { locks: Names::matching(["granted"]).unwrap(), ..Grant::none() });
-    assert_eq!(run_with(&guest, "kinds open granted", granted()).await.lines(), ["Ok(())"; 3]);
-    let ran = run_with(&guest, "kinds open other", granted()).await;
+    let (runtime, _keeps_the_code) = probe().await;
+    let granted = || GuestPolicy::default().grant(Grant { locks: Names::matching(["granted"]).unwrap(), ..Grant::none() });
+    assert_eq!(run_under(&runtime, "kinds open granted", granted()).await.lines(), ["Ok(())"; 3]);
+    let ran = run_under(&runtime, "kinds open other", granted()).await;
     assert_eq!(
         ran.lines(),
         ["Err(Error::Denied(\"the lock \\\"other\\\" is not granted to this guest: ask the platform for it\"))"; 3]
@@ -101,7 +100,7 @@ async fn invalid_lock_options_are_rejected_with_a_remedy() {
 
 #[tokio::test]
 async fn guest_that_opens_a_hundred_thousand_locks_of_any_type_is_limited() {
-    let (_runtime, guest) = probe().await;
+    let (runtime, guest) = probe().await;
     let refused = |after: usize, max: usize| {
         format!(
             "Some(({after}, Error::Limit(\"open locks, guards, caches and vacancies: at most {max} are allowed at once (`resources`)\")))"
@@ -109,7 +108,7 @@ async fn guest_that_opens_a_hundred_thousand_locks_of_any_type_is_limited() {
     };
     let ran = run(&guest, "kinds open-many 100000").await;
     assert_eq!(ran.lines(), [refused(10_000, 10_000), refused(10_000, 10_000), refused(5_000, 10_000)]);
-    let few = GuestLimits { quotas: Quotas { resources: 5, ..Quotas::default() }, ..GuestLimits::default() };
-    let ran = run_with(&guest, "kinds open-many 9", GuestRun::default().limits(few)).await;
+    let few = CallLimits::default().resources(5);
+    let ran = run_under(&runtime, "kinds open-many 9", within(few)).await;
     assert_eq!(ran.lines(), [refused(5, 5), refused(5, 5), refused(2, 5)], "each name of a multi-lock should count");
 }

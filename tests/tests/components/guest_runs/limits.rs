@@ -1,24 +1,15 @@
 //! Resource limits for guests.
 
-use bellwether::guest::Quotas;
-use bellwether::runtime::GuestPolicy;
+use bellwether::runtime::ComponentSource;
 
 use super::*;
 
-fn within(limits: GuestLimits) -> GuestRun {
-    GuestRun::default().limits(limits)
-}
-
-fn quotas(quotas: Quotas) -> GuestRun {
-    within(GuestLimits { quotas, ..GuestLimits::default() })
-}
-
 #[tokio::test]
 async fn guest_ends_at_its_deadline_whatever_it_does() {
-    let (runtime, guest) = probe().await;
+    let (runtime, _keeps_the_code) = probe().await;
     let deadline = Duration::from_millis(300);
     for doing in ["lock hold-and hang a", "lock hold-and loop a", "misbehave print"] {
-        let ran = run_with(&guest, doing, within(GuestLimits { deadline: Some(deadline), ..GuestLimits::default() })).await;
+        let ran = run_under(&runtime, doing, within(CallLimits::default().deadline(deadline))).await;
         assert!(
             matches!(ran.end, Err(GuestError::Deadline { deadline: said, .. }) if said == deadline),
             "{doing}: {:?}",
@@ -43,22 +34,26 @@ async fn guest_that_computes_lets_others_run() {
 
 #[tokio::test]
 async fn guest_that_needs_too_much_memory_has_its_own_error() {
-    let (_runtime, guest) = probe().await;
+    let (runtime, guest) = probe().await;
     let memory = 32 << 20;
-    let ran = run_with(&guest, "misbehave allocate", within(GuestLimits { memory, ..GuestLimits::default() })).await;
+    let ran = run_under(&runtime, "misbehave allocate", within(CallLimits::default().memory(memory))).await;
     let Err(GuestError::Memory { max, message, .. }) = &ran.end else { panic!("{ran:?}") };
     assert_eq!(*max, memory);
     assert!(message.contains("unreachable"), "the error should contain the trap: {message}");
     // This is not enough memory to start.
-    let ran = run_with(&guest, "say hello", within(GuestLimits { memory: 65_536, ..GuestLimits::default() })).await;
+    let tenant = unlisted(&runtime, within(CallLimits::default().memory(65_536)));
+    let why = tenant.load(&*PROBE).await.unwrap_err().to_string();
+    assert!(why.contains("does not start") && why.contains("`memory`"), "{why}");
+    let untried = tenant.load(ComponentSource::from(&*PROBE).without_trial_start()).await.unwrap();
+    let ran = run(&untried, "say hello").await;
     assert!(matches!(ran.end, Err(GuestError::Memory { max: 65_536, .. })), "{ran:?}");
-    let ran = run_with(&guest, "misbehave overflow", GuestRun::default()).await;
+    let ran = run(&guest, "misbehave overflow").await;
     assert!(matches!(ran.end, Err(GuestError::Trapped { .. })), "{ran:?}");
 }
 
 #[tokio::test]
 async fn guest_that_opens_a_hundred_thousand_locks_is_limited() {
-    let (_runtime, guest) = probe().await;
+    let (runtime, guest) = probe().await;
     let ran = run(&guest, "misbehave open 100000").await;
     assert_eq!(
         ran.lines(),
@@ -66,36 +61,34 @@ async fn guest_that_opens_a_hundred_thousand_locks_is_limited() {
             "10000 opened, then Error::Limit(\"open locks, guards, caches and vacancies: at most 10000 are allowed at once (`resources`)\")"
         ]
     );
-    let ran = run_with(&guest, "misbehave open 4", quotas(Quotas { resources: 3, ..Quotas::default() })).await;
+    let ran = run_under(&runtime, "misbehave open 4", within(CallLimits::default().resources(3))).await;
     assert!(ran.lines()[0].starts_with("3 opened, then Error::Limit("), "{ran:?}");
 }
 
 #[tokio::test]
 async fn guest_calls_and_their_arguments_are_limited() {
-    let (_runtime, guest) = probe().await;
-    let ran = run_with(&guest, "misbehave call 20", quotas(Quotas { calls: 15, ..Quotas::default() })).await;
+    let (runtime, _keeps_the_code) = probe().await;
+    let ran = run_under(&runtime, "misbehave call 20", within(CallLimits::default().calls(15))).await;
     assert_eq!(
         ran.lines(),
         ["15 waited, 5 refused: Some(Error::Limit(\"calls in flight: at most 15 are allowed at once (`calls`)\"))"]
     );
-    let ran = run_with(&guest, "misbehave hand-in 1 1000", quotas(Quotas { bytes: 1000, ..Quotas::default() })).await;
+    let ran = run_under(&runtime, "misbehave hand-in 1 1000", within(CallLimits::default().bytes(1000))).await;
     assert!(ran.lines()[0].starts_with("1 refused: Some(Error::Limit(\"bytes of arguments in flight"), "{ran:?}");
-    let ran =
-        run_with(&guest, "misbehave hand-in 1 100000", within(GuestLimits { call_bytes: 50_000, ..GuestLimits::default() }));
+    let ran = run_under(&runtime, "misbehave hand-in 1 100000", within(CallLimits::default().call_bytes(50_000)));
     assert!(matches!(ran.await.end, Err(GuestError::Trapped { .. })));
 }
 
 #[tokio::test]
 async fn guest_locks_are_limited_in_names_and_leases() {
-    let (_runtime, guest) = probe().await;
-    let guest = |policy: GuestPolicy| guest.with_policy(policy.grant(Grant::all())).unwrap();
-    let few = guest(GuestPolicy::default().lock_names(3));
+    let (runtime, _keeps_the_code) = probe().await;
+    let few = load_under(&runtime, within(CallLimits::default().lock_names(3))).await;
     let why =
         "3 opened, then Error::Limit(\"lock names that are used within a day (`lock_names`): at most 3 are allowed at once\")";
     assert_eq!(run(&few, "misbehave open 4").await.lines(), [why]);
     assert_eq!(run(&few, "misbehave open 3").await.lines(), ["3 opened"], "each run has its own count");
 
-    let short = guest(GuestPolicy::default().max_lease(Duration::from_mins(1)));
+    let short = load_under(&runtime, within(CallLimits::default().max_lease(Duration::from_mins(1)))).await;
     assert_eq!(run(&short, "lock options simple 60000 renew unfair 200").await.lines(), ["Ok(())"]);
     assert_eq!(run(&short, "lock options simple none keep unfair 200").await.lines(), ["Ok(())"]);
     let refused = run(&short, "lock options simple 60001 renew unfair 200").await;
@@ -107,23 +100,23 @@ async fn guest_locks_are_limited_in_names_and_leases() {
 
 #[tokio::test]
 async fn guest_that_writes_too_much_is_refused() {
-    let (runtime, guest) = probe().await;
-    let guest = guest.with_policy(GuestPolicy::default().grant(Grant::all()).write_bytes(10_000)).unwrap();
+    let runtime = builder().build().await.unwrap();
+    let guest = load_under(&runtime, within(CallLimits::default().write_bytes(10_000))).await;
     let ran = run(&guest, "misbehave fill 1000").await;
     let line = ran.lines()[0];
     assert!(
         line.contains("Error::Limit(\"bytes that are written to caches within a day (`write_bytes`): at most 10000"),
         "{line}"
     );
-    let stats = runtime.caches().open("pages", None).unwrap().stats(u64::MAX).await.unwrap();
+    let stats = runtime.caches().cache("pages").open().unwrap().stats(u64::MAX).await.unwrap();
     assert!((1_000..10_000).contains(&stats.bytes), "{stats:?}");
     assert_eq!(run(&guest, "misbehave fill 1").await.lines(), ["1 set"], "each run has its own quota");
 }
 
 #[tokio::test]
 async fn guest_that_prints_too_much_is_ended() {
-    let (_runtime, guest) = probe().await;
-    let guest = guest.with_policy(GuestPolicy::default().output(10_000)).unwrap();
+    let runtime = builder().build().await.unwrap();
+    let guest = load_under(&runtime, within(CallLimits::default().output(10_000))).await;
     let ran = run(&guest, "misbehave print").await;
     assert!(
         matches!(&ran.end, Err(GuestError::Output { why, .. }) if why.contains("10000 bytes") && why.contains("`output`")),

@@ -1,13 +1,11 @@
 //! Locks in guests.
 
-use bellwether::clock::Wait;
-
 use super::*;
 
 /// Waits until the lock is free, by acquiring it.
 async fn is_freed(runtime: &Runtime, name: &str) {
-    let lock = runtime.locks().open(name, LockOptions::default()).unwrap();
-    let acquired = lock.acquire(Wait::UpTo(Duration::from_secs(20))).await.unwrap();
+    let lock = runtime.locks().lock(name);
+    let acquired = lock.acquire_within(Duration::from_secs(20)).await.unwrap();
     acquired.expect("the lock is still held").release().await.unwrap();
 }
 
@@ -37,8 +35,8 @@ async fn guest_uses_all_operations_on_a_lock() {
 #[tokio::test]
 async fn guest_and_host_exclude_each_other() {
     let (runtime, guest) = probe().await;
-    let native = runtime.locks().open("shared", LockOptions::default()).unwrap();
-    let guard = native.acquire(Wait::None).await.unwrap().unwrap();
+    let native = runtime.locks().lock("shared");
+    let guard = native.try_acquire().await.unwrap().unwrap();
     assert_eq!(run(&guest, "lock try shared").await.lines(), ["Ok(false)"]);
     assert_eq!(run(&guest, "lock wait shared 20").await.lines(), ["Ok(false)"]);
     let waiting = run(&guest, "lock wait shared forever");

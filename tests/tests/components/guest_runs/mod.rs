@@ -4,7 +4,7 @@ mod caches;
 mod classes;
 mod components;
 mod contract;
-mod embedding;
+pub(crate) mod embedding;
 mod grants;
 mod herds;
 mod host_memory;
@@ -21,28 +21,33 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bellwether::guest::Grant;
-use bellwether::lock::LockOptions;
 use bellwether::runtime::{Capture, ExitStatus, Output};
-use bellwether::{Guest, GuestError, GuestLimits, GuestRun, Locks, Runtime, RuntimeBuilder};
+use bellwether::{CallLimits, Guest, GuestError, GuestPolicy, GuestRun, Locks, Runtime, RuntimeBuilder};
 
 use crate::compiled::{code_cache, compiled};
+use crate::fixtures::{granted, unlisted, within};
 
 static PROBE: LazyLock<PathBuf> = LazyLock::new(|| compiled("test-probe"));
 
-/// Returns a builder for a runtime with a separate memory store and guests with all rights.
+/// Returns a builder for a runtime with a separate memory store.
 fn builder() -> RuntimeBuilder {
-    Runtime::builder().grant(Grant::all()).code_cache(code_cache())
+    Runtime::builder().code_cache(code_cache())
 }
 
-/// Loads the guest `probe` into such a runtime.
+/// Loads the guest `probe` into such a runtime, with all rights.
 async fn probe() -> (Runtime, Guest) {
     load(builder()).await
 }
 
 async fn load(builder: RuntimeBuilder) -> (Runtime, Guest) {
     let runtime = builder.build().await.unwrap();
-    let guest = runtime.load(&*PROBE).unwrap();
+    let guest = load_under(&runtime, granted()).await;
     (runtime, guest)
+}
+
+/// Loads the guest `probe` for a new tenant with this policy.
+async fn load_under(runtime: &Runtime, policy: GuestPolicy) -> Guest {
+    unlisted(runtime, policy).load(&*PROBE).await.unwrap()
 }
 
 /// The end of a run, and its output.
@@ -66,6 +71,11 @@ async fn run(guest: &Guest, args: &str) -> Ran {
     run_with(guest, args, GuestRun::default()).await
 }
 
+/// Runs the guest `probe` once, for a new tenant with this policy.
+async fn run_under(runtime: &Runtime, args: &str, policy: GuestPolicy) -> Ran {
+    run(&load_under(runtime, policy).await, args).await
+}
+
 async fn run_with(guest: &Guest, args: &str, given: GuestRun) -> Ran {
     let (stdout, stderr) = (Capture::default(), Capture::default());
     let given =
@@ -75,7 +85,7 @@ async fn run_with(guest: &Guest, args: &str, given: GuestRun) -> Ran {
 }
 
 async fn is_held(locks: &Locks, name: &str) -> bool {
-    locks.open(name, LockOptions::default()).unwrap().is_locked().await.unwrap()
+    locks.lock(name).is_locked().await.unwrap()
 }
 
 /// Repeats a question until the answer is yes, for as long as a slow machine may need.

@@ -1,7 +1,6 @@
 //! Guests in several runtimes that share a Redis server.
 
-use bellwether::guest::Quotas;
-use bellwether::store::StoreOptions;
+use bellwether::store::StoreBuilder;
 use bellwether_tests::Server;
 
 use super::*;
@@ -37,7 +36,7 @@ async fn guests_of_two_runtimes_exclude_each_other_and_share_entries() {
     let waiting = run(&there, "lock wait a forever");
     let releasing = async {
         until("the wait", async || server.command::<Vec<String>>(&["PUBSUB", "CHANNELS"]).unwrap().len() == 1).await;
-        one.locks().open("a", LockOptions::default()).unwrap().adopt(&token).await.unwrap().release().await.unwrap();
+        one.locks().lock("a").adopt(&token).await.unwrap().release().await.unwrap();
     };
     let (waited, ()) = tokio::join!(waiting, releasing);
     assert_eq!(waited.lines(), ["Ok(true)"]);
@@ -64,8 +63,8 @@ async fn guest_is_notified_when_its_lock_is_broken() {
 #[tokio::test]
 async fn guest_gets_an_error_if_the_server_does_not_answer_in_time() {
     let server = Server::start().unwrap();
-    let options = StoreOptions { response_timeout: Duration::from_millis(300), ..StoreOptions::default() };
-    let (_runtime, guest) = load(builder().store(server.url()).store_options(options)).await;
+    let store = StoreBuilder::new(server.url()).response_timeout(Duration::from_millis(300));
+    let (_runtime, guest) = load(builder().store(store)).await;
     server.pause().unwrap();
     let ran = run(&guest, "cache get a key").await;
     assert!(ran.lines()[0].starts_with("Err(Error::Unavailable(\"the store redis://127.0.0.1:"), "{ran:?}");
@@ -77,9 +76,9 @@ async fn guest_gets_an_error_if_the_server_does_not_answer_in_time() {
 #[tokio::test]
 async fn guest_call_counts_until_its_result_is_taken() {
     let server = Server::start().unwrap();
-    let (_runtime, guest) = on(&server).await;
-    let quotas = GuestLimits { quotas: Quotas { calls: 20, ..Quotas::default() }, ..GuestLimits::default() };
-    let ran = run_with(&guest, "misbehave hoard 20", GuestRun::default().limits(quotas)).await;
+    let (runtime, _keeps_the_code) = on(&server).await;
+    let limits = CallLimits::default().calls(20);
+    let ran = run_under(&runtime, "misbehave hoard 20", within(limits)).await;
     // The host can take a few results out of its hands while it moves the busy guest to another thread.
     let refused = ran.lines()[0].strip_prefix("refused 0 and ").and_then(|count| count.parse::<u32>().ok());
     assert!(refused.is_some_and(|count| (15..=20).contains(&count)), "{ran:?}");
@@ -89,8 +88,8 @@ async fn guest_call_counts_until_its_result_is_taken() {
 #[tokio::test]
 async fn guest_calls_continue_while_it_computes() {
     let server = Server::start().unwrap();
-    let options = StoreOptions { response_timeout: Duration::from_secs(1), ..StoreOptions::default() };
-    let (_runtime, guest) = load(builder().store(server.url()).store_options(options)).await;
+    let store = StoreBuilder::new(server.url()).response_timeout(Duration::from_secs(1));
+    let (_runtime, guest) = load(builder().store(store)).await;
     server.command::<u64>(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
     let mut running = Box::pin(run(&guest, "cache compute a 3000"));
     tokio::select! {

@@ -1,7 +1,7 @@
 //! Tags in guests.
 
-use bellwether::cache::{CacheOptions, CachePolicy, EnvelopeChoice};
-use bellwether::guest::{Names, Quotas};
+use bellwether::cache::{CacheSettings, EnvelopeChoice};
+use bellwether::guest::Names;
 
 use super::*;
 
@@ -30,7 +30,7 @@ async fn guest_removes_entries_by_tag() {
         ];
         assert_eq!(ran.lines(), expected);
         // The host uses the same tags.
-        let cache = runtime.caches().open("a", None).unwrap();
+        let cache = runtime.caches().cache("a").open().unwrap();
         assert!(cache.exists("other").await.unwrap() && cache.invalidate_tag("y").await.unwrap());
         assert!(!cache.exists("other").await.unwrap());
     }
@@ -38,11 +38,10 @@ async fn guest_removes_entries_by_tag() {
 
 #[tokio::test]
 async fn guest_call_with_invalid_tags_is_rejected_without_effect() {
-    let (_runtime, guest) = probe().await;
+    let (runtime, _keeps_the_code) = probe().await;
     // There is only room for the cache and one vacancy, so a rejected lookup must not take any.
-    let quotas = Quotas { resources: 2, ..Quotas::default() };
-    let limits = GuestLimits { quotas, ..GuestLimits::default() };
-    let ran = run_with(&guest, "tags limits a", GuestRun::default().limits(limits)).await;
+    let limits = CallLimits::default().resources(2);
+    let ran = run_under(&runtime, "tags limits a", within(limits)).await;
     let refusals = [
         ("many", "tags of an entry: at most 16 are allowed at once"),
         ("long", "the tag has 129 bytes, and at most 128 are allowed"),
@@ -85,28 +84,26 @@ async fn tagged_value_that_is_too_large_is_rejected_without_effect() {
 
 #[tokio::test]
 async fn tags_count_among_the_arguments_of_a_call() {
-    let (_runtime, guest) = probe().await;
-    let with = |bytes| {
-        let quotas = Quotas { bytes, ..Quotas::default() };
-        GuestRun::default().limits(GuestLimits { quotas, ..GuestLimits::default() })
-    };
+    let (runtime, guest) = probe().await;
+    let with = |bytes| within(CallLimits::default().bytes(bytes));
     // Each tag has 100 bytes plus some overhead.
-    assert_eq!(run_with(&guest, "tags many a 10", with(2_000)).await.lines(), ["Ok(())"]);
-    let ran = run_with(&guest, "tags many a 15", with(2_000)).await;
+    assert_eq!(run_under(&runtime, "tags many a 10", with(2_000)).await.lines(), ["Ok(())"]);
+    let ran = run_under(&runtime, "tags many a 15", with(2_000)).await;
     assert!(ran.lines()[0].starts_with("Err(Error::Limit(\"bytes of arguments in flight"), "{ran:?}");
-    let ran = run_with(&guest, "tags many a 100000", GuestRun::default()).await;
+    let ran = run(&guest, "tags many a 100000").await;
     assert_eq!(ran.lines(), ["Err(Error::Limit(\"tags of an entry: at most 16 are allowed at once\"))"]);
 }
 
 #[tokio::test]
 async fn guest_invalidates_only_in_the_caches_that_it_was_granted() {
     let grant = Grant { caches: Names::matching(["pages"]).unwrap(), ..Grant::none() };
-    let (runtime, guest) = load(builder().prefix("tenant-a:").grant(grant)).await;
+    let runtime = builder().prefix("tenant-a:").build().await.unwrap();
+    let guest = load_under(&runtime, GuestPolicy::default().grant(grant)).await;
     let own = runtime.caches();
     let others = [
-        own.open("other", None).unwrap(),
-        own.open("pages:", None).unwrap(),
-        bellwether::Caches::new(runtime.store()).open("pages", None).unwrap(),
+        own.cache("other").open().unwrap(),
+        own.cache("pages:").open().unwrap(),
+        bellwether::Caches::new(runtime.store()).cache("pages").open().unwrap(),
     ];
     for cache in &others {
         cache.with_tags(["x"]).unwrap().set("key", &1, None).await.unwrap();
@@ -116,7 +113,7 @@ async fn guest_invalidates_only_in_the_caches_that_it_was_granted() {
     assert_eq!(ran.lines(), [denied]);
     assert_eq!(run(&guest, "tags set pages x").await.lines(), ["Ok(())"]);
     assert_eq!(run(&guest, "tags invalidate pages x").await.lines(), ["Ok(true)"]);
-    assert!(!own.open("pages", None).unwrap().exists("key").await.unwrap());
+    assert!(!own.cache("pages").open().unwrap().exists("key").await.unwrap());
     for cache in &others {
         assert_eq!(cache.get::<u8>("key").await.unwrap(), Some(1), "{}", cache.name());
     }
@@ -124,8 +121,8 @@ async fn guest_invalidates_only_in_the_caches_that_it_was_granted() {
 
 #[tokio::test]
 async fn tags_need_an_envelope() {
-    let defaults = CacheOptions { envelope: EnvelopeChoice::None, ..CacheOptions::default() };
-    let (_runtime, guest) = load(builder().cache_policy(CachePolicy { defaults, ..CachePolicy::default() })).await;
+    let defaults = CacheSettings::default().envelope(EnvelopeChoice::None);
+    let (_runtime, guest) = load(builder().cache_defaults(defaults)).await;
     for doing in ["tags set pages x", "tags invalidate pages x"] {
         let ran = run(&guest, doing).await;
         assert!(ran.lines()[0].starts_with("Err(Error::Invalid(\""), "{ran:?}");

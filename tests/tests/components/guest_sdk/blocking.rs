@@ -2,16 +2,17 @@
 
 use std::path::Path;
 
-use wasmtime::component::Component;
-use wasmtime::{Config, Engine};
+use bellwether::runtime::ComponentInfo;
+use wasmparser::{Validator, WasmFeatures};
 
 use super::*;
 
-/// Returns what a component imports, or the error of an engine for this kind of component.
-fn imports(component: &Path, asynchronous: bool) -> wasmtime::Result<Vec<String>> {
-    let engine = Engine::new(Config::new().wasm_component_model_async(asynchronous))?;
-    let component = Component::from_file(&engine, component)?;
-    Ok(component.component_type().imports(&engine).map(|(name, _)| name.to_owned()).collect())
+/// Returns what a component imports, if it is valid with or without the asynchronous part of the component model.
+fn imports(component: &Path, asynchronous: bool) -> wasmparser::Result<Vec<String>> {
+    let mut features = WasmFeatures::default();
+    features.set(WasmFeatures::CM_ASYNC, asynchronous);
+    Validator::new_with_features(features).validate_all(&std::fs::read(component).unwrap())?;
+    Ok(ComponentInfo::read(component).unwrap().imports().map(str::to_owned).collect())
 }
 
 #[test]
@@ -27,13 +28,13 @@ fn asynchronous_guest_does_not_import_the_blocking_api() {
     let imported = imports(&component, true).unwrap();
     let ours: Vec<_> = imported.iter().filter(|name| name.starts_with("bellwether:")).collect();
     assert!(ours.len() > 1 && ours.iter().all(|name| name.starts_with("bellwether:core/")), "{imported:?}");
-    // Such an engine does refuse what is asynchronous.
+    // The validator does refuse what is asynchronous.
     assert!(imports(&component, false).is_err());
 }
 
 async fn works(subject: &str) {
     let runtime = builder().build().await.unwrap();
-    let guest = runtime.load(compiled("test-blocking")).unwrap();
+    let guest = unlisted(&runtime, granted()).load(compiled("test-blocking")).await.unwrap();
     let ran = run(&guest, [subject], GuestRun::default()).await;
     assert_eq!((ran.status, ran.stdout.as_str()), (0, "works\n"), "{ran:?}");
     runtime.wait_idle().await;

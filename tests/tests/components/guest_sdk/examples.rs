@@ -1,19 +1,19 @@
 //! The example application with the example stages.
 
-use bellwether::runtime::Input;
+use bellwether::runtime::{Input, StageOptions};
 use serde_json::{Value, json};
 
 use super::*;
 
-const STAGES: [&str; 3] = ["msgpack", "lz4", "tenant"];
+const STAGES: [(&str, &str); 3] = [("msgpack", "example-msgpack"), ("lz4", "example-lz4"), ("tenant", "example-tenant")];
 const ARGS: [&str; 8] = ["--serializer", "msgpack", "--compressor", "lz4", "--identity", "tenant", "--json", "--tenant=acme"];
 
 async fn application() -> (Runtime, Guest) {
     let stages = STAGES
-        .iter()
-        .fold(builder(), |builder, name| builder.stage(*name, bellwether_tests::component(&format!("example-{name}")).unwrap()));
+        .into_iter()
+        .fold(builder(), |builder, (name, package)| builder.stage_with(name, compiled(package), StageOptions::default()));
     let runtime = stages.build().await.unwrap();
-    let guest = runtime.load(bellwether_tests::component("example-licences").unwrap()).unwrap();
+    let guest = unlisted(&runtime, granted()).load(compiled("example-licences")).await.unwrap();
     (runtime, guest)
 }
 
@@ -53,7 +53,7 @@ async fn example_finds_everything_in_the_cache_in_a_second_run() {
     assert_eq!(warm["closures"][0]["closure"]["needed"].as_array().map(Vec::len), Some(2));
 
     // The identity stage puts the tenant in front of the name.
-    let cache = runtime.caches().open("licences", None).unwrap();
+    let cache = runtime.caches().cache("licences").open().unwrap();
     assert_eq!(cache.delete_pattern("somebody/*").await.unwrap(), 0);
     assert_eq!(cache.delete_pattern("acme/package-*").await.unwrap(), 40);
     runtime.wait_idle().await;

@@ -8,16 +8,28 @@ mod guest;
 mod outages;
 mod plain;
 
-use bellwether::guest::{Grant, Quotas};
 use bellwether::runtime::{Capture, Output};
-use bellwether::{Guest, GuestLimits, GuestRun, Runtime, RuntimeBuilder};
+use bellwether::{CallLimits, Guest, GuestPolicy, GuestRun, Runtime, RuntimeBuilder};
 use bellwether_tests::component;
 
 use crate::compiled::{code_cache, compiled};
+use crate::fixtures::{granted, unlisted, within};
 
-/// Returns a builder for a runtime with a separate memory store and guests with all rights.
+/// Returns a builder for a runtime with a separate memory store.
 fn builder() -> RuntimeBuilder {
-    Runtime::builder().grant(Grant::all()).code_cache(code_cache())
+    Runtime::builder().code_cache(code_cache())
+}
+
+/// Loads the guest `test-sdk` into a new runtime, with all rights.
+async fn load(builder: RuntimeBuilder) -> (Runtime, Guest) {
+    let runtime = builder.build().await.unwrap();
+    let guest = load_under(&runtime, granted()).await;
+    (runtime, guest)
+}
+
+/// Loads the guest `test-sdk` for a new tenant with this policy.
+async fn load_under(runtime: &Runtime, policy: GuestPolicy) -> Guest {
+    unlisted(runtime, policy).load(compiled("test-sdk")).await.unwrap()
 }
 
 /// The end of a run, and its output.

@@ -1,6 +1,6 @@
 //! Guests that use the SDK during an outage of the store.
 
-use bellwether::store::StoreOptions;
+use bellwether::store::StoreBuilder;
 use bellwether_tests::Server;
 
 use super::*;
@@ -9,9 +9,8 @@ use super::*;
 async fn guest_computes_without_a_store() {
     let mut server = Server::start().unwrap();
     let answer = std::time::Duration::from_millis(500);
-    let options = StoreOptions { response_timeout: answer, connect_timeout: answer };
-    let runtime = builder().store(server.url()).store_options(options).build().await.unwrap();
-    let guest = runtime.load(compiled("test-sdk")).unwrap();
+    let store = StoreBuilder::new(server.url()).response_timeout(answer).connect_timeout(answer);
+    let (_runtime, guest) = load(builder().store(store)).await;
     server.kill();
     let ran = run(&guest, ["computing without the store"], GuestRun::default()).await;
     assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
@@ -20,8 +19,7 @@ async fn guest_computes_without_a_store() {
 
 #[tokio::test]
 async fn lookup_within_its_own_computation_is_an_error() {
-    let runtime = builder().build().await.unwrap();
-    let guest = runtime.load(compiled("test-sdk")).unwrap();
+    let (_runtime, guest) = load(builder()).await;
     let ran = run(&guest, ["computing within itself"], GuestRun::default()).await;
     assert_eq!((ran.status, ran.stderr.as_str()), (0, ""));
 }

@@ -1,20 +1,14 @@
 //! Entries without an envelope, shared with a Python program that uses only the standard library.
 
-use bellwether::cache::{CacheOptions, CachePolicy, EnvelopeChoice, Pins};
+use bellwether::cache::{CacheSettings, EnvelopeChoice, Pinned};
 use bellwether_tests::Server;
 
 use super::*;
 
-/// Returns the policy of a platform that shares its caches with other programs. Guests cannot change these settings.
-fn policy() -> CachePolicy {
-    let defaults = CacheOptions {
-        serializer: "json".into(),
-        compressor: "zlib".into(),
-        envelope: EnvelopeChoice::None,
-        ..CacheOptions::default()
-    };
-    let pins = Pins { serializer: true, compressor: true, envelope: true, ..Pins::default() };
-    CachePolicy { defaults, pins, ..CachePolicy::default() }
+/// Returns the settings of a platform that shares its caches with other programs. Guests cannot change them.
+fn settings() -> CacheSettings {
+    let defaults = CacheSettings::default().serializer("json").compressor("zlib").envelope(EnvelopeChoice::None);
+    defaults.pin([Pinned::Serializer, Pinned::Compressor, Pinned::Envelope])
 }
 
 /// Runs the Python program.
@@ -28,8 +22,7 @@ fn python(server: &Server, doing: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn guest_and_python_program_share_entries_without_an_envelope() {
     let server = tokio::task::spawn_blocking(Server::start).await.unwrap().unwrap();
-    let runtime = builder().store(server.url()).cache_policy(policy()).build().await.unwrap();
-    let guest = runtime.load(compiled("test-sdk")).unwrap();
+    let (_runtime, guest) = load(builder().store(server.url()).cache_defaults(settings())).await;
     let works = async |subject| {
         let ran = run(&guest, [subject], GuestRun::default()).await;
         assert_eq!((ran.status, ran.stderr.as_str()), (0, ""), "{subject}");

@@ -7,8 +7,9 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use bellwether_tests::component;
 use bellwether_tests::process::Process;
+
+use crate::compiled::compiled;
 
 /// The environment variables of a child process: the directory of the components, and the file for its table.
 const COMPONENTS: &str = "BELLWETHER_TEST_COMPONENTS";
@@ -32,7 +33,7 @@ pub(super) enum Stream {
 
 /// Runs an ignored test of this program in a process of its own, and prints its table. Nobody reads the stream `unread`.
 pub(super) fn run(test: &str, unread: Option<Stream>) {
-    let components = component("test-hostile").unwrap();
+    let components = compiled("test-hostile");
     let (log, table) = (tempfile::NamedTempFile::new().unwrap(), tempfile::NamedTempFile::new().unwrap());
     let output = |stream| {
         // Both streams append to one file.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bellwether::error::Invalid;
 use bellwether::runtime::{CodeCache, Wasm};
-use bellwether::{Error, GuestLimits, GuestRun, Runtime};
+use bellwether::{Error, GuestRun, Tenant};
 
 use super::platform::Platform;
 use super::{child, guests};
@@ -22,7 +22,7 @@ fn hostile_files_are_refused_beside_a_neighbour() {
 async fn all_kinds() {
     // The code of damaged files is worth nothing later.
     let platform = Platform::start(|builder| builder.code_cache(CodeCache::Off)).await;
-    let tenant = &platform.tenant;
+    let tenant = &platform.tenant(Duration::from_millis(200));
     let whole = std::fs::read(&*child::GUEST).unwrap();
     let cut = (0..32).map(|part| whole[..whole.len() * part / 32].to_vec()).collect();
     platform.endure("guest, cut off at 32 places", refuse_all(tenant, cut)).await;
@@ -63,17 +63,16 @@ fn noise(seed: u32, count: usize) -> Vec<u8> {
     std::iter::repeat_with(next).take(count).collect()
 }
 
-/// Loads a guest where that may block. The error has to be [`Invalid::Component`].
-async fn load(tenant: &Runtime, wasm: Vec<u8>) -> Result<bellwether::Guest, String> {
-    let tenant = tenant.clone();
-    match tokio::task::spawn_blocking(move || tenant.load(Wasm::named("bad", wasm))).await.unwrap() {
+/// Loads a guest. The error has to be [`Invalid::Component`].
+async fn load(tenant: &Tenant, wasm: Vec<u8>) -> Result<bellwether::Guest, String> {
+    match tenant.load(Wasm::named("bad", wasm)).await {
         Ok(guest) => Ok(guest),
         Err(Error::Invalid(Invalid::Component { name, why })) if name == "bad" => Err(why),
         Err(other) => panic!("{other:?}"),
     }
 }
 
-async fn refuse_all(tenant: &Runtime, files: Vec<Vec<u8>>) -> String {
+async fn refuse_all(tenant: &Tenant, files: Vec<Vec<u8>>) -> String {
     let mut last = String::new();
     for (n, file) in files.into_iter().enumerate() {
         last = load(tenant, file).await.expect_err(&format!("file {n} was loaded"));
@@ -83,7 +82,7 @@ async fn refuse_all(tenant: &Runtime, files: Vec<Vec<u8>>) -> String {
 }
 
 /// Changes each byte of a good guest. Where the result is still a guest, it may do anything but harm.
-async fn load_changed(tenant: &Runtime, good: &[u8]) -> String {
+async fn load_changed(tenant: &Tenant, good: &[u8]) -> String {
     let (mut refused, mut ran) = (0, 0);
     for at in 0..good.len() {
         for change in [0x01, 0x80, 0xff] {
@@ -92,9 +91,8 @@ async fn load_changed(tenant: &Runtime, good: &[u8]) -> String {
             match load(tenant, bad).await {
                 Err(_) => refused += 1,
                 Ok(guest) => {
-                    let limits = GuestLimits { deadline: Some(Duration::from_millis(200)), ..GuestLimits::default() };
                     // Any end is as good as another.
-                    let _ = guest.run(GuestRun::default().limits(limits)).await;
+                    let _ = guest.run(GuestRun::default()).await;
                     ran += 1;
                 }
             }

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use bellwether::runtime::{Capture, Output, Wasm};
-use bellwether::{Guest, GuestError, GuestLimits, GuestRun};
+use bellwether::error::Invalid;
+use bellwether::runtime::{Capture, ComponentSource, Output, Wasm};
+use bellwether::{CallLimits, Error, Guest, GuestError, GuestRun};
 use futures_util::future::join_all;
 
 use super::child;
@@ -28,6 +29,13 @@ enum End {
     Start(&'static str),
     /// By itself with this exit status, after it printed this.
     Itself(u8, &'static str),
+}
+
+impl End {
+    /// A kind that ends by itself may take its time on a slow machine.
+    fn deadline(self) -> Duration {
+        if matches!(self, Self::Deadline) { DEADLINE } else { PATIENCE }
+    }
 }
 
 /// Kinds of guests: the name in the table, the command of the guest, and the end.
@@ -90,12 +98,24 @@ fn hostile_guests_end_in_their_errors_beside_a_neighbour() {
 #[ignore = "child process"]
 async fn all_kinds() {
     let platform = Platform::start(|builder| builder).await;
-    let guest = platform.tenant.load(&*child::GUEST).unwrap();
+    let guest = platform.tenant(DEADLINE).load(&*child::GUEST).await.unwrap();
     for (kind, command, end) in KINDS {
+        let guest = platform.tenant(end.deadline()).load(&*child::GUEST).await.unwrap();
         platform.endure(kind, run(&guest, command, end)).await;
     }
     for (kind, module, end) in CORE_KINDS {
-        let guest = platform.tenant.load(Wasm::named(kind, component(module))).unwrap();
+        let (tenant, wasm) = (platform.tenant(end.deadline()), ComponentSource::from(Wasm::named(kind, component(module))));
+        let trial_start = async {
+            match (tenant.load(wasm.clone()).await, matches!(end, End::Trap(_))) {
+                (Ok(_), true) => "loaded".to_owned(),
+                (Err(Error::Invalid(Invalid::Component { why, .. })), false) if why.contains("does not start") => {
+                    "`Component`".to_owned()
+                }
+                (other, _) => panic!("{kind}: {other:?}"),
+            }
+        };
+        platform.endure(&format!("{kind}: the trial start"), trial_start).await;
+        let guest = tenant.load(wasm.without_trial_start()).await.unwrap();
         platform.endure(kind, run(&guest, "", end)).await;
     }
     // One for each thread of tokio, and as many more.
@@ -111,16 +131,13 @@ async fn all_kinds() {
 /// Runs a guest, and checks its end.
 async fn run(guest: &Guest, command: &str, end: End) -> String {
     let stdout = Capture::default();
-    // A kind that ends by itself may take its time on a slow machine.
-    let deadline = if matches!(end, End::Deadline) { DEADLINE } else { PATIENCE };
-    let limits = GuestLimits { deadline: Some(deadline), ..GuestLimits::default() };
-    let run = GuestRun::default().args(command.split_whitespace()).stdout(Output::Capture(stdout.clone())).limits(limits);
+    let run = GuestRun::default().args(command.split_whitespace()).stdout(Output::Capture(stdout.clone()));
     let began = Instant::now();
     let ended = guest.run(run).await;
-    assert!(began.elapsed() < deadline + DELAY, "{command}: it ended after {:?}", began.elapsed());
+    assert!(began.elapsed() < end.deadline() + DELAY, "{command}: it ended after {:?}", began.elapsed());
     let is_expected = match (&ended, end) {
         (Err(GuestError::Deadline { .. }), End::Deadline) => true,
-        (Err(GuestError::Memory { max, .. }), End::Memory) => *max == GuestLimits::default().memory,
+        (Err(GuestError::Memory { max, .. }), End::Memory) => *max == CallLimits::default().memory,
         (Err(GuestError::Trapped { message, .. }), End::Trap(part)) => message.contains(part),
         (Err(GuestError::Start { why, .. }), End::Start(part)) => why.contains(part),
         (Ok(status), End::Itself(code, printed)) => status.code() == code && stdout.text().contains(printed),

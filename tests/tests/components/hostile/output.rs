@@ -1,10 +1,12 @@
 //! Output that nobody reads, as behind `| less` or a log collector that hangs.
 
-use bellwether::{GuestError, GuestLimits, GuestRun};
+use bellwether::{CallLimits, GuestError, GuestRun};
 
 use super::child::{self, Stream};
 use super::guests::DEADLINE;
 use super::platform::Platform;
+use crate::compiled::compiled;
+use crate::fixtures::within;
 use crate::tenants::harness::{self, KINDS};
 
 #[test]
@@ -15,6 +17,7 @@ fn guest_whose_output_nobody_reads_ends_at_its_deadline_and_frees_its_lock() {
 
 #[test]
 fn any_guest_whose_output_nobody_reads_ends_at_its_deadline() {
+    compiled("test-any-kind");
     child::run("hostile::output::unread_of_any_guest", Some(Stream::Stdout));
 }
 
@@ -22,7 +25,7 @@ fn any_guest_whose_output_nobody_reads_ends_at_its_deadline() {
 #[ignore = "child process"]
 async fn unread_of_any_guest() {
     let runtime = harness::runtime().await;
-    let policy = harness::within(GuestLimits { deadline: Some(DEADLINE), ..GuestLimits::default() });
+    let policy = within(CallLimits::default().deadline(DEADLINE));
     let printing = KINDS.map(async |kind| {
         let (tenant, guest) = kind.add(&runtime, "shop", policy.clone()).await;
         let end = guest.call_with("hold job; repeat print", GuestRun::default().inherit_stdio()).await;
@@ -49,9 +52,8 @@ async fn unread_stderr() {
 /// Runs a guest that holds a lock and prints. The platform checks that the lock is free afterwards.
 async fn print_to(stream: &str) -> ! {
     let platform = Platform::start(|builder| builder).await;
-    let guest = platform.tenant.load(&*child::GUEST).unwrap();
-    let limits = GuestLimits { deadline: Some(DEADLINE), ..GuestLimits::default() };
-    let run = GuestRun::default().args(["hold-and-print", stream]).inherit_stdio().limits(limits);
+    let guest = platform.tenant(DEADLINE).load(&*child::GUEST).await.unwrap();
+    let run = GuestRun::default().args(["hold-and-print", stream]).inherit_stdio();
     let printing = async {
         match guest.run(run).await {
             Err(GuestError::Deadline { .. }) => "`Deadline`".to_owned(),

@@ -2,16 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use bellwether::guest::Grant;
 use bellwether::lock::Guard;
 use bellwether::runtime::{Capture, ExitStatus, Output};
-use bellwether::{GuestError, GuestRun, Runtime, RuntimeBuilder};
+use bellwether::{CallLimits, GuestError, GuestRun, Runtime, RuntimeBuilder, Tenant};
 use bellwether_tests::Server;
 use tokio::task::JoinHandle;
 
 use super::guests::DEADLINE;
 use super::{child, memory};
 use crate::compiled::code_cache;
+use crate::fixtures::{granted, unlisted};
 
 const HOSTILE: &str = "hostile:";
 const NEIGHBOUR: &str = "neighbour:";
@@ -29,8 +29,8 @@ const SLOWEST_HIT: Duration = Duration::from_secs(5);
 const MIN_HITS: usize = 5;
 
 pub(super) struct Platform {
-    /// The hostile tenant.
-    pub(super) tenant: Runtime,
+    /// The runtime of the hostile tenant.
+    pub(super) runtime: Runtime,
     neighbour: Neighbour,
     server: Server,
     /// The resident memory before anything hostile happened, in MiB.
@@ -49,14 +49,18 @@ impl Platform {
     /// Starts the platform. `set_up` changes the runtime of the hostile tenant.
     pub(super) async fn start(set_up: impl FnOnce(RuntimeBuilder) -> RuntimeBuilder) -> Self {
         let server = Server::start().unwrap();
-        let builder =
-            |prefix: &str| Runtime::builder().store(server.url()).prefix(prefix).grant(Grant::all()).code_cache(code_cache());
-        let tenant = set_up(builder(HOSTILE)).build().await.unwrap();
+        let builder = |prefix: &str| Runtime::builder().store(server.url()).prefix(prefix).code_cache(code_cache());
+        let runtime = set_up(builder(HOSTILE)).build().await.unwrap();
         let neighbour = Neighbour::start(builder(NEIGHBOUR).build().await.unwrap()).await;
         child::print(
             "| kind | outcome | time | memory: most, then | neighbour: hits, slowest |\n| --- | --- | --- | --- | --- |",
         );
-        Self { tenant, neighbour, server, memory: memory::now() }
+        Self { runtime, neighbour, server, memory: memory::now() }
+    }
+
+    /// A hostile tenant, whose calls have this deadline.
+    pub(super) fn tenant(&self, deadline: Duration) -> Tenant {
+        unlisted(&self.runtime, granted().call_limits(CallLimits::default().deadline(deadline)))
     }
 
     /// Lets something hostile happen, and prints how it ended and what it cost. The neighbour must not notice more than a delay.
@@ -66,7 +70,7 @@ impl Platform {
         let began = Instant::now();
         let outcome = within(kind, event).await;
         let (time, served) = (began.elapsed(), self.neighbour.count() - hits);
-        within("the cleanup", self.tenant.wait_idle()).await;
+        within("the cleanup", self.runtime.wait_idle()).await;
         let growth = |used: Option<u64>| match used.zip(self.memory) {
             Some((used, start)) => format!("+{} MiB", used.saturating_sub(start)),
             None => "unknown".to_owned(),
@@ -98,7 +102,7 @@ impl Platform {
 
     /// Ends the process if the memory is back to what it was.
     pub(super) async fn end(self) -> ! {
-        self.tenant.wait_idle().await;
+        self.runtime.wait_idle().await;
         if let Some(start) = self.memory {
             let returned = async {
                 while memory::now().unwrap() > start + KEPT {
@@ -118,7 +122,7 @@ impl Platform {
 impl Neighbour {
     async fn start(runtime: Runtime) -> Self {
         let guard = runtime.locks().lock("guarded").lease(Duration::from_secs(10)).acquire().await.unwrap();
-        let guest = runtime.load(&*child::GUEST).unwrap();
+        let guest = unlisted(&runtime, granted()).load(&*child::GUEST).await.unwrap();
         let hits = Capture::default();
         let run = GuestRun::default().args(["hit", &u64::MAX.to_string(), "5"]).stdout(Output::Capture(hits.clone()));
         let run = tokio::spawn(async move { guest.run(run).await });

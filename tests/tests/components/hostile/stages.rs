@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use bellwether::Error;
-use bellwether::cache::{Cache, CacheOptions};
+use bellwether::cache::Cache;
 use bellwether::error::StageFault;
+use bellwether::runtime::StageOptions;
 use futures_util::future::join_all;
 
 use super::child;
 use super::platform::Platform;
+use crate::compiled::compiled;
 
 /// The stage `test-misbehaving`, which runs the command in a value.
 const STAGE: &str = "misbehaving";
@@ -32,15 +34,17 @@ const KINDS: [(&str, &[u8], IsRight); 9] = [
 
 #[test]
 fn hostile_stages_end_in_their_errors_beside_a_neighbour() {
+    compiled("test-misbehaving");
     child::run("hostile::stages::all_kinds", None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "child process"]
 async fn all_kinds() {
-    let platform = Platform::start(|builder| builder.stage(STAGE, child::component_file("test-misbehaving"))).await;
-    let open = |options| platform.tenant.caches().open("stages", Some(options)).unwrap();
-    let cache = open(CacheOptions { serializer: STAGE.into(), ..CacheOptions::default() });
+    let platform =
+        Platform::start(|builder| builder.stage_with(STAGE, child::component_file("test-misbehaving"), StageOptions::default()))
+            .await;
+    let cache = platform.runtime.caches().cache("stages").serializer(STAGE).open().unwrap();
     for (kind, command, is_right) in KINDS {
         platform.endure(kind, fail(&cache, command, is_right)).await;
         assert_eq!(call(&cache, b"echo echo \x07").await.unwrap(), 7, "the stage works after {kind}");
@@ -55,7 +59,7 @@ async fn all_kinds() {
     };
     platform.endure("stage: 32 loops at once", loops).await;
 
-    let identified = open(CacheOptions { identity: STAGE.into(), ..CacheOptions::default() });
+    let identified = platform.runtime.caches().cache("stages").identity(STAGE).open().unwrap();
     let names = async {
         for name in ["../neighbour:cache:shared:key", "neighbour:guarded", "}{neighbour:", "*", "%00"] {
             identified.set(format!("echo {name}").as_str(), &7, Some(Duration::from_mins(1))).await.unwrap();

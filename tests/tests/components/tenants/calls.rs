@@ -11,9 +11,9 @@ use tokio::sync::Barrier;
 use tracing::Instrument as _;
 use tracing_subscriber::fmt::format::FmtSpan;
 
-use super::harness::{
-    DAY, KINDS, PATIENCE, Script, call_instance, call_plugin, granted, is_held, runtime, until, wasm, with_quotas,
-};
+use super::harness::{DAY, KINDS, PATIENCE, Script, call_instance, call_plugin, is_held, runtime, until, wasm, with_quotas};
+use crate::compiled::compiled;
+use crate::fixtures::{granted, within};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -245,7 +245,7 @@ async fn inner_calls_of_another_tenant_stay_within_its_quota() {
 #[tokio::test]
 async fn inner_call_counts_for_the_processor_time_of_the_call_around_it() {
     let runtime = runtime().await;
-    let shop = runtime.tenant("shop", granted().call_limits(CallLimits::default().processor_time(Duration::from_millis(100))));
+    let shop = runtime.tenant("shop", within(CallLimits::default().processor_time(Duration::from_millis(100))));
     let inner = runtime.tenant("library", granted()).unwrap().load_plugin::<Script>(wasm()).await.unwrap();
     let ask = move |n| {
         let inner = inner.clone();
@@ -332,7 +332,7 @@ async fn any_guest_ends_at_the_processor_time_of_its_call_and_tells_its_usage() 
         meter.measure(guest.answers("allocate 20", "ok")).await;
         until("the memory of the call", async || (20 << 20..30 << 20).contains(&meter.usage().peak_memory)).await;
 
-        tenant.set_policy(granted().call_limits(CallLimits::default().processor_time(max))).unwrap();
+        tenant.set_policy(within(CallLimits::default().processor_time(max))).unwrap();
         let end = guest.call("repeat nothing").await;
         assert!(is_spent(&end), "{kind:?}: {end:?}");
     }
@@ -354,7 +354,7 @@ async fn warm_instances_end_with_a_change_of_their_build_their_stages_or_their_p
     assert!(call_plugin(&plugin, "env").await.unwrap().contains("NEW"));
 
     is_warm().await;
-    let serializer = bellwether_tests::component("example-msgpack").unwrap();
+    let serializer = compiled("example-msgpack");
     tenant.add_stage("own", serializer, StageOptions::default().by_default(true)).await.unwrap();
     call_plugin(&plugin, "set pages key value").await.unwrap();
     let read = tenant.caches().cache("pages").open().unwrap().get::<String>("key").await;

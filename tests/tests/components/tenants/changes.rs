@@ -8,11 +8,10 @@ use bellwether::{CallLimits, Error, GuestError, GuestPolicy, GuestRun, Runtime, 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use super::harness::{
-    AnyGuest, DAY, End, KINDS, Script, call_instance, granted, is_held, runtime, until, until_held, wasm, with_quotas,
-};
+use super::harness::{AnyGuest, DAY, End, KINDS, Script, call_instance, is_held, runtime, until, until_held, wasm, with_quotas};
 use super::promises::http_server;
 use super::settings::assert_invalid;
+use crate::fixtures::{granted, within};
 
 /// Grants only the locks of [`around_change`].
 fn only_gates() -> GuestPolicy {
@@ -73,11 +72,10 @@ async fn changed_quota_below_the_use_ends_no_call() {
 #[tokio::test]
 async fn changed_limits_apply_to_running_calls() {
     let runtime = runtime().await;
-    let limited = |limits| granted().call_limits(limits);
     for kind in KINDS {
-        let shop = kind.add(&runtime, "shop", limited(CallLimits::default().memory(8 << 20))).await;
+        let shop = kind.add(&runtime, "shop", within(CallLimits::default().memory(8 << 20))).await;
         assert_has(&around_change(&runtime, &shop, "be-refused 16", granted(), "allocate 16").await, "ok");
-        let new = limited(CallLimits::default().write_bytes(10));
+        let new = within(CallLimits::default().write_bytes(10));
         assert_has(&around_change(&runtime, &shop, "keep pages job", new, "kept set").await, "`write_bytes`");
     }
 }
@@ -227,7 +225,7 @@ async fn changed_policy_reaches_the_next_call_of_a_guest_with_reuse() {
         assert_has(&guest.call("env").await, "free");
         tenant.set_policy(granted().reuse(100).env("PLAN", "paid")).unwrap();
         assert_has(&guest.call("env").await, "paid");
-        tenant.set_policy(granted().call_limits(CallLimits::default().deadline(Duration::from_millis(50)))).unwrap();
+        tenant.set_policy(within(CallLimits::default().deadline(Duration::from_millis(50)))).unwrap();
         let end = guest.call("sleep").await;
         assert!(matches!(end, Err(GuestError::Deadline { .. })), "{kind:?}: {end:?}");
     }

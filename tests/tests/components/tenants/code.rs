@@ -2,22 +2,21 @@
 
 use std::time::Duration;
 
-use bellwether::runtime::{HttpLimits, Plugin};
-use bellwether::{GuestError, Runtime};
+use bellwether::runtime::Plugin;
+use bellwether::{CallLimits, GuestError, Runtime};
 use bytes::Bytes;
 use futures_util::poll;
 
-use super::harness::{DAY, KINDS, PATIENCE, Script, build, call_plugin, granted, request, runtime, until, wasm, with_quotas};
+use super::harness::{DAY, KINDS, PATIENCE, Script, build, call_plugin, next_build, request, runtime, until, wasm, with_quotas};
+use crate::fixtures::{granted, unlisted};
 
 #[tokio::test]
 async fn tenant_has_its_own_version_of_shared_code() {
-    let (runtime, mut next) = (runtime().await, wasm().to_vec());
-    let at = next.windows(7).position(|bytes| bytes == b"build 1").unwrap();
-    next[at + 6] = b'2';
+    let (runtime, next) = (runtime().await, next_build());
     for kind in KINDS {
         let (_, guest) = kind.add(&runtime, "shop", granted()).await;
         let (_, neighbour) = kind.add(&runtime, "neighbour", granted()).await;
-        guest.replace(next.clone().into()).await.unwrap();
+        guest.replace(next.clone()).await.unwrap();
         guest.replace(Bytes::from_static(b"no component")).await.unwrap_err();
         guest.answers("build", "build 2").await;
         neighbour.answers("build", "build 1").await;
@@ -31,7 +30,8 @@ async fn tenant_has_its_own_turns_for_http_requests() {
         ["shop", "neighbour"].map(|id| runtime.tenant(id, with_quotas(|quotas| quotas.calls(1).wait(DAY))).unwrap());
     let (handler, neighbour) = (tenant.load_http(wasm()).await.unwrap(), other.load_http(wasm()).await.unwrap());
     // Each has a turn of the handler. All but one wait for that of the tenant, so they need no instance.
-    let mut requests: Vec<_> = (0..HttpLimits::default().concurrency).map(|_| Box::pin(request(&handler, "sleep"))).collect();
+    let mut requests: Vec<_> =
+        (0..CallLimits::default().http_concurrency).map(|_| Box::pin(request(&handler, "sleep"))).collect();
     for waiting in &mut requests {
         assert!(poll!(tokio::task::unconstrained(waiting)).is_pending());
     }
@@ -103,7 +103,7 @@ async fn warm_instances_give_their_memory_to_calls_of_their_tenant() {
 }
 
 /// Whether a call runs on the threads with a low priority.
-async fn has_moved(plugin: &Plugin<Script>) -> bool {
+pub(crate) async fn has_moved(plugin: &Plugin<Script>) -> bool {
     plugin.call(|_, _| Box::pin(async { Ok(std::thread::current().name() == Some("bellwether-guest")) })).await.unwrap()
 }
 
@@ -111,9 +111,8 @@ async fn has_moved(plugin: &Plugin<Script>) -> bool {
 async fn tenant_that_computes_does_not_lower_the_priority_of_another() {
     let runtime = runtime().await;
     let load = async |id: &str| runtime.tenant(id, granted()).unwrap().load_plugin::<Script>(wasm()).await.unwrap();
-    let loaded = runtime.load_plugin::<Script>(wasm()).unwrap();
-    let policies = ["a:", "b:"].map(|prefix| loaded.with_policy(granted().prefix(prefix)).unwrap());
-    for [noisy, neighbour] in [[load("noisy").await, load("neighbour").await], policies] {
+    let load_unlisted = async || unlisted(&runtime, granted()).load_plugin::<Script>(wasm()).await.unwrap();
+    for [noisy, neighbour] in [[load("noisy").await, load("neighbour").await], [load_unlisted().await, load_unlisted().await]] {
         until("the move", async || {
             tokio::time::timeout(Duration::from_millis(300), call_plugin(&noisy, "repeat nothing")).await.unwrap_err();
             has_moved(&noisy).await

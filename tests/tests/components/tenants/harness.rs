@@ -3,32 +3,30 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use bellwether::guest::Grant;
-use bellwether::lock::LockOptions;
 use bellwether::runtime::{
-    Capture, ComponentDigest, GuestPolicy, HttpGuest, HttpLimits, Output, Plugin, PluginInstance, Plugins, ResponseBody,
-    TenantQuotas,
+    Capture, ComponentDigest, GuestPolicy, HttpGuest, Output, Plugin, PluginInstance, Plugins, ResponseBody, TenantQuotas,
 };
-use bellwether::{Error, Guest, GuestError, GuestLimits, GuestRun, Runtime, RuntimeBuilder, Tenant};
+use bellwether::{Error, Guest, GuestError, GuestRun, Runtime, RuntimeBuilder, Tenant};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::compiled::{code_cache, compiled};
+use crate::compiled::{code_cache, compiled, compiled_bytes};
+use crate::fixtures::granted;
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
     bellwether::wasmtime::component::bindgen!({ path: "guests/any-kind/wit", exports: { default: async } });
 }
 bellwether::plugin_world!(wit::Script, wit::ScriptPre);
-pub(super) use wit::Script;
+pub(crate) use wit::Script;
 
-pub(super) const DAY: Duration = Duration::from_hours(24);
+pub(crate) const DAY: Duration = Duration::from_hours(24);
 
 /// Guests that compute have a low priority, so they can take long on a busy machine.
-pub(super) const PATIENCE: Duration = Duration::from_mins(3);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
 
 pub(crate) const KINDS: [Kind; 4] = [Kind::Program, Kind::Plugin, Kind::Http, Kind::InlineHttp];
 
@@ -57,48 +55,27 @@ impl Kind {
         (tenant, guest)
     }
 
-    pub(super) async fn load(self, tenant: &Tenant) -> Result<AnyGuest, Error> {
+    pub(crate) async fn load(self, tenant: &Tenant) -> Result<AnyGuest, Error> {
         Ok(match self {
             Self::Program => AnyGuest::Program(tenant.load(wasm()).await?),
             Self::Plugin => AnyGuest::Plugin(Box::new(tenant.load_plugin(wasm()).await?)),
-            Self::Http => AnyGuest::patient(&tenant.load_http(wasm()).await?),
-            Self::InlineHttp => AnyGuest::patient(&tenant.load_http(wasm()).await?.inline()),
+            Self::Http => AnyGuest::Http(Box::new(tenant.load_http(wasm()).await?)),
+            Self::InlineHttp => AnyGuest::Http(Box::new(tenant.load_http(wasm()).await?.inline())),
         })
     }
 
-    pub(super) async fn load_with(self, tenant: &Tenant, plugins: &Plugins, wasm: Bytes) -> Result<AnyGuest, Error> {
+    pub(crate) async fn load_with(self, tenant: &Tenant, plugins: &Plugins, wasm: Bytes) -> Result<AnyGuest, Error> {
         Ok(match self {
             Self::Program => AnyGuest::Program(tenant.load_with(plugins, wasm).await?),
             Self::Plugin => AnyGuest::Plugin(Box::new(tenant.load_plugin_with(plugins, wasm).await?)),
-            Self::Http => AnyGuest::patient(&tenant.load_http_with(plugins, wasm).await?),
-            Self::InlineHttp => AnyGuest::patient(&tenant.load_http_with(plugins, wasm).await?.inline()),
+            Self::Http => AnyGuest::Http(Box::new(tenant.load_http_with(plugins, wasm).await?)),
+            Self::InlineHttp => AnyGuest::Http(Box::new(tenant.load_http_with(plugins, wasm).await?.inline())),
         })
-    }
-
-    pub(super) fn load_without_tenant(self, runtime: &Runtime) -> AnyGuest {
-        match self {
-            Self::Program => AnyGuest::Program(runtime.load(wasm()).unwrap()),
-            Self::Plugin => AnyGuest::Plugin(Box::new(runtime.load_plugin(wasm()).unwrap())),
-            Self::Http => AnyGuest::patient(&runtime.load_http(wasm()).unwrap()),
-            Self::InlineHttp => AnyGuest::patient(&runtime.load_http(wasm()).unwrap().inline()),
-        }
     }
 }
 
 impl AnyGuest {
-    fn patient(handler: &HttpGuest) -> Self {
-        Self::Http(Box::new(handler.with_limits(HttpLimits::default().response(DAY))))
-    }
-
-    pub(super) fn with_policy(&self, policy: GuestPolicy) -> Result<Self, Error> {
-        Ok(match self {
-            Self::Program(program) => Self::Program(program.with_policy(policy)?),
-            Self::Plugin(plugin) => Self::Plugin(Box::new(plugin.with_policy(policy)?)),
-            Self::Http(handler) => Self::Http(Box::new(handler.with_policy(policy)?)),
-        })
-    }
-
-    pub(super) async fn replace(&self, wasm: Bytes) -> Result<(), Error> {
+    pub(crate) async fn replace(&self, wasm: Bytes) -> Result<(), Error> {
         match self {
             Self::Program(program) => program.replace_async(wasm).await,
             Self::Plugin(plugin) => plugin.replace_async(wasm).await,
@@ -107,23 +84,23 @@ impl AnyGuest {
     }
 
     /// Asserts that the answer is `expected`.
-    pub(super) async fn answers(&self, commands: &str, expected: &str) {
+    pub(crate) async fn answers(&self, commands: &str, expected: &str) {
         assert_eq!(self.call(commands).await.as_deref(), Ok(expected), "{:?}: {commands}", self.kind());
     }
 
     /// Asserts that the guest survives an error whose text has all these parts.
-    pub(super) async fn is_refused(&self, commands: &str, parts: &[&str]) {
+    pub(crate) async fn is_refused(&self, commands: &str, parts: &[&str]) {
         let end = self.call(commands).await;
         let has_all = end.as_ref().is_ok_and(|answer| parts.iter().all(|part| answer.contains(part)));
         assert!(has_all, "{:?}: {commands}: {end:?} lacks one of {parts:?}", self.kind());
     }
 
-    pub(super) fn spawn(&self, commands: &str) -> JoinHandle<End> {
+    pub(crate) fn spawn(&self, commands: &str) -> JoinHandle<End> {
         let (guest, commands) = (self.clone(), commands.to_owned());
         tokio::spawn(async move { guest.call(&commands).await })
     }
 
-    pub(super) async fn call(&self, commands: &str) -> End {
+    pub(crate) async fn call(&self, commands: &str) -> End {
         self.call_with(commands, GuestRun::default()).await
     }
 
@@ -152,7 +129,7 @@ impl AnyGuest {
         }
     }
 
-    pub(super) fn digest(&self) -> ComponentDigest {
+    pub(crate) fn digest(&self) -> ComponentDigest {
         match self {
             Self::Program(program) => program.digest(),
             Self::Plugin(plugin) => plugin.digest(),
@@ -169,55 +146,54 @@ impl AnyGuest {
     }
 }
 
-pub(super) async fn call_plugin(plugin: &Plugin<Script>, commands: &str) -> End {
+pub(crate) async fn call_plugin(plugin: &Plugin<Script>, commands: &str) -> End {
     let commands = commands.to_owned();
     plugin.call(move |script, store| Box::pin(async move { script.call_perform(store, &commands).await })).await
 }
 
-pub(super) async fn call_instance(instance: &mut PluginInstance<Script>, commands: &'static str) -> End {
+pub(crate) async fn call_instance(instance: &mut PluginInstance<Script>, commands: &'static str) -> End {
     instance.call(move |script, store| Box::pin(script.call_perform(store, commands))).await
 }
 
-pub(super) async fn request(handler: &HttpGuest, commands: &str) -> Response<ResponseBody> {
+pub(crate) async fn request(handler: &HttpGuest, commands: &str) -> Response<ResponseBody> {
     handler.handle(Request::get("http://shop.test/").header("commands", commands).body(String::new()).unwrap()).await
 }
 
-pub(super) fn wasm() -> Bytes {
+pub(crate) fn wasm() -> Bytes {
     static WASM: LazyLock<Bytes> = LazyLock::new(|| std::fs::read(compiled("test-any-kind")).unwrap().into());
     WASM.clone()
+}
+
+/// The same guest, which answers the command `build` with `build 2`.
+pub(crate) fn next_build() -> Bytes {
+    let mut next = wasm().to_vec();
+    let at = next.windows(7).position(|bytes| bytes == b"build 1").unwrap();
+    next[at + 6] = b'2';
+    compiled_bytes(next).into()
 }
 
 pub(crate) async fn runtime() -> Runtime {
     build(Runtime::builder()).await
 }
 
-pub(super) async fn build(builder: RuntimeBuilder) -> Runtime {
-    builder.grant(Grant::all()).code_cache(code_cache()).build().await.unwrap()
+pub(crate) async fn build(builder: RuntimeBuilder) -> Runtime {
+    builder.code_cache(code_cache()).build().await.unwrap()
 }
 
-/// A policy that grants all locks and caches.
-pub(super) fn granted() -> GuestPolicy {
-    GuestPolicy::default().grant(Grant::all())
-}
-
-pub(crate) fn within(limits: GuestLimits) -> GuestPolicy {
-    granted().limits(limits)
-}
-
-pub(super) fn with_quotas(change: impl FnOnce(TenantQuotas) -> TenantQuotas) -> GuestPolicy {
+pub(crate) fn with_quotas(change: impl FnOnce(TenantQuotas) -> TenantQuotas) -> GuestPolicy {
     granted().tenant_quotas(change(TenantQuotas::default()))
 }
 
 /// Asks through the runtime, which costs the tenant nothing and also works after its removal.
 pub(crate) async fn is_held(runtime: &Runtime, tenant: &Tenant, name: &str) -> bool {
-    runtime.locks().with_prefix(tenant.prefix().clone()).open(name, LockOptions::default()).unwrap().is_locked().await.unwrap()
+    runtime.locks().with_prefix(tenant.prefix().clone()).lock(name).is_locked().await.unwrap()
 }
 
-pub(super) async fn until_held(runtime: &Runtime, tenant: &Tenant, name: &str) {
+pub(crate) async fn until_held(runtime: &Runtime, tenant: &Tenant, name: &str) {
     until(&format!("the lock {name} of {}", tenant.id()), async || is_held(runtime, tenant, name).await).await;
 }
 
-pub(super) async fn until(what: &str, mut answer: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut answer: impl AsyncFnMut() -> bool) {
     let asking = async {
         while !answer().await {
             tokio::time::sleep(Duration::from_millis(2)).await;

@@ -5,15 +5,15 @@ use std::time::Duration;
 use bellwether::error::Limit;
 use bellwether::guest::{Directory, Grant};
 use bellwether::runtime::{GuestPolicy, Tenant, TenantQuotas, Wasm};
-use bellwether::{Error, Guest, GuestError, GuestLimits, GuestRun, Runtime};
+use bellwether::{CallLimits, Error, Guest, GuestError, GuestRun, Runtime};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
 use crate::compiled::{code_cache, compiled};
 
 fn policy() -> GuestPolicy {
-    let limits = GuestLimits { memory: 16 << 20, deadline: Some(Duration::from_mins(10)), ..GuestLimits::default() };
-    GuestPolicy::default().limits(limits)
+    let limits = CallLimits::default().memory(16 << 20).deadline(Duration::from_mins(10));
+    GuestPolicy::default().call_limits(limits)
 }
 
 async fn tenant(policy: GuestPolicy) -> (Runtime, Tenant) {

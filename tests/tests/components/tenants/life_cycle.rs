@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use bellwether::error::{Denied, TenantClosed};
-use bellwether::lock::LockOptions;
 use bellwether::{Error, GuestError, Runtime, Tenant};
-use bellwether_tests::{Cluster, Server};
+use bellwether_tests::Server;
 use futures_util::poll;
 
 use super::harness::{
-    DAY, End, KINDS, Kind, PATIENCE, Script, build, call_instance, call_plugin, granted, is_held, runtime, until, until_held,
-    wasm, with_quotas,
+    DAY, End, KINDS, Kind, PATIENCE, Script, build, call_instance, call_plugin, is_held, runtime, until, until_held, wasm,
+    with_quotas,
 };
 use super::settings::assert_invalid;
+use crate::fixtures::{CLUSTER, granted, unlisted};
 
 #[track_caller]
 fn assert_removed(end: End, removed: &Tenant) {
@@ -34,7 +34,7 @@ fn assert_closed<T>(result: Result<T, Error>, id: &str) {
 }
 
 async fn is_locked(runtime: &Runtime, name: &str) -> bool {
-    runtime.locks().open(name, LockOptions::default()).unwrap().is_locked().await.unwrap()
+    runtime.locks().lock(name).is_locked().await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -98,14 +98,14 @@ async fn tenant_that_was_removed_cannot_touch_its_successor() {
     let runtime = runtime().await;
     for kind in KINDS {
         let (stale, guest) = kind.add(&runtime, "shop", granted()).await;
-        let pages = stale.caches().open("pages", None).unwrap();
+        let pages = stale.caches().cache("pages").open().unwrap();
         guest.answers("set pages key value", "ok").await;
         stale.remove().await;
         runtime.find_tenant(stale.id()).unwrap_err();
 
         let (successor, next) = kind.add(&runtime, "shop", granted()).await;
         assert_removed(guest.call("clear pages").await, &stale);
-        assert_removed(guest.with_policy(granted()).unwrap().call("clear pages").await, &stale);
+        assert_closed(kind.load(&stale.with_policy(granted()).unwrap()).await, stale.id());
         assert_closed(kind.load(&stale).await, stale.id());
         assert_closed(guest.replace(wasm()).await, stale.id());
         assert_closed(pages.set("key", "stale", None).await, stale.id());
@@ -138,8 +138,7 @@ async fn tenants_come_and_go_a_thousand_times() {
 
 #[tokio::test]
 async fn tenant_is_removed_and_deleted_on_a_cluster() {
-    let cluster = Cluster::start().unwrap();
-    let runtime = build(Runtime::builder().store(cluster.url())).await;
+    let runtime = build(Runtime::builder().store(CLUSTER.url())).await;
     let writes = (0..30).map(|n| format!("set cache-{} key-{n} value", n % 3)).collect::<Vec<_>>().join(";");
     for kind in KINDS {
         // As a pattern, this id would match the neighbour's.
@@ -162,7 +161,8 @@ async fn shutdown_refuses_new_calls_and_lets_running_ones_finish() {
     let (runtime, mut running) = (runtime().await, Vec::new());
     for kind in KINDS {
         let (tenant, of_tenant) = kind.add(&runtime, "shop", granted()).await;
-        for (prefix, guest) in [(tenant.prefix().as_str(), of_tenant), ("", kind.load_without_tenant(&runtime))] {
+        let of_runtime = kind.load(&unlisted(&runtime, granted())).await.unwrap();
+        for (prefix, guest) in [(tenant.prefix().as_str(), of_tenant), ("", of_runtime)] {
             let (job, gate) = (format!("{prefix}job-{kind:?}"), format!("{prefix}gate-{kind:?}"));
             let gate = runtime.locks().lock(gate.as_str()).try_acquire().await.unwrap().unwrap();
             let call = guest.spawn(&format!("hold job-{kind:?}; hold gate-{kind:?}; fill 10"));
@@ -186,12 +186,13 @@ async fn shutdown_refuses_new_calls_and_lets_running_ones_finish() {
 async fn shutdown_ends_calls_after_the_grace_and_releases_their_locks() {
     let server = Server::start().unwrap();
     let runtime = build(Runtime::builder().store(server.url())).await;
-    let mut instance = runtime.load_plugin::<Script>(wasm()).unwrap().start().await.unwrap();
+    let mut instance = unlisted(&runtime, granted()).load_plugin::<Script>(wasm()).await.unwrap().start().await.unwrap();
     call_instance(&mut instance, "hold started").await.unwrap();
     let (mut calls, mut locks) = (Vec::new(), vec!["started".to_owned()]);
     for kind in KINDS {
         let (tenant, of_tenant) = kind.add(&runtime, "shop", granted()).await;
-        for (prefix, guest) in [(tenant.prefix().as_str(), of_tenant), ("", kind.load_without_tenant(&runtime))] {
+        let of_runtime = kind.load(&unlisted(&runtime, granted())).await.unwrap();
+        for (prefix, guest) in [(tenant.prefix().as_str(), of_tenant), ("", of_runtime)] {
             for doing in ["sleep", "repeat nothing"] {
                 let name = format!("job-{}", calls.len());
                 calls.push(guest.spawn(&format!("hold {name}; {doing}")));

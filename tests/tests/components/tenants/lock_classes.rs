@@ -6,7 +6,8 @@ use bellwether::guest::{Grant, Names};
 use bellwether::lock::{BoxFuture, Caller, Guard, Hold, LockClass, Request};
 use bellwether::{Error, Runtime};
 
-use super::harness::{KINDS, Script, build, call_instance, granted, wasm};
+use super::harness::{KINDS, Script, build, call_instance, wasm};
+use crate::fixtures::granted;
 
 /// Keeps the caller of each hold.
 #[derive(Debug, Default)]

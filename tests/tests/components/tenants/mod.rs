@@ -2,7 +2,7 @@
 
 mod calls;
 mod changes;
-mod code;
+pub(crate) mod code;
 pub(crate) mod harness;
 mod host_memory;
 mod life_cycle;
@@ -10,11 +10,11 @@ mod lock_classes;
 mod native;
 mod output;
 mod payers;
-mod platform;
+pub(crate) mod platform;
 mod policies;
-mod promises;
+pub(crate) mod promises;
 mod quotas;
 mod reports;
-mod reuse;
-mod settings;
+pub(crate) mod reuse;
+pub(crate) mod settings;
 mod stages;

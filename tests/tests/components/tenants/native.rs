@@ -2,19 +2,22 @@
 
 use std::time::Duration;
 
-use bellwether::cache::{CachePolicy, Found, NearLimits};
+use bellwether::cache::{Found, NearLimits};
 use bellwether::error::{Denied, Limit};
 use bellwether::runtime::{GuestPolicy, Runtime, Tenant, TenantQuotas};
 use bellwether::{Cache, Error};
+use bellwether_tests::Server;
 use bellwether_tests::wait::PATIENCE;
-use bellwether_tests::{Cluster, Server};
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::compiled::code_cache;
+use crate::fixtures::CLUSTER;
 
 const HOUR: Duration = Duration::from_hours(1);
 
 async fn runtime_on(url: &str) -> Runtime {
-    let policy = CachePolicy { near: NearLimits { age: HOUR, ..NearLimits::default() }, ..CachePolicy::default() };
-    Runtime::builder().store(url).cache_policy(policy).build().await.unwrap()
+    let near = NearLimits { age: HOUR, ..NearLimits::default() };
+    Runtime::builder().store(url).near_limits(near).code_cache(code_cache()).build().await.unwrap()
 }
 
 fn add(runtime: &Runtime, id: &str) -> Tenant {
@@ -92,7 +95,7 @@ async fn check_removal(runtime: &Runtime) {
 
 async fn check_deletion(runtime: &Runtime, servers: &[&Server]) {
     // As a pattern, the first id would match the second.
-    let tenants = ["shop*", "shop1"].map(|id| add(runtime, id));
+    let tenants = ["kiosk*", "kiosk1"].map(|id| add(runtime, id));
     for tenant in &tenants {
         for name in ["a", "b:{}tag:"] {
             let cache = tenant.caches().cache(name).version(2).open().unwrap().with_tags(["x", "y"]).unwrap();
@@ -107,7 +110,7 @@ async fn check_deletion(runtime: &Runtime, servers: &[&Server]) {
         assert_eq!(pages(tenant).get::<u32>("k").await.unwrap(), None);
     }
     for server in servers {
-        assert_eq!(server.command::<Vec<String>>(&["KEYS", "*shop*"]).unwrap(), Vec::<String>::new());
+        assert_eq!(server.command::<Vec<String>>(&["KEYS", "*kiosk*"]).unwrap(), Vec::<String>::new());
     }
 }
 
@@ -126,8 +129,7 @@ async fn native_tenants_are_charged_removed_and_deleted_on_a_server() {
 
 #[tokio::test]
 async fn native_tenants_are_charged_removed_and_deleted_on_a_cluster() {
-    let cluster = Cluster::start().unwrap();
-    check_all(&cluster.url(), &cluster.primaries().unwrap()).await;
+    check_all(&CLUSTER.url(), &CLUSTER.primaries().unwrap()).await;
 }
 
 #[tokio::test]

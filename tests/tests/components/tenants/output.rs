@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bellwether::config::Config;
 use bellwether::runtime::{GuestPolicy, Output, Plugin, Tenant};
-use bellwether::{GuestError, GuestLimits, GuestRun, Runtime};
-use bellwether_tests::component;
+use bellwether::{CallLimits, GuestError, GuestRun, Runtime};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::compiled::{code_cache, compiled};
@@ -94,8 +93,8 @@ async fn next(lines: &mut UnboundedReceiver<String>) -> String {
 
 #[tokio::test]
 async fn panic_message_reaches_the_error_although_output_is_discarded() {
-    let (_runtime, tenant) = shop(GuestPolicy::default().output(0)).await;
-    let program = tenant.load(component("test-hostile").unwrap()).await.unwrap();
+    let (_runtime, tenant) = shop(GuestPolicy::default().call_limits(CallLimits::default().output(0))).await;
+    let program = tenant.load(compiled("test-hostile")).await.unwrap();
     let handler = tenant.load_http(compiled("test-http")).await.unwrap();
     let mut response = handler.handle(http::Request::get("http://shop.test/trap").body(String::new()).unwrap()).await;
     for (error, end) in [
@@ -119,12 +118,13 @@ async fn trap_of_a_plugin_has_only_the_output_of_its_own_call() {
 #[tokio::test]
 async fn output_lines_name_the_stream_and_the_tenant_of_a_configured_guest() {
     let ((runtime, _), (run, mut lines)) = (shop(GuestPolicy::default()).await, receiving());
-    let file = component("test-hostile").unwrap();
+    let file = compiled("test-hostile");
     let config =
         Config::parse(&format!("version = 1\n[guests.reports]\nprefix = 'r:'\ncomponent = '{}'", file.display())).unwrap();
     let reports = config.guest("reports").unwrap();
     let of_tenant = reports.tenant(&runtime).unwrap().load(reports.read().unwrap()).await.unwrap();
-    for guest in [of_tenant, reports.load(&runtime).unwrap(), reports.load(&runtime).unwrap()] {
+    let own = runtime.unlisted_tenant(reports.name(), reports.policy().clone()).unwrap();
+    for guest in [of_tenant, own.load(reports.source()).await.unwrap()] {
         for (args, line) in [(["open", "0"], "reports out: all 0 opened"), (["fail", "größe\r"], "reports err: größe")] {
             guest.run(run.clone().args(args)).await.unwrap();
             assert_eq!(lines.try_recv().unwrap(), line);
@@ -191,8 +191,8 @@ fn output_that_nobody_reads_is_bounded_across_calls_and_does_not_hold_up_the_end
 #[tokio::test]
 #[ignore = "child process"]
 async fn print_unread() {
-    let limits = GuestLimits { deadline: Some(Duration::from_secs(2)), ..GuestLimits::default() };
-    let (runtime, tenant) = shop(GuestPolicy::default().limits(limits)).await;
+    let limits = CallLimits::default().deadline(Duration::from_secs(2));
+    let (runtime, tenant) = shop(GuestPolicy::default().call_limits(limits)).await;
     let plugin = printer(&tenant, GuestRun::default().stderr(Output::Inherit)).await;
     let text: &str = "x".repeat(64 << 10).leak();
     let twenty_mib = async {

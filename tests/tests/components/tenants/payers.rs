@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use bellwether::{CallLimits, Runtime};
-use bellwether_tests::{Cluster, Server};
+use bellwether_tests::Server;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use super::harness::{DAY, KINDS, Kind, PATIENCE, build, granted, is_held, runtime, with_quotas};
+use super::harness::{DAY, KINDS, Kind, PATIENCE, build, is_held, runtime, with_quotas};
+use crate::fixtures::{CLUSTER, granted, within};
 
 #[tokio::test]
 async fn hand_over_counts_as_written() {
     let (runtime, name) = (runtime().await, "x".repeat(400));
-    let per_call = granted().call_limits(CallLimits::default().write_bytes(1_500));
+    let per_call = within(CallLimits::default().write_bytes(1_500));
     for kind in KINDS {
         for (id, policy) in [("quota", with_quotas(|quotas| quotas.write_bytes(1_500, DAY))), ("limit", per_call.clone())] {
             let (tenant, guest) = kind.add(&runtime, id, policy).await;
@@ -28,7 +29,7 @@ async fn hand_over_counts_as_written() {
 
 async fn check_leftovers(url: &str, servers: &[&Server]) {
     let runtime = build(Runtime::builder().store(url)).await;
-    let (tenant, guest) = Kind::Plugin.add(&runtime, "leaving", granted()).await;
+    let (tenant, guest) = Kind::Plugin.add(&runtime, "departing", granted()).await;
     let (other, neighbour) = Kind::Plugin.add(&runtime, "staying", granted()).await;
     guest.answers("hand-over a; hand-over b; hand-over {tag}c", "ok").await;
     neighbour.answers("hand-over a", "ok").await;
@@ -44,7 +45,7 @@ async fn check_leftovers(url: &str, servers: &[&Server]) {
     of_platform.release().await.unwrap();
     assert!(is_held(&runtime, &other, "a").await);
     for server in servers {
-        for key in server.command::<Vec<String>>(&["KEYS", "*leaving*"]).unwrap() {
+        for key in server.command::<Vec<String>>(&["KEYS", "*departing*"]).unwrap() {
             assert!((0..=300).contains(&server.command::<i64>(&["TTL", &key]).unwrap()), "{key}");
         }
     }
@@ -52,9 +53,9 @@ async fn check_leftovers(url: &str, servers: &[&Server]) {
 
 #[tokio::test]
 async fn deleted_tenant_leaves_no_lock_for_long() {
-    let (server, cluster) = (Server::start().unwrap(), Cluster::start().unwrap());
+    let server = Server::start().unwrap();
     Box::pin(check_leftovers(&server.url(), &[&server])).await;
-    Box::pin(check_leftovers(&cluster.url(), &cluster.primaries().unwrap())).await;
+    Box::pin(check_leftovers(&CLUSTER.url(), &CLUSTER.primaries().unwrap())).await;
 }
 
 /// Answers the requests of a connection until the client closes it.

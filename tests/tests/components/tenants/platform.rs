@@ -15,7 +15,9 @@ use wasm_encoder::{
 };
 use wasmparser::{Validator, WasmFeatures};
 
-use super::harness::{DAY, KINDS, Script, granted, runtime, wasm, with_quotas};
+use super::harness::{DAY, KINDS, Script, runtime, wasm, with_quotas};
+use crate::compiled::compiled_bytes;
+use crate::fixtures::{granted, within};
 
 /// What a start does, by the answer of the platform.
 const RETURN: u32 = 0;
@@ -32,7 +34,7 @@ const START: &str = r#"(component
     (core instance (instantiate $m (with "" (instance (export "begin" (func $lowered)))))))"#;
 
 /// The guest of all kinds with a resource of the platform, and with a start that calls the platform's `begin`.
-static ASKING: LazyLock<Bytes> = LazyLock::new(|| {
+pub(crate) static ASKING: LazyLock<Bytes> = LazyLock::new(|| {
     let mut bytes = wasm().to_vec();
     let known = Validator::new_with_features(WasmFeatures::all()).validate_all(&bytes).unwrap();
     let known = known.as_ref();
@@ -48,16 +50,16 @@ static ASKING: LazyLock<Bytes> = LazyLock::new(|| {
     ComponentInstanceSection::new()
         .instantiate(known.component_count(), [("begin", ComponentExportKind::Func, known.component_function_count())])
         .append_to_component(&mut bytes);
-    bytes.into()
+    compiled_bytes(bytes).into()
 });
 
 #[derive(Default)]
-struct Platform {
+pub(crate) struct Platform {
     answer: AtomicU32,
     callers: Mutex<Vec<Caller>>,
 }
 
-fn platform(runtime: &Runtime) -> (Arc<Platform>, Plugins) {
+pub(crate) fn platform(runtime: &Runtime) -> (Arc<Platform>, Plugins) {
     let platform = Arc::<Platform>::default();
     let theirs = Arc::clone(&platform);
     let plugins = runtime.plugins(|linker| {
@@ -97,7 +99,7 @@ async fn any_guest_keeps_its_build_if_the_new_one_does_not_start() {
     let runtime = runtime().await;
     let (platform, plugins) = platform(&runtime);
     for (kind, id) in KINDS.into_iter().zip(["a", "b", "c", "d"]) {
-        let tenant = runtime.tenant(id, granted().call_limits(CallLimits::default().deadline(Duration::from_millis(200))));
+        let tenant = runtime.tenant(id, within(CallLimits::default().deadline(Duration::from_millis(200))));
         let tenant = tenant.unwrap();
         let guest = kind.load_with(&tenant, &plugins, wasm()).await.unwrap();
         for (answer, cause) in [(TRAP, "unreachable"), (LOOP, "`deadline`")] {

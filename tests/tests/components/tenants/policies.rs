@@ -4,51 +4,21 @@ use std::time::Duration;
 
 use bellwether::cache::{CacheSettings, Pinned};
 use bellwether::config::Config;
-use bellwether::guest::Grant;
 use bellwether::runtime::StoreChoice;
 use bellwether::store::StoreBuilder;
-use bellwether::{CallLimits, Error, GuestError, GuestLimits, GuestPolicy, Runtime, TenantQuotas};
+use bellwether::{CallLimits, Error, GuestPolicy, Runtime, TenantQuotas};
 use http::Request;
 
-use super::harness::{DAY, KINDS, build, granted, is_held, runtime, wasm};
+use super::harness::{DAY, KINDS, is_held, runtime, wasm};
 use super::settings::assert_invalid;
-
-const SHORT: Duration = Duration::from_millis(50);
-
-#[tokio::test]
-async fn deadline_of_the_builder_ends_the_calls_of_tenants() {
-    let runtime = build(Runtime::builder().guest_limits(GuestLimits { deadline: Some(SHORT), ..GuestLimits::default() })).await;
-    for kind in KINDS {
-        let (tenant, guest) = kind.add(&runtime, "slow", granted()).await;
-        assert_eq!(tenant.policy().get_call_limits().deadline, Some(SHORT));
-        let end = guest.call("sleep").await;
-        assert!(matches!(end, Err(GuestError::Deadline { deadline: SHORT, .. })), "{kind:?}: {end:?}");
-    }
-}
+use crate::fixtures::{granted, within};
 
 #[tokio::test]
-async fn limits_of_the_builder_only_lower_what_a_tenant_leaves_at_its_default() {
-    let default = CallLimits::default();
-    let limits = GuestLimits { deadline: Some(SHORT), memory: 1 << 20, table: 2 * default.table, ..GuestLimits::default() };
-    let runtime = Runtime::builder().guest_limits(limits).build().await.unwrap();
-    let plain = runtime.tenant("plain", granted()).unwrap();
-    let unlisted = runtime.unlisted_tenant("unlisted", granted()).unwrap();
-    for tenant in [&plain, &plain.with_policy(GuestPolicy::default()).unwrap(), &unlisted] {
-        assert_eq!(tenant.policy().get_call_limits(), default.deadline(SHORT).memory(1 << 20));
-    }
-    let own = default.deadline(DAY).memory(2 << 20);
-    assert_eq!(runtime.tenant("own", granted().call_limits(own)).unwrap().policy().get_call_limits(), own);
-}
-
-#[tokio::test]
-async fn rights_of_the_builder_and_of_the_configuration_never_reach_tenants() {
-    let wide = granted().allow("example.com:443".parse().unwrap()).env("SECRET", "1");
+async fn rights_of_the_configuration_never_reach_tenants() {
     let config = Config::parse("version = 1\n[guest]\nlocks = [\"*\"]\nnetwork = true\ndeadline = \"1s\"").unwrap();
     assert!(config.guest_policy().grant.network && config.guest_policy().get_call_limits().deadline.is_some());
-    for builder in [Runtime::builder().guest_policy(wide).grant(Grant::all()), config.into_builder().unwrap()] {
-        let tenant = builder.build().await.unwrap().tenant("shop", GuestPolicy::default()).unwrap();
-        assert_eq!(format!("{:?}", tenant.policy()), format!("{:?}", GuestPolicy::default().prefix("tenant:shop:")));
-    }
+    let tenant = config.into_builder().unwrap().build().await.unwrap().tenant("shop", GuestPolicy::default()).unwrap();
+    assert_eq!(format!("{:?}", tenant.current_policy()), format!("{:?}", GuestPolicy::default().prefix("tenant:shop:")));
 }
 
 #[tokio::test]
@@ -72,7 +42,7 @@ async fn tenant_with_another_policy_shares_its_prefix_and_its_account() {
         kind.load(&narrow).await.unwrap().is_refused("hold job", &["Denied("]).await;
         guest.answers("hold job", "ok").await;
         assert_eq!(tenant.usage().calls, 2);
-        assert!(runtime.find_tenant(tenant.id()).unwrap().policy().grant.locks.contain("job"));
+        assert!(runtime.find_tenant(tenant.id()).unwrap().current_policy().grant.locks.contain("job"));
         assert_invalid(tenant.with_policy(granted().prefix("other:")), tenant.id(), "prefix");
         let quotas = TenantQuotas::default().calls(1);
         assert_invalid(tenant.with_policy(granted().tenant_quotas(quotas)), tenant.id(), "tenant_quotas");
@@ -96,7 +66,7 @@ async fn unlisted_tenant_shares_the_names_of_the_runtime() {
 #[tokio::test]
 async fn call_limits_reach_each_kind_of_guest() {
     let runtime = runtime().await;
-    let policy = granted().call_limits(CallLimits::default().write_bytes(1).http_body(3));
+    let policy = within(CallLimits::default().write_bytes(1).http_body(3));
     for kind in KINDS {
         let (_, guest) = kind.add(&runtime, "limited", policy.clone()).await;
         guest.is_refused("set pages key value", &["Limit("]).await;
@@ -104,15 +74,6 @@ async fn call_limits_reach_each_kind_of_guest() {
     let handler = runtime.tenant("uploads", policy).unwrap().load_http(wasm()).await.unwrap();
     let upload = Request::post("http://shop.test/").body("four".to_owned()).unwrap();
     assert_eq!(handler.handle(upload).await.status(), 413);
-}
-
-#[test]
-fn former_fields_of_a_policy_are_its_call_limits() {
-    let limits = CallLimits::default().memory(1).calls(2).output(3).max_lease(DAY).http_body(4);
-    let mut policy = GuestPolicy::default().call_limits(limits);
-    assert_eq!((policy.limits.memory, policy.limits.quotas.calls, policy.output, policy.max_lease), (1, 2, 3, DAY));
-    policy.limits.deadline = Some(SHORT);
-    assert_eq!(policy.lock_names(5).get_call_limits(), limits.deadline(SHORT).lock_names(5));
 }
 
 #[tokio::test]

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use bellwether::cache::{CachePolicy, Pins};
-use bellwether::guest::{Directory, Grant, Names, Quotas};
+use bellwether::cache::{CacheSettings, Pinned};
+use bellwether::guest::{Directory, Grant, Names};
 use bellwether::runtime::{Capture, GuestPolicy, Output, StageOptions};
-use bellwether::{GuestError, GuestLimits, GuestRun, Runtime};
+use bellwether::{CallLimits, GuestError, GuestRun, Runtime};
 use bellwether_tests::Server;
 use futures_util::future::join_all;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
-use super::harness::{KINDS, build, granted, is_held, runtime, until, until_held, within};
+use super::harness::{AnyGuest, KINDS, build, is_held, runtime, until, until_held};
 use crate::compiled::compiled;
+use crate::fixtures::{granted, unlisted, within};
 
 #[tokio::test]
 async fn any_guest_can_do_only_what_it_was_granted() {
@@ -39,11 +40,12 @@ async fn any_guest_sees_only_its_directories() {
         let (data, outside) = (root.path().join("data"), root.path().join("outside"));
         std::fs::create_dir(&data).unwrap();
         std::fs::write(&outside, "private").unwrap();
-        let (_, without) = kind.add(&runtime, "shop", GuestPolicy::default()).await;
+        let (tenant, without) = kind.add(&runtime, "shop", GuestPolicy::default()).await;
         let [reader, writer] = [false, true].map(|write| {
             let directories = vec![Directory { host: data.clone(), guest: "/data".to_owned(), write }];
-            without.with_policy(GuestPolicy::default().grant(Grant { directories, ..Grant::none() })).unwrap()
+            tenant.with_policy(GuestPolicy::default().grant(Grant { directories, ..Grant::none() })).unwrap()
         });
+        let (reader, writer) = (kind.load(&reader).await.unwrap(), kind.load(&writer).await.unwrap());
         writer.answers("write /data/file first", "ok").await;
         reader.is_refused("write /data/file second", &["kind: "]).await;
         reader.answers("read /data/file", "first").await;
@@ -118,7 +120,7 @@ async fn any_guest_has_a_new_instance_for_each_call() {
 #[tokio::test]
 async fn any_guest_ends_at_its_deadline_whatever_it_does() {
     let runtime = runtime().await;
-    let policy = within(GuestLimits { deadline: Some(Duration::from_millis(300)), ..GuestLimits::default() });
+    let policy = within(CallLimits::default().deadline(Duration::from_millis(300)));
     let kinds = KINDS.map(async |kind| {
         let (tenant, guest) = kind.add(&runtime, "shop", policy.clone()).await;
         let _guard = tenant.locks().lock("busy").try_acquire().await.unwrap().unwrap();
@@ -136,26 +138,28 @@ async fn any_guest_ends_at_its_deadline_whatever_it_does() {
 async fn any_guest_has_limits_on_its_resources() {
     let runtime = runtime().await;
     for kind in KINDS {
-        let (_, guest) = kind.add(&runtime, "shop", granted()).await;
-        let limited = |limits| guest.with_policy(within(limits)).unwrap();
-        let end = limited(GuestLimits { memory: 16 << 20, ..GuestLimits::default() }).call("allocate 16").await;
+        let (tenant, guest) = kind.add(&runtime, "shop", granted()).await;
+        let limited = |limits| {
+            tenant.set_policy(within(limits)).unwrap();
+            &guest
+        };
+        let end = limited(CallLimits::default().memory(16 << 20)).call("allocate 16").await;
         assert!(matches!(end, Err(GuestError::Memory { max, .. }) if max == 16 << 20), "{kind:?}: {end:?}");
-        for (limits, word) in [
-            (GuestLimits { table: 1, ..GuestLimits::default() }, "table"),
-            (GuestLimits { call_bytes: 5_000, ..GuestLimits::default() }, "`call_bytes`"),
-        ] {
+        for (limits, word) in
+            [(CallLimits::default().table(1), "table"), (CallLimits::default().call_bytes(5_000), "`call_bytes`")]
+        {
             let end = limited(limits).call("fill 10000").await;
             assert!(end.as_ref().is_err_and(|why| why.to_string().contains(word)), "{kind:?}: {word}: {end:?}");
         }
-        for (quotas, commands, word) in [
-            (Quotas { resources: 2, ..Quotas::default() }, "open a; open b; open c", "`resources`"),
-            (Quotas { calls: 0, ..Quotas::default() }, "get pages key", "`calls`"),
-            (Quotas { bytes: 1_000, ..Quotas::default() }, "fill 2000", "arguments"),
+        for (limits, commands, word) in [
+            (CallLimits::default().resources(2), "open a; open b; open c", "`resources`"),
+            (CallLimits::default().calls(0), "get pages key", "`calls`"),
+            (CallLimits::default().bytes(1_000), "fill 2000", "arguments"),
         ] {
-            limited(GuestLimits { quotas, ..GuestLimits::default() }).is_refused(commands, &["Limit(", word]).await;
+            limited(limits).is_refused(commands, &["Limit(", word]).await;
         }
         let captured = GuestRun::default().stdout(Output::Capture(Capture::default()));
-        let end = guest.with_policy(granted().output(10_000)).unwrap().call_with("repeat print", captured).await;
+        let end = limited(CallLimits::default().output(10_000)).call_with("repeat print", captured).await;
         assert!(matches!(end, Err(GuestError::Output { .. })), "{kind:?}: {end:?}");
     }
 }
@@ -164,7 +168,7 @@ async fn any_guest_has_limits_on_its_resources() {
 async fn any_guest_is_limited_in_what_the_host_keeps_for_it() {
     let runtime = runtime().await;
     for kind in KINDS {
-        let (_, guest) = kind.add(&runtime, "shop", within(GuestLimits { memory: 8 << 20, ..GuestLimits::default() })).await;
+        let (_, guest) = kind.add(&runtime, "shop", within(CallLimits::default().memory(8 << 20))).await;
         guest.answers("keep-fields 20", "ok").await;
         let end = guest.call("keep-fields 400").await;
         assert!(matches!(end, Err(GuestError::Memory { .. })), "{kind:?}: {end:?}");
@@ -174,10 +178,10 @@ async fn any_guest_is_limited_in_what_the_host_keeps_for_it() {
 #[tokio::test]
 async fn any_guest_gets_the_quotas_of_a_run_anew_for_each_call() {
     let runtime = runtime().await;
-    let policy = granted().write_bytes(10_000).lock_names(1);
+    let policy = within(CallLimits::default().write_bytes(10_000).lock_names(1));
     for kind in KINDS {
         let (_, of_tenant) = kind.add(&runtime, "shop", policy.clone()).await;
-        for guest in [of_tenant, kind.load_without_tenant(&runtime).with_policy(policy.clone()).unwrap()] {
+        for guest in [of_tenant, kind.load(&unlisted(&runtime, policy.clone())).await.unwrap()] {
             guest.is_refused("fill 6000; fill 6000", &["Limit(", "`write_bytes`"]).await;
             guest.is_refused("open a; open b", &["Limit(", "`lock_names`"]).await;
             guest.answers("fill 6000; open c", "ok").await;
@@ -239,8 +243,8 @@ async fn any_guest_that_computes_or_fails_leaves_others_served() {
 
 #[tokio::test]
 async fn any_guest_cannot_change_what_the_platform_pins() {
-    let policy = CachePolicy { pins: Pins { serializer: true, ..Pins::default() }, ..CachePolicy::default() };
-    let runtime = build(Runtime::builder().cache_policy(policy)).await;
+    let pinned = CacheSettings::default().pin([Pinned::Serializer]);
+    let runtime = build(Runtime::builder().cache_defaults(pinned)).await;
     for kind in KINDS {
         let (_, guest) = kind.add(&runtime, "shop", granted()).await;
         guest.is_refused("get-through json", &["Denied(", "pins serializer"]).await;
@@ -248,28 +252,31 @@ async fn any_guest_cannot_change_what_the_platform_pins() {
     }
 }
 
+/// Asserts that a value of one guest reaches the other only through the stage `shared`, which shows that a leak can be seen.
+pub(crate) async fn assert_apart([one, other]: [AnyGuest; 2], pair: &str) {
+    for (stage, leaks) in [("apart", false), ("shared", true)] {
+        // `last` stores the value of the call before. A read runs that as a command, and `refuse` shows its text.
+        one.answers(&format!("set-through {stage} last refuse secret"), "ok").await;
+        other.answers(&format!("set-through {stage} last refuse harmless"), "ok").await;
+        let read = other.call(&format!("get-through {stage}")).await.unwrap();
+        assert_eq!(read.contains("secret"), leaks, "{pair}, {stage}: {read}");
+    }
+}
+
 #[tokio::test]
 async fn any_guest_learns_nothing_of_another_from_a_serializer_that_remembers() {
     let stage = compiled("test-misbehaving");
-    let builder = Runtime::builder().stage("apart", &stage).stage_with("shared", &stage, StageOptions::default().shared(true));
-    let runtime = build(builder).await;
+    let builder = Runtime::builder().stage_with("apart", &stage, StageOptions::default());
+    let runtime = build(builder.stage_with("shared", &stage, StageOptions::default().shared(true))).await;
     for kind in KINDS {
-        let load = || kind.load_without_tenant(&runtime);
-        let loaded = load();
+        let load = async |prefix: &str| kind.load(&unlisted(&runtime, granted().prefix(prefix))).await.unwrap();
         let pairs = [
             ("two tenants", [kind.add(&runtime, "a", granted()).await.1, kind.add(&runtime, "b", granted()).await.1]),
-            ("two policies", ["a:", "b:"].map(|prefix| loaded.with_policy(granted().prefix(prefix)).unwrap())),
-            ("two loads from bytes", [load(), load()]),
+            ("unlisted tenants with two prefixes", [load("a:").await, load("b:").await]),
+            ("unlisted tenants that are equal", [load("").await, load("").await]),
         ];
-        for (pair, [one, other]) in pairs {
-            // The shared stage shows that this test can see a leak.
-            for (stage, leaks) in [("apart", false), ("shared", true)] {
-                // `last` stores the value of the call before. A read runs that as a command, and `refuse` shows its text.
-                one.answers(&format!("set-through {stage} last refuse secret"), "ok").await;
-                other.answers(&format!("set-through {stage} last refuse harmless"), "ok").await;
-                let read = other.call(&format!("get-through {stage}")).await.unwrap();
-                assert_eq!(read.contains("secret"), leaks, "{kind:?}, {pair}, {stage}: {read}");
-            }
+        for (pair, guests) in pairs {
+            assert_apart(guests, &format!("{kind:?}, {pair}")).await;
         }
     }
 }

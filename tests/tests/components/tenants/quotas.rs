@@ -39,7 +39,7 @@ async fn tenant_quota_of_requests_counts_across_calls_and_lets_releases_pass() {
         for commands in ["hold job; repeat get pages key", "get pages key", "hold other"] {
             guest.is_refused(commands, &["Limit(", tenant.id(), "`requests`"]).await;
         }
-        let why = tenant.caches().open("pages", None).unwrap().exists("key").await.unwrap_err();
+        let why = tenant.caches().cache("pages").open().unwrap().exists("key").await.unwrap_err();
         assert!(matches!(&why, Error::Limit(Limit::Quota(quota)) if quota.setting == "requests"), "{why:?}");
         until("the release", async || !is_held(&runtime, &tenant, "job").await).await;
         kind.add(&runtime, "neighbour", policy.clone()).await.1.answers("get pages key", "missing").await;
@@ -50,7 +50,7 @@ async fn tenant_quota_of_requests_counts_across_calls_and_lets_releases_pass() {
 async fn tenant_quota_begins_anew_with_its_next_period() {
     let runtime = runtime().await;
     let tenant = runtime.tenant("shop", with_quotas(|quotas| quotas.requests(1, DAY))).unwrap();
-    let pages = tenant.caches().open("pages", None).unwrap();
+    let pages = tenant.caches().cache("pages").open().unwrap();
     tokio::time::pause();
     for _ in 0..2 {
         pages.exists("key").await.unwrap();

@@ -5,7 +5,8 @@ use bellwether::{GuestError, Runtime};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use tracing_subscriber::fmt::format::FmtSpan;
 
-use super::harness::{KINDS, Kind, Script, build, call_instance, granted, runtime, until, wasm};
+use super::harness::{KINDS, Kind, Script, build, call_instance, runtime, until, wasm};
+use crate::fixtures::{granted, unlisted};
 
 #[tokio::test]
 async fn tenant_usage_counts_its_own_calls_only() {
@@ -32,7 +33,7 @@ async fn any_guest_that_panics_has_its_message_in_the_error() {
     let runtime = runtime().await;
     for kind in KINDS {
         let (_, of_tenant) = kind.add(&runtime, "shop", granted()).await;
-        for guest in [of_tenant, kind.load_without_tenant(&runtime)] {
+        for guest in [of_tenant, kind.load(&unlisted(&runtime, granted())).await.unwrap()] {
             for commands in ["panic no-such-article", "be-refused 300; panic no-such-article"] {
                 let end = guest.call(commands).await;
                 let has_message = matches!(&end, Err(GuestError::Trapped { message, .. }) if message.contains("no-such-article"));
@@ -45,7 +46,7 @@ async fn any_guest_that_panics_has_its_message_in_the_error() {
 #[tokio::test]
 async fn plugin_instance_does_not_blame_memory_that_an_earlier_call_was_refused() {
     let runtime = runtime().await;
-    let mut instance = runtime.load_plugin::<Script>(wasm()).unwrap().start().await.unwrap();
+    let mut instance = unlisted(&runtime, granted()).load_plugin::<Script>(wasm()).await.unwrap().start().await.unwrap();
     call_instance(&mut instance, "be-refused 300").await.unwrap();
     let end = call_instance(&mut instance, "exit").await;
     assert!(matches!(end, Err(GuestError::Trapped { .. })), "{end:?}");

@@ -3,17 +3,18 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bellwether::guest::Quotas;
 use bellwether::runtime::{GuestPolicy, StageOptions};
-use bellwether::{GuestError, GuestLimits, GuestRun, Runtime};
+use bellwether::{CallLimits, GuestError, GuestRun, Runtime};
 use bellwether_tests::Server;
 use futures_util::future::join_all;
 use http_body_util::BodyExt as _;
 
 use super::harness::{
-    AnyGuest, End, Kind, PATIENCE, Script, build, call_plugin, granted, is_held, request, runtime, until, until_held, wasm,
-    with_quotas, within,
+    AnyGuest, End, Kind, PATIENCE, Script, build, call_plugin, is_held, next_build, request, runtime, until, until_held, wasm,
+    with_quotas,
 };
+use crate::compiled::compiled;
+use crate::fixtures::{granted, unlisted, within};
 
 const KINDS: [Kind; 3] = [Kind::Plugin, Kind::Http, Kind::InlineHttp];
 
@@ -33,7 +34,7 @@ async fn call(guest: &AnyGuest, commands: &str) -> End {
 }
 
 /// Performs the commands, and returns the number of this call in its instance. That has ended or waits by then.
-async fn nth(guest: &AnyGuest, commands: &str) -> u32 {
+pub(crate) async fn nth(guest: &AnyGuest, commands: &str) -> u32 {
     let end = tokio::time::timeout(PATIENCE, call(guest, &format!("{commands}; count"))).await.unwrap();
     if let AnyGuest::Http(handler) = guest {
         handler.wait_idle().await;
@@ -71,9 +72,10 @@ async fn reused_instance_serves_its_number_of_calls_of_one_tenant() {
 async fn reused_instance_has_one_policy_and_one_set_of_settings() {
     let runtime = runtime().await;
     for kind in KINDS {
-        let guest = kind.load_without_tenant(&runtime).with_policy(granted().reuse(OFTEN)).unwrap();
+        let tenant = unlisted(&runtime, granted().reuse(OFTEN));
+        let guest = kind.load(&tenant).await.unwrap();
         assert_eq!([nth(&guest, "nothing").await, nth(&guest.clone(), "nothing").await], [1, 2]);
-        let without_rights = guest.with_policy(GuestPolicy::default().reuse(OFTEN)).unwrap();
+        let without_rights = kind.load(&tenant.with_policy(GuestPolicy::default().reuse(OFTEN)).unwrap()).await.unwrap();
         assert!(call(&without_rights, "open job").await.unwrap().contains("Denied"));
         let with_variable = with_settings(&guest, GuestRun::default().env("LANG", "C"));
         assert!(call(&with_variable, "env").await.unwrap().contains("LANG"));
@@ -157,9 +159,9 @@ async fn reuse_never_takes_an_instance_whose_failure_its_caller_ignored() {
 #[tokio::test]
 async fn reused_instance_has_a_deadline_for_each_call_and_does_not_wait_for_ever() {
     let runtime = runtime().await;
-    let limits = GuestLimits { deadline: Some(Duration::from_secs(4)), ..GuestLimits::default() };
+    let limits = CallLimits::default().deadline(Duration::from_secs(4));
     join_all(KINDS.map(async |kind| {
-        let (tenant, guest) = kind.add(&runtime, "shop", within(limits.clone()).reuse(OFTEN)).await;
+        let (tenant, guest) = kind.add(&runtime, "shop", within(limits).reuse(OFTEN)).await;
         assert_eq!(nth(&guest, "nothing").await, 1);
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(nth(&guest, "nothing").await, 2);
@@ -175,7 +177,7 @@ async fn reused_instance_has_a_deadline_for_each_call_and_does_not_wait_for_ever
 async fn reused_instance_gets_the_quotas_of_a_run_anew_and_ends_its_lines() {
     let runtime = runtime().await;
     for kind in KINDS {
-        let policy = granted().write_bytes(10_000).lock_names(1).output(10).reuse(OFTEN);
+        let policy = within(CallLimits::default().write_bytes(10_000).lock_names(1).output(10)).reuse(OFTEN);
         let lines = Arc::<Mutex<Vec<String>>>::default();
         let printed = Arc::clone(&lines);
         let settings = GuestRun::default().output_lines(move |line| printed.lock().unwrap().push(line.text.to_owned()));
@@ -192,12 +194,12 @@ async fn reused_instance_gets_the_quotas_of_a_run_anew_and_ends_its_lines() {
 #[tokio::test]
 async fn reused_instance_that_leaks_ends_before_its_limits() {
     let runtime = runtime().await;
-    let few = Quotas { resources: 20, ..Quotas::default() };
+    let few = CallLimits::default().resources(20);
     let policies = [
-        (within(GuestLimits { memory: 16 << 20, ..GuestLimits::default() }), "allocate 1"),
+        (within(CallLimits::default().memory(16 << 20)), "allocate 1"),
         (with_quotas(|quotas| quotas.memory(16 << 20)), "allocate 1"),
-        (within(GuestLimits { memory: 16 << 20, ..GuestLimits::default() }), "keep-fields 20"),
-        (within(GuestLimits { quotas: few, ..GuestLimits::default() }), "keep-caches 3"),
+        (within(CallLimits::default().memory(16 << 20)), "keep-fields 20"),
+        (within(few), "keep-caches 3"),
         (granted(), "keep-caches 400"),
     ];
     for kind in KINDS {
@@ -234,9 +236,7 @@ async fn idle_instances_give_way_to_other_tenants_and_to_their_own() {
 
 #[tokio::test]
 async fn idle_instances_end_with_their_build_their_stages_their_tenant_and_the_runtime() {
-    let (runtime, mut next) = (runtime().await, wasm().to_vec());
-    let at = next.windows(7).position(|bytes| bytes == b"build 1").unwrap();
-    next[at + 6] = b'2';
+    let (runtime, next) = (runtime().await, next_build());
     let mut staying = Vec::new();
     for kind in KINDS {
         let (shop, guest) = kind.add(&runtime, "shop", granted().reuse(OFTEN)).await;
@@ -245,7 +245,7 @@ async fn idle_instances_end_with_their_build_their_stages_their_tenant_and_the_r
         let guard = shop.locks().lock("gate").acquire().await.unwrap();
         let replace = async {
             until("the call", async || shop.usage().calls == 2).await;
-            guest.replace(next.clone().into()).await.unwrap();
+            guest.replace(next.clone()).await.unwrap();
             guard.release().await.unwrap();
         };
         assert_eq!(tokio::join!(nth(&guest, "pass gate"), replace).0, 1);
@@ -253,7 +253,7 @@ async fn idle_instances_end_with_their_build_their_stages_their_tenant_and_the_r
         assert_eq!(call(&guest, "build").await.as_deref(), Ok("build 2"));
 
         nth(&guest, "nothing").await;
-        shop.add_stage("own", bellwether_tests::component("example-lz4").unwrap(), StageOptions::default()).await.unwrap();
+        shop.add_stage("own", compiled("example-lz4"), StageOptions::default()).await.unwrap();
         assert_eq!([nth(&guest, "nothing").await, nth(&guest, "nothing").await], [1, 2]);
 
         assert_eq!(shop.remove().await.memory, 0);

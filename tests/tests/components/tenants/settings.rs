@@ -6,10 +6,11 @@ use bellwether::error::Invalid;
 use bellwether::runtime::{GuestPolicy, TenantQuotas};
 use bellwether::{Error, Tenant};
 
-use super::harness::{DAY, KINDS, Script, granted, runtime, wasm, with_quotas};
+use super::harness::{DAY, KINDS, Script, runtime, wasm, with_quotas};
+use crate::fixtures::granted;
 
 #[track_caller]
-pub(super) fn assert_invalid<T>(result: Result<T, Error>, id: &str, name: &str) {
+pub(crate) fn assert_invalid<T>(result: Result<T, Error>, id: &str, name: &str) {
     let why = result.err().expect("it was accepted");
     let is_typed =
         matches!(&why, Error::Invalid(Invalid::TenantSetting { tenant, setting, .. }) if tenant == id && *setting == name);
@@ -91,15 +92,16 @@ async fn tenant_keeps_a_guest_that_gets_another_policy() {
     let runtime = runtime().await;
     for kind in KINDS {
         let (tenant, guest) = kind.add(&runtime, "shop", with_quotas(|quotas| quotas.write_bytes(1_000, DAY))).await;
-        assert_invalid(guest.with_policy(granted().prefix("elsewhere:")), tenant.id(), "prefix");
-        assert_invalid(guest.with_policy(with_quotas(|quotas| quotas.write_bytes(9_000, DAY))), tenant.id(), "tenant_quotas");
+        assert_invalid(tenant.with_policy(granted().prefix("elsewhere:")), tenant.id(), "prefix");
+        assert_invalid(tenant.with_policy(with_quotas(|quotas| quotas.write_bytes(9_000, DAY))), tenant.id(), "tenant_quotas");
         guest.answers("set pages key value", "ok").await;
-        for policy in [granted(), granted().shared_prefix(true), tenant.policy().clone()] {
-            let changed = guest.with_policy(policy).unwrap();
+        for policy in [granted(), granted().shared_prefix(true), GuestPolicy::clone(&tenant.current_policy())] {
+            let changed = kind.load(&tenant.with_policy(policy).unwrap()).await.unwrap();
             changed.answers("get pages key", "value").await;
             changed.is_refused("fill 2000", &["`write_bytes`", tenant.id()]).await;
         }
-        guest.with_policy(GuestPolicy::default()).unwrap().is_refused("get pages key", &["Denied("]).await;
+        let without_rights = kind.load(&tenant.with_policy(GuestPolicy::default()).unwrap()).await.unwrap();
+        without_rights.is_refused("get pages key", &["Denied("]).await;
         assert_eq!(tenant.usage().calls, 8, "{kind:?}");
     }
 }

@@ -12,7 +12,7 @@ use bellwether::{Runtime, RuntimeBuilder};
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::compiled::code_cache;
+use crate::compiled::{code_cache, compiled};
 
 const LONG: Duration = Duration::from_mins(1);
 const PAGE: u64 = 64 << 10;
@@ -268,24 +268,22 @@ async fn own_stage_is_added_replaced_and_removed() {
 
 #[tokio::test]
 async fn own_stage_named_lz4_replaces_the_built_in_one_unless_that_is_pinned() {
-    use bellwether::cache::{CacheOptions, CachePolicy, Pins};
+    use bellwether::cache::{CacheSettings, Pinned};
     use bellwether::envelope::StageId;
 
-    let lz4 = || CacheOptions { compressor: "lz4".into(), ..CacheOptions::default() };
     for is_pinned in [false, true] {
-        let policy =
-            CachePolicy { defaults: lz4(), pins: Pins { compressor: is_pinned, ..Pins::default() }, ..CachePolicy::default() };
-        let runtime = builder().cache_policy(policy).build().await.unwrap();
+        let defaults = CacheSettings::default().compressor("lz4").pin(is_pinned.then_some(Pinned::Compressor));
+        let runtime = builder().cache_defaults(defaults).build().await.unwrap();
         let (a, b) = (tenant(&runtime, "a"), tenant(&runtime, "b"));
         let text = "bellwether ".repeat(100);
-        a.caches().open("pages", None).unwrap().set("before", &text, None).await.unwrap();
-        a.add_stage("lz4", bellwether_tests::component("example-lz4").unwrap(), options()).await.unwrap();
+        a.caches().cache("pages").open().unwrap().set("before", &text, None).await.unwrap();
+        a.add_stage("lz4", compiled("example-lz4"), options()).await.unwrap();
         let id = |tenant: &Tenant| tenant.caches().stages().compressor(&"lz4".into()).unwrap().unwrap().id();
         assert_eq!([id(&a), id(&b)], [StageId::named("lz4"), StageId::LZ4]);
-        let read = a.caches().open("pages", None).unwrap().get::<String>("before").await;
+        let read = a.caches().cache("pages").open().unwrap().get::<String>("before").await;
         if is_pinned {
             assert_eq!(read, Ok(Some(text)));
-            assert!(matches!(a.caches().open("pages", Some(lz4())), Err(Error::Denied(_))));
+            assert!(matches!(a.caches().cache("pages").compressor("lz4").open(), Err(Error::Denied(_))));
         } else {
             assert!(matches!(read, Err(Error::Corrupt(_))), "{read:?}");
         }
