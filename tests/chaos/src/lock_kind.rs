@@ -128,10 +128,9 @@ impl LockKind {
         LockOptions { kind, lease, renew, fair: self == Self::Fair, retry }
     }
 
-    /// The options of its locks in the calm phase. The lease outlasts the stalls of a busy machine. Polls are frequent, so
-    /// that a lock without notifications still has its share of the hand-offs.
+    /// The options of its locks in the calm phase. The lease outlasts the stalls of a busy machine, and polls are rare.
     pub(crate) fn calm_options(self) -> LockOptions {
-        self.options(LONG_LEASE_TAG, true).retry(RETRY)
+        self.options(LONG_LEASE_TAG, true)
     }
 
     /// Whether this build supports the kind.

@@ -26,7 +26,7 @@ const CLIENTS: usize = 4;
 /// How long nothing fails at the end, so that every waiter must get its lock.
 const FINAL_HEALTHY_TIME: Duration = Duration::from_secs(8);
 
-/// How long the calm phase may last. In practice it takes about three seconds. The rest is for busy machines.
+/// How long the calm phase may last. In practice it takes a few seconds. The rest is for busy machines.
 const CALM_PHASE_LIMIT: Duration = Duration::from_secs(40);
 
 /// The pause between two counts of its hand-offs.

@@ -12,6 +12,7 @@ use crate::lock_kind::{LockKind, PERMITS};
 
 /// The handles of a lock. A kind with an API of its own gets a variant here.
 #[derive(Debug, Clone)]
+#[allow(clippy::large_enum_variant, reason = "each task has only one")]
 pub(super) enum AnyLock {
     /// One holder at a time.
     Single(LockHandle),

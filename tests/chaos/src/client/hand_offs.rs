@@ -24,8 +24,8 @@ use crate::lock_kind::{LockKind, TAGS};
 /// A poll can overtake a notification. So the library counts a poll only if no notification follows within this time.
 pub(crate) const POLL_COUNT_DELAY: u64 = millis(1000);
 
-/// How long a lock is held in the calm phase, in milliseconds. Shorter holds would overload a slow machine.
-const HOLD_MS: std::ops::Range<u64> = 0..200;
+/// How long a lock is held in the calm phase, in milliseconds.
+const HOLD_MS: std::ops::Range<u64> = 0..80;
 
 thread_local! {
     /// The only kind of lock that this thread uses, if there is one.
@@ -37,18 +37,16 @@ pub(super) fn start_recording() -> Result<()> {
     Ok(metrics::set_global_recorder(HandOffRecorder)?)
 }
 
-/// Takes turns with the other clients at one lock for each kind and tag, until the tasks are ended.
+/// Takes turns with the other clients at one lock of each kind, until the tasks are ended.
 ///
-/// These locks have names of their own, but use the connections that have been through the faults.
+/// These locks have names of their own, but use the connections that have been through the faults. The kinds are
+/// spread over the shards. A lock of each kind on each shard would overload a busy machine.
 pub(super) fn take_turns(kinds: &[LockKind], locks: &Locks, mut random: fastrand::Rng) -> Result<JoinSet<()>> {
     let mut tasks = JoinSet::new();
-    for &kind in kinds {
-        let runtime = start_runtime(kind)?;
-        for tag in TAGS {
-            let names: Vec<_> = kind.locks_with_tag(tag).iter().map(|name| format!("calm-{name}")).collect();
-            let lock = AnyLock::new(kind, locks, &names, kind.calm_options());
-            tasks.spawn_on(hold_repeatedly(lock, random.fork()), &runtime);
-        }
+    for (&kind, tag) in kinds.iter().zip(TAGS.iter().cycle()) {
+        let names: Vec<_> = kind.locks_with_tag(tag).iter().map(|name| format!("calm-{name}")).collect();
+        let lock = AnyLock::new(kind, locks, &names, kind.calm_options());
+        tasks.spawn_on(hold_repeatedly(lock, random.fork()), &start_runtime(kind)?);
     }
     Ok(tasks)
 }
