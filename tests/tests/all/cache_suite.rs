@@ -239,7 +239,7 @@ async fn entry_of_other_stages_is_reported(caches: &Caches) -> Result<()> {
     caches.cache("pages").settings(with("json", "zlib")).open()?.set("a", &package(1), None).await?;
     let other = caches.cache("pages").settings(with("postcard", "zlib")).open()?;
     let Err(Error::Corrupt(Corrupt::OtherStage { key, wrote, reads, .. })) = other.get::<Package>("a").await else { panic!() };
-    assert_eq!((key.as_str(), wrote.as_str(), reads.as_str()), ("other:cache:pages:a", "`json`", "`postcard`"));
+    assert_eq!((key.as_str(), wrote.as_str(), reads.as_str()), ("cache-suite:other:cache:pages:a", "`json`", "`postcard`"));
     let none = caches.cache("pages").settings(with("json", "none")).open()?;
     assert!(matches!(none.get_many::<Package, _>(["b", "a"]).await, Err(Error::Corrupt(Corrupt::OtherStage { .. }))));
     other.set_cbor("a", Bytes::from_static(b"\xf6"), None, None).await?;
