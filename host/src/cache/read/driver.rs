@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::HashSet;
-use futures_util::future::{join, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use tokio::time::Instant;
 
+use super::delivery::Delivery;
 use super::fetch::{Fetch, Fetched};
 use super::long_wait::EntryWaiter;
 use super::rules::{Action, End, Event, Progress, Purpose, Rules};
@@ -26,7 +27,6 @@ use crate::cache::key::KeyParts;
 use crate::cache::metrics::WaitOutcome;
 use crate::cache::near::{CopyLifetime, NearCache};
 use crate::cache::ordered_futures::OrderedFutures;
-use crate::cache::outage::Resilience;
 use crate::cache::pipeline::check_size;
 use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{MAX_TIME, Wait, after};
@@ -39,7 +39,7 @@ use crate::store::ClaimRequest;
 /// How a call reads its entries.
 pub(in crate::cache) struct Request<R> {
     pub(in crate::cache) purpose: Purpose,
-    /// Turns the value of a caller's key into the caller's type. If it fails, the entry is unreadable.
+    /// Turns the value of a caller's key into the caller's type. If it fails in a lookup, the entry is unreadable.
     pub(in crate::cache) read: R,
     /// A guest reads within its memory. Callers in Rust have no limit, even with the caches of a guest.
     pub(in crate::cache) is_guest: bool,
@@ -58,14 +58,16 @@ pub(in crate::cache) enum Outcome<T> {
     Failed(String),
 }
 
-/// One call.
-struct Call<'a, 'n, T, R> {
+/// One call. It does not know the type of the values, so that it is compiled once.
+struct Call<'a, 'n> {
     cache: &'a Cache,
-    request: &'a Request<R>,
+    delivery: &'a Delivery,
+    /// See [`Request::max_bytes`].
+    max_bytes: usize,
     rules: Rules,
     /// The store's keys, in the order of the entries.
     keys: &'a [String],
-    entries: &'a mut [Entry<'n, T>],
+    entries: &'a mut [Entry<'n>],
     /// `None` if the call neither uses nor makes copies.
     near: Option<&'a NearCache>,
     memory: Option<&'a Arc<ReadMemory>>,
@@ -83,21 +85,24 @@ struct Call<'a, 'n, T, R> {
     misses: usize,
 }
 
-struct Entry<'a, T> {
+struct Entry<'a> {
     /// The caller's key.
     name: &'a str,
     progress: Progress,
-    held: Held<T>,
+    held: Held,
 }
 
 /// What a call has for an entry, besides the data that the rules see.
-enum Held<T> {
+enum Held {
     Nothing,
     /// The value that is about to be decoded can be copied for this long.
     Lifetime(CopyLifetime),
     /// Decoding has failed already, and is not repeated.
     Unreadable(Error),
-    Value(T),
+    /// The value of a get. A get replaces no entry of another type, so its values are read after the call.
+    Cbor(Bytes),
+    /// The caller has the value.
+    Delivered,
     Guard(Box<ClaimGuard>),
     Lease(Box<ClaimLease>),
     Vacancy(Vacancy),
@@ -154,10 +159,12 @@ impl Cache {
                 entry.progress.step(rules, &key, event);
             }
             let (keys, mut entries) = ([key], [entry]);
-            let call = Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
-            Box::pin(Call { reserved, ..call }.run(deadline)).await?;
+            let (delivery, mut value) = (Delivery::default(), None);
+            let call = Call::new(self, request, &delivery, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
+            let receive = |_, cbor| (request.read)(name, cbor).map(|read| value = Some(read));
+            delivery.receive_from(Call { reserved, ..call }.start(deadline), receive).await?;
             let [entry] = entries;
-            self.outcome(rules, entry)
+            self.outcome(request, entry, value)
         })
         .await
     }
@@ -175,7 +182,8 @@ impl Cache {
         // Copies would cost a plain get of many entries a request for the lifetime of each.
         let near = if request.purpose == Purpose::Get { None } else { self.near_cache() };
         let (mut keys, mut entries, mut bytes) = (Vec::with_capacity(given.len()), Vec::with_capacity(given.len()), 0);
-        for &(name, content) in given {
+        let mut values: Vec<Option<T>> = given.iter().map(|_| None).collect();
+        for (&(name, content), place) in given.iter().zip(&mut values) {
             let (key, mut entry) = self.entry(rules, name, self.stored_key((name, content)).await);
             // At once, because an identity that runs out of time would do so for each key.
             if let Action::End(End::Error(error)) = entry.progress.action()
@@ -190,28 +198,35 @@ impl Cache {
                 if request.purpose == Purpose::JoinedGet && size > SHORT {
                     entry.progress = Progress::ended(End::Busy);
                 } else if let Some(value) = self.read_copy(name, copy, request) {
-                    (entry.progress, entry.held) = (Progress::ended(End::Hit), Held::Value(value));
+                    (entry.progress, entry.held, *place) = (Progress::ended(End::Hit), Held::Delivered, Some(value));
                     bytes += size;
                 }
             }
             keys.push(key);
             entries.push(entry);
         }
-        let call = Call::new(self, request, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
-        Call { is_list: true, bytes, ..call }.run(deadline).await?;
-        Ok(entries.into_iter().map(|entry| self.outcome(rules, entry)).collect())
+        let delivery = Delivery::default();
+        let call = Call::new(self, request, &delivery, rules, &keys, &mut entries, near.as_deref().map(Arc::as_ref));
+        let receive = |position: usize, cbor| {
+            if let (Some((name, _)), Some(place)) = (given.get(position), values.get_mut(position)) {
+                *place = Some((request.read)(name, cbor)?);
+            }
+            Ok(())
+        };
+        delivery.receive_from(Call { is_list: true, bytes, ..call }.start(deadline), receive).await?;
+        Ok(entries.into_iter().zip(values).map(|(entry, value)| self.outcome(request, entry, value)).collect())
     }
 
     /// The result for an entry that has no key in the store, because of `error`.
     pub(super) fn read_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Outcome<T>, Error> {
-        match self.entry::<T>(self.rules(purpose, 1), "", Err(error)).1.progress.into_action() {
+        match self.entry(self.rules(purpose, 1), "", Err(error)).1.progress.into_action() {
             Action::End(End::Error(error)) => Err(error),
             _ => Ok(Outcome::Vacant(self.unclaimed(self.inner.in_process.unshared("")))),
         }
     }
 
     fn rules(&self, purpose: Purpose, keys: usize) -> Rules {
-        let Resilience { computes: computes_without_store, replaces_unreadable, .. } = self.inner.resilience;
+        let (computes_without_store, replaces_unreadable) = (self.inner.outage.computes, self.inner.outage.replaces_unreadable);
         Rules { purpose, is_alone: keys == 1, is_retry: false, computes_without_store, replaces_unreadable }
     }
 
@@ -242,7 +257,7 @@ impl Cache {
     }
 
     /// An entry at its beginning, and its key in the store. That is empty if it has none.
-    fn entry<'a, T>(&self, rules: Rules, name: &'a str, key: Result<String, Error>) -> (String, Entry<'a, T>) {
+    fn entry<'a>(&self, rules: Rules, name: &'a str, key: Result<String, Error>) -> (String, Entry<'a>) {
         let progress = match &key {
             Ok(key) => Progress::new(rules, self.inner.miss_streak.is_long() && self.refuse_recursion(key, name).is_ok()),
             Err(error) => Progress::without_key(rules, error.clone()),
@@ -259,16 +274,20 @@ impl Cache {
     }
 
     /// The result for an entry. It counts the reads that have no value and no claim.
-    fn outcome<T>(&self, rules: Rules, Entry { progress, held, .. }: Entry<'_, T>) -> Result<Outcome<T>, Error> {
-        let outcome = match (progress.into_action(), held) {
+    fn outcome<T, R>(&self, request: &Request<R>, entry: Entry<'_>, delivered: Option<T>) -> Result<Outcome<T>, Error>
+    where
+        R: Fn(&str, Bytes) -> Result<T, Error>,
+    {
+        let outcome = match (entry.progress.into_action(), entry.held) {
             (Action::End(End::Error(error)), _) => return Err(error),
-            (Action::End(End::Hit), Held::Value(value)) => return Ok(Outcome::Hit(value)),
+            (Action::End(End::Hit), Held::Cbor(value)) => return (request.read)(entry.name, value).map(Outcome::Hit),
+            (Action::End(End::Hit), Held::Delivered) => return Ok(delivered.map_or(Outcome::Busy, Outcome::Hit)),
             (Action::End(End::Compute), Held::Vacancy(vacancy)) => return Ok(Outcome::Vacant(vacancy)),
             (Action::End(End::Compute), Held::Guard(guard)) => return Ok(Outcome::Miss(Some(guard))),
             (Action::End(End::Miss), _) => Outcome::Miss(None),
             (Action::End(End::Failed(why)), _) => Outcome::Failed(why),
             // Such a caller asks again, and that read counts.
-            _ if matches!(rules.purpose, Purpose::JoinedGet | Purpose::Lookup(Wait::Forever)) => return Ok(Outcome::Busy),
+            _ if matches!(request.purpose, Purpose::JoinedGet | Purpose::Lookup(Wait::Forever)) => return Ok(Outcome::Busy),
             _ => Outcome::Busy,
         };
         self.inner.metrics.miss();
@@ -283,13 +302,14 @@ impl Cache {
     }
 }
 
-impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
-    fn new(
+impl<'a, 'n> Call<'a, 'n> {
+    fn new<R>(
         cache: &'a Cache,
-        request: &'a Request<R>,
+        request: &Request<R>,
+        delivery: &'a Delivery,
         rules: Rules,
         keys: &'a [String],
-        entries: &'a mut [Entry<'n, T>],
+        entries: &'a mut [Entry<'n>],
         near: Option<&'a NearCache>,
     ) -> Self {
         let memory = cache.memory_of(request);
@@ -298,7 +318,8 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
         let reserved = Reservation::default();
         Self {
             cache,
-            request,
+            delivery,
+            max_bytes: request.max_bytes,
             rules,
             keys,
             entries,
@@ -313,6 +334,11 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
         }
     }
 
+    /// The body of an `async fn` is compiled in each crate that awaits it. Behind this box, only the library compiles it.
+    fn start(self, deadline: Option<Instant>) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(self.run(deadline))
+    }
+
     /// Performs actions until the call has something to return.
     async fn run(mut self, deadline: Option<Instant>) -> Result<(), Error> {
         let (window, mut has_waited) = (self.window, false);
@@ -320,7 +346,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
             // Boxed, so that hits do not reserve room for the other futures.
             match self.next_step() {
                 Step::Fail => break self.first_error(),
-                Step::InProcess => self.stay_in_process(),
+                Step::InProcess => Box::pin(self.stay_in_process()).await,
                 Step::Decode => _ = self.decode_all(0..self.entries.len()).await,
                 Step::Claim => Box::pin(self.claim()).await,
                 Step::Read if !self.is_list => self.read_alone().await,
@@ -341,7 +367,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     }
 
     fn next_step(&self) -> Step {
-        let step = |entry: &Entry<'_, T>| match entry.progress.action() {
+        let step = |entry: &Entry<'_>| match entry.progress.action() {
             Action::End(End::Error(_)) if self.rules.purpose != Purpose::JoinedGet => Step::Fail,
             Action::UseOldCopy { .. } | Action::UseShared(_) | Action::BeginHere { .. } | Action::BeginUnshared => {
                 Step::InProcess
@@ -369,8 +395,8 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     fn record_history(&self, window: usize) {
         let inner = &self.cache.inner;
         inner.miss_streak.record(self.misses > 0 && self.misses == self.entries.len());
-        if self.bytes > self.request.max_bytes && !self.rules.is_alone {
-            let last_hit = self.entries.iter().rposition(|entry| matches!(entry.held, Held::Value(_)));
+        if self.bytes > self.max_bytes && !self.rules.is_alone {
+            let last_hit = self.entries.iter().rposition(|entry| matches!(entry.held, Held::Delivered));
             inner.read_window.narrow(last_hit.map_or(0, |position| position + 1));
         } else if window < self.entries.len() && self.positions(|action| *action == Action::End(End::Busy)).is_empty() {
             inner.read_window.open();
@@ -378,7 +404,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     }
 
     /// Reports an event of the entry at this position.
-    fn report(&mut self, position: usize, event: Event, held: Held<T>) {
+    fn report(&mut self, position: usize, event: Event, held: Held) {
         let (Some(entry), Some(key)) = (self.entries.get_mut(position), self.keys.get(position)) else { return };
         if matches!(&held, Held::Lease(lease) if !lease.has_stale()) && !entry.progress.was_unreadable() {
             self.misses += 1;
@@ -393,7 +419,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
         Some((entry.name, self.keys.get(position)?, entry.progress.action()))
     }
 
-    fn take_held(&mut self, position: usize) -> Held<T> {
+    fn take_held(&mut self, position: usize) -> Held {
         self.entries.get_mut(position).map_or(Held::Nothing, |entry| std::mem::replace(&mut entry.held, Held::Nothing))
     }
 
@@ -413,7 +439,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     /// Reads entries. Their values are decoded while further replies arrive.
     async fn read(&mut self) {
         let mut positions = self.positions(|action| matches!(action, Action::Read | Action::ReadFromFull(_)));
-        if self.bytes > self.request.max_bytes {
+        if self.bytes > self.max_bytes {
             return positions.into_iter().for_each(|position| self.report(position, Event::NoRoom, Held::Nothing));
         }
         positions.truncate(self.window);
@@ -436,13 +462,13 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
             let Some((fetched, reserved)) = replies.next().await else { return };
             self.reserved = reserved;
             for (&position, fetched) in positions.iter().zip(fetched) {
-                let Some((name, key, stored)) = self.plain_hit(position, &fetched) else {
+                let Some((key, stored)) = self.plain_hit(position, &fetched) else {
                     self.report_read(position, fetched);
                     continue;
                 };
                 tokio::task::consume_budget().await;
                 let value = self.cache.inner.pipeline.decode(key, stored.clone()).await;
-                match (value.and_then(|value| self.take_value(name, value)), self.entries.get_mut(position)) {
+                match (value.map(|value| self.admit(value)), self.entries.get_mut(position)) {
                     (Ok((Event::Ready, held)), Some(entry)) => {
                         (entry.progress, entry.held) = (Progress::ended(End::Hit), held);
                         self.cache.inner.metrics.served(stored);
@@ -466,12 +492,12 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
         }
     }
 
-    /// The keys and the bytes of a fresh entry, if the call makes neither claims nor copies. Its value needs no step of the rules.
-    fn plain_hit<'f>(&self, position: usize, fetched: &'f Fetched) -> Option<(&'n str, &'a str, &'f Bytes)> {
-        let (Fetched::Entry(stored, _), Some((name, key, Action::Read))) = (fetched, self.at(position)) else { return None };
+    /// The key and the bytes of a fresh entry, if the call makes neither claims nor copies. Its value needs no step of the rules.
+    fn plain_hit<'f>(&self, position: usize, fetched: &'f Fetched) -> Option<(&'a str, &'f Bytes)> {
+        let (Fetched::Entry(stored, _), Some((_, key, Action::Read))) = (fetched, self.at(position)) else { return None };
         let is_plain = self.rules.purpose == Purpose::Get && self.near.is_none() && !self.cache.inner.expiry.rules.has_herd();
-        (is_plain && self.bytes <= self.request.max_bytes && self.cache.freshness(stored, Purpose::Get) == Freshness::Fresh)
-            .then_some((name, key, stored))
+        (is_plain && self.bytes <= self.max_bytes && self.cache.freshness(stored, Purpose::Get) == Freshness::Fresh)
+            .then_some((key, stored))
     }
 
     fn report_read(&mut self, position: usize, fetched: Fetched) {
@@ -499,7 +525,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
 
     /// Decodes the entry at this position if it needs that. Returns false if that has failed the call.
     async fn decode(&mut self, position: usize) -> bool {
-        let Some((name, key, Action::Decode(stored))) = self.at(position) else { return true };
+        let Some((_, key, Action::Decode(stored))) = self.at(position) else { return true };
         let (cache, stored) = (self.cache, stored.clone());
         let (lifetime, failed) = match self.take_held(position) {
             Held::Lifetime(lifetime) => (Some(lifetime), None),
@@ -523,7 +549,11 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
             if let Some(near) = self.near {
                 near.insert(key, value.as_ref().ok(), lifetime);
             }
-            match value.and_then(|value| self.take_value(name, own_memory.attach(value))) {
+            let taken = match value {
+                Ok(value) => self.take_value(position, own_memory.attach(value)).await,
+                Err(error) => Err(error),
+            };
+            match taken {
                 Ok(taken) => taken,
                 Err(error) => (Event::Unreadable { is_replaceable: cache.is_replaceable(&stored, &error), error }, Held::Nothing),
             }
@@ -542,7 +572,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
 
     /// The event for a value of this size, if the call has no room for it.
     fn refuse_value(&self, size: usize) -> Option<Event> {
-        let max = self.request.max_bytes;
+        let max = self.max_bytes;
         match self.rules.purpose {
             Purpose::Get if self.rules.is_alone => None,
             Purpose::Get => {
@@ -554,20 +584,31 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
         }
     }
 
-    /// Adds a value to those of the call, as the caller's type.
-    fn take_value(&mut self, name: &str, value: Bytes) -> Result<(Event, Held<T>), Error> {
+    /// Adds a value to those of the call. The caller of a lookup reads it at once, and an unreadable value takes no room.
+    async fn take_value(&mut self, position: usize, value: Bytes) -> Result<(Event, Held), Error> {
+        let before = (self.bytes, self.keeps_memory);
+        let value = match self.admit(value) {
+            (_, Held::Cbor(value)) if matches!(self.rules.purpose, Purpose::Lookup(_)) => value,
+            taken => return Ok(taken),
+        };
+        self.delivery.deliver(position, value).await.inspect_err(|_| (self.bytes, self.keeps_memory) = before)?;
+        Ok((Event::Ready, Held::Delivered))
+    }
+
+    /// Counts a value's size and gives the value its memory, if the call has room for it.
+    fn admit(&mut self, value: Bytes) -> (Event, Held) {
         let size = value.len();
         if let Some(refusal) = self.refuse_value(size) {
             // No further value of a plain get is decoded in vain.
             if self.rules.purpose == Purpose::Get {
                 self.bytes = self.bytes.saturating_add(size);
             }
-            return Ok((refusal, Held::Nothing));
+            return (refusal, Held::Nothing);
         }
         let is_attached = self.rules.purpose == Purpose::JoinedGet;
-        let value = (self.request.read)(name, if is_attached { value } else { self.reserved.attach(value) })?;
+        let value = if is_attached { value } else { self.reserved.attach(value) };
         (self.bytes, self.keeps_memory) = (self.bytes.saturating_add(size), true);
-        Ok((Event::Ready, Held::Value(value)))
+        (Event::Ready, Held::Cbor(value))
     }
 
     /// Makes the requests that change entries: one for many that are missing, and one for each of the others.
@@ -632,19 +673,22 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     }
 
     /// Performs the actions that need neither the store nor a wait.
-    fn stay_in_process(&mut self) {
+    async fn stay_in_process(&mut self) {
         let (cache, in_process) = (self.cache, &self.cache.inner.in_process);
         let unreadable = |error| (Event::Unreadable { error, is_replaceable: false }, Held::Nothing);
         for position in 0..self.entries.len() {
-            let Some((name, key, action)) = self.at(position) else { break };
+            let Some((_, key, action)) = self.at(position) else { break };
             let mut cause = None;
             let (event, held) = match action.clone() {
                 Action::UseOldCopy { error, .. } => {
                     let copy = self.near.and_then(|near| cache.outage_copy(near, key, &error));
                     cause = Some(error);
-                    copy.map_or((Event::Missing, Held::Nothing), |copy| self.take_value(name, copy).unwrap_or_else(unreadable))
+                    match copy {
+                        Some(copy) => self.take_value(position, copy).await.unwrap_or_else(unreadable),
+                        None => (Event::Missing, Held::Nothing),
+                    }
                 }
-                Action::UseShared(value) => self.take_value(name, value).unwrap_or_else(unreadable),
+                Action::UseShared(value) => self.take_value(position, value).await.unwrap_or_else(unreadable),
                 Action::BeginHere { is_retry } => match in_process.try_join(key, is_retry) {
                     Ok(permit) => (Event::Ready, Held::Vacancy(cache.unclaimed(permit))),
                     Err(running) => (Event::Busy, Held::Running(running)),
@@ -744,7 +788,7 @@ impl<'a, 'n, T, R: Fn(&str, Bytes) -> Result<T, Error>> Call<'a, 'n, T, R> {
     /// After a wait has given a vacancy, reads the other entries again. The same computation can then cover those that are free.
     fn read_others_again(&mut self) {
         let is_retry =
-            |entry: &Entry<'_, T>| if let Held::Vacancy(vacancy) = &entry.held { Some(vacancy.permit.is_retry) } else { None };
+            |entry: &Entry<'_>| if let Held::Vacancy(vacancy) = &entry.held { Some(vacancy.permit.is_retry) } else { None };
         let Some(is_retry) = self.entries.iter().find_map(is_retry) else { return };
         self.rules.is_retry = is_retry;
         for position in self.positions(|action| matches!(action, Action::Wait(_))) {
@@ -776,13 +820,13 @@ impl Cache {
     }
 
     /// Performs an action that changes one entry.
-    async fn change_entry<T>(
+    async fn change_entry(
         &self,
         key: &str,
         action: Action,
         purpose: Purpose,
         memory: Option<&Arc<ReadMemory>>,
-    ) -> Result<(Event, Held<T>), Error> {
+    ) -> Result<(Event, Held), Error> {
         Ok(match action {
             Action::Claim { stale: Some(stale), early } if purpose == Purpose::Get => {
                 match self.claim_refresh(key, stale, early).await? {
@@ -831,7 +875,7 @@ fn is_found_by_read(stored: &[u8]) -> bool {
     !stored.is_empty()
 }
 
-fn flight_event<T>(outcome: FlightOutcome) -> (Event, Held<T>) {
+fn flight_event(outcome: FlightOutcome) -> (Event, Held) {
     let event = match outcome {
         FlightOutcome::Claimed(lease) | FlightOutcome::Retry(lease) => return (Event::Claimed, Held::Lease(lease)),
         FlightOutcome::Hit(stored) => Event::Served(stored),
