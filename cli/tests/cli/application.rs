@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use bellwether_tests::{Cluster, component};
 use serde_json::Value;
 
+use crate::shared::{cluster_url, component};
 use crate::support::{Ended, on, redis};
 
 /// A directory with the output of `cargo metadata` for this workspace.
@@ -31,7 +31,7 @@ fn output(command: &mut Command) -> String {
 
 /// Runs the application in a process of its own.
 fn examine(store: &str, documents: &Path, flags: &[&str]) -> Ended {
-    let file = |package| component(package).unwrap().to_str().unwrap().to_owned();
+    let file = |package| component(package).to_str().unwrap().to_owned();
     let [app, serializer, compressor, identity] =
         ["example-licences", "example-msgpack", "example-lz4", "example-tenant"].map(file);
     let directory = format!("{}::/documents", documents.display());
@@ -63,7 +63,7 @@ fn cache_is_shared_by_two_processes_on_a_server() {
 
 #[test]
 fn cache_is_shared_by_two_processes_on_a_cluster() {
-    second_process_finds_cached_values(&Cluster::start().unwrap().url());
+    second_process_finds_cached_values(&cluster_url());
 }
 
 #[test]

@@ -105,7 +105,7 @@ fn run_aredis(server: &Server, entries: &[(String, Value, Value)]) {
 async fn aredis_and_bellwether_read_each_others_entries_and_share_locks() {
     let (server, entries) = (redis(), entries());
     let runtime = runtime(&server.url()).await;
-    let shop = runtime.caches().open("shop", None).unwrap();
+    let shop = runtime.caches().cache("shop").open().unwrap();
     for (name, content, value) in &entries {
         shop.set(key(name, content), value, None).await.unwrap();
     }
@@ -116,7 +116,7 @@ async fn aredis_and_bellwether_read_each_others_entries_and_share_locks() {
     }
     assert!(matches!(shop.ttl("user:0").await, Ok(Ttl::Remaining(left)) if left <= Duration::from_mins(10)));
     let as_text = Key::with_content("user:3", &ciborium::Value::Bytes(br#"{"query": "green tea", "page": 0}"#.into())).unwrap();
-    assert_eq!(self::runtime(&server.url()).await.caches().open("shop", None).unwrap().exists(as_text).await, Ok(true));
+    assert_eq!(self::runtime(&server.url()).await.caches().cache("shop").open().unwrap().exists(as_text).await, Ok(true));
 
     assert_eq!(shop.clear().await, Ok(1000));
     assert!(ours.held().await.unwrap() && runtime.locks().lock("theirs").is_locked().await.unwrap());
@@ -127,7 +127,7 @@ async fn aredis_layout_keeps_tenants_and_locks_apart_on_a_cluster() {
     let cluster = Cluster::start().unwrap();
     let runtime = runtime(&cluster.url()).await;
     let tenants = ["a", "b"].map(|id| runtime.tenant(id, GuestPolicy::default().prefix(format!("{id}:"))).unwrap());
-    let [one, other] = tenants.each_ref().map(|tenant| tenant.caches().open("shop", None).unwrap());
+    let [one, other] = tenants.each_ref().map(|tenant| tenant.caches().cache("shop").open().unwrap());
     for shop in [&one, &other] {
         shop.set_many((0..100).map(|number| (format!("user:{number}"), number)), None).await.unwrap();
     }

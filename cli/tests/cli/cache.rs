@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bellwether::cache::{Caches, Found};
-use bellwether::store::{self, StoreOptions};
-use bellwether_tests::{Cluster, component};
+use bellwether::store::StoreBuilder;
 use serde_json::{Value, json};
 
+use crate::shared::{cluster_url, component};
 use crate::support::{Ended, feed, on, redis};
 
 fn parsed(ended: Ended) -> Value {
@@ -54,8 +54,8 @@ fn cache_keys_and_stats_distinguish_entries_without_value() {
     on(store, &["set", "c", "value", "1"]).ok();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _computing = runtime.block_on(async {
-        let caches = Caches::new(store::open(store, &StoreOptions::default()).await.unwrap());
-        let cache = caches.open("c", None).unwrap();
+        let caches = Caches::new(StoreBuilder::new(store).open().await.unwrap());
+        let cache = caches.cache("c").open().unwrap();
         let lookup = async |key| match cache.lookup::<u8>(key, Duration::ZERO).await.unwrap() {
             Found::Vacant(vacancy) => vacancy,
             found => panic!("{found:?}"),
@@ -131,8 +131,7 @@ fn cache_invalidate_by_tag_hides_tagged_entries() {
 
 #[test]
 fn cache_commands_reach_every_node_of_a_cluster() {
-    let cluster = Cluster::start().unwrap();
-    let store = &cluster.url();
+    let store = &cluster_url();
     for n in 0..12 {
         on(store, &["set", "c", &format!("key {n}"), "1"]).ok();
     }
@@ -149,7 +148,7 @@ fn cache_commands_reach_every_node_of_a_cluster() {
 fn custom_serializer_reads_its_values() {
     let redis = redis();
     let store = &redis.url();
-    let msgpack = component::component("example-msgpack").unwrap();
+    let msgpack = component("example-msgpack");
     let serializer = ["--serializer", msgpack.to_str().unwrap()];
     on(store, &[&["cache", "set", "c", "k", "{\"a\":[1,null]}"], &serializer[..]].concat()).ok();
     assert_eq!(on(store, &[&["cache", "get", "c", "k"], &serializer[..]].concat()).ok(), "{\"a\":[1,null]}\n");

@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
-use bellwether_tests::component;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
+use crate::shared::component;
 use crate::support::{Ended, finish, has, on, redis, run, start, until};
 
 const SELL: &str = r#"sell("Hamlet")"#;
 
 pub(crate) fn built(package: &str) -> String {
-    component::component(package).unwrap().to_str().unwrap().to_owned()
+    component(package).to_str().unwrap().to_owned()
 }
 
 /// `echo` returns its argument, `fail` returns `err`, and `show` passes its number to the platform's `log`. Two interfaces have a function

@@ -2,13 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use bellwether_tests::component;
-
+use crate::shared::component;
 use crate::support::run;
 
 #[test]
 fn check_finds_each_fault_of_a_stage() {
-    let wrong = component::component("test-wrong").unwrap();
+    let wrong = component("test-wrong");
     let checked = run(&["check", wrong.to_str().unwrap()]);
     assert_eq!(checked.status, 1, "{checked:?}");
     for fault in [
@@ -25,7 +24,7 @@ fn check_finds_each_fault_of_a_stage() {
 #[test]
 fn check_accepts_the_example_stages() {
     for package in ["example-lz4", "example-msgpack", "example-tenant", "stage-zstd"] {
-        let file = component::component(package).unwrap();
+        let file = component(package);
         let checked = run(&["check", file.to_str().unwrap(), "--json"]).ok();
         let report: serde_json::Value = serde_json::from_str(&checked).unwrap();
         assert_eq!((&report["good"], &report["problems"]), (&true.into(), &serde_json::json!([])), "{checked}");
@@ -35,7 +34,7 @@ fn check_accepts_the_example_stages() {
 
 #[test]
 fn check_finds_errors_of_the_store_that_a_guest_does_not_handle() {
-    let file = component::component("test-http").unwrap();
+    let file = component("test-http");
     run(&["check", file.to_str().unwrap(), "--path", "/hello"]).ok();
     let checked = run(&["check", file.to_str().unwrap(), "--path", "/count/home"]);
     assert_eq!(checked.status, 1, "{checked:?}");
@@ -52,7 +51,7 @@ fn check_finds_errors_of_the_store_that_a_guest_does_not_handle() {
 #[test]
 fn bench_compares_a_stage_with_the_built_in_one() {
     let directory = tempfile::tempdir().unwrap();
-    let (file, drawing) = (component::component("example-msgpack").unwrap(), directory.path().join("times.svg"));
+    let (file, drawing) = (component("example-msgpack"), directory.path().join("times.svg"));
     let table = run(&["bench", file.to_str().unwrap(), "--svg", drawing.to_str().unwrap()]).ok();
     assert_eq!(table.lines().filter(|line| line.starts_with("deserialize")).count(), 5, "{table}");
     assert_eq!(std::fs::read_to_string(drawing).unwrap().matches("<polyline").count(), 4);

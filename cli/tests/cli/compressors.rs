@@ -12,8 +12,8 @@ use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, StageSettings}
 use bellwether::stage::Stages;
 use bellwether::stage::builtin::ZlibStage;
 use bellwether::store::memory::MemoryStore;
-use bellwether_tests::{Cluster, component};
 
+use crate::shared::{cluster_url, component};
 use crate::support::{on, redis, run};
 
 /// The default limits, with time for a build that is not optimised.
@@ -33,7 +33,7 @@ fn noise(size: usize) -> Vec<u8> {
 async fn zstd_has_the_memory_for_the_largest_value() {
     let samples: Vec<_> = (0..500).map(|number| format!("the order with the number {number} has {} lines", number % 7)).collect();
     let dictionary = StageSettings::default().bytes("dictionary", zstd::dict::from_samples(&samples, 4096).unwrap());
-    let zstd = component("stage-zstd").unwrap();
+    let zstd = component("stage-zstd");
     let runtime =
         Runtime::builder().stage_with("zstd", &zstd, patient()).stage_with("trained", &zstd, patient().settings(dictionary));
     let (runtime, value) = (runtime.build().await.unwrap(), noise((16 << 20) - 5));
@@ -55,13 +55,12 @@ async fn zstd_has_the_memory_for_the_largest_value() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compressor_limit_is_an_error_and_never_means_uncompressed_for_two_tenants_on_a_cluster() {
-    let cluster = Cluster::start().unwrap();
     let optional =
         CacheSettings::default().envelope(EnvelopeChoice::None).layout(ForeignLayout::default().optional_compression(true));
-    let runtime = Runtime::builder().store(cluster.url()).cache_settings("shared", optional).build().await.unwrap();
+    let runtime = Runtime::builder().store(cluster_url()).cache_settings("shared", optional).build().await.unwrap();
     for package in ["stage-zstd", "example-lz4"] {
         let tenant = runtime.tenant(package, GuestPolicy::default()).unwrap();
-        tenant.add_stage("own", component(package).unwrap(), patient()).await.unwrap();
+        tenant.add_stage("own", component(package), patient()).await.unwrap();
         let open = |name, compressor, value_bytes| {
             let settings = CacheSettings::default().limits(CacheLimits { value_bytes, ..CacheLimits::default() });
             tenant.caches().cache(name).settings(settings).serializer("none").compressor(compressor).open().unwrap()
@@ -82,7 +81,7 @@ fn check_says_which_inputs_are_stored_as_they_are_or_longer() {
     for (package, remark, absent) in
         [("example-lz4", "stored as it is", "stored longer"), ("stage-zstd", "stored longer", "stored as it is")]
     {
-        let checked = run(&["check", component(package).unwrap().to_str().unwrap()]).ok();
+        let checked = run(&["check", component(package).to_str().unwrap()]).ok();
         assert!(checked.lines().any(|line| line.starts_with(remark) && line.contains("100 random bytes")), "{checked}");
         assert!(!checked.contains(absent), "{checked}");
     }
@@ -90,7 +89,7 @@ fn check_says_which_inputs_are_stored_as_they_are_or_longer() {
 
 #[tokio::test]
 async fn compressor_that_lacks_memory_neither_declines_nor_refuses() {
-    let runtime = Runtime::builder().stage_with("odd", component("test-misbehaving").unwrap(), patient()).build().await.unwrap();
+    let runtime = Runtime::builder().stage_with("odd", component("test-misbehaving"), patient()).build().await.unwrap();
     let stage = runtime.caches().stages().compressor(&"odd".into()).unwrap().unwrap();
     let denial = StageFault::Memory { max: StageLimits::default().memory };
     assert_eq!(stage.stage().compress("or-none reserve 1000000000".into()).await, Err(denial.clone()));
@@ -110,7 +109,7 @@ async fn limits_in(caches: &Caches) -> (u64, u64) {
 
 #[tokio::test]
 async fn stage_limits_grow_with_the_largest_value() {
-    let odd = component("test-misbehaving").unwrap();
+    let odd = component("test-misbehaving");
     for (more, expected) in [
         ("[cache]\nmax_value = \"1MiB\"", (64, 17)),
         ("[cache]\nmax_value = \"40MiB\"", (192, 51)),
@@ -132,7 +131,7 @@ async fn stage_limits_grow_with_the_largest_value() {
 async fn compressor_stores_only_what_it_may_return() {
     let mut options = patient();
     options.limits.output = 1_000;
-    let runtime = Runtime::builder().stage_with("zstd", component("stage-zstd").unwrap(), options).build().await.unwrap();
+    let runtime = Runtime::builder().stage_with("zstd", component("stage-zstd"), options).build().await.unwrap();
     let cache = runtime.caches().cache("files").serializer("none").compressor("zstd").open().unwrap();
     cache.set_bytes("a", &[0; 1_000], None).await.unwrap();
     let written = cache.set_bytes("a", &[0; 1_001], None).await;
@@ -143,8 +142,8 @@ async fn compressor_stores_only_what_it_may_return() {
 #[test]
 fn bucket_opens_and_warns_once_of_a_compressor_that_it_leaves_out() {
     let (server, folder) = (redis(), tempfile::tempdir().unwrap());
-    let (config, guest) = (folder.path().join("bellwether.toml"), component("test-keyvalue").unwrap());
-    let stage = format!("[[stage]]\nname = \"cipher\"\nfile = '{}'", component("example-lz4").unwrap().display());
+    let (config, guest) = (folder.path().join("bellwether.toml"), component("test-keyvalue"));
+    let stage = format!("[[stage]]\nname = \"cipher\"\nfile = '{}'", component("example-lz4").display());
     for (at, (settings, warnings)) in [
         ("[cache]\ncompressor = \"cipher\"", 1),
         ("[caches.b]\ncompressor = \"cipher\"", 1),

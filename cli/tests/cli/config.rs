@@ -3,8 +3,9 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use bellwether_tests::{Server, ServerOptions, component};
+use bellwether_tests::{Server, ServerOptions};
 
+use crate::shared::component;
 use crate::support::{bellwether, finish, on, redis, run, until};
 
 fn write(directory: &Path, text: &str) -> String {
@@ -87,7 +88,7 @@ fn guest_is_denied_what_the_configuration_does_not_grant() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("metadata.json"), "{}").unwrap();
     let config = write(directory.path(), "version = 1\n[guest]\ncaches = [\"others-*\"]\n");
-    let app = component("example-licences").unwrap();
+    let app = component("example-licences");
     let ended = run(&["run", app.to_str().unwrap(), "--config", &config, "--", "metadata.json"]);
     assert_eq!(ended.status, 1, "{ended:?}");
     assert!(ended.stderr.contains("\"licences\"") && ended.stderr.contains("not granted"), "{ended:?}");
@@ -106,7 +107,7 @@ fn invalid_configuration_is_reported_with_file_and_place() {
         let complaint = run(&["--config", &config, "get", "c", "k"]).failed(78);
         assert!(complaint.contains("bellwether.toml") && complaint.contains(hint), "{complaint}");
     }
-    let stage = component("example-lz4").unwrap();
+    let stage = component("example-lz4");
     let stage = format!("[[stage]]\nfile = {:?}\nname = ", stage.to_str().unwrap());
     for (text, hint) in [
         ("[cache]\nserializer = \"yaml\"", "postcard"),

@@ -4,12 +4,13 @@ use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use bellwether_tests::Server;
 use bellwether_tests::process::{Process, directory};
-use bellwether_tests::{Server, component};
 use reqwest::Url;
 use serde_json::{Value, json};
 
 use crate::metrics::{free_port, scrape};
+use crate::shared::component;
 use crate::support::{PROGRAM, bellwether, has, http_get, http_request, on, redis, run, until};
 
 fn deployed(file: &str) -> String {
@@ -27,7 +28,7 @@ struct Service {
 
 impl Service {
     fn start(redis: &Server) -> Self {
-        let (file, guest) = (directory().unwrap().join("bellwether.toml"), component::component("test-http").unwrap());
+        let (file, guest) = (directory().unwrap().join("bellwether.toml"), component("test-http"));
         let guest = guest.to_str().unwrap();
         let (store, listen, metrics) = (redis.url(), format!("127.0.0.1:{}", free_port()), free_port());
         let config = format!(
@@ -156,7 +157,7 @@ fn cause_everything(service: &mut Service, redis: &mut Server, lock_metrics: u16
 }
 
 #[test]
-#[ignore = "needs Prometheus: `cargo xtask release-check` runs it"]
+#[ignore = "needs Prometheus: `cargo xtask release-check dashboard` runs it"]
 fn prometheus_has_data_for_every_query_of_the_dashboard_and_every_metric_of_the_alerts() {
     let (mut redis, lock_metrics) = (redis(), free_port());
     let mut service = Service::start(&redis);

@@ -1,9 +1,8 @@
 //! `locks` with read-write locks and semaphores, on real servers.
 
-use bellwether::clock::Wait;
-use bellwether::lock::{Guard, LockOptions, Locks, RwLock, Semaphore};
+use bellwether::lock::{Guard, Locks};
 use bellwether::names::Holder;
-use bellwether::store::{self, StoreOptions};
+use bellwether::store::StoreBuilder;
 use bellwether_tests::{Cluster, Server};
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -20,29 +19,21 @@ struct Program {
 impl Program {
     fn start(store: &str, holder: &str) -> Self {
         let runtime = Runtime::new().unwrap();
-        let store = runtime.block_on(store::open(store, &StoreOptions::default())).unwrap();
+        let store = runtime.block_on(StoreBuilder::new(store).open()).unwrap();
         Self { runtime, locks: Locks::new(store).with_holder(Holder::new(holder).unwrap()) }
     }
 
-    fn rw(&self, name: &str) -> RwLock {
-        self.locks.open_rw(name, LockOptions::default()).unwrap()
-    }
-
-    fn semaphore(&self, name: &str) -> Semaphore {
-        self.locks.open_semaphore(name, 3, LockOptions::default()).unwrap()
-    }
-
     fn reads(&self, name: &str) -> Guard {
-        self.runtime.block_on(self.rw(name).read(Wait::None)).unwrap().unwrap()
+        self.runtime.block_on(self.locks.read_lock(name).try_acquire()).unwrap().unwrap()
     }
 
     fn permit(&self, name: &str) -> Guard {
-        self.runtime.block_on(self.semaphore(name).acquire(Wait::None)).unwrap().unwrap()
+        self.runtime.block_on(self.locks.permit(name, 3).try_acquire()).unwrap().unwrap()
     }
 
     fn waits_to_write(&self, store: &str, name: &str) -> tokio::task::JoinHandle<Guard> {
-        let rw = self.rw(name);
-        let writer = self.runtime.spawn(async move { rw.write(Wait::Forever).await.unwrap().unwrap() });
+        let lock = self.locks.write_lock(name);
+        let writer = self.runtime.spawn(async move { lock.acquire().await.unwrap() });
         until("the writer stands in the queue", || listed(store, &[]).iter().any(|lock| lock["waiters"] == 1));
         writer
     }

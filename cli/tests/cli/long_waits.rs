@@ -3,9 +3,8 @@
 use std::io::{BufRead, BufReader};
 use std::time::{Duration, Instant};
 
-use bellwether_tests::component;
-
 use crate::metrics::{free_port, scrape};
+use crate::shared::component;
 use crate::support::{finish, redis, run, start};
 
 /// Runs a command that waits for the lock `job` until the metrics show that, and returns its log.
@@ -34,7 +33,7 @@ fn long_wait_of_a_command_is_mentioned_once() {
 
 #[test]
 fn long_wait_of_a_guest_is_logged_and_counted() {
-    let probe = component::component("test-probe").unwrap();
+    let probe = component("test-probe");
     run(&["compile", probe.to_str().unwrap()]).ok();
     let log = log_of_long_wait(&["run", probe.to_str().unwrap()], &["lock", "wait", "job", "120000"]);
     assert!(log.contains("WARN") && log.contains("lock=\"job\"") && log.contains("others hold it"), "{log}");

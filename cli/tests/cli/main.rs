@@ -1,6 +1,5 @@
 //! The real program, as a shell runs it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-#![allow(deprecated, reason = "the tests of behaviour also cover the former ways")]
 
 mod application;
 mod aredis;
@@ -28,6 +27,7 @@ mod protobuf;
 mod registries;
 mod run;
 mod serve;
+mod shared;
 mod stage_settings;
 mod support;
 mod tokens;

@@ -4,8 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Child;
 
-use bellwether_tests::component;
-
+use crate::shared::component;
 use crate::support::{bellwether, finish, has, redis, run, start, until};
 
 /// The answer to `GET /metrics`, once there is one.
@@ -30,7 +29,7 @@ fn end(child: Child) {
 
 #[test]
 fn metrics_of_caches_are_served_while_a_guest_runs() {
-    let probe = component::component("test-probe").unwrap();
+    let probe = component("test-probe");
     // The wait below is for the metrics, not for the compiler.
     run(&["compile", probe.to_str().unwrap()]).ok();
     let port = free_port();

@@ -6,11 +6,12 @@ use std::time::Duration;
 use bellwether::cache::{Cache, EnvelopeChoice};
 use bellwether::runtime::{GuestPolicy, StageLimits, StageOptions, StageSettings};
 use bellwether::{Error, Runtime};
-use bellwether_tests::{Cluster, component, python_with};
+use bellwether_tests::python_with;
 use ciborium::{Value, cbor};
 use serde_json::json;
 use tempfile::TempDir;
 
+use crate::shared::{cluster_url, component};
 use crate::support::{redis, run};
 
 mod typed;
@@ -81,11 +82,7 @@ fn options(folder: &TempDir, more: &[(&str, &str)]) -> StageOptions {
 }
 
 async fn loaded(store: &str, folder: &TempDir, more: &[(&str, &str)]) -> Result<Runtime, Error> {
-    Runtime::builder()
-        .store(store)
-        .stage_with("orders", component("stage-protobuf").unwrap(), options(folder, more))
-        .build()
-        .await
+    Runtime::builder().store(store).stage_with("orders", component("stage-protobuf"), options(folder, more)).build().await
 }
 
 fn bare(runtime: &Runtime) -> Cache {
@@ -151,7 +148,7 @@ async fn protobuf_stores_only_what_it_may_return_with_all_defaults() {
     let folder = compiled(SCHEMA);
     let mut options = options(&folder, &[]);
     options.limits.output = 10_000;
-    let runtime = Runtime::builder().stage_with("orders", component("stage-protobuf").unwrap(), options).build().await.unwrap();
+    let runtime = Runtime::builder().stage_with("orders", component("stage-protobuf"), options).build().await.unwrap();
     let (orders, with_lines) = (bare(&runtime), |count| json!({ "lines": vec![json!({}); count] }));
     orders.set("a", &with_lines(100), None).await.unwrap();
     let why = orders.set("a", &with_lines(1_000), None).await.unwrap_err().to_string();
@@ -161,7 +158,7 @@ async fn protobuf_stores_only_what_it_may_return_with_all_defaults() {
 
 #[test]
 fn protobuf_passes_check_and_is_measured_with_a_value() {
-    let (folder, stage) = (compiled(SCHEMA), component("stage-protobuf").unwrap());
+    let (folder, stage) = (compiled(SCHEMA), component("stage-protobuf"));
     let descriptors = format!("descriptor_set={}", folder.path().join("shop.pb").display());
     let with = |args: &[&str]| run(&[args, &[stage.to_str().unwrap(), "--setting-file", &descriptors]].concat());
     let (message, value) = ("--setting=message=shop.Order", r#"--value={"id": 7, "lines": [{"item": "tea"}]}"#);

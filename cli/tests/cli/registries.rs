@@ -151,7 +151,7 @@ fn stage_on_the_command_line_can_be_pinned() {
 }
 
 #[test]
-#[ignore = "needs oras, which `cargo xtask release-check` installs"]
+#[ignore = "needs oras, which `cargo xtask release-check oras` installs"]
 fn oras_exchanges_components_both_ways() {
     let (registry, user, guest) = (OciRegistry::start().unwrap(), User::new(), guest("i32.const 0"));
     let oras = |args: &[&str]| {

@@ -3,8 +3,7 @@
 use std::io::Read;
 use std::time::{Duration, Instant};
 
-use bellwether_tests::component::component;
-
+use crate::shared::component;
 use crate::support::{Ended, bellwether, feed, finish, run};
 
 /// A WASI 0.2 command whose `run` is this core code. 0 is success, 1 is failure.
@@ -54,7 +53,7 @@ fn trap_is_reported_with_guest_and_backtrace() {
 
 #[test]
 fn panic_message_is_printed_once() {
-    let complaint = run(&["run", component("test-hostile").unwrap().to_str().unwrap(), "panic"]).failed(134);
+    let complaint = run(&["run", component("test-hostile").to_str().unwrap(), "panic"]).failed(134);
     assert!(complaint.contains("\non request\n") && complaint.matches("on request").count() == 1, "{complaint}");
 }
 
@@ -70,7 +69,7 @@ fn quota_ends_a_configured_guest_and_names_its_tenant() {
 
 #[test]
 fn error_of_a_guest_that_fails_without_a_word_is_printed() {
-    let guest = component("test-hostile").unwrap();
+    let guest = component("test-hostile");
     let silent = run(&["run", guest.to_str().unwrap(), "fail"]);
     assert_eq!(silent.status, 1);
     assert!(

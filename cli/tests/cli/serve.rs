@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use bellwether_tests::{OciRegistry, component};
+use bellwether_tests::OciRegistry;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::metrics::{free_port, scrape};
+use crate::shared::component;
 use crate::support::{bellwether, finish, redis, run, until};
 
 mod clients;
@@ -35,7 +36,7 @@ impl Serving {
     }
 
     fn command(args: &[&str]) -> Command {
-        let guest = component::component("test-http-0-2").unwrap();
+        let guest = component("test-http-0-2");
         bellwether(&[&["serve", guest.to_str().unwrap(), "--listen", "127.0.0.1:0"], args].concat())
     }
 
@@ -145,7 +146,7 @@ fn metric(port: u16, name: &str) -> u64 {
 
 #[test]
 fn serve_answers_requests_and_ends_without_losing_any() {
-    let (redis, guest) = (redis(), component::component("test-http").unwrap());
+    let (redis, guest) = (redis(), component("test-http"));
     let args = [guest.to_str().unwrap(), "--store", &redis.url(), "--access-log"];
     let ((one, here), (two, there)) = (serve(&args), serve(&args));
     for (at, expected) in [(&here, "1"), (&there, "2"), (&here, "3")] {
@@ -170,7 +171,7 @@ fn serve_answers_requests_and_ends_without_losing_any() {
 
 #[test]
 fn serve_uses_instances_again_as_the_flag_or_the_configuration_says() {
-    let (guest, config) = (component::component("test-http").unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let (guest, config) = (component("test-http"), tempfile::NamedTempFile::new().unwrap());
     let (guest, file) = (guest.to_str().unwrap(), config.path().to_str().unwrap());
     std::fs::write(file, format!("version = 1\n[guests.shop]\ncomponent = {guest:?}\nreuse = 3")).unwrap();
     for (args, most) in [
@@ -192,7 +193,7 @@ fn serve_uses_instances_again_as_the_flag_or_the_configuration_says() {
 fn serve_loads_a_changed_component_again() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("app.wasm");
-    let wasm = std::fs::read(component::component("test-http").unwrap()).unwrap();
+    let wasm = std::fs::read(component("test-http")).unwrap();
     std::fs::write(&file, &wasm).unwrap();
     let (child, address) = serve(&[file.to_str().unwrap(), "--watch"]);
     assert!(get(&address, "/build").contains("build 1"));
@@ -209,7 +210,7 @@ fn serve_loads_a_changed_component_again() {
 #[test]
 fn serve_follows_a_tag_in_a_registry() {
     let (registry, next) = (OciRegistry::start().unwrap(), tempfile::NamedTempFile::new().unwrap());
-    let (first, tag) = (component::component("test-http").unwrap(), registry.reference("app:live"));
+    let (first, tag) = (component("test-http"), registry.reference("app:live"));
     run(&["push", first.to_str().unwrap(), &tag]).ok();
     let serving = Serving::of(&mut bellwether(&["serve", &tag, "--watch", "--listen", "127.0.0.1:0"]));
     assert!(serving.get("/build", "").contains("build 1"));
@@ -226,7 +227,7 @@ fn serve_follows_a_tag_in_a_registry() {
 
 #[test]
 fn serve_keeps_responses_in_a_shared_http_cache() {
-    let (redis, guest) = (redis(), component::component("test-http").unwrap());
+    let (redis, guest) = (redis(), component("test-http"));
     let args = [guest.to_str().unwrap(), "--store", &redis.url(), "--http-cache", "pages"];
     let ((one, here), (two, there)) = (serve(&args), serve(&args));
     for at in [&here, &there, &here] {
@@ -242,7 +243,7 @@ fn serve_keeps_responses_in_a_shared_http_cache() {
 #[test]
 fn serve_gives_requests_to_the_guests_of_the_configuration() {
     let directory = tempfile::tempdir().unwrap();
-    let [new, old] = ["test-http", "test-http-0-2"].map(|package| component::component(package).unwrap());
+    let [new, old] = ["test-http", "test-http-0-2"].map(|package| component(package));
     let config = directory.path().join("bellwether.toml");
     let text = format!(
         r#"
@@ -278,7 +279,7 @@ fn serve_gives_requests_to_the_guests_of_the_configuration() {
 
 #[test]
 fn serve_keeps_the_quotas_output_and_metrics_of_tenants_apart() {
-    let (guest, config) = (component::component("test-http").unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let (guest, config) = (component("test-http"), tempfile::NamedTempFile::new().unwrap());
     let guest = guest.to_str().unwrap();
     let text = format!(
         r#"
@@ -311,7 +312,7 @@ fn serve_keeps_the_quotas_output_and_metrics_of_tenants_apart() {
 
 #[test]
 fn serve_names_no_tenant_for_a_component_without_configuration() {
-    let (child, address, notes) = serve_with_notes(&[component::component("test-http").unwrap().to_str().unwrap()]);
+    let (child, address, notes) = serve_with_notes(&[component("test-http").to_str().unwrap()]);
     assert!(get(&address, "/trap").starts_with("HTTP/1.1 500"));
     terminate(&child);
     finish(child);
@@ -327,7 +328,7 @@ fn serve_loses_no_request_while_its_component_and_the_store_change() {
     let mut redis = redis();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("app.wasm");
-    let wasm = std::fs::read(component::component("test-http").unwrap()).unwrap();
+    let wasm = std::fs::read(component("test-http")).unwrap();
     std::fs::write(&file, &wasm).unwrap();
     let (child, address) = serve(&[file.to_str().unwrap(), "--watch", "--store", &redis.url()]);
     let (ends, store_is_away) = (Instant::now() + LOAD, AtomicBool::new(false));

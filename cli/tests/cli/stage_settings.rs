@@ -1,12 +1,11 @@
 //! `--setting` and `--setting-file`.
 
-use bellwether_tests::component;
-
+use crate::shared::component;
 use crate::support::{on, redis, run};
 
 #[test]
 fn setting_reaches_the_stage_that_it_names() {
-    let (server, zstd, msgpack) = (redis(), component("stage-zstd").unwrap(), component("example-msgpack").unwrap());
+    let (server, zstd, msgpack) = (redis(), component("stage-zstd"), component("example-msgpack"));
     let stages = ["--compressor", zstd.to_str().unwrap(), "--serializer", msgpack.to_str().unwrap(), "--setting"];
     let with = |command: &[&str], setting| on(&server.url(), &[command, &stages, &[setting]].concat());
     let value = format!("{:?}", "again ".repeat(100));
@@ -28,12 +27,12 @@ fn setting_reaches_the_stage_that_it_names() {
 #[test]
 fn setting_without_a_component_or_its_file_is_refused() {
     assert!(on(&redis().url(), &["get", "pages", "a", "--setting", "level=1"]).failed(2).contains("has no stage"));
-    let zstd = component("stage-zstd").unwrap();
+    let zstd = component("stage-zstd");
     let why = run(&["check", zstd.to_str().unwrap(), "--setting-file", "dictionary=missing.dict"]).failed(66);
     assert!(why.contains("cannot read missing.dict"), "{why}");
 }
 
 #[test]
 fn compile_needs_no_settings() {
-    run(&["compile", component("stage-protobuf").unwrap().to_str().unwrap()]).ok();
+    run(&["compile", component("stage-protobuf").to_str().unwrap()]).ok();
 }

@@ -11,9 +11,10 @@ use bellwether::lock::Guard;
 use bellwether::store::StoreBuilder;
 use bellwether_tests::commands::Counting;
 use bellwether_tests::process::{Process, directory};
-use bellwether_tests::{Cluster, Server, ServerOptions, component};
+use bellwether_tests::{Cluster, Server, ServerOptions};
 
 use crate::metrics::free_port;
+use crate::shared::component;
 use crate::support::{PROGRAM, bellwether, http_get, on, redis, run, until};
 
 /// A shell in a tmux of its own.
@@ -216,7 +217,7 @@ fn top_outlives_outages_of_its_store() {
 
 #[test]
 fn top_shows_the_metrics_of_serve_through_its_restart() {
-    let (folder, guest) = (directory().unwrap(), component::component("test-http").unwrap());
+    let (folder, guest) = (directory().unwrap(), component("test-http"));
     let guest = guest.to_str().unwrap();
     let config = format!(
         "version = 1\ncache.in_metrics = ['visits']\nmetrics.tenants = 5\nhttp.route = [{{ guest = 'shop' }}]\n\

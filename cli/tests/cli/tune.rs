@@ -6,9 +6,10 @@ use std::path::Path;
 use bellwether::Runtime;
 use bellwether::cache::Cache;
 use bellwether::config::Config;
-use bellwether_tests::{Cluster, component};
+use bellwether_tests::Cluster;
 use serde_json::{Value, json};
 
+use crate::shared::component;
 use crate::support::{bellwether, finish, on, redis};
 
 fn record(number: u32) -> Value {
@@ -22,7 +23,7 @@ fn record(number: u32) -> Value {
 }
 
 async fn filled(url: &str, entries: u32) -> Cache {
-    let cache = Runtime::builder().store(url).build().await.unwrap().caches().open("items", None).unwrap();
+    let cache = Runtime::builder().store(url).build().await.unwrap().caches().cache("items").open().unwrap();
     cache.set_many((0..entries).map(|number| (number.to_string(), record(number))), None).await.unwrap();
     cache
 }
@@ -30,12 +31,12 @@ async fn filled(url: &str, entries: u32) -> Cache {
 /// The cache of a process that has the configuration of a step.
 async fn configured(url: &str, step: &Value) -> Cache {
     let config = Config::parse(&format!("version = 1\n{}", step["configuration"].as_str().unwrap())).unwrap();
-    config.with_store(url).into_builder().unwrap().build().await.unwrap().caches().open("items", None).unwrap()
+    config.with_store(url).into_builder().unwrap().build().await.unwrap().caches().cache("items").open().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tune_gives_steps_by_which_no_read_fails() {
-    let (cluster, folder, zstd) = (Cluster::start().unwrap(), tempfile::tempdir().unwrap(), component("stage-zstd").unwrap());
+    let (cluster, folder, zstd) = (Cluster::start().unwrap(), tempfile::tempdir().unwrap(), component("stage-zstd"));
     let (url, zstd) = (cluster.url(), zstd.to_str().unwrap());
     let mut older = filled(&url, 1000).await;
     let changes =
@@ -76,7 +77,7 @@ async fn tune_tries_components_and_names_those_that_do_not_fit() {
     let (server, folder) = (redis(), tempfile::tempdir().unwrap());
     filled(&server.url(), 200).await;
     server.command::<()>(&["SET", "cache:items:damaged", "?"]).unwrap();
-    let (lz4, wrong) = (component("example-lz4").unwrap(), component("test-misbehaving").unwrap());
+    let (lz4, wrong) = (component("example-lz4"), component("test-misbehaving"));
     let tried = ["--try", lz4.to_str().unwrap(), "--try", wrong.to_str().unwrap(), "--output", folder.path().to_str().unwrap()];
     let tuned = on(&server.url(), &[&["cache", "tune", "items"], &tried[..]].concat());
     assert!(tuned.status == 0 && tuned.stderr.contains("are left out: 1."), "{tuned:?}");
@@ -144,7 +145,7 @@ async fn tune_measures_the_envelope_that_computed_entries_with_tags_have() {
 
 #[tokio::test]
 async fn tune_changes_the_compressor_of_a_cache_without_an_envelope() {
-    let (server, folder, zstd) = (redis(), tempfile::tempdir().unwrap(), component("stage-zstd").unwrap());
+    let (server, folder, zstd) = (redis(), tempfile::tempdir().unwrap(), component("stage-zstd"));
     let (url, config) = (server.url(), folder.path().join("etc/bellwether.toml"));
     let bare = "version = 1\n[cache]\nenvelope = \"none\"\nserializer = \"json\"\n";
     std::fs::create_dir(config.parent().unwrap()).unwrap();
@@ -188,7 +189,7 @@ async fn tune_changes_the_compressor_of_a_cache_without_an_envelope() {
 async fn tune_advises_nothing_for_a_bucket_or_a_compressor_that_saves_nothing() {
     let (server, folder) = (redis(), tempfile::tempdir().unwrap());
     let (url, config) = (server.url(), folder.path().join("bellwether.toml"));
-    let zstd = format!("[[stage]]\nname = \"own\"\nfile = '{}'\ndeadline = \"2m\"", component("stage-zstd").unwrap().display());
+    let zstd = format!("[[stage]]\nname = \"own\"\nfile = '{}'\ndeadline = \"2m\"", component("stage-zstd").display());
     // A frame of Zstandard makes one word longer, as a cipher does.
     for (settings, word, reason) in [
         ("compressor = \"none\"\nenvelope = \"none\"".to_owned(), "again ".repeat(100), "A bucket"),

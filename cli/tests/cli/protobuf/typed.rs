@@ -305,11 +305,11 @@ async fn protobuf_oneof_is_read_or_refused_in_each_form_of_two_tenants_on_a_clus
     struct OneField {
         pay_by: Option<Pay>,
     }
-    let (cluster, folder) = (Cluster::start().unwrap(), compiled(PROTO3));
-    let runtime = Runtime::builder().store(cluster.url()).build().await.unwrap();
+    let folder = compiled(PROTO3);
+    let runtime = Runtime::builder().store(cluster_url()).build().await.unwrap();
     let open = async |id: &str, more: &[(&str, &str)]| {
         let tenant = runtime.tenant(id, GuestPolicy::default())?;
-        tenant.add_stage("orders", component("stage-protobuf").unwrap(), options(&folder, more)).await?;
+        tenant.add_stage("orders", component("stage-protobuf"), options(&folder, more)).await?;
         Ok::<_, Error>((tenant.caches().cache("orders").open()?, tenant))
     };
     let (plain, _tenant) = open("a", &[]).await.unwrap();

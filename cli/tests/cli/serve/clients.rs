@@ -49,7 +49,7 @@ fn serve_blames_the_client_for_an_upload_that_stalls() {
 
 /// Serves under a limit of the shell's `ulimit`.
 pub(super) fn limited(limit: &str) -> Command {
-    let guest = component::component("test-http-0-2").unwrap();
+    let guest = component("test-http-0-2");
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("ulimit {limit} && exec \"$0\" serve \"$@\" --listen 127.0.0.1:0 --store memory:"), PROGRAM]);
     shell.arg(guest).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());

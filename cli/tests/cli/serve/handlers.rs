@@ -36,7 +36,7 @@ fn serve_has_wasi_config_and_whole_lines_of_wasi_logging() {
 
 #[test]
 fn serve_can_link_unknown_imports_to_traps() {
-    let mut wasm = std::fs::read(component::component("test-http-0-2").unwrap()).unwrap();
+    let mut wasm = std::fs::read(component("test-http-0-2")).unwrap();
     let places: Vec<_> = wasm.windows(12).enumerate().filter(|(_, name)| name == b"wasi:logging").map(|(at, _)| at).collect();
     for at in places {
         wasm[at..at + 4].copy_from_slice(b"acme");
@@ -64,11 +64,11 @@ fn compiler_is_limited_by_its_processor_time() {
         std::fs::write(&file, format!("version = 1\n[code]\ndirectory = \"code\"\ncompile_time = {time:?}")).unwrap();
         bellwether(&["compile", wasm.to_str().unwrap(), "--config", file.to_str().unwrap()]).spawn().unwrap()
     };
-    let refused = finish(compile("10ms", &component::component("test-http").unwrap())).failed(126);
+    let refused = finish(compile("10ms", &component("test-http"))).failed(126);
     assert!(refused.contains("raise `compile_time` under [code]"), "{refused}");
 
     // The compiler stands still for longer than its limit.
-    let program = compile("15s", &component::component("test-http-0-2").unwrap());
+    let program = compile("15s", &component("test-http-0-2"));
     let signal = |name: &str| Command::new("pkill").args([name, "-P", &program.id().to_string()]).status().unwrap().success();
     until("the compiler runs", || signal("-STOP"));
     std::thread::sleep(Duration::from_secs(16));

@@ -5,7 +5,7 @@ use crate::support::on;
 
 #[test]
 fn http_cache_has_the_options_of_the_configuration_and_is_purged_by_url() {
-    let (redis, guest, port) = (redis(), component::component("test-http").unwrap(), free_port());
+    let (redis, guest, port) = (redis(), component("test-http"), free_port());
     let config = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&config, "version = 1\ncache.in_metrics = [\"pages\"]\nguest = { caches = [\"*\"], locks = [\"*\"] }\n[http.caches.pages]\nignore_parameters = [\"utm_*\"]").unwrap();
     let (url, config, metrics) = (redis.url(), config.path().to_str().unwrap(), format!("127.0.0.1:{port}"));
@@ -26,8 +26,8 @@ fn http_cache_has_the_options_of_the_configuration_and_is_purged_by_url() {
 
 #[test]
 fn http_cache_is_tuned_and_follows_the_steps() {
-    let (redis, guest, folder) = (redis(), component::component("test-http").unwrap(), tempfile::tempdir().unwrap());
-    let (url, config, zstd) = (redis.url(), folder.path().join("bellwether.toml"), component::component("stage-zstd").unwrap());
+    let (redis, guest, folder) = (redis(), component("test-http"), tempfile::tempdir().unwrap());
+    let (url, config, zstd) = (redis.url(), folder.path().join("bellwether.toml"), component("stage-zstd"));
     let on_pages = |args: &[&str]| {
         let printed = on(&url, &[&["cache"], args, &["pages", "--json", "--config", config.to_str().unwrap()]].concat()).ok();
         serde_json::from_str::<serde_json::Value>(&printed).unwrap()

@@ -22,7 +22,7 @@ fn guest(name: &str, settings: &str) -> String {
 
 /// A component whose `/hello` begins with this word of five letters.
 fn build(word: &[u8]) -> Vec<u8> {
-    let mut wasm = fs::read(component::component("test-http-0-2").unwrap()).unwrap();
+    let mut wasm = fs::read(component("test-http-0-2")).unwrap();
     let at = wasm.windows(11).position(|bytes| bytes == b"hello from ").unwrap();
     wasm[at..at + word.len()].copy_from_slice(word);
     wasm
@@ -189,7 +189,7 @@ fn reload_that_fails_changes_nothing() {
     let first = guest("a", "reuse = 100\nprefix = \"a:\"");
     let server = Reloading::start(&first, &[]);
     server.write("text.wasm", "no component");
-    server.write("stage.wasm", fs::read(component::component("example-msgpack").unwrap()).unwrap());
+    server.write("stage.wasm", fs::read(component("example-msgpack")).unwrap());
     // All of this is valid, and is prepared before the fault is found.
     let valid = guest("a", "reuse = 100\nprefix = \"a:\"\nconfig.word = \"new\"") + &guest("b", "prefix = \"b:\"");
     let of = |file: &str| guest("z", "prefix = \"z:\"").replace("app.wasm", file);
@@ -248,7 +248,7 @@ fn reload_is_refused_if_it_gives_an_unnamed_guest_its_first_quota() {
 
 #[test]
 fn reload_replaces_and_adds_stages_together_with_the_guests() {
-    let (redis, [msgpack, lz4]) = (redis(), ["example-msgpack", "example-lz4"].map(|name| component::component(name).unwrap()));
+    let (redis, [msgpack, lz4]) = (redis(), ["example-msgpack", "example-lz4"].map(|name| component(name)));
     let stage = |name: &str, file: &std::path::Path, more: &str| format!("[[stage]]\nname = {name:?}\nfile = {file:?}\n{more}\n");
     let config = |stages: &str| format!("cache.serializer = \"pack\"\n{}{stages}", guest("a", "reuse = 100"));
     let (one, two) = (stage("pack", &msgpack, "format = \"1\""), stage("pack", &msgpack, "format = \"2\""));
@@ -372,8 +372,6 @@ sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 #[test]
 fn sighup_of_a_closed_terminal_ends_the_server() {
     let mut python = Command::new("python3");
-    python
-        .args(["-c", TERMINAL, PROGRAM, "serve", "--listen", "127.0.0.1:0"])
-        .arg(component::component("test-http-0-2").unwrap());
+    python.args(["-c", TERMINAL, PROGRAM, "serve", "--listen", "127.0.0.1:0"]).arg(component("test-http-0-2"));
     assert!(python.env_remove("BELLWETHER_CONFIG").status().unwrap().success());
 }

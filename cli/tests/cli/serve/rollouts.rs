@@ -108,7 +108,7 @@ struct Backend {
 
 impl Backend {
     fn start(port: u16, delay: &str) -> Self {
-        let (guest, probes) = (component::component("test-http-0-2").unwrap(), free_port());
+        let (guest, probes) = (component("test-http-0-2"), free_port());
         let mut command = bellwether(&["serve", guest.to_str().unwrap(), "--reuse", "1000", "--shutdown-delay", delay]);
         command.args(["--listen", &format!("127.0.0.1:{port}"), "--metrics", &format!("127.0.0.1:{probes}")]);
         Self { port, probes, serving: Serving::of(&mut command) }

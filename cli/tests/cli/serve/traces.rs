@@ -113,10 +113,10 @@ fn objects(lines: &str) -> Vec<Value> {
 
 #[test]
 fn trace_of_each_request_is_whole_with_reused_instances_and_contended_locks() {
-    let (redis, collector, msgpack) = (redis(), Collector::start(), component::component("example-msgpack").unwrap());
+    let (redis, collector, msgpack) = (redis(), Collector::start(), component("example-msgpack"));
     for (first, package) in [(100, "test-http"), (200, "test-http-0-2")] {
         let mut command = bellwether(&["serve", "--listen", "127.0.0.1:0", "--reuse", "100", "--store", &redis.url()]);
-        command.arg(component::component(package).unwrap()).args(["--prefix", package, "--serializer"]).arg(&msgpack);
+        command.arg(component(package)).args(["--prefix", package, "--serializer"]).arg(&msgpack);
         let serving = &Serving::of(collector.of(&mut command));
         // From now on each request finds a value, and so has the same spans.
         serving.get("/count/home", "");
@@ -144,7 +144,7 @@ fn trace_goes_on_in_the_requests_of_a_handler_and_has_no_secrets() {
     // The first of them passes the headers of its request on by itself.
     for (number, package, last) in [(1, "test-http", "60000"), (2, "test-http-0-2", "there?secret")] {
         let mut command = bellwether(&["serve", "--listen", "127.0.0.1:0", "--allow", target, "--env", "KEY=secret"]);
-        let serving = Serving::of(collector.of(command.arg(component::component(package).unwrap())));
+        let serving = Serving::of(collector.of(command.arg(component(package))));
         let lines = traceparent(number) + "tracestate: shop=1\r\nauthorization: secret\r\n";
         let response = serving.get(&format!("/fetch/http/{target}/{last}"), &lines);
         let sent = collector.span(&trace(number), "outgoing_request");
@@ -181,7 +181,7 @@ fn trace_ends_although_its_instance_keeps_a_released_guard() {
 
 #[test]
 fn trace_of_a_run_continues_that_of_its_environment_and_is_sent_at_the_end() {
-    let (collector, probe) = (Collector::start(), component::component("test-probe").unwrap());
+    let (collector, probe) = (Collector::start(), component("test-probe"));
     let mut command = bellwether(&["run", probe.to_str().unwrap(), "--", "cache", "set", "pages", "secret", "secret"]);
     collector.of(&mut command).env("OTEL_BSP_SCHEDULE_DELAY", "3600000").env("OTEL_SERVICE_NAME", "nightly");
     finish(command.env("TRACEPARENT", format!("00-{}-{CALLER}-01", trace(1))).spawn().unwrap()).ok();
@@ -217,7 +217,7 @@ fn collector_that_is_absent_or_hangs_holds_nothing_up() {
 
 #[test]
 fn export_needs_certificates_only_for_https() {
-    let (collector, probe) = (Collector::start(), component::component("test-probe").unwrap());
+    let (collector, probe) = (Collector::start(), component("test-probe"));
     let mut command = bellwether(&["run", probe.to_str().unwrap(), "--", "cache", "set", "pages", "key", "value"]);
     // As in a small container.
     let empty = tempfile::tempdir().unwrap();
@@ -233,7 +233,7 @@ fn export_needs_certificates_only_for_https() {
 
 #[test]
 fn export_by_another_protocol_is_named_and_the_guest_runs() {
-    let probe = component::component("test-probe").unwrap();
+    let probe = component("test-probe");
     let mut command = bellwether(&["run", probe.to_str().unwrap(), "--", "cache", "set", "pages", "key", "value"]);
     command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://127.0.0.1:{}", free_port()));
     let ended = finish(command.env("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc").spawn().unwrap());
@@ -243,7 +243,7 @@ fn export_by_another_protocol_is_named_and_the_guest_runs() {
 #[test]
 fn json_log_has_the_trace_in_every_line_of_a_request() {
     let (collector, config) = (Collector::start(), tempfile::NamedTempFile::new().unwrap());
-    let guest = component::component("test-http-0-2").unwrap();
+    let guest = component("test-http-0-2");
     std::fs::write(&config, format!("version = 1\nguests.shop.component = {:?}", guest.to_str().unwrap())).unwrap();
     for exports in [false, true] {
         let (port, mut command) = (free_port(), bellwether(&["serve", "shop", "--access-log", "--config"]));
