@@ -49,12 +49,22 @@ enum What {
     Lock,
 }
 
+/// The library is measured as a user's service builds it, and the program as `cargo install` does. See the workspace's `Cargo.toml`.
+const LIBRARY_PROFILE: &str = "service";
+const PROGRAM_PROFILE: &str = "release";
+
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
-    let what = options.groups()?;
-    let locks = what.is_empty() || what.contains(&What::Lock);
+    let (program, library): (Vec<_>, Vec<_>) = options.groups()?.into_iter().partition(|what| *what == What::Http);
+    let runs = [(LIBRARY_PROFILE, library), (PROGRAM_PROFILE, program)];
+    runs.iter().filter(|(_, what)| !what.is_empty()).try_for_each(|(profile, what)| measure(steps, options, profile, what))
+}
+
+/// The references are built with the same profile as what they are compared with.
+fn measure(steps: &Steps, options: &Options, profile: &str, what: &[What]) -> Result<()> {
+    let locks = what.contains(&What::Lock);
     // What locks and herds need is built without wasmtime, in a fraction of the time.
-    let components = what.is_empty() || what.iter().any(|what| !matches!(what, What::Lock | What::Herd));
+    let components = what.iter().any(|what| !matches!(what, What::Lock | What::Herd));
     if locks {
         system_packages::ensure_for_stores(steps)?;
     } else {
@@ -62,34 +72,37 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     }
 
     let shell = steps.shell();
-    let http = what.is_empty() || what.contains(&What::Http);
+    let http = what.contains(&What::Http);
     if http {
         system_packages::ensure_wrk(steps)?;
     }
-    let load = what.is_empty() || what.contains(&What::Load);
+    let load = what.contains(&What::Load);
     if http || load {
         // With the same features as the bench, so that wasmtime is compiled once.
         let build = cmd!(
             shell,
-            "cargo build --release --package bellwether-cli --package bellwether-bench --features bellwether-bench/peers"
+            "cargo build --profile {profile} --package bellwether-cli --package bellwether-bench --features bellwether-bench/peers"
         );
         steps.step("building the program (the first time this compiles wasmtime, optimised)", || Ok(build.run()?))?;
     }
     let mut command = match (http || load, components) {
         // On its own, cargo would give the library other features than the program has, and compile it again.
-        (true, _) => shell.cmd(steps.target().join("release").join("bellwether-bench")),
-        (false, true) => cmd!(shell, "cargo run --quiet --release --package bellwether-bench --features peers --"),
+        (true, _) => shell.cmd(steps.target().join(profile).join("bellwether-bench")),
+        (false, true) => cmd!(shell, "cargo run --quiet --profile {profile} --package bellwether-bench --features peers --"),
         (false, false) => {
-            cmd!(shell, "cargo run --quiet --release --package bellwether-bench --features peers --no-default-features --")
+            cmd!(
+                shell,
+                "cargo run --quiet --profile {profile} --package bellwether-bench --features peers --no-default-features --"
+            )
         }
     };
     if components {
         let built = components::build(steps, &components::BENCH)?;
         command = command.arg("--stage").arg(built.of("bench-stage")).arg("--guest").arg(built.of("bench-guest"));
-        if what.is_empty() || what.contains(&What::Stage) {
+        if what.contains(&What::Stage) {
             command = command.arg("--extism").arg(extism(steps)?);
         }
-        let program = steps.target().join("release").join("bellwether");
+        let program = steps.target().join(profile).join("bellwether");
         if load {
             command = command.arg("--languages").arg(templates::bench_components(steps, &program)?);
         }
@@ -142,6 +155,9 @@ impl Options {
     fn groups(&self) -> Result<Vec<What>> {
         if !self.what.is_empty() {
             return Ok(self.what.clone());
+        }
+        if self.cases.is_empty() {
+            return Ok(What::value_variants().to_vec());
         }
         let group = |case: &String| {
             let name = match case.split('-').next().unwrap_or_default().trim_end_matches('*') {
