@@ -15,7 +15,7 @@ use crate::steps::{Steps, all};
 use crate::toolchain::{self, WASM};
 
 /// The commits of the releases, the newest first.
-const RELEASES: [&str; 3] = ["6000e5e", "85c1061", "d172a53"];
+const RELEASES: [&str; 4] = ["4282f13", "6000e5e", "85c1061", "d172a53"];
 
 /// What is left out of a release. Without their manifests, no program can find the release's own library and SDK. Without the Python SDK,
 /// the program's build script embeds no SDKs.
@@ -39,16 +39,28 @@ const TEMPLATES: &str = "cli/templates/rust";
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps) -> Result<()> {
-    if let Some(missing) = RELEASES.iter().find(|commit| !steps.works("git", &["cat-file", "-e", commit])) {
-        steps.skip("compatibility", &format!("this checkout lacks the commit {missing}: run `git fetch --unshallow`"));
-        return Ok(());
-    }
-    all([steps.step("the programs of the releases", || check_programs(steps)), check_items(steps)])
+    all([programs(steps), public_items(steps)])
+}
+
+/// Type-checks the programs of all releases.
+pub(crate) fn programs(steps: &Steps) -> Result<()> {
+    let title = "the programs of the releases";
+    if has_history(steps, title) { steps.step(title, || check_programs(steps)) } else { Ok(()) }
+}
+
+/// Whether the checkout has the releases. If not, the step with this title is skipped.
+fn has_history(steps: &Steps, title: &str) -> bool {
+    let Some(missing) = RELEASES.iter().find(|commit| !steps.works("git", &["cat-file", "-e", commit])) else { return true };
+    steps.skip(title, &format!("this checkout lacks the commit {missing}: run `git fetch --unshallow`"));
+    false
 }
 
 /// Compares every public item with the newest release.
-fn check_items(steps: &Steps) -> Result<()> {
+pub(crate) fn public_items(steps: &Steps) -> Result<()> {
     let title = "cargo-semver-checks";
+    if !has_history(steps, title) {
+        return Ok(());
+    }
     if !steps.works("cargo", &["semver-checks", "--version"]) {
         steps.skip(title, "it is missing: run `cargo install cargo-semver-checks --locked`");
         return Ok(());
@@ -114,6 +126,8 @@ fn package_name(release: &str, package: &str) -> String {
 fn write_template_manifest(root: &Path, template: &str) -> Result<()> {
     let [own, common] = [root.join(template), root.join(TEMPLATES).join("common")].map(|folder| folder.join("Cargo.toml.in"));
     let text = fs::read_to_string(if own.exists() { own } else { common })?;
+    let crates = root.join(template.replace("/rust/", "/crates/")).with_extension("toml");
+    let text = text.replace("{{crates}}", &if crates.exists() { fs::read_to_string(crates)? } else { String::new() });
     let mut manifest: Table = text.replace("{{name}}", "project").replace("{{sdk}}", "{ workspace = true }").parse()?;
     manifest.retain(|key, _| key != "workspace" && key != "profile");
     write(&root.join(template).join("Cargo.toml"), &toml::to_string(&manifest)?)

@@ -15,9 +15,11 @@ mod demo;
 mod dependencies;
 mod deploy;
 mod fuzz;
+mod languages;
 mod linked_workspace;
 mod lint;
 mod package;
+mod plan;
 mod quick;
 mod redis;
 mod release_check;
@@ -56,7 +58,8 @@ Examples:
   cargo xtask quick lock::                          unit tests of the library whose name contains this, without wasmtime
   cargo xtask test                                  all tests
   cargo xtask lint                                  formatting and lints
-  cargo xtask release-check --strict                the slower checks, of which none may be skipped";
+  cargo xtask release-check --since main            the slower checks that the changes since this commit need
+  cargo xtask release-check --strict                all slower checks, of which none may be skipped";
 
 #[derive(Debug, Subcommand)]
 enum Chore {
@@ -82,7 +85,7 @@ enum Chore {
     Components,
     /// Builds the stages that come with the project: Zstandard, Protobuf, and the identity for aredis.
     Stages,
-    Templates(templates::Options),
+    Templates(languages::Options),
     /// Writes the generated files, after a change in `wit/` or in the SDK's locks and caches.
     Wit,
 }
@@ -106,7 +109,7 @@ fn main() -> anyhow::Result<()> {
         Chore::Redis(options) => redis::run(&steps, &options),
         Chore::Package => steps.finish(package::run(&steps), false),
         Chore::Deploy => steps.finish(deploy::check_files(&steps), false),
-        Chore::Templates(options) => steps.finish(templates::run(&steps, &options), false),
+        Chore::Templates(options) => steps.finish(languages::run(&steps, &options), false),
         Chore::Stages => stages::run(&steps),
         Chore::Wit => Ok(xshell::cmd!(steps.shell(), "cargo run --quiet --package xtask-generate").run()?),
         Chore::Components => components::build(&steps, &components::EXAMPLES).map(|built| {

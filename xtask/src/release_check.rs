@@ -1,91 +1,162 @@
 //! The checks that take too long for every edit.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use xshell::cmd;
 
 use crate::background::Job;
+use crate::plan::{Check, Plan};
 use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
 use crate::{
-    background, chaos, compatibility, components, conda, dependencies, deploy, package, servers, soak, stages, system_packages,
-    systems, templates, test_programs, toolchain,
+    background, chaos, compatibility, components, conda, dependencies, deploy, languages, package, servers, soak,
+    system_packages, systems, test_programs, toolchain,
 };
 
-/// Runs the checks that `lint` and `test` leave out.
+/// Runs the checks that `lint` and `test` leave out: all of them, unless an argument chooses some.
 ///
-/// They cover dependencies, templates, packages (also each alone), compatibility with releases, other features and systems, rustdoc, other versions of the
-/// server, an exchange with oras, the files to deploy with, the workflows, and short runs of chaos and soak.
-/// A step whose tools are missing is skipped, and the table at the end names it.
+/// A step whose tools are missing is skipped. The end of the run names such steps, and the checks that were left out.
 #[derive(Debug, Args)]
+#[group(multiple = false)]
 pub(crate) struct Options {
-    /// Fails if a step is skipped.
+    /// Runs only these checks.
+    #[arg(value_name = "NAME")]
+    names: Vec<Check>,
+
+    /// Runs only the checks that every change gets, as plain `.ci/run` does.
+    #[arg(long)]
+    quick: bool,
+
+    /// Runs the quick checks, and those that the files need which differ from this commit. Uncommitted files count too.
+    #[arg(long, value_name = "COMMIT")]
+    since: Option<String>,
+
+    /// Runs all checks, and fails if a step is skipped.
     #[arg(long)]
     strict: bool,
+}
 
-    /// Skips the checks that compile the workspace again for other features or systems: rustdoc, each published package alone, the
-    /// bench with its peers, the types for macOS and Windows, and the packed packages.
-    #[arg(long, conflicts_with = "strict")]
-    quick: bool,
+/// How a check shares the machine.
+#[derive(Clone, Copy)]
+enum Work {
+    /// Builds programs, which then mostly wait for servers.
+    Jobs(fn(&Steps) -> Result<Vec<Job>>),
+    /// Has no deadlines, and so runs beside the jobs with the lowest priority.
+    Beside(fn(&Steps) -> Result<()>),
+    /// A part of [`languages::check`]. It needs the usual priority, because `bellwether check` gives a call one second of real time.
+    Language,
+    /// Runs at the end, with nothing beside it.
+    Alone(fn(&Steps) -> Result<()>),
 }
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
-    steps.finish(run_all(steps, options), options.strict)
+    let (plan, reason) = options.plan(steps)?;
+    steps.say(&format!("checks: {}", names(plan.checks())));
+    let result = steps.finish(run_plan(steps, &plan), options.strict);
+    if plan.left_out().next().is_some() {
+        steps.say(&format!("left out, because {reason}: {}", names(plan.left_out())));
+        Steps::note("`cargo xtask release-check NAME` runs one of them");
+    }
+    result
 }
 
-fn run_all(steps: &Steps, options: &Options) -> Result<()> {
+impl Options {
+    /// The checks to run, and why the others are left out.
+    fn plan(&self, steps: &Steps) -> Result<(Plan, String)> {
+        if let Some(commit) = &self.since {
+            let plan = Plan::for_changes(changed_files(steps, commit)?.split_terminator('\0'));
+            return Ok((plan, format!("no change since {commit} needs them")));
+        }
+        Ok(match self.names.as_slice() {
+            [] if self.quick => (Plan::quick(), "they are slow".to_owned()),
+            [] => (Plan::all(), String::new()),
+            names => (Plan::of(names), "they were not named".to_owned()),
+        })
+    }
+}
+
+/// The paths that differ from a commit, each with a NUL at its end. A file that has moved has both its paths.
+fn changed_files(steps: &Steps, commit: &str) -> Result<String> {
+    let (shell, revision) = (steps.shell(), format!("{commit}^{{commit}}"));
+    let id = cmd!(shell, "git rev-parse --quiet --verify --end-of-options {revision}").read().ok().with_context(|| {
+        format!("{commit:?} is not a commit of this checkout: give --since a hash, a branch or a tag, or fetch the history")
+    })?;
+    let changed = cmd!(shell, "git diff --name-only --no-renames -z {id} --").read()?;
+    Ok(changed + &cmd!(shell, "git ls-files --others --exclude-standard -z").read()?)
+}
+
+fn names(checks: impl Iterator<Item = Check>) -> String {
+    checks.map(|check| check.to_string()).collect::<Vec<_>>().join(" ")
+}
+
+fn work_of(check: Check) -> Work {
+    match check {
+        Check::Chaos => Work::Jobs(|steps| Ok(vec![chaos::short(steps)?])),
+        Check::OtherServers => Work::Jobs(servers::oldest_and_newest),
+        Check::SplitComponents => Work::Jobs(|steps| Ok(vec![split_components(steps)?])),
+        Check::Oras => Work::Jobs(|steps| exchange_with_oras(steps).map(Vec::from_iter)),
+        Check::Dashboard => Work::Jobs(|steps| deploy::dashboard(steps).map(Vec::from_iter)),
+        Check::Compatibility => Work::Beside(compatibility::programs),
+        Check::Semver => Work::Beside(compatibility::public_items),
+        Check::RedisAlone => Work::Beside(|steps| steps.step("the library with redis alone", || check_features(steps, "redis"))),
+        Check::PackagesAlone => Work::Beside(|steps| steps.step("each published package alone", || check_alone(steps))),
+        Check::DeployFiles => Work::Beside(deploy::check_files),
+        Check::Dependencies => Work::Beside(dependencies::check),
+        Check::Rustdoc => Work::Beside(rustdoc),
+        Check::BenchPeers => Work::Beside(bench_with_peers),
+        Check::OtherSystems => Work::Beside(|steps| systems::run(steps, &systems::Options::default())),
+        Check::Python
+        | Check::Typescript
+        | Check::PythonComponents
+        | Check::TypescriptComponents
+        | Check::RustComponents
+        | Check::CComponents
+        | Check::ThreeLanguages => Work::Language,
+        Check::Soak => Work::Alone(soak::check),
+        Check::PackedPackages => Work::Alone(package::run),
+    }
+}
+
+fn run_plan(steps: &Steps, plan: &Plan) -> Result<()> {
+    let (mut builds, mut beside, mut alone, mut has_languages) = (Vec::new(), Vec::new(), Vec::new(), false);
+    for check in plan.checks() {
+        match work_of(check) {
+            Work::Jobs(build) => builds.push(build),
+            Work::Beside(check) => beside.push(check),
+            Work::Alone(check) => alone.push(check),
+            Work::Language => has_languages = true,
+        }
+    }
     let mut jobs = Vec::new();
     let prepared = steps.step("building and installing what is needed", || {
         toolchain::ensure_lints(steps)?;
         toolchain::ensure_wasm(steps)?;
         system_packages::ensure_all(steps)?;
-        all([
-            servers::oldest_and_newest(steps).map(|servers| jobs.extend(servers)),
-            chaos::short(steps).map(|job| jobs.push(job)),
-            soak::short(steps).map(|job| jobs.push(job)),
-            split_components(steps).map(|job| jobs.push(job)),
-            exchange_with_oras(steps).map(|job| jobs.extend(job)),
-            deploy::dashboard(steps).map(|job| jobs.extend(job)),
-        ])
-    });
-    let unless_quick = |steps: &Steps, title: &str, check: fn(&Steps) -> Result<()>| {
-        if options.quick {
-            steps.skip(title, "run `cargo xtask release-check` without --quick");
+        if builds.is_empty() {
             return Ok(());
         }
-        check(steps)
-    };
-    let checked = background::run_beside(steps, jobs, |steps| {
-        all([
-            dependencies::check(steps),
-            deploy::check_files(steps),
-            steps.step("the stage in Python", || stages::check_python(steps)),
-            compatibility::run(steps),
-            unless_quick(steps, "rustdoc, other features and other systems", check_other_builds),
-        ])
+        components::build_for_tests(steps)?;
+        all(builds.iter().map(|build| build(steps).map(|built| jobs.extend(built))))
     });
-    // These steps do not run at the lowest priority, because `bellwether check` gives each call of a stage one second of real time.
-    let built = templates::run(steps, &templates::Options::default());
-    all([prepared, checked, built, unless_quick(steps, "the packed packages", package::run)])
+    let checked = background::run_beside(steps, jobs, |steps| all(beside.iter().map(|check| check(steps))));
+    let languages = if has_languages { languages::check(steps, plan, &languages::Options::default()) } else { Ok(()) };
+    all([prepared, checked, languages, all(alone.iter().map(|check| check(steps)))])
 }
 
-/// Each of these checks has other features or another target than the tests, so cargo checks the dependencies again for it.
-fn check_other_builds(steps: &Steps) -> Result<()> {
-    let shell = steps.shell();
-    let rustdoc = cmd!(shell, "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", "--deny warnings");
-    let peers = cmd!(shell, "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
-    all([
-        steps.step("rustdoc", || Ok(rustdoc.run()?)),
-        steps.step("each published package alone", || check_alone(steps)),
-        steps.step("the bench with its peers", || Ok(peers.args(["--", "--deny", "warnings"]).run()?)),
-        systems::run(steps, &systems::Options::default()),
-    ])
+fn rustdoc(steps: &Steps) -> Result<()> {
+    let rustdoc = cmd!(steps.shell(), "cargo doc --workspace --no-deps").env("RUSTDOCFLAGS", "--deny warnings");
+    steps.step("rustdoc", || Ok(rustdoc.run()?))
+}
+
+fn bench_with_peers(steps: &Steps) -> Result<()> {
+    let clippy =
+        cmd!(steps.shell(), "cargo clippy --package bellwether-bench --no-default-features --features peers --all-targets");
+    steps.step("the bench with its peers", || Ok(clippy.args(["--", "--deny", "warnings"]).run()?))
 }
 
 /// The components of the tests have no interpreter, so `test` compiles them whole.
 fn split_components(steps: &Steps) -> Result<Job> {
-    components::build_for_tests(steps)?;
     let mut commands: Vec<_> =
         test_programs::build(steps, &["--test", "components"])?.iter().map(|it| it.command(steps)).collect();
     for command in &mut commands {
@@ -114,8 +185,48 @@ fn check_alone(steps: &Steps) -> Result<()> {
         cmd!(shell, "cargo check --package {package}").run()?;
     }
     for features in ["oci", "redis,http-cache", "redis", ""] {
-        cmd!(shell, "cargo check --package bellwether --no-default-features --features {features}").run()?;
+        check_features(steps, features)?;
     }
     // The SDK has other dependencies in a guest.
     Ok(cmd!(shell, "cargo check --package bellwether-guest --target {WASM}").run()?)
+}
+
+fn check_features(steps: &Steps, features: &str) -> Result<()> {
+    Ok(cmd!(steps.shell(), "cargo check --package bellwether --no-default-features --features {features}").run()?)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    fn plan(steps: &Steps, args: &[&str]) -> Result<Plan> {
+        let command = Options::augment_args(clap::Command::new("release-check").no_binary_name(true));
+        Ok(Options::from_arg_matches(&command.try_get_matches_from(args)?)?.plan(steps)?.0)
+    }
+
+    #[test]
+    fn arguments_choose_checks_and_strict_has_all() {
+        let steps = Steps::new().unwrap();
+        assert_eq!(plan(&steps, &["--strict"]).unwrap(), Plan::all());
+        assert_eq!(plan(&steps, &["--quick"]).unwrap(), Plan::quick());
+        assert_eq!(plan(&steps, &["soak", "oras"]).unwrap(), Plan::of(&[Check::Soak, Check::Oras]));
+        assert!(plan(&steps, &["--strict", "soak"]).is_err());
+    }
+
+    #[test]
+    fn since_sees_moved_and_new_files_and_refuses_an_unknown_commit() {
+        let steps = Steps::new().unwrap();
+        let (shell, folder) = (steps.shell(), steps.shell().create_temp_dir().unwrap());
+        shell.change_dir(folder.path());
+        let script = "git init -q; mkdir docs .github; echo rules > deny.toml; git add .
+            git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm first
+            git mv deny.toml docs/; touch '.github/größe 2.yml'";
+        crate::templates::sh(&steps, script).unwrap();
+        assert_eq!(plan(&steps, &["--since", "HEAD"]).unwrap(), Plan::for_changes(["deny.toml", ".github/"]));
+        assert!(plan(&steps, &["--since", "docs"]).unwrap_err().to_string().contains("is not a commit"));
+    }
 }

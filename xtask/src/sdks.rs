@@ -1,6 +1,6 @@
 //! The SDKs for Python and TypeScript: each by itself, and both together with that for Rust.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use xshell::cmd;
@@ -8,15 +8,14 @@ use xshell::cmd;
 use crate::steps::Steps;
 use crate::templates::{self, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
 
-/// Lets guests of all three SDKs share a server. It uses the projects of the templates, and the packages of [`check_python`].
-pub(crate) fn check_together(steps: &Steps, each_has_passed: bool) -> Result<()> {
-    let (shell, venv) = (steps.shell(), python_packages(steps));
-    let title = "guests in three languages on one Redis";
-    if !each_has_passed {
-        steps.skip(title, "it needs the templates and SDKs of Rust, Python and TypeScript");
+/// Lets guests of all three SDKs share a server.
+pub(crate) fn check_together(steps: &Steps, program: &Path) -> Result<()> {
+    let (shell, title) = (steps.shell(), "guests in three languages on one Redis");
+    if ![RUST, PYTHON, TYPESCRIPT].iter().all(|language| language.has_tools(steps, title)) {
         return Ok(());
     }
     steps.step(title, || {
+        let venv = install_python(steps)?;
         let _no_files = shell.push_env(NO_BYTECODE, "1");
         let mut test = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider tests/languages/test_languages.py");
         for (language, source, place, prepare) in [
@@ -24,7 +23,8 @@ pub(crate) fn check_together(steps: &Steps, each_has_passed: bool) -> Result<()>
             (&PYTHON, "app.py", "app.py", ""),
             (&TYPESCRIPT, "component.ts", "src/component.ts", ""),
         ] {
-            let (name, guest) = (language.name, language.project(steps, "guest"));
+            language.build_and_check(steps, program, "http")?;
+            let (name, guest) = (language.name, language.create(steps, program, "guest")?);
             shell.copy_file(format!("tests/languages/{name}/{source}"), guest.join(place))?;
             let _there = shell.push_dir(guest);
             templates::sh(steps, &format!("{prepare}\n{}", language.build))?;
@@ -36,38 +36,63 @@ pub(crate) fn check_together(steps: &Steps, each_has_passed: bool) -> Result<()>
     })
 }
 
-/// False if the step is skipped.
-pub(crate) fn check_python(steps: &Steps) -> Result<bool> {
-    let (shell, venv) = (steps.shell(), python_packages(steps));
-    PYTHON.step(steps, "the SDK for Python", || {
-        let _there = shell.push_dir("guest-sdk/python");
-        let _no_files = shell.push_env(NO_BYTECODE, "1");
-        cmd!(shell, "python3 -m venv {venv}").run()?;
-        let pip = ["--quiet", "--disable-pip-version-check"];
-        let tools = "../../cli/templates/python/common/requirements.txt";
-        let tools = shell.read_file(tools)?;
-        let tools = tools.lines().filter(|line| line.starts_with(char::is_alphabetic));
-        cmd!(shell, "{venv}/bin/pip install {pip...} . {tools...} {PYTHON_CHECKERS...} {PYTHON_TEST_TOOLS...}").run()?;
+/// Lints the SDK for Python, checks its types, and runs the tests that need no component.
+pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
+    let checked = PYTHON.step(steps, "the SDK for Python in memory", || {
+        let (shell, venv) = (steps.shell(), install_python(steps)?);
+        let _there = shell.push_dir(PYTHON_SDK);
         let sources = [".", "../../tests/languages"];
         cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
         cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
         cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
-        let pytest = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider");
-        Ok(pytest.env("HYPOTHESIS_STORAGE_DIRECTORY", venv.join("hypothesis")).run()?)
-    })
+        pytest(steps, &venv, &["--ignore", PYTHON_HOST_TESTS])
+    });
+    checked.map(drop)
 }
 
-/// False if the step is skipped.
-pub(crate) fn check_typescript(steps: &Steps) -> Result<bool> {
-    TYPESCRIPT.step(steps, "the SDK for TypeScript", || {
-        let _there = steps.shell().push_dir("guest-sdk/typescript");
-        templates::sh(steps, TYPESCRIPT_SDK)
-    })
+/// Runs the other tests of the SDK for Python.
+pub(crate) fn python_on_host(steps: &Steps) -> Result<()> {
+    let checked = PYTHON.step(steps, "the SDK for Python on Redis", || {
+        let venv = install_python(steps)?;
+        let _there = steps.shell().push_dir(PYTHON_SDK);
+        pytest(steps, &venv, &[PYTHON_HOST_TESTS])
+    });
+    checked.map(drop)
 }
 
-fn python_packages(steps: &Steps) -> PathBuf {
-    steps.target().join("sdks-python")
+/// Lints all TypeScript, checks the SDK's types, and runs the tests that need no component.
+pub(crate) fn typescript_in_memory(steps: &Steps) -> Result<()> {
+    typescript_step(steps, "the SDK for TypeScript in memory", "npm run lint\nnpm test")
 }
+
+/// Runs the other tests of the SDK for TypeScript.
+pub(crate) fn typescript_on_host(steps: &Steps) -> Result<()> {
+    typescript_step(steps, "the SDK for TypeScript on Redis", "npm run test:host")
+}
+
+fn typescript_step(steps: &Steps, title: &str, commands: &str) -> Result<()> {
+    TYPESCRIPT.step(steps, title, || templates::sh(steps, &format!("{INSTALL_TYPESCRIPT}\n{commands}"))).map(drop)
+}
+
+/// Installs the SDK and the tools of its tests, and returns their virtual environment.
+fn install_python(steps: &Steps) -> Result<PathBuf> {
+    let (shell, venv) = (steps.shell(), steps.target().join("sdks-python"));
+    let _no_files = shell.push_env(NO_BYTECODE, "1");
+    cmd!(shell, "python3 -m venv {venv}").run()?;
+    let pip = ["--quiet", "--disable-pip-version-check"];
+    let tools = shell.read_file("cli/templates/python/common/requirements.txt")?;
+    let tools = tools.lines().filter(|line| line.starts_with(char::is_alphabetic));
+    cmd!(shell, "{venv}/bin/pip install {pip...} ./{PYTHON_SDK} {tools...} {PYTHON_CHECKERS...} {PYTHON_TEST_TOOLS...}").run()?;
+    Ok(venv)
+}
+
+fn pytest(steps: &Steps, venv: &Path, args: &[&str]) -> Result<()> {
+    let pytest = cmd!(steps.shell(), "{venv}/bin/pytest --quiet -p no:cacheprovider {args...}");
+    Ok(pytest.env(NO_BYTECODE, "1").env("HYPOTHESIS_STORAGE_DIRECTORY", venv.join("hypothesis")).run()?)
+}
+
+const PYTHON_SDK: &str = "guest-sdk/python";
+const PYTHON_HOST_TESTS: &str = "tests/test_host.py";
 
 /// New files beside the sources would have cargo build the program again.
 const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
@@ -75,12 +100,10 @@ const NO_BYTECODE: &str = "PYTHONDONTWRITEBYTECODE";
 /// The tests generate values, and serve an application of Flask.
 const PYTHON_TEST_TOOLS: [&str; 2] = ["hypothesis==6.179.0", "flask>=3.1,<4"];
 
-const TYPESCRIPT_SDK: &str = "npm install --no-audit --no-fund --no-package-lock
-    cd test
+const INSTALL_TYPESCRIPT: &str = "cd guest-sdk/typescript
     npm install --no-audit --no-fund --no-package-lock
-    npm run lint
-    npm test
-    npm run test:host";
+    cd test
+    npm install --no-audit --no-fund --no-package-lock";
 
 /// Adds dependencies as a user would.
 const RUST_VALUES: &str = "cargo add --quiet serde_bytes serde --features serde/derive

@@ -3,32 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use clap::Args;
 use xshell::cmd;
 
-use crate::sdks;
-use crate::steps::{Steps, all};
-use crate::toolchain::{self, WASM};
-
-/// Tests, builds and checks the components that `bellwether new` creates, and the SDKs for Python and TypeScript.
-///
-/// Those in other languages than Rust need its tools, as the page `docs/languages.md` says.
-/// A language without them is skipped.
-#[derive(Debug, Default, Args)]
-pub(crate) struct Options {
-    /// Builds all kinds in all languages. By default all in Rust, and a compressor and a handler in the others, whose other kinds
-    /// are only tested.
-    #[arg(long)]
-    all: bool,
-}
+use crate::steps::Steps;
+use crate::toolchain::WASM;
 
 /// The linter and the type checker of all Python sources.
 pub(crate) const PYTHON_CHECKERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.8"];
 
-const KINDS: [&str; 6] = ["compressor", "serializer", "identity", "guest", "http", "plugin"];
-
-/// The kinds that are built in all languages. One has settings, and the other uses locks and caches.
-const ALWAYS_BUILT: [&str; 2] = ["compressor", "http"];
+pub(crate) const KINDS: [&str; 6] = ["compressor", "serializer", "identity", "guest", "http", "plugin"];
 
 /// Calls of the world in `tests/languages/shop.wit`, and what its stubs return.
 const STUB_RESULTS: [(&str, &str); 7] = [
@@ -107,7 +90,7 @@ pub(crate) const TYPESCRIPT: Language = Language {
     }),
 };
 
-const C: Language = Language {
+pub(crate) const C: Language = Language {
     name: "c",
     tools: &["clang", "npm"],
     install: "[ -d ../jco ] || npm install --prefix ../jco --prefer-offline --no-audit --no-fund @bytecodealliance/jco@1.42.0
@@ -132,42 +115,71 @@ impl Language {
         }
     }
 
-    /// Runs a step that needs its tools. False if that is skipped.
-    pub(crate) fn step(&self, steps: &Steps, title: &str, step: impl FnOnce() -> Result<()>) -> Result<bool> {
-        if let Some(missing) = self.tools.iter().find(|tool| !steps.works(tool, &["--version"])) {
-            steps.skip(title, &format!("{missing} is missing: install it"));
-            return Ok(false);
-        }
-        steps.step(title, step).map(|()| true)
+    /// Whether its tools are installed. If not, the step with this title is skipped.
+    pub(crate) fn has_tools(&self, steps: &Steps, title: &str) -> bool {
+        let Some(missing) = self.tools.iter().find(|tool| !steps.works(tool, &["--version"])) else { return true };
+        steps.skip(title, &format!("{missing} is missing: install it"));
+        false
     }
 
-    /// Creates and tests a component of each kind, and builds and checks some or all. False if that is skipped.
-    fn check_templates(&self, steps: &Steps, program: &Path, options: &Options) -> Result<bool> {
-        let Self { name, install, test, build, .. } = self;
-        let shell = steps.shell();
-        self.step(steps, &format!("new components in {name}"), || {
-            for kind in KINDS {
-                let project = self.project(steps, kind);
-                cmd!(shell, "{program} new {kind} {project} --language {name}").quiet().ignore_stdout().run()?;
-                let _there = shell.push_dir(project);
-                if *name == RUST.name {
-                    // All projects have the program's copy of the SDK. With the program's date, cargo compiles it for the first only.
-                    cmd!(shell, "find vendor -exec touch -r {program} '{}' +").quiet().run()?;
-                }
-                sh(steps, &format!("{install}\n{test}"))?;
-                // The engines of Python and JavaScript take some 20 s to compile.
-                if *name == RUST.name || ALWAYS_BUILT.contains(&kind) || options.all {
-                    sh(steps, build)?;
-                    let (component, path) = (self.component(steps, kind), (kind == "http").then_some("--path=/reports/1"));
-                    cmd!(shell, "{program} check {component} {path...}").run()?;
-                }
-                if let Some(BenchHandler { source, file, check }) = self.bench_handler.as_ref().filter(|_| kind == "http") {
-                    shell.write_file(file, source)?;
-                    sh(steps, check)?;
-                }
+    /// Runs a step that needs its tools. False if that is skipped.
+    pub(crate) fn step(&self, steps: &Steps, title: &str, step: impl FnOnce() -> Result<()>) -> Result<bool> {
+        if self.has_tools(steps, title) { steps.step(title, step).map(|()| true) } else { Ok(false) }
+    }
+
+    /// Creates a project and installs its packages, unless an earlier step of this run has done so. Returns its folder.
+    pub(crate) fn create(&self, steps: &Steps, program: &Path, kind: &str) -> Result<PathBuf> {
+        let (Self { name, install, .. }, shell, project) = (self, steps.shell(), self.project(steps, kind));
+        if !project.exists() {
+            cmd!(shell, "{program} new {kind} {project} --language {name}").quiet().ignore_stdout().run()?;
+            let _there = shell.push_dir(&project);
+            if *name == RUST.name {
+                // All projects have the program's copy of the SDK. With the program's date, cargo compiles it for the first only.
+                cmd!(shell, "find vendor -exec touch -r {program} '{}' +").quiet().run()?;
             }
-            if *name == C.name { Ok(()) } else { self.try_own_world(steps, program) }
-        })
+            sh(steps, install)?;
+        }
+        Ok(project)
+    }
+
+    /// Builds a project and runs `bellwether check` on it, unless an earlier step of this run has done so.
+    pub(crate) fn build_and_check(&self, steps: &Steps, program: &Path, kind: &str) -> Result<()> {
+        let (shell, project) = (steps.shell(), self.create(steps, program, kind)?);
+        let mark = project.with_extension("checked");
+        if mark.exists() {
+            return Ok(());
+        }
+        let _there = shell.push_dir(project);
+        sh(steps, self.build)?;
+        let (component, path) = (self.component(steps, kind), (kind == "http").then_some("--path=/reports/1"));
+        cmd!(shell, "{program} check {component} {path...}").run()?;
+        Ok(shell.write_file(mark, "")?)
+    }
+
+    /// Tests a new project of each kind, and builds the handler.
+    pub(crate) fn check_first(&self, steps: &Steps, program: &Path) -> Result<()> {
+        let shell = steps.shell();
+        let checked = self.step(steps, &format!("new projects and a handler in {}", self.name), || {
+            for kind in KINDS {
+                let _there = shell.push_dir(self.create(steps, program, kind)?);
+                sh(steps, self.test)?;
+            }
+            self.build_and_check(steps, program, "http")?;
+            let Some(BenchHandler { source, file, check }) = &self.bench_handler else { return Ok(()) };
+            let _there = shell.push_dir(self.project(steps, "http"));
+            shell.write_file(file, source)?;
+            sh(steps, check)
+        });
+        checked.map(drop)
+    }
+
+    /// Builds components of these kinds, and a plugin for a platform's own world.
+    pub(crate) fn check_further(&self, steps: &Steps, program: &Path, kinds: &[&str]) -> Result<()> {
+        let checked = self.step(steps, &format!("further components in {}", self.name), || {
+            kinds.iter().try_for_each(|kind| self.build_and_check(steps, program, kind))?;
+            if self.name == C.name { Ok(()) } else { self.try_own_world(steps, program) }
+        });
+        checked.map(drop)
     }
 
     /// Creates a plugin for a world with all kinds of types, and gets results from its stubs with `dev` alone.
@@ -222,31 +234,6 @@ pub(crate) fn sh(steps: &Steps, lines: &str) -> Result<()> {
     let printed = [ended.stdout, ended.stderr].concat();
     anyhow::ensure!(ended.status.success(), "these commands failed:\n{lines}\n{}", String::from_utf8_lossy(&printed));
     Ok(())
-}
-
-pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
-    toolchain::ensure_wasm(steps)?;
-    let (shell, folder) = (steps.shell(), steps.target().join("templates"));
-    shell.remove_path(&folder)?;
-    shell.create_dir(&folder)?;
-    let program = steps.target().join("debug/bellwether");
-    // As its tests are built, with the same features.
-    steps.step("building the program", || Ok(cmd!(shell, "cargo test --workspace --test cli --no-run").run()?))?;
-    let _checkers = shell.push_env("CHECKERS", PYTHON_CHECKERS.join(" "));
-    let _target = shell.push_env("CARGO_TARGET_DIR", rust_target(steps));
-    let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
-    let _faster = faster.map(|(name, value)| shell.push_env(name, value));
-    let _program = shell.push_env("BELLWETHER", &program);
-    let [rust, c] = [RUST, C].map(|language| language.check_templates(steps, &program, options));
-    // Cargo uses all cores, but the tools of these two languages mostly use one.
-    let languages = [(PYTHON, sdks::check_python as fn(&Steps) -> _), (TYPESCRIPT, sdks::check_typescript)];
-    let [python, typescript] = steps.side_by_side(languages, |steps, (language, check_sdk)| {
-        let checked = [language.check_templates(steps, &program, options), check_sdk(steps)];
-        let has_passed = matches!(checked, [Ok(true), Ok(true)]);
-        all(checked.map(|step| step.map(drop))).map(|()| has_passed)
-    });
-    let together = sdks::check_together(steps, matches!((&rust, &python, &typescript), (Ok(true), Ok(true), Ok(true))));
-    all([all([rust, c, python, typescript].map(|step| step.map(drop))), together])
 }
 
 /// Builds the handlers of `tests/bench/handlers` with this program's templates, unless they are up to date. Returns each with its

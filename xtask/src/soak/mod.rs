@@ -7,7 +7,7 @@ use clap::Args;
 use xshell::cmd;
 
 use crate::background::Job;
-use crate::steps::Steps;
+use crate::steps::{Steps, all};
 use crate::{components, system_packages, toolchain};
 
 mod beside;
@@ -15,8 +15,10 @@ mod beside;
 /// The program that starts servers and hosts, sends the requests, and judges.
 const PROGRAM: &str = "bellwether-soak";
 
-/// What the short run of `release-check` is started with: about a minute for the three topologies.
-const SHORT: [&str; 4] = ["--seed", "11", "--seconds", "15"];
+const TOPOLOGIES: [&str; 3] = ["single", "sentinel", "cluster"];
+
+/// What the runs of `release-check` are started with. The rule on leaks needs this long.
+const CHECK: [&str; 5] = ["--seed", "11", "--seconds", "240", "--require-growth-check"];
 
 /// Runs plugins of several tenants in two host processes, with a rolling deployment half-way, and checks what happened.
 ///
@@ -31,7 +33,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "minutes")]
     seconds: Option<u32>,
     /// `single`, `sentinel` or `cluster`; can be given again. All three if none is given.
-    #[arg(long, value_parser = ["single", "sentinel", "cluster"], hide_possible_values = true)]
+    #[arg(long, value_parser = TOPOLOGIES, hide_possible_values = true)]
     topology: Vec<String>,
     /// What all choices come from.
     #[arg(long)]
@@ -70,11 +72,14 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     Ok(command.run()?)
 }
 
-/// The short run of `release-check`.
-pub(crate) fn short(steps: &Steps) -> Result<Job> {
-    let program = build(steps)?;
-    let command = cmd!(steps.shell(), "{program} run {SHORT...}").envs([components::built_for_tests(steps)]);
-    Ok(Job { title: "soak".to_owned(), commands: vec![command.into()] })
+/// The runs of `release-check`. Their clients pause between requests, so the topologies can share the machine.
+pub(crate) fn check(steps: &Steps) -> Result<()> {
+    let program = steps.step("building the soak", || build(steps))?;
+    all(steps.side_by_side(TOPOLOGIES, |steps, topology| {
+        let command = cmd!(steps.shell(), "{program} run {CHECK...} --topology {topology}");
+        let commands = vec![command.envs([components::built_for_tests(steps)]).into()];
+        Job { title: format!("soak on {topology}"), commands }.run(steps)
+    }))
 }
 
 fn build(steps: &Steps) -> Result<PathBuf> {

@@ -1,0 +1,74 @@
+//! Runs those checks of templates and SDKs that a plan has. They share their projects and installed packages.
+
+use std::path::Path;
+
+use anyhow::Result;
+use clap::Args;
+use xshell::cmd;
+
+use crate::plan::{Check, Plan};
+use crate::steps::{Steps, all};
+use crate::templates::{self, C, KINDS, Language, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
+use crate::{sdks, stages, toolchain};
+
+/// Tests, builds and checks the components that `bellwether new` creates, and the SDKs for Python and TypeScript.
+///
+/// Those in other languages than Rust need its tools, as the page `docs/languages.md` says.
+/// A language without them is skipped.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Options {
+    /// Builds all kinds in all languages. By default all in Rust, and a compressor and a handler in the others, whose other kinds
+    /// are only tested.
+    #[arg(long)]
+    all: bool,
+}
+
+/// Runs the chore.
+pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
+    toolchain::ensure_wasm(steps)?;
+    check(steps, &Plan::all(), options)
+}
+
+/// Runs the plan's checks of languages, with new projects.
+pub(crate) fn check(steps: &Steps, plan: &Plan, options: &Options) -> Result<()> {
+    let (shell, folder) = (steps.shell(), steps.target().join("templates"));
+    shell.remove_path(&folder)?;
+    shell.create_dir(&folder)?;
+    let program = steps.target().join("debug/bellwether");
+    // As its tests are built, with the same features.
+    steps.step("building the program", || Ok(cmd!(shell, "cargo test --workspace --test cli --no-run").run()?))?;
+    let _checkers = shell.push_env("CHECKERS", PYTHON_CHECKERS.join(" "));
+    let _target = shell.push_env("CARGO_TARGET_DIR", templates::rust_target(steps));
+    let faster = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_RELEASE_LTO", "off")];
+    let _faster = faster.map(|(name, value)| shell.push_env(name, value));
+    let _program = shell.push_env("BELLWETHER", &program);
+    let run = |steps: &Steps, checks: &[Check]| {
+        all(checks.iter().filter(|check| plan.has(**check)).map(|check| check_one(steps, *check, &program, options)))
+    };
+    let compiled = run(steps, &[Check::RustComponents, Check::CComponents]);
+    // Cargo uses all cores, but the tools of these two languages mostly use one.
+    let interpreted = [[Check::Python, Check::PythonComponents], [Check::Typescript, Check::TypescriptComponents]];
+    let interpreted = all(steps.side_by_side(interpreted, |steps, checks| run(steps, &checks)));
+    all([compiled, interpreted, run(steps, &[Check::ThreeLanguages])])
+}
+
+fn check_one(steps: &Steps, check: Check, program: &Path, options: &Options) -> Result<()> {
+    let first = |language: &Language| language.check_first(steps, program);
+    // The handler of the first step uses locks and caches, and a compressor has settings.
+    let kinds: &[&str] = if options.all || check == Check::RustComponents { &KINDS } else { &["compressor"] };
+    let further = |language: &Language| language.check_further(steps, program, kinds);
+    match check {
+        Check::RustComponents => all([first(&RUST), further(&RUST)]),
+        Check::CComponents => all([first(&C), further(&C)]),
+        Check::Python => all([
+            first(&PYTHON),
+            sdks::python_in_memory(steps),
+            PYTHON.step(steps, "the stage in Python", || stages::check_python(steps)).map(drop),
+        ]),
+        Check::PythonComponents => all([further(&PYTHON), sdks::python_on_host(steps)]),
+        Check::Typescript => all([first(&TYPESCRIPT), sdks::typescript_in_memory(steps)]),
+        Check::TypescriptComponents => all([further(&TYPESCRIPT), sdks::typescript_on_host(steps)]),
+        Check::ThreeLanguages => sdks::check_together(steps, program),
+        other => anyhow::bail!("{other} is no check of a language"),
+    }
+}

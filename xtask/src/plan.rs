@@ -1,0 +1,200 @@
+//! The checks of `release-check`, and which of them a change needs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use clap::ValueEnum;
+
+/// A check that `lint` and `test` leave out. Each can run alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Check {
+    /// The programs of each release still compile.
+    Compatibility,
+    /// Two minutes of faults, with a fixed seed.
+    Chaos,
+    /// The library with the feature `redis` and without wasmtime.
+    RedisAlone,
+    /// Lints and types of all Python, the tests in memory, and one real component.
+    Python,
+    /// The same for TypeScript.
+    Typescript,
+    /// Further new projects in Python, and the SDK's tests in a component on Redis.
+    PythonComponents,
+    /// The same for TypeScript.
+    TypescriptComponents,
+    /// New projects of each kind in Rust.
+    RustComponents,
+    /// The same for C.
+    CComponents,
+    /// Guests in Rust, Python and TypeScript share one Redis.
+    ThreeLanguages,
+    /// A service on each topology, for long enough to show a leak.
+    Soak,
+    /// Stores and locks on the oldest and the newest server.
+    OtherServers,
+    /// The tests of components again, with every component taken apart.
+    SplitComponents,
+    /// An exchange of components with oras.
+    Oras,
+    /// The queries of the dashboard on a real Prometheus.
+    Dashboard,
+    /// The alert rules, the systemd unit, the Dockerfile and the workflows.
+    DeployFiles,
+    /// Licences, sources and advisories of the dependencies.
+    Dependencies,
+    /// cargo-semver-checks compares each public item with the newest release.
+    Semver,
+    /// The documentation of all crates has no warnings.
+    Rustdoc,
+    /// Each published package alone, and the library with each set of features.
+    PackagesAlone,
+    /// Guests from the packed crates and SDKs.
+    PackedPackages,
+    /// The lints of the bench with its peers.
+    BenchPeers,
+    /// The types for macOS and Windows.
+    OtherSystems,
+}
+
+/// The checks that every change gets.
+const QUICK: [Check; 5] = [Check::Compatibility, Check::Chaos, Check::RedisAlone, Check::Python, Check::Typescript];
+
+/// Changed paths by their starts, and the further checks that they need. All rows that match count.
+///
+/// A path without a row needs all checks, and so does a manifest of Cargo.
+const BY_PATH: &[(&[&str], &[Check])] = {
+    #[allow(clippy::enum_glob_use, reason = "the table names nearly all")]
+    use Check::*;
+    &[
+        (&["docs/", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "RELEASING.md", "SECURITY.md"], &[]),
+        (&["host/", "guest-sdk/src/"], &[Semver, Rustdoc, PackagesAlone, PackedPackages, OtherSystems]),
+        (&["host/"], &[Soak, Dashboard, BenchPeers]),
+        (&["cli/"], &[PackagesAlone, PackedPackages, Dashboard]),
+        (&["examples/", "stages/", "tests/"], &[Rustdoc]),
+        (&["host/src/store/", "host/src/lock/", "host/src/names", "host/src/envelope", "tests/tests/all/"], &[OtherServers]),
+        (&["host/src/split/", "host/src/stage/component/", "host/src/component_info/", "host/src/runtime/"], &[SplitComponents]),
+        (&["tests/tests/components/", "tests/guests/", "tests/stages/", "examples/", "stages/"], &[SplitComponents]),
+        (&["tests/soak/", "tests/chaos/", "tests/guests/soak/", "examples/stages/msgpack/"], &[Soak]),
+        (&["tests/src/"], &[Soak, OtherServers, SplitComponents, Oras, Dashboard, BenchPeers]),
+        (&["tests/bench/"], &[BenchPeers]),
+        (&["host/src/oci/", "host/src/runtime/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
+        (&["deploy/"], &[DeployFiles, Dashboard]),
+        (&[".github/"], &[DeployFiles]),
+        (&["deny.toml"], &[Dependencies]),
+        (&["guest-sdk/src/", "cli/templates/rust/"], &[RustComponents, ThreeLanguages]),
+        (&["guest-sdk/python/", "cli/templates/python/"], &[PythonComponents, ThreeLanguages, PackedPackages]),
+        (&["guest-sdk/typescript/", "cli/templates/typescript/"], &[TypescriptComponents, ThreeLanguages, PackedPackages]),
+        (&["cli/templates/c/"], &[CComponents]),
+        // New projects in Rust have a copy of the library for their tests.
+        (&["host/"], &[RustComponents]),
+        (
+            &[
+                "host/cbor/",
+                "host/wasi/",
+                "host/src/cbor/",
+                "host/src/component_info/",
+                "host/src/guest/",
+                "host/src/runtime/",
+                "host/src/split/",
+                "host/src/stage/",
+                "cli/build.rs",
+                "cli/src/",
+                "tests/languages/",
+            ],
+            &[RustComponents, CComponents, PythonComponents, TypescriptComponents, ThreeLanguages],
+        ),
+    ]
+};
+
+/// The checks of one run.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Plan(BTreeSet<Check>);
+
+impl Plan {
+    pub(crate) fn of(checks: &[Check]) -> Self {
+        Self(checks.iter().copied().collect())
+    }
+
+    pub(crate) fn all() -> Self {
+        Self::of(Check::value_variants())
+    }
+
+    pub(crate) fn quick() -> Self {
+        Self::of(&QUICK)
+    }
+
+    /// The quick checks, and those that changes of these files need. The paths begin at the repository's root.
+    pub(crate) fn for_changes<'a>(paths: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut plan = Self::quick();
+        for path in paths {
+            let rows: Vec<_> = BY_PATH.iter().filter(|(starts, _)| starts.iter().any(|start| path.starts_with(start))).collect();
+            if rows.is_empty() || path.ends_with("Cargo.toml") {
+                return Self::all();
+            }
+            plan.0.extend(rows.into_iter().flat_map(|(_, checks)| *checks));
+        }
+        plan
+    }
+
+    pub(crate) fn has(&self, check: Check) -> bool {
+        self.0.contains(&check)
+    }
+
+    pub(crate) fn checks(&self) -> impl Iterator<Item = Check> {
+        self.0.iter().copied()
+    }
+
+    pub(crate) fn left_out(&self) -> impl Iterator<Item = Check> {
+        Check::value_variants().iter().copied().filter(|check| !self.has(*check))
+    }
+}
+
+/// The name on the command line.
+impl fmt::Display for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn plan_for_a_change_of_the_manual_has_only_the_quick_checks() {
+        assert_eq!(Plan::for_changes(["README.md", "docs/locks.md"]), Plan::quick());
+        assert_eq!(Plan::for_changes([]), Plan::quick());
+    }
+
+    #[test]
+    fn plan_joins_all_rows_of_all_paths() {
+        let plan = Plan::for_changes(["host/src/store/redis/scripts/renew.lua", "deny.toml"]);
+        assert!([Check::Chaos, Check::Soak, Check::OtherServers, Check::Dependencies].iter().all(|check| plan.has(*check)));
+        assert!(plan.left_out().any(|check| check == Check::PythonComponents));
+    }
+
+    #[test]
+    fn plan_for_a_manifest_or_an_unknown_path_leaves_nothing_out() {
+        for path in ["Cargo.lock", "tests/chaos/Cargo.toml", "wit/worlds.wit", "xtask/src/plan.rs", "new/file"] {
+            assert_eq!(Plan::for_changes(["README.md", path]).left_out().next(), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn table_reaches_each_check_by_paths_that_exist() {
+        let starts = || BY_PATH.iter().flat_map(|(starts, _)| starts.iter().copied());
+        assert_eq!(Plan::for_changes(starts()), Plan::all());
+        for start in starts() {
+            assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(start).exists(), "{start} has moved");
+        }
+    }
+
+    #[test]
+    fn manual_names_each_check() {
+        for check in Plan::all().checks() {
+            assert!(include_str!("../../docs/testing.md").contains(&format!("`{check}`")), "docs/testing.md lacks {check}");
+        }
+    }
+}
