@@ -243,7 +243,7 @@ fn serve_keeps_responses_in_a_shared_http_cache() {
 #[test]
 fn serve_gives_requests_to_the_guests_of_the_configuration() {
     let directory = tempfile::tempdir().unwrap();
-    let [new, old] = ["test-http", "test-http-0-2"].map(|package| component(package));
+    let [new, old] = ["test-http", "test-http-0-2"].map(component);
     let config = directory.path().join("bellwether.toml");
     let text = format!(
         r#"

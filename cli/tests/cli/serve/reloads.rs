@@ -248,7 +248,7 @@ fn reload_is_refused_if_it_gives_an_unnamed_guest_its_first_quota() {
 
 #[test]
 fn reload_replaces_and_adds_stages_together_with_the_guests() {
-    let (redis, [msgpack, lz4]) = (redis(), ["example-msgpack", "example-lz4"].map(|name| component(name)));
+    let (redis, [msgpack, lz4]) = (redis(), ["example-msgpack", "example-lz4"].map(component));
     let stage = |name: &str, file: &std::path::Path, more: &str| format!("[[stage]]\nname = {name:?}\nfile = {file:?}\n{more}\n");
     let config = |stages: &str| format!("cache.serializer = \"pack\"\n{}{stages}", guest("a", "reuse = 100"));
     let (one, two) = (stage("pack", &msgpack, "format = \"1\""), stage("pack", &msgpack, "format = \"2\""));
