@@ -34,6 +34,16 @@ impl Cluster {
         Self::start_with(&ServerOptions::default())
     }
 
+    /// Starts a cluster for many tests. It has no failovers, because a starved primary looks dead on a busy machine.
+    ///
+    /// # Errors
+    /// As [`Cluster::start`].
+    pub fn start_shared() -> Result<Self> {
+        let cluster = Self::start()?;
+        cluster.forbid_failovers()?;
+        Ok(cluster)
+    }
+
     /// Starts a cluster with additional configuration for each node.
     ///
     /// # Errors

@@ -109,8 +109,8 @@ pub fn directory() -> Result<PathBuf> {
 /// If there is none.
 pub fn free_port() -> Result<u16> {
     static NEXT: OnceLock<AtomicU16> = OnceLock::new();
-    // Each process starts its search at a different port, so conflicts are rare.
-    let next = NEXT.get_or_init(|| AtomicU16::new(u16::try_from(std::process::id() % 900).unwrap_or(0) * 13));
+    // Each process starts its search at a different port, so conflicts are rare. Neighbouring ids begin far apart.
+    let next = NEXT.get_or_init(|| AtomicU16::new(u16::try_from(std::process::id() % 10_000 * 617 % 10_000).unwrap_or(0)));
     for _ in 0..2000 {
         // Both are below the range for outgoing connections, which could take them at any time.
         let port = 10_000 + next.fetch_add(1, Ordering::Relaxed) % 10_000;

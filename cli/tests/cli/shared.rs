@@ -23,11 +23,6 @@ pub(crate) fn component(package: &str) -> PathBuf {
 
 /// The address of a cluster for tests that cause no fault, and that look only at caches or tenants of their own.
 pub(crate) fn cluster_url() -> String {
-    static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| {
-        let cluster = Cluster::start().unwrap();
-        // On a busy machine, a slow node could be taken for a dead one.
-        cluster.forbid_failovers().unwrap();
-        cluster
-    });
+    static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start_shared().unwrap());
     CLUSTER.url()
 }

@@ -10,11 +10,7 @@ use std::sync::LazyLock;
 use bellwether_tests::sentinel::{SERVERS, SERVICE};
 use bellwether_tests::{Cluster, Sentinel, ServerOptions};
 
-pub(crate) static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| {
-    let cluster = Cluster::start().unwrap();
-    cluster.forbid_failovers().unwrap();
-    cluster
-});
+pub(crate) static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start_shared().unwrap());
 
 pub(crate) static SENTINEL: LazyLock<Sentinel> = LazyLock::new(|| {
     let patient = ServerOptions::default().with(&["sentinel", "down-after-milliseconds", SERVICE, "600000"]);

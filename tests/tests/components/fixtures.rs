@@ -8,13 +8,7 @@ use bellwether::{CallLimits, GuestPolicy, Runtime, Tenant};
 use bellwether_tests::Cluster;
 
 /// The cluster of all tests that cause no fault. Each of them keeps to a prefix or to tenants of its own.
-///
-/// It has no failovers, because a starved primary looks dead on a busy machine.
-pub(crate) static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| {
-    let cluster = Cluster::start().unwrap();
-    cluster.forbid_failovers().unwrap();
-    cluster
-});
+pub(crate) static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start_shared().unwrap());
 
 /// A policy that grants all locks and caches.
 pub(crate) fn granted() -> GuestPolicy {
