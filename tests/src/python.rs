@@ -19,7 +19,9 @@ pub fn python_with(packages: &[&str]) -> Result<PathBuf> {
     let empty = environment("empty", |making| run(Command::new("python3").args(["-m", "venv"]).arg(making)))?;
     let ready = environment(&packages.join("-").replace("==", "-"), |making| {
         run(Command::new("cp").arg("-RPp").arg(empty.join(".")).arg(making))?;
-        run(Command::new(interpreter(making)).args(["-m", "pip", "install", "--quiet"]).args(packages))
+        // A test imports few of the modules, so Python compiles them on demand.
+        let install = ["-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check"];
+        run(Command::new(interpreter(making)).args(install).args(packages))
     })?;
     Ok(interpreter(&ready))
 }
