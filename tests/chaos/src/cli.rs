@@ -22,6 +22,8 @@ struct Args {
 enum Command {
     /// Starts servers and clients, injects faults, and judges the history.
     Run(Options),
+    /// Loses, repeats and delays each message of short scenarios, and judges their histories.
+    Search(crate::search::Options),
     /// Judges a history that was kept.
     Judge {
         /// Topology on which the history was recorded.
@@ -69,6 +71,7 @@ pub fn main() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     match Args::parse().command {
         Command::Client(options) => runtime.block_on(client::run(&options)),
+        Command::Search(options) => runtime.block_on(crate::search::search(&options)),
         Command::Judge { topology, history } => judge(topology, &history),
         Command::Run(options) => run(&options, runtime.handle()),
     }

@@ -48,6 +48,49 @@ pub struct Read {
     pub error: Option<String>,
 }
 
+/// A call on the entries of one cache. A removal concerns all of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntryEvent {
+    /// From the call until the event.
+    pub span: Span,
+    /// What happened.
+    pub kind: EntryEventKind,
+}
+
+/// What happened to an entry. Each result of a computation, whether a value or a failure, has a number of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EntryEventKind {
+    /// A computation read its source.
+    Computed {
+        /// Number of the result.
+        value: u64,
+    },
+    /// A write was reported as not done.
+    NotStored {
+        /// Number of the result.
+        value: u64,
+    },
+    /// A reader got a result.
+    Served {
+        /// Number of the result.
+        value: u64,
+        /// For how many nanoseconds this reader may get a result that was removed.
+        grace: u64,
+    },
+    /// A deletion or an invalidation began.
+    Removing,
+    /// It succeeded.
+    Removed,
+    /// An increment by 1 began.
+    Incrementing,
+    /// It succeeded.
+    Incremented {
+        /// The counter afterwards.
+        sum: i64,
+    },
+}
+
 /// An event in a client process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
@@ -110,6 +153,11 @@ pub enum EventKind {
     },
     /// The guard, asked after this time, said that the lock was not lost.
     Held,
+    /// The store listed its holders, and the guard said afterwards that the lock was not lost.
+    Listed {
+        /// Fences of the holders.
+        fences: Vec<u64>,
+    },
     /// The guard said that the lock was lost.
     Lost {
         /// Whether the store reported the loss before the lease ended.
@@ -261,6 +309,9 @@ pub struct History {
     /// Reads of cached values by all clients.
     #[serde(default)]
     pub reads: Vec<Read>,
+    /// Calls on entries that change.
+    #[serde(default)]
+    pub entry_events: Vec<EntryEvent>,
     /// How locks reached their waiters, or `None` if the run had no calm phase.
     #[serde(default)]
     pub hand_offs: Option<Vec<HandOff>>,

@@ -4,7 +4,8 @@
 //! Meanwhile, servers, network and clients are made to fail. The program records a history, and checks it against what
 //! caches and each kind of lock promise.
 //!
-//! `cargo xtask chaos` runs the program. `cargo xtask soak` uses the servers, the history and the checks too.
+//! `cargo xtask chaos` runs the program. `cargo xtask search` runs its search for late requests.
+//! `cargo xtask soak` uses the servers, the history and the checks too.
 
 mod check;
 pub mod cli;
@@ -17,6 +18,7 @@ mod nemesis;
 mod network;
 mod register;
 mod report;
+mod search;
 mod servers;
 mod stalls;
 mod test_run;

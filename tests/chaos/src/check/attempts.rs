@@ -29,6 +29,8 @@ pub(super) struct Attempt<'a> {
     pub(super) unanswered_extensions: u64,
     /// The last time at which the guard said that the lock was held.
     pub(super) last_held: Option<u64>,
+    /// The fences of a list of holders that lacked the guard's.
+    pub(super) listed_instead: Option<&'a [u64]>,
     /// When the guard reported the loss, and whether that was before the lease ended.
     pub(super) lost: Option<(u64, bool)>,
     /// When the holder began to give up the lock: by a release, by a hand-over, or by dropping the guard.
@@ -123,6 +125,7 @@ pub(super) fn attempts(history: &History) -> Vec<Attempt<'_>> {
                 extended: 0,
                 unanswered_extensions: 0,
                 last_held: None,
+                listed_instead: None,
                 lost: None,
                 release_began: None,
                 handed_over: false,
@@ -150,6 +153,11 @@ pub(super) fn attempts(history: &History) -> Vec<Attempt<'_>> {
                 attempt.unexpected_error = attempt.unexpected_error.or(unexpected_error.as_deref());
             }
             EventKind::Held => attempt.last_held = attempt.last_held.max(Some(event.at)),
+            EventKind::Listed { fences } => {
+                if attempt.acquired().is_some_and(|(_, fence)| !fences.contains(&fence)) {
+                    attempt.listed_instead = Some(fences);
+                }
+            }
             EventKind::Lost { gone } => attempt.lost = Some((event.at, *gone)),
             EventKind::Releasing | EventKind::GuardDropped => attempt.release_began = Some(event.at),
             EventKind::HandedOver => (attempt.release_began, attempt.handed_over) = (Some(event.at), true),

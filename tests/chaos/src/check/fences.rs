@@ -1,4 +1,4 @@
-//! Fences rise, and the register accepts no old fence.
+//! Fences rise, a guard has the fence that the store lists, and the register accepts no old fence.
 
 use std::collections::HashMap;
 
@@ -18,6 +18,9 @@ pub(super) fn check(attempts: &[Attempt], excludes: bool, violations: &mut Vec<S
     // Attempts are sorted by the time at which they began.
     for attempt in attempts {
         let Some((_, fence)) = attempt.acquired() else { continue };
+        if let Some(fences) = attempt.listed_instead {
+            violations.push(format!("{attempt}: believed in its lock while the store listed the fences {fences:?}"));
+        }
         while let Some(((_, seen), other)) = earlier.next_if(|((at, _), _)| *at < attempt.asked) {
             if newest.is_none_or(|(newest, _)| newest < *seen) {
                 newest = Some((*seen, other));

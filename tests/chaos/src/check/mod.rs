@@ -14,6 +14,7 @@ use crate::servers::Topology;
 mod attempts;
 mod availability;
 mod cache;
+mod entries;
 mod exclusion;
 mod fairness;
 mod fences;
@@ -109,16 +110,23 @@ pub(crate) struct Figures {
     pub(crate) most_overtaken: usize,
 }
 
-/// Judges a history.
-pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
-    let mut verdict = Verdict::default();
-    let healthy = spans_between(&history.outages, rules.recovery_time);
-    let prompt = spans_between(history.outages.iter().filter(|outage| !outage.service.is_prompt()), rules.recovery_time);
+/// Judges a history without failovers by the rules that hold however late messages are.
+pub(crate) fn safety(history: &History) -> Vec<String> {
+    let rules = Rules { min_judged_lease: u64::MAX, ..crate::test_run::rules(Topology::Single) };
+    check_safety(history, &attempts_by_lock(history), &rules).violations
+}
+
+fn attempts_by_lock(history: &History) -> BTreeMap<&str, Vec<Attempt<'_>>> {
     let mut locks: BTreeMap<&str, Vec<Attempt>> = BTreeMap::new();
     for attempt in attempts::attempts(history) {
         locks.entry(attempt.lock).or_default().push(attempt);
     }
-    for (lock, attempts) in &locks {
+    locks
+}
+
+fn check_safety(history: &History, locks: &BTreeMap<&str, Vec<Attempt>>, rules: &Rules) -> Verdict {
+    let mut verdict = Verdict::default();
+    for (lock, attempts) in locks {
         let Some(kind) = LockKind::of(lock) else {
             verdict.violations.push(format!("{lock}: unknown lock"));
             continue;
@@ -128,11 +136,26 @@ pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
         let excludes = kind.excludes_on(rules.topology);
         exclusion::check(attempts, excludes, history, rules, figures, &mut verdict.violations);
         fences::check(attempts, excludes, &mut verdict.violations);
-        if kind == LockKind::Simple {
-            availability::check_plain_lock(lock, attempts, history, &prompt, &mut verdict.violations);
-        }
         let serving = spans_between(history.outages.iter().filter(|outage| !outage.service.renews(kind)), rules.recovery_time);
         loss::check(attempts, history, &serving, rules, &mut verdict.violations);
+    }
+    fences::check_register(&history.writes, &mut verdict);
+    entries::check(&history.entry_events, &mut verdict.violations);
+    let crashed = history.crashed.iter().map(|process| format!("process {process} exited by itself"));
+    let stuck = history.stuck.iter().map(|process| format!("process {process} did not exit cleanly"));
+    let still_held = history.still_held.iter().map(|lock| format!("{lock}: still held after all clients had exited"));
+    verdict.violations.extend(crashed.chain(stuck).chain(still_held));
+    verdict
+}
+
+/// Judges a history by all rules.
+pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
+    let locks = attempts_by_lock(history);
+    let mut verdict = check_safety(history, &locks, rules);
+    let healthy = spans_between(&history.outages, rules.recovery_time);
+    let prompt = spans_between(history.outages.iter().filter(|outage| !outage.service.is_prompt()), rules.recovery_time);
+    for (lock, attempts) in locks.iter().filter(|(lock, _)| LockKind::of(lock) == Some(LockKind::Simple)) {
+        availability::check_plain_lock(lock, attempts, history, &prompt, &mut verdict.violations);
     }
     wakeups::check(history, &healthy, &mut verdict);
     for (kind, attempts) in lock_groups(&locks) {
@@ -141,18 +164,14 @@ pub(crate) fn check(history: &History, rules: &Rules) -> Verdict {
         let granting = if kind == LockKind::Simple { &prompt } else { &healthy };
         waiting::check(kind, &attempts, history, granting, rules, figures, &mut verdict.violations);
     }
-    fences::check_register(&history.writes, &mut verdict);
     availability::check(&locks, history, &healthy, rules, &mut verdict.violations);
     verdict.reads = cache::check(history, rules, &mut verdict.violations);
     if let [key, others @ ..] = history.keys_at_strangers.as_slice() {
         let others = others.len();
         verdict.violations.push(format!("{key}: was written to a server of another application, as were {others} other keys"));
     }
-    let crashed = history.crashed.iter().map(|process| format!("process {process} exited by itself"));
-    let stuck = history.stuck.iter().map(|process| format!("process {process} did not exit cleanly"));
-    let still_held = history.still_held.iter().map(|lock| format!("{lock}: still held after all clients had exited"));
     let aborted = history.aborted.iter().map(|why| format!("ended early because the servers did not recover {why}"));
-    verdict.violations.extend(crashed.chain(stuck).chain(still_held).chain(aborted));
+    verdict.violations.extend(aborted);
     verdict
 }
 

@@ -13,7 +13,7 @@ use crate::lock_kind::{LockKind, PERMITS};
 /// The handles of a lock. A kind with an API of its own gets a variant here.
 #[derive(Debug, Clone)]
 #[allow(clippy::large_enum_variant, reason = "each task has only one")]
-pub(super) enum AnyLock {
+pub(crate) enum AnyLock {
     /// One holder at a time.
     Single(LockHandle),
     /// Many readers or one writer.
@@ -26,7 +26,7 @@ pub(super) enum AnyLock {
 
 /// The guard of an acquired lock.
 #[derive(Debug)]
-pub(super) enum AnyGuard {
+pub(crate) enum AnyGuard {
     /// For one name.
     One(Guard),
     /// For several names.
@@ -35,7 +35,7 @@ pub(super) enum AnyGuard {
 
 impl AnyLock {
     /// Only the kind `Several` can have more than one name.
-    pub(super) fn new(kind: LockKind, locks: &Locks, names: &[String], options: LockOptions) -> Self {
+    pub(crate) fn new(kind: LockKind, locks: &Locks, names: &[String], options: LockOptions) -> Self {
         let name = names.first().map_or("", String::as_str);
         match kind {
             LockKind::Rw => {
@@ -50,7 +50,7 @@ impl AnyLock {
     }
 
     /// Chooses the mode of the next attempt.
-    pub(super) fn mode(&self, random: &mut fastrand::Rng) -> LockMode {
+    pub(crate) fn mode(&self, random: &mut fastrand::Rng) -> LockMode {
         match self {
             Self::Rw { .. } if random.u8(..3) > 0 => LockMode::Read,
             Self::Single(_) | Self::Several(_) | Self::Rw { .. } => LockMode::Exclusive,
@@ -58,7 +58,7 @@ impl AnyLock {
         }
     }
 
-    pub(super) async fn acquire(&self, mode: LockMode, wait: Wait) -> Result<Option<AnyGuard>, Error> {
+    pub(crate) async fn acquire(&self, mode: LockMode, wait: Wait) -> Result<Option<AnyGuard>, Error> {
         Ok(match self {
             Self::Rw { reader, .. } if mode == LockMode::Read => reader.acquire_with(wait).await?.map(AnyGuard::One),
             Self::Single(lock) | Self::Semaphore(lock) | Self::Rw { writer: lock, .. } => {
@@ -69,7 +69,7 @@ impl AnyLock {
     }
 
     /// Adopts a lock that was handed over. Returns `None` for locks that cannot be handed over.
-    pub(super) async fn adopt(&self, token: &str) -> Result<Option<AnyGuard>, Error> {
+    pub(crate) async fn adopt(&self, token: &str) -> Result<Option<AnyGuard>, Error> {
         match self {
             Self::Single(lock) => lock.adopt(token).await.map(|guard| Some(AnyGuard::One(guard))),
             Self::Rw { .. } | Self::Semaphore(_) | Self::Several(_) => Ok(None),
@@ -87,7 +87,7 @@ pub(crate) async fn is_held(kind: LockKind, locks: &Locks, name: &str) -> Result
 }
 
 impl AnyGuard {
-    pub(super) fn fence(&self) -> u64 {
+    pub(crate) fn fence(&self) -> u64 {
         match self {
             Self::One(guard) => guard.fence(),
             Self::All(guard) => guard.fence(),
@@ -95,15 +95,23 @@ impl AnyGuard {
     }
 
     /// Why the lock was lost, if the guard knows that it was.
-    pub(super) fn loss(&self) -> Option<LossReason> {
+    pub(crate) fn loss(&self) -> Option<LossReason> {
         match self {
             Self::One(guard) => guard.lost().now_or_never(),
             Self::All(guard) => guard.lost().now_or_never(),
         }
     }
 
+    /// Asks the store whether the lock is held.
+    pub(crate) async fn held(&self) -> Result<bool, Error> {
+        match self {
+            Self::One(guard) => guard.held().await,
+            Self::All(guard) => guard.held().await,
+        }
+    }
+
     /// Adds to the remaining lease.
-    pub(super) async fn extend(&self, by: Duration) -> Result<(), Error> {
+    pub(crate) async fn extend(&self, by: Duration) -> Result<(), Error> {
         match self {
             Self::One(guard) => guard.extend(by).await,
             Self::All(guard) => guard.extend(by).await,
@@ -111,14 +119,14 @@ impl AnyGuard {
     }
 
     /// Resets the remaining lease to its full length.
-    pub(super) async fn renew(&self) -> Result<(), Error> {
+    pub(crate) async fn renew(&self) -> Result<(), Error> {
         match self {
             Self::One(guard) => guard.renew().await,
             Self::All(guard) => guard.renew().await,
         }
     }
 
-    pub(super) async fn release(&self) -> Result<(), Error> {
+    pub(crate) async fn release(&self) -> Result<(), Error> {
         match self {
             Self::One(guard) => guard.release().await,
             Self::All(guard) => guard.release().await,
@@ -126,7 +134,7 @@ impl AnyGuard {
     }
 
     /// Returns the token for [`AnyLock::adopt`], or `None` for locks that cannot be handed over.
-    pub(super) async fn hand_over(&self, lock: &AnyLock) -> Result<Option<String>, Error> {
+    pub(crate) async fn hand_over(&self, lock: &AnyLock) -> Result<Option<String>, Error> {
         match (self, lock) {
             (Self::One(guard), AnyLock::Single(_)) => guard.hand_over().await.map(Some),
             _ => Ok(None),

@@ -18,7 +18,7 @@ use crate::history::Record;
 use crate::lock_kind::LockKind;
 use crate::stalls;
 
-mod any_lock;
+pub(crate) mod any_lock;
 mod behavior;
 mod event_log;
 mod hand_offs;
