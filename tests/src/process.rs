@@ -39,7 +39,8 @@ impl Process {
         let log = File::options().create(true).append(true).open(dir.join("log"))?;
         let mut command = Command::new(program);
         command.args(arguments).current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        Self::spawn(&mut command)
+        // Cargo sets it for the compiler, and Redis has the same allocator.
+        Self::spawn(command.env_remove("MALLOC_CONF"))
     }
 
     /// Starts a process.
