@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::Token;
 use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::Instant;
 
 /// An event on a watched lock or entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,6 +110,10 @@ impl fmt::Debug for Watch {
 pub trait InvalidationListener: fmt::Debug + Send + Sync + 'static {
     /// From now on every change is reported. Earlier copies may be out of date.
     fn trust(&self);
+
+    /// Copies may be served until this time, unless a later call moves it. The store makes this call while it sees its tracking
+    /// run. A runtime that stands still reports neither changes nor doubts.
+    fn trust_until(&self, _time: Instant) {}
 
     /// This entry was written or deleted, or has expired.
     fn changed(&self, key: &str);

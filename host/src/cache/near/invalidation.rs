@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::clock::after;
+use crate::clock::{after, millis};
 use crate::store::InvalidationListener;
 
 /// The approximate size of a copy besides its key and value, in bytes.
@@ -41,6 +41,9 @@ pub(super) struct InvalidationState {
     number: u64,
     /// Odd while the store sends notifications of all changes. Copies of an earlier epoch are invalid.
     epoch: AtomicU64,
+    /// Until when the notifications are known to arrive, in milliseconds after `origin`.
+    trusted_until: AtomicU64,
+    origin: Instant,
     /// How often all entries were changed, as opposed to a lost connection.
     flushes: AtomicU64,
     /// Whether the notifications have ended for good, and must be requested again.
@@ -65,7 +68,8 @@ impl InvalidationState {
     pub(super) fn new(copies: Copies, number: u64) -> Self {
         let changes = std::array::from_fn(|_| AtomicU64::new(0));
         let (epoch, flushes, ended) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
-        Self { copies, number, epoch, flushes, ended, changes, hasher: RandomState::new() }
+        let (trusted_until, origin) = (AtomicU64::new(u64::MAX), Instant::now());
+        Self { copies, number, epoch, trusted_until, origin, flushes, ended, changes, hasher: RandomState::new() }
     }
 
     #[cfg(test)]
@@ -85,7 +89,8 @@ impl InvalidationState {
     }
 
     pub(super) fn get(&self, key: &str, now: Instant) -> Option<Bytes> {
-        let epoch = self.tracked_epoch()?;
+        let is_trusted = millis(now.saturating_duration_since(self.origin)) < self.trusted_until.load(Ordering::SeqCst);
+        let epoch = self.tracked_epoch().filter(|_| is_trusted)?;
         let CachedCopy { value, expires_at, token } = self.copies.get(key)?;
         (token.owner == self.number && token.epoch == epoch && now < expires_at).then_some(value)
     }
@@ -146,6 +151,10 @@ impl InvalidationState {
 impl InvalidationListener for InvalidationState {
     fn trust(&self) {
         _ = self.epoch.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |epoch| Some(epoch + 1 + epoch % 2));
+    }
+
+    fn trust_until(&self, time: Instant) {
+        self.trusted_until.store(millis(time.saturating_duration_since(self.origin)), Ordering::SeqCst);
     }
 
     fn changed(&self, key: &str) {

@@ -13,6 +13,7 @@ mod changes;
 mod dropped_connections;
 mod failovers;
 mod outages;
+mod runtimes;
 
 /// How long an invalidation message may take. The benchmarks measure the usual time.
 const SOON: Duration = Duration::from_secs(10);

@@ -187,6 +187,7 @@ async fn keep_tracking(inner: Arc<Inner>) {
         match start_tracking(&inner, &listeners).await {
             Ok(mut session) => {
                 pause = PAUSES.0;
+                session.extend_trust(&inner);
                 for TrackedEntries { listener, .. } in listeners.values() {
                     listener.trust();
                 }
@@ -235,13 +236,16 @@ const CHECK: Duration = Duration::from_secs(1);
 struct TrackingSession {
     primaries: Vec<Arc<Server>>,
     feeds: Vec<Arc<OpenConnection>>,
+    /// For each feed, the time before which it has reported all changes.
+    heard: Vec<Mutex<Instant>>,
     /// The primaries according to all nodes of a cluster.
     owners: Option<Owners>,
 }
 
 /// Turns on tracking at all primaries. Fails if a server is not a primary, so that the caller pauses before it tries again.
 async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntries>) -> Result<TrackingSession, RequestError> {
-    let deadline = Instant::now() + inner.timeout;
+    let began = Instant::now();
+    let deadline = began + inner.timeout;
     let primaries = inner.topology.primaries(deadline).await?;
     let mut command = redis::cmd("CLIENT");
     command.arg("TRACKING").arg("ON").arg("BCAST");
@@ -278,7 +282,8 @@ async fn start_tracking(inner: &Arc<Inner>, listeners: &HashMap<u64, TrackedEntr
         Topology::One(_) => None,
         Topology::Many(_) => Some(agreed_owners(&primaries, &feeds, deadline).await?),
     };
-    Ok(TrackingSession { primaries, feeds, owners })
+    let heard = feeds.iter().map(|_| Mutex::new(began)).collect();
+    Ok(TrackingSession { primaries, feeds, heard, owners })
 }
 
 /// The prefixes that do not begin with another one: servers refuse prefixes that overlap.
@@ -315,11 +320,23 @@ impl TrackingSession {
         if !same_servers || are_primaries.contains(&false) {
             return None;
         }
+        next.extend_trust(inner);
         // In this order, because a listener can return under a new number.
         listeners.iter().filter(|(number, _)| !wanted.contains_key(number)).for_each(|(_, old)| old.listener.doubt());
         wanted.iter().filter(|(number, _)| !listeners.contains_key(number)).for_each(|(_, new)| new.listener.trust());
         *listeners = wanted;
         Some(next)
+    }
+
+    /// Lets copies be served until the next reply of a feed is overdue.
+    fn extend_trust(&self, inner: &Inner) {
+        let Some(heard) = self.heard.iter().map(|heard| *heard.lock().unwrap_or_else(PoisonError::into_inner)).min() else {
+            return;
+        };
+        let listeners: Vec<_> = inner.tracked().listeners.values().map(|entries| Arc::clone(&entries.listener)).collect();
+        for listener in listeners {
+            listener.trust_until(heard + CHECK + inner.timeout);
+        }
     }
 
     /// Returns when changes may be missed.
@@ -348,23 +365,29 @@ impl TrackingSession {
     /// Returns when one of the servers is no longer a primary, may not be one, or names other primaries. Each is asked separately,
     /// so that a silent one does not hide the others. False if it is only silent.
     async fn primary_changed(&self, inner: &Inner) -> bool {
-        let silent_or_replica = select_all(self.primaries.iter().zip(&self.feeds).map(|(primary, feed)| {
-            Box::pin(async move {
-                loop {
-                    sleep(CHECK).await;
-                    let deadline = Instant::now() + inner.timeout;
-                    // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
-                    match in_time(deadline, pin!(self.is_still_primary(primary, feed, deadline))).await {
-                        Some(Ok(true)) => {}
-                        Some(Ok(false)) => return true,
-                        Some(Err(_)) | None => {
-                            feed.close();
-                            return false;
+        let silent_or_replica =
+            select_all(self.primaries.iter().zip(&self.feeds).zip(&self.heard).map(|((primary, feed), heard)| {
+                Box::pin(async move {
+                    loop {
+                        sleep(CHECK).await;
+                        let asked = Instant::now();
+                        let deadline = asked + inner.timeout;
+                        // This limit does not wait for the driver. It bounds stale reads, and a wrong alarm only ends copies.
+                        match in_time(deadline, pin!(self.is_still_primary(primary, feed, deadline))).await {
+                            // The reply comes after the reports of all earlier changes.
+                            Some(Ok(true)) => {
+                                *heard.lock().unwrap_or_else(PoisonError::into_inner) = asked;
+                                self.extend_trust(inner);
+                            }
+                            Some(Ok(false)) => return true,
+                            Some(Err(_)) | None => {
+                                feed.close();
+                                return false;
+                            }
                         }
                     }
-                }
-            })
-        }));
+                })
+            }));
         tokio::select! {
             (is_replaced, ..) = silent_or_replica => is_replaced,
             () = self.sentinel_objects() => true,
