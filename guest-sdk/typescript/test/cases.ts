@@ -207,11 +207,13 @@ export const CASES: Record<string, Case> = {
   async "computation that failed is not repeated for a time"(name, pass) {
     const cache = new Cache(name);
     const fail = () => Promise.reject(new RangeError("down"));
-    await rejects(cache.getOrCompute("long", fail, { failures: 60_000 }), RangeError);
+    await rejects(cache.getOrCompute("long", fail, { failures: 60_000, tags: ["t"] }), RangeError);
     await rejects(cache.getOrCompute("short", fail, { failures: 400 }), RangeError);
     await pass(450);
     await rejects(cache.getOrCompute("long", unexpected), sdk.ComputationFailedError, /down/);
     equal(await cache.getOrCompute("short", () => 1), 1);
+    await cache.invalidateTag("t");
+    equal(await cache.getOrCompute("long", () => 2), 2);
   },
 
   async "computation cannot ask for its own key"(name) {

@@ -361,6 +361,14 @@ def failure_counts_for_its_time(world):
 
 
 @case
+def failure_ends_with_its_tags(_):
+    fails(OSError, lambda: Cache("cases", failures=60).get_or_compute("a", broken, tags=["t"]))
+    fails(ComputeFailedError, cache.get_or_compute, "a", never)
+    assert cache.invalidate_tag("t")
+    assert cache.get_or_compute("a", lambda: 1) == 1
+
+
+@case
 def stale_value_is_served_while_a_failure_counts(world):
     stale.set("a", "old")
     world.pause(1.1)

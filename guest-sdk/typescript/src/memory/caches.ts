@@ -87,7 +87,7 @@ class Cache implements wit.Cache {
   invalidateTag(tag: string): boolean {
     checkTags([tag]);
     const entries = this.#all();
-    const tagged = entries.filter(({ value, claim }) => [...(value?.tags ?? []), ...(claim?.tags ?? [])].includes(tag));
+    const tagged = entries.filter((entry) => [entry.value, entry.claim, entry.failure].some((part) => part?.tags.includes(tag)));
     for (const { claim } of entries) claim?.invalidated.add(tag);
     tagged.forEach(remove);
     return tagged.length > 0;
@@ -151,7 +151,8 @@ class Cache implements wit.Cache {
         if (!isValid()) return {};
         entry.claim = undefined;
         checkAvailable();
-        if (pause !== undefined) entry.failure = { why, until: Math.min(store.now + Number(pause), entry.value?.staleUntil ?? Infinity) };
+        const tags = entry.value === undefined ? (claim?.tags ?? []) : [];
+        if (pause !== undefined) entry.failure = { why, tags, until: Math.min(store.now + Number(pause), entry.value?.staleUntil ?? Infinity) };
         return {};
       },
       [Symbol.dispose]() {

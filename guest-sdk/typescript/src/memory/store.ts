@@ -9,7 +9,7 @@ export interface Entry {
   readonly cache: string;
   readonly key: string;
   value?: { cbor: Uint8Array; tags: string[]; expires: number; staleUntil: number };
-  failure?: { why: string; until: number };
+  failure?: { why: string; until: number; tags: string[] };
   /** The caller that is computing it. `invalidated` has the tags that were invalidated since it began. */
   claim?: { until: number; tags: string[]; invalidated: Set<string> };
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashMap;
+use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -132,7 +133,9 @@ impl Flights {
         let store = cache.store;
         // Releases the claim if this future is dropped before the reply arrives.
         let mut release = ReleaseOnDrop::new(store, &self.background, key, request)?;
+        let mut second_request = None;
         let outcome = loop {
+            let request = second_request.as_ref().unwrap_or(request);
             let outcome = match reserved.reserve_for_claim(request, cache.largest_entry) {
                 size if expected == Expected::Nothing => {
                     store.claim_missing(&[key], request, size).await.pop().unwrap_or(Ok(Ok(ClaimOutcome::Absent)))
@@ -145,6 +148,11 @@ impl Flights {
                 Ok(Err(_)) => {
                     release.disarm();
                     return Ok((FlightOutcome::TooLarge, None));
+                }
+                Err(error) if second_request.is_none() && release.gives_way_after(&error).await => {
+                    let anew = ClaimRequest { claim: Claim::random()?, ..request.clone() };
+                    release = ReleaseOnDrop::new(store, &self.background, key, second_request.insert(anew))?;
+                    continue;
                 }
                 Err(error) => Err(error),
             };
@@ -204,8 +212,11 @@ impl Flights {
     ) -> Result<Vec<Result<Option<Box<ClaimLease>>, Error>>, Error> {
         // They release the claims if this future is dropped before the replies arrive.
         let releases = keys.iter().map(|key| ReleaseOnDrop::new(store, &self.background, key, request));
-        let releases = releases.collect::<Result<Vec<_>, Error>>()?;
-        let outcomes = store.claim_missing(keys, request, Some(0)).await;
+        let mut releases = releases.collect::<Result<Vec<_>, Error>>()?;
+        let mut outcomes = store.claim_missing(keys, request, Some(0)).await;
+        if outcomes.iter().any(Result::is_err) {
+            Box::pin(self.claim_anew(store, request, &mut releases, &mut outcomes)).await?;
+        }
         let lease = |(mut release, outcome): (ReleaseOnDrop, Result<_, Error>)| match outcome {
             Ok(Ok(ClaimOutcome::Yours { stale: None })) => Ok(Some(release.into_lease(None))),
             // The value was set and has become stale since the read. The caller reads it again, with its tags.
@@ -220,6 +231,33 @@ impl Flights {
             }
         };
         Ok(releases.into_iter().zip(outcomes).map(lease).collect())
+    }
+
+    /// Asks with a new claim for the missing entries whose replies were lost.
+    async fn claim_anew(
+        &self,
+        store: &MeteredStore,
+        request: &ClaimRequest,
+        releases: &mut [ReleaseOnDrop],
+        outcomes: &mut [Result<Result<ClaimOutcome, usize>, Error>],
+    ) -> Result<(), Error> {
+        let mut checks = Vec::new();
+        for (release, outcome) in releases.iter_mut().zip(outcomes) {
+            checks.push(async move { release.gives_way_after(outcome.as_ref().err()?).await.then_some((release, outcome)) });
+        }
+        let request = ClaimRequest { claim: Claim::random()?, ..request.clone() };
+        let (mut keys, mut open) = (Vec::new(), Vec::new());
+        for (release, outcome) in join_all(checks).await.into_iter().flatten() {
+            *release = ReleaseOnDrop::new(store, &self.background, &release.key, &request)?;
+            keys.push(&*release.key);
+            open.push(outcome);
+        }
+        if !keys.is_empty() {
+            for (answer, outcome) in store.claim_missing(&keys, &request, Some(0)).await.into_iter().zip(open) {
+                *outcome = answer;
+            }
+        }
+        Ok(())
     }
 
     /// Joins the waiters of an entry, only to get what a computation in this process shares with them.
@@ -389,11 +427,15 @@ impl Flight {
         retry_until: Option<Instant>,
         subscription: &mut Option<Watch>,
     ) -> Result<FlightOutcome, Error> {
-        let (mut failures, mut pause_ended) = (0, false);
+        let (mut failures, mut pause_ended, mut has_polled) = (0, false, false);
         loop {
             let unprompted = std::mem::take(&mut pause_ended);
             let poll = self.polls.fetch_add(1, Ordering::AcqRel) + 1;
             let expected = if poll == 1 { self.expected } else { Expected::Anything };
+            // A request with the former claim may still arrive.
+            if std::mem::replace(&mut has_polled, true) {
+                request.claim = Claim::random()?;
+            }
             // Dropped before the pause: only an entry that arrives needs memory.
             let claimed = flights.claim(cache, key, &request, expected, &mut Reservation::of(cache.memory)).await;
             let next_poll = match claimed {
@@ -428,8 +470,6 @@ impl Flight {
                     if retry_until.is_none_or(|deadline| next_poll >= deadline) {
                         return Err(error);
                     }
-                    // The store may have recorded the former claim, which is being released.
-                    request.claim = Claim::random()?;
                     next_poll
                 }
                 Err(error) => {

@@ -15,7 +15,7 @@ use crate::backoff::{back_off, random};
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::clock::{Millis, after, millis};
 use crate::envelope::Claim;
-use crate::error::{Error, Invalid};
+use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, StaleValue, Store};
 
 /// A claim that is renewed until this is dropped, and released then.
@@ -75,6 +75,11 @@ impl ClaimLease {
         self.stale.is_some()
     }
 
+    /// The store for an answer. The claim has paid for one attempt, so that a result is not lost to the quota of requests.
+    pub(super) fn payer(&self) -> MeteredStore {
+        if self.is_prepaid.swap(false, Ordering::Relaxed) { self.release.store.prepaid() } else { self.release.store.clone() }
+    }
+
     /// Whether the store has got the value or the failure.
     pub(super) fn is_answered(&self) -> bool {
         self.release.answered.load(Ordering::Acquire)
@@ -112,6 +117,13 @@ impl ReleaseOnDrop {
     /// Drops this without a release: the claim was not made, or another guard has taken it over.
     pub(in crate::cache) fn disarm(self) {
         self.answered.store(true, Ordering::Release);
+    }
+
+    /// Whether to ask again with a new claim after this error. The lost request can still arrive, even after a deletion, so no
+    /// value may be computed under its claim. That claim is released first, because it would make the entry look busy.
+    pub(in crate::cache) async fn gives_way_after(&self, error: &Error) -> bool {
+        matches!(error, Error::Unavailable(Unavailable { why: UnavailableReason::Disconnected(_), .. }))
+            && self.store.free.abandon(self.request(None)).await.is_ok()
     }
 
     /// Notes the stale value on which the claim was made.

@@ -45,6 +45,10 @@ pub(in crate::cache) enum Refresh {
 impl Cache {
     /// Claims an entry that is due, `early` milliseconds before its expiry.
     pub(in crate::cache) async fn claim_refresh(&self, key: &str, stale: Bytes, early: u64) -> Result<Refresh, Error> {
+        self.request_refresh(key, stale, early, true).await
+    }
+
+    async fn request_refresh(&self, key: &str, stale: Bytes, early: u64, is_first: bool) -> Result<Refresh, Error> {
         let (claim, lease, requested_at) = (Claim::random()?, self.inner.expiry.rules.lease(), Instant::now());
         let request = ClaimRequest { claim, lease, cold: false, early, seen: Some(stale.clone()) };
         let mut release = ReleaseOnDrop::new(&self.inner.store, self.inner.flights.background(), key, &request).ok();
@@ -65,7 +69,14 @@ impl Cache {
                 })));
             }
             // The claim may have been made, and is released by the drop.
-            Err(error) if error.may_have_happened() => return Err(error),
+            Err(error) if error.may_have_happened() => {
+                return match release {
+                    Some(release) if is_first && release.gives_way_after(&error).await => {
+                        Box::pin(self.request_refresh(key, stale, early, false)).await
+                    }
+                    _ => Err(error),
+                };
+            }
             unclaimed => unclaimed,
         };
         release.into_iter().for_each(ReleaseOnDrop::disarm);

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -217,9 +216,7 @@ impl Vacancy {
         lifetime: EntryLifetime,
         tags: &[String],
     ) -> Result<bool, Error> {
-        let release = &lease.release;
-        // The claim has paid for one attempt, so that a computed value is not lost to the quota of requests.
-        let payer = if lease.is_prepaid.swap(false, Ordering::Relaxed) { release.store.prepaid() } else { release.store.clone() };
+        let payer = lease.payer();
         let Some(tags) = self.cache.tags_if_unchanged(&payer, tags, lifetime.kept, &self.preconditions).await? else {
             return self.discard_value(lease).await;
         };
@@ -349,7 +346,8 @@ impl Vacancy {
 
     /// Reports that the value cannot be computed, and why, so that nobody tries again for `expire`. Meanwhile, other callers get
     /// the stale value if there is one that was not invalidated by a tag. Otherwise lookups get the text, of which at most 1 KiB
-    /// is stored, and other reads find nothing. Returns false if the entry was deleted or set meanwhile.
+    /// is stored, and other reads find nothing. Returns false if the entry was deleted or set meanwhile, or if a tag was
+    /// invalidated. The failure has the tags of the lookup.
     ///
     /// # Errors
     /// [`Error::Invalid`] for a time of under 1 ms, [`Error::Unavailable`], [`Error::Limit`] if the store is full.
@@ -402,8 +400,13 @@ impl Vacancy {
         Ok(recorded)
     }
 
+    /// A failure has the tags of the lookup, so that an invalidation ends it as it ends a value.
     async fn store_failure(&self, lease: &ClaimLease, envelope: Envelope, why: &str, kept: Millis) -> Result<bool, Error> {
-        let entry = Entry { key: String::from(&*lease.release.key), bytes: envelope.seal(truncate(why).as_bytes())? };
+        let (cache, payer) = (&self.cache, lease.payer());
+        let Some(tags) = cache.tags_if_unchanged(&payer, &cache.tags, Some(kept), &self.preconditions).await? else {
+            return self.discard_value(lease).await;
+        };
+        let entry = Entry { key: String::from(&*lease.release.key), bytes: envelope.seal_with(&tags, truncate(why).as_bytes())? };
         self.cache.count_entries(std::iter::once(&entry))?;
         let request = FillRequest { entry, replaces: WriteCondition::Claimed(lease.release.claim), due: None, kept: Some(kept) };
         self.cache.inner.store.fill(&[request]).await.pop().unwrap_or(Ok(false))

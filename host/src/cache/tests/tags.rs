@@ -275,8 +275,8 @@ async fn invalidated_stale_value_is_not_served() {
     tokio::time::sleep(10 * SECOND).await;
     let kept = vacancy(&there).await;
     assert!(there.invalidate_tag("x").await.unwrap());
-    assert!(kept.fail("no luck", SECOND).await.unwrap());
-    assert!(matches!(here.lookup::<u8>("a", Duration::ZERO).await.unwrap(), Found::Failed(_)));
+    assert!(!kept.fail("no luck", SECOND).await.unwrap(), "it has failed on outdated data");
+    assert!(matches!(here.lookup::<u8>("a", Duration::ZERO).await.unwrap(), Found::Vacant(_)));
     assert_eq!(read(&here).await, None);
 }
 

@@ -21,7 +21,7 @@ enum Stored {
     /// A client computes the first value.
     Vacant(Claim),
     /// The computation failed, for this reason.
-    Failure(u64),
+    Failure(u64, Tagged),
 }
 
 /// A computation that a client has claimed.
@@ -33,6 +33,7 @@ struct PendingClaim {
     tags: Vec<Tag>,
     /// The tags of the stale value that is being replaced.
     old: Vec<Tag>,
+    has_stale: bool,
 }
 
 #[derive(Debug, Default)]
@@ -85,11 +86,11 @@ impl Model {
             },
             Operation::Fail(who, key) => match self.vacancy(*who, *key) {
                 None => Outcome::Nothing,
-                Some(pending) => Outcome::Is(self.give_up(*key, pending.claim, Some(value))),
+                Some(pending) => Outcome::Is(self.fail(*key, &pending, value)),
             },
             Operation::GiveUp(who, key) => {
                 if let Some(pending) = self.vacancy(*who, *key) {
-                    self.give_up(*key, pending.claim, None);
+                    self.give_up(*key, pending.claim, false);
                 }
                 Outcome::Nothing
             }
@@ -100,7 +101,7 @@ impl Model {
     pub(crate) fn stored(&self, key: Key) -> Option<(u64, bool)> {
         match self.entries.get(&key)? {
             Stored::Value { value, tags, .. } => Some((*value, !tags.is_empty())),
-            Stored::Vacant(_) | Stored::Failure(_) => None,
+            Stored::Vacant(_) | Stored::Failure(..) => None,
         }
     }
 
@@ -125,7 +126,7 @@ impl Model {
     /// invalidated since the claim. Returns whether it was stored.
     fn answer(&mut self, who: ClientId, key: Key, pending: &PendingClaim, value: u64, life: Lifetime, tagged: Tagged) -> bool {
         if self.tags.were_invalidated_since(pending.tags.iter().chain(&pending.old), pending.since) {
-            self.give_up(key, pending.claim, None);
+            self.give_up(key, pending.claim, false);
             return false;
         }
         let stands = self.claim(key) == Some(pending.claim);
@@ -157,12 +158,13 @@ impl Model {
             Stored::Value { due, claim, tags, .. } if *due && who != PLAIN => {
                 self.claims += 1;
                 (*due, *claim) = (who == BRIEF, Some(self.claims));
-                let pending = PendingClaim { claim: self.claims, since: self.now, tags: Vec::new(), old: names(tags) };
+                let pending =
+                    PendingClaim { claim: self.claims, since: self.now, tags: Vec::new(), old: names(tags), has_stale: true };
                 self.promises.insert((who, key), pending);
                 None
             }
             Stored::Value { value, .. } => Some(*value),
-            Stored::Vacant(_) | Stored::Failure(_) => None,
+            Stored::Vacant(_) | Stored::Failure(..) => None,
         }
     }
 
@@ -173,7 +175,7 @@ impl Model {
         match self.entries.get_mut(&key) {
             Some(Stored::Value { value, due: false, .. }) => return Outcome::Hit(*value),
             Some(Stored::Vacant(_)) => return Outcome::Busy,
-            Some(Stored::Failure(why)) => return Outcome::Failed(*why),
+            Some(Stored::Failure(why, _)) => return Outcome::Failed(*why),
             Some(Stored::Value { due, claim, tags, .. }) => {
                 (*due, *claim) = (false, Some(self.claims));
                 old = names(tags);
@@ -183,34 +185,45 @@ impl Model {
             }
         }
         self.tags.assign(tags, false);
-        let pending = PendingClaim { claim: self.claims, since: self.now, tags: tags.to_vec(), old };
+        let has_stale = self.stored(key).is_some();
+        let pending = PendingClaim { claim: self.claims, since: self.now, tags: tags.to_vec(), old, has_stale };
         self.vacancies.entry((who, key)).or_default().push_back(pending);
         Outcome::Vacancy
     }
 
     /// A reader deletes an entry when it finds that one of its tags was invalidated.
     fn discard(&mut self, key: Key) {
-        if matches!(self.entries.get(&key), Some(Stored::Value { .. })) && !self.is_valid(key) {
+        if matches!(self.entries.get(&key), Some(Stored::Value { tags, .. } | Stored::Failure(_, tags)) if !self.tags.are_valid(tags))
+        {
             self.entries.remove(&key);
         }
     }
 
     /// Gives up a claim. The next reader may compute the value, or after a failure none may for a while. Returns whether the
     /// claim was valid.
-    fn give_up(&mut self, key: Key, given_up: Claim, failed: Option<u64>) -> bool {
+    fn give_up(&mut self, key: Key, given_up: Claim, has_failed: bool) -> bool {
         if self.claim(key) != Some(given_up) {
             return false;
         }
-        let is_valid = self.is_valid(key);
-        match (self.entries.get_mut(&key), failed) {
-            // An invalidated value is never served, so the failure replaces it.
-            (Some(Stored::Value { due, claim, .. }), _) if is_valid || failed.is_none() => {
-                (*due, *claim) = (failed.is_none(), None);
-            }
-            (_, Some(why)) => _ = self.entries.insert(key, Stored::Failure(why)),
-            (_, None) => _ = self.entries.remove(&key),
+        match self.entries.get_mut(&key) {
+            Some(Stored::Value { due, claim, .. }) => (*due, *claim) = (!has_failed, None),
+            _ => _ = self.entries.remove(&key),
         }
         true
+    }
+
+    /// A stale value stays. Otherwise the failure is stored like a value, with the tags of the lookup.
+    fn fail(&mut self, key: Key, pending: &PendingClaim, why: u64) -> bool {
+        if pending.has_stale && !self.tags.were_invalidated_since(pending.old.iter(), pending.since) {
+            return self.give_up(key, pending.claim, true);
+        }
+        let tagged = self.tags.assign(&pending.tags, false);
+        let is_current = !self.tags.were_invalidated_since(pending.tags.iter().chain(&pending.old), pending.since);
+        let is_stored = self.give_up(key, pending.claim, false) && is_current;
+        if is_stored {
+            self.entries.insert(key, Stored::Failure(why, tagged));
+        }
+        is_stored
     }
 
     fn vacancy(&mut self, who: ClientId, key: Key) -> Option<PendingClaim> {
@@ -221,7 +234,7 @@ impl Model {
         match self.entries.get(&key)? {
             Stored::Value { claim, .. } => *claim,
             Stored::Vacant(claim) => Some(*claim),
-            Stored::Failure(_) => None,
+            Stored::Failure(..) => None,
         }
     }
 

@@ -61,7 +61,7 @@ class Store:
         self.entries: dict[Address, Entry] = {}
         self.claims: dict[Address, Claim] = {}
         # The text of each failed computation, and until when it counts.
-        self.failures: dict[Address, tuple[str, float]] = {}
+        self.failures: dict[Address, tuple[str, float, list[str]]] = {}
         self.holds: list[Hold] = []
 
     def advance(self, time: int) -> None:

@@ -72,6 +72,7 @@ class Cache(Resource):
         store.reach()
         tagged = [address for address, entry in store.entries.items() if address.cache == self.name and tag in entry.tags]
         tagged += [address for address, claim in store.claims.items() if address.cache == self.name and tag in claim.tags]
+        tagged += [address for address, (_, _, tags) in store.failures.items() if address.cache == self.name and tag in tags]
         for address in tagged:
             _remove(address)
         return bool(tagged)
@@ -137,7 +138,7 @@ class Vacancy(Resource):
         """As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error."""
         if self._give_back() and store.is_available and pause is not None:
             old = store.entries.get(self.address)
-            store.failures[self.address] = (why, min(store.now + pause, math.inf if old is None else old.gone_at))
+            store.failures[self.address] = (why, min(store.now + pause, math.inf if old is None else old.gone_at), self.claim.tags if old is None else [])
         return wit.Failure(None)
 
     def __exit__(self, *exception: object) -> None:
