@@ -62,12 +62,40 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     Ok(cmd!(shell, "cargo run --quiet --package {PROGRAM} -- run {flags...}").run()?)
 }
 
+/// Loses, repeats and delays each request of short scenarios on healthy servers, and checks what happened.
+///
+/// `cargo xtask search --help` lists the arguments. A failure prints the command that replays it.
+#[derive(Debug, Args)]
+#[command(disable_help_flag = true)]
+pub(crate) struct SearchOptions {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    args: Vec<String>,
+}
+
+/// Runs the chore `search`.
+pub(crate) fn search(steps: &Steps, SearchOptions { args }: &SearchOptions) -> Result<()> {
+    system_packages::ensure_redis(steps)?;
+    Ok(cmd!(steps.shell(), "cargo run --quiet --package {PROGRAM} -- search {args...}").run()?)
+}
+
+/// A search of `release-check`.
+pub(crate) fn check_search(steps: &Steps, title: &str, args: &[&str]) -> Result<()> {
+    steps.step(title, || {
+        let program = build(steps)?;
+        Ok(cmd!(steps.shell(), "{program} search --seed 1 {args...}").run()?)
+    })
+}
+
 /// The short run of `release-check`.
 pub(crate) fn short(steps: &Steps) -> Result<Job> {
+    let program = build(steps)?;
+    Ok(Job { title: "chaos".to_owned(), commands: vec![cmd!(steps.shell(), "{program} run {SHORT...}").into()] })
+}
+
+fn build(steps: &Steps) -> Result<PathBuf> {
     let shell = steps.shell();
     // As a test of it is built, with the features that all tests have: `cargo build` leaves out those that only tests need, and would
     // compile everything once more for the others.
     cmd!(shell, "cargo test --workspace --test plan --no-run").run()?;
-    let program = steps.target().join("debug").join(PROGRAM);
-    Ok(Job { title: "chaos".to_owned(), commands: vec![cmd!(shell, "{program} run {SHORT...}").into()] })
+    Ok(steps.target().join("debug").join(PROGRAM))
 }

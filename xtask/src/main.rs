@@ -75,6 +75,7 @@ enum Chore {
     Redis(redis::Options),
     Bench(bench::Options),
     Chaos(chaos::Options),
+    Search(chaos::SearchOptions),
     Soak(soak::Options),
     Fuzz(fuzz::Options),
     /// Packs the crates and the SDKs as for their registries, and builds and runs guests with what was packed.
@@ -103,6 +104,7 @@ fn main() -> anyhow::Result<()> {
         Chore::Systems(options) => steps.finish(systems::run(&steps, &options), false),
         Chore::Quick(options) => quick::run(&steps, &options),
         Chore::Bench(options) => bench::run(&steps, &options),
+        Chore::Search(options) => chaos::search(&steps, &options),
         Chore::Chaos(options) => chaos::run(&steps, &options),
         Chore::Soak(options) => soak::run(&steps, &options),
         Chore::Fuzz(options) => fuzz::run(&steps, &options),

@@ -12,6 +12,8 @@ pub(crate) enum Check {
     Compatibility,
     /// Two minutes of faults, with a fixed seed.
     Chaos,
+    /// A part of the search for late requests.
+    Search,
     /// The library with the feature `redis` and without wasmtime.
     RedisAlone,
     /// Lints and types of all Python, the tests in memory, and one real component.
@@ -28,6 +30,8 @@ pub(crate) enum Check {
     CComponents,
     /// Guests in Rust, Python and TypeScript share one Redis.
     ThreeLanguages,
+    /// All single faults of the search, and more pairs.
+    FullSearch,
     /// A service on each topology, for long enough to show a leak.
     Soak,
     /// Stores and locks on the oldest and the newest server.
@@ -57,7 +61,8 @@ pub(crate) enum Check {
 }
 
 /// The checks that every change gets.
-const QUICK: [Check; 5] = [Check::Compatibility, Check::Chaos, Check::RedisAlone, Check::Python, Check::Typescript];
+const QUICK: [Check; 6] =
+    [Check::Compatibility, Check::Chaos, Check::Search, Check::RedisAlone, Check::Python, Check::Typescript];
 
 /// Changed paths by their starts, and the further checks that they need. All rows that match count.
 ///
@@ -76,6 +81,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["tests/tests/components/", "tests/guests/", "tests/stages/", "examples/", "stages/"], &[SplitComponents]),
         (&["tests/soak/", "tests/chaos/", "tests/guests/soak/", "examples/stages/msgpack/"], &[Soak]),
         (&["tests/src/"], &[Soak, OtherServers, SplitComponents, Oras, Dashboard, BenchPeers]),
+        (&["host/src/store/", "host/src/lock/", "host/src/cache/", "tests/chaos/"], &[FullSearch]),
         (&["tests/bench/"], &[BenchPeers]),
         (&["host/src/oci/", "host/src/runtime/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
         (&["deploy/"], &[DeployFiles, Dashboard]),
