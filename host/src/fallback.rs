@@ -17,6 +17,8 @@ pub(crate) enum Fallback {
     Resubscribe,
     /// A renewal used the shared connection, because the separate ones did not work.
     SharedRenewal,
+    /// Requests for locks stayed on the shared connection, because theirs could not be opened.
+    SharedLockRequest,
     /// A connection logged in with earlier credentials, because their source was slow or failed.
     #[cfg(feature = "redis")]
     LastCredentials,
@@ -44,6 +46,7 @@ impl Fallback {
             #[cfg(feature = "redis")]
             Self::Resubscribe => "resubscribe",
             Self::SharedRenewal => "shared_renewal",
+            Self::SharedLockRequest => "shared_lock_request",
             #[cfg(feature = "redis")]
             Self::LastCredentials => "last_credentials",
             #[cfg(feature = "redis")]

@@ -1,7 +1,10 @@
 //! Acquires a lock: with one attempt at the store, and then as a waiter in the queue.
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -10,7 +13,7 @@ use super::guard::Guard;
 use super::lease::Lease;
 use super::lease::held::HeldState;
 use super::options::HandoffLease;
-use super::quorum::{ConfirmTarget, ConfirmTime, confirm, route};
+use super::quorum::{ConfirmTarget, ConfirmTime, EarlyPoll, confirm, route};
 use super::wait_queue::{DirectAttempt, TokenInUse, WaiterHandle, Wakeup};
 use super::{Lock, metrics, runtime};
 use crate::backoff::{back_off, random};
@@ -24,19 +27,23 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
     let deadline = wait.deadline(Instant::now());
     let mut failures = 0;
     loop {
-        let mut pending = PendingAcquire::new(lock, Token::of(&lock.holder)?)?;
-        let Some((fence, lease)) = pending.obtain(wait, deadline).await? else { return Ok(None) };
+        let token = Token::of(&lock.holder)?;
+        let mut pending = PendingAcquire::new(lock, token.clone())?;
+        pending.quorum_token = lock.options.quorum.map(|_| &token);
+        let Some((fence, lease)) = within_limit(lock, wait, deadline, pin!(pending.obtain(wait, deadline))).await? else {
+            return Ok(None);
+        };
         if lock.options.quorum.is_none() {
             return Ok(pending.into_guard(fence, lease));
         }
         // Replicas can take long, and the queue does not know that they are asked.
         let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
-        let confirmed = Box::pin(pending.confirm_with_replicas(wait, deadline, lease)).await;
-        if let Ok(Some(lease)) = confirmed {
+        let confirmed = Box::pin(pending.reach_quorum(wait, deadline, fence, lease)).await;
+        if let Ok(Some((fence, lease))) = confirmed {
             return Ok(pending.into_guard(fence, lease));
         }
         // Not in the background: after an error, this process may be about to end.
-        Box::pin(pending.release_now()).await;
+        let _ = within_limit(lock, wait, deadline, Box::pin(pending.release_now().map(Ok)).as_mut()).await;
         let is_over = is_over(wait, deadline);
         match confirmed {
             Err(error) if is_over || !may_pass(&error) => return Err(error),
@@ -46,6 +53,31 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
         failures += 1;
         let pause = after(Instant::now(), back_off(failures, random()));
         sleep_until(deadline.map_or(pause, |deadline| deadline.min(pause))).await;
+    }
+}
+
+/// Ends the requests of an acquire one time-out of the store after its limit. They can wait behind others for much longer.
+pub(super) async fn within_limit<T>(
+    lock: &Lock,
+    wait: Wait,
+    deadline: Option<Instant>,
+    mut requests: Pin<&mut impl Future<Output = Result<T, Error>>>,
+) -> Result<T, Error> {
+    /// The store's own error for the first request comes within this time after its time-out, and says more.
+    const MOMENT: Duration = Duration::from_millis(100);
+    let store = lock.shared.queues.store();
+    let Some(timeout) = store.response_timeout().filter(|_| wait != Wait::Forever) else { return requests.await };
+    let earliest = after(Instant::now(), MOMENT);
+    let mut limit = after(deadline.map_or(earliest, |deadline| deadline.max(earliest)), timeout);
+    loop {
+        match timeout_at(limit, requests.as_mut()).await {
+            Ok(outcome) => return outcome,
+            // This process was late itself, so the store has not had its time.
+            Err(_) if limit.elapsed() > MOMENT => limit = after(Instant::now(), limit.elapsed().min(timeout)),
+            Err(_) => {
+                return Err(Unavailable { store: store.address().to_owned(), why: UnavailableReason::TimedOut(timeout) }.into());
+            }
+        }
     }
 }
 
@@ -97,6 +129,9 @@ pub(super) struct PendingAcquire<'a> {
     route: Option<Route>,
     /// Whether no earlier request can have given the lock to the token.
     token_is_new: bool,
+    /// The token as a poll of replicas can borrow it, and the poll that has begun with the last attempt.
+    quorum_token: Option<&'a Token>,
+    early_poll: Option<EarlyPoll<'a>>,
     /// Whether the outcome of a request is not known.
     pub(super) uncertain: bool,
     /// Set once the token may have a place in the store's queue.
@@ -116,6 +151,8 @@ impl<'a> PendingAcquire<'a> {
             sent: Instant::now(),
             route: None,
             token_is_new: false,
+            quorum_token: None,
+            early_poll: None,
             uncertain: false,
             in_use: None,
             waiter: None,
@@ -136,6 +173,16 @@ impl<'a> PendingAcquire<'a> {
 
     /// Gets the lock from the store; `None` if the time is up before.
     pub(super) async fn obtain(&mut self, wait: Wait, deadline: Option<Instant>) -> Result<Option<(u64, Lease)>, Error> {
+        match self.take(wait, deadline).await? {
+            // A slow answer has used up too much of the lease. Another attempt starts it again.
+            Some((_, lease)) if lease.is_confirmed() && lease.has_used(3, Instant::now()) => {
+                Box::pin(self.take(wait, deadline)).await
+            }
+            taken => Ok(taken),
+        }
+    }
+
+    async fn take(&mut self, wait: Wait, deadline: Option<Instant>) -> Result<Option<(u64, Lease)>, Error> {
         let lock = self.lock;
         // The token may already hold the lock.
         let mut must_ask = wait == Wait::None || self.uncertain;
@@ -164,8 +211,8 @@ impl<'a> PendingAcquire<'a> {
                         if lock.options.handoff_lease == HandoffLease::Granted {
                             return Ok(Some((fence, lease)));
                         }
-                        match self.confirm_grant(lease).await {
-                            Ok(Some(lease)) => return Ok(Some((fence, lease))),
+                        match self.confirm_grant().await {
+                            Ok(Some(confirmed)) => return Ok(Some(confirmed)),
                             Err(error) if !may_pass(&error) || is_over(wait, deadline) => return Err(error),
                             // Asks again with the same token. It may still hold the lock, and otherwise joins the queue again.
                             Ok(None) | Err(_) => {}
@@ -187,18 +234,20 @@ impl<'a> PendingAcquire<'a> {
         Lease::granted_in_full(self.lock.options.lease?, self.ready_since?, now)
     }
 
-    /// Extends a grant to a full lease; `None` if it has ended.
-    async fn confirm_grant(&mut self, mut lease: Lease) -> Result<Option<Lease>, Error> {
+    /// Extends a grant to a full lease, and returns that with the stored fence; `None` if the grant has ended.
+    async fn confirm_grant(&mut self) -> Result<Option<(u64, Lease)>, Error> {
         let Lock { shared, keys, options, .. } = self.lock;
-        let (sent, token) = (Instant::now(), self.token()?);
-        let renewal = [Renewal { lock: LockKeys::clone(keys), token, lease: options.lease }];
-        let Some(answer) = shared.queues.store().renew(&renewal).await.pop() else { return Ok(None) };
+        self.start_request();
+        let grant = Renewal { lock: LockKeys::clone(keys), token: self.token()?, lease: options.lease };
+        let fence = shared.queues.store().confirm(&grant).await?;
         let now = Instant::now();
-        Ok((lease.record_renewal(answer?, sent, now) && !lease.is_over(now)).then_some(lease))
+        Ok(fence.zip(Some(self.full_lease(now)).filter(|lease| !lease.is_over(now))))
     }
 
     async fn attempt(&mut self, direct: &DirectAttempt<'_>, queueing: QueueMode) -> Result<Attempt, Error> {
         self.start_request();
+        self.early_poll =
+            self.quorum_token.and_then(|token| EarlyPoll::begin(self.confirm_target(), token, self.full_lease(self.sent).ends()));
         let Some(request) = &self.request else { return Err(gone(self.lock)) };
         let lock = self.lock;
         if queueing.joins {
@@ -278,24 +327,56 @@ impl<'a> PendingAcquire<'a> {
         Lease::new(length, length.map(Millis::duration), self.sent, now)
     }
 
-    /// The lease that enough replicas have; `None` if too few hold the lock in time. A lock that is not of kind quorum keeps its lease.
-    async fn confirm_with_replicas(&self, wait: Wait, deadline: Option<Instant>, lease: Lease) -> Result<Option<Lease>, Error> {
-        let time = ConfirmTime::new(wait, deadline, lease.ends(), Instant::now());
-        let Lock { shared, keys, options, .. } = self.lock;
-        let (store, tenant) = (shared.queues.store(), self.lock.owner.label());
-        let target = ConfirmTarget {
-            tenant,
-            store,
-            lock: keys,
-            quorum: options.quorum,
-            route: self.route,
-            token_is_new: self.token_is_new,
+    /// The fence, and the lease that enough replicas have. `None` unless more than half of it is left: replicas that take longer
+    /// could not confirm a renewal in time either.
+    async fn reach_quorum(
+        &mut self,
+        wait: Wait,
+        deadline: Option<Instant>,
+        fence: u64,
+        lease: Lease,
+    ) -> Result<Option<(u64, Lease)>, Error> {
+        let confirmed = self.confirm_with_replicas(wait, deadline, lease).await?;
+        if confirmed.is_none_or(|lease| !lease.has_used(3, Instant::now())) {
+            return Ok(confirmed.map(|lease| (fence, lease)));
+        }
+        // They may have been slow only once.
+        let lock = self.lock;
+        let Some((fence, lease)) = within_limit(lock, wait, deadline, Box::pin(self.take(wait, deadline)).as_mut()).await? else {
+            return Ok(None);
         };
-        let seen = confirm(target, &self.token()?, lease.ends(), time).await?;
+        let confirmed = self.confirm_with_replicas(wait, deadline, lease).await?;
+        if confirmed.is_some_and(|lease| lease.has_used(2, Instant::now())) {
+            metrics::no_quorum();
+            tracing::warn!(
+                tenant = lock.owner.label(),
+                lock = lock.name(),
+                "replicas take over half of the lease to confirm it: use a longer lease"
+            );
+            return Ok(None);
+        }
+        Ok(confirmed.map(|lease| (fence, lease)))
+    }
+
+    /// The lease that enough replicas have; `None` if too few hold the lock in time. A lock that is not of kind quorum keeps its lease.
+    async fn confirm_with_replicas(
+        &mut self,
+        wait: Wait,
+        deadline: Option<Instant>,
+        lease: Lease,
+    ) -> Result<Option<Lease>, Error> {
+        let time = ConfirmTime::new(wait, deadline, lease.ends(), Instant::now());
+        let seen = confirm(self.confirm_target(), &self.token()?, lease.ends(), time, self.early_poll.take()).await?;
         if seen.is_none() {
             metrics::no_quorum();
         }
         Ok(seen.map(|seen| lease.cut_to(seen)))
+    }
+
+    fn confirm_target(&self) -> ConfirmTarget<'a> {
+        let Lock { shared, keys, options, owner, .. } = self.lock;
+        let (store, tenant) = (shared.queues.store(), owner.label());
+        ConfirmTarget { tenant, store, lock: keys, quorum: options.quorum, route: self.route, token_is_new: self.token_is_new }
     }
 
     /// Releases the lock now. If the outcome is not known, the background repeats it.
@@ -305,7 +386,7 @@ impl<'a> PendingAcquire<'a> {
         let withdraws = self.in_use.is_some().then_some(request);
         if release_and_hand_off(&shared.queues, keys, &request.token, withdraws).await.is_ok() {
             shared.queues.mark_released(keys, &request.token);
-            self.uncertain = false;
+            self.request = None;
         }
     }
 
@@ -327,7 +408,7 @@ impl Drop for PendingAcquire<'_> {
         if let Some(waiter) = self.waiter.take() {
             self.uncertain |= waiter.leave();
         }
-        let Some(request) = self.request.take_if(|_| self.uncertain) else { return };
+        let Some(request) = self.request.take_if(|request| self.uncertain || request.token.has_stray_request()) else { return };
         let until = PendingRelease::until(request.lease, None, Instant::now());
         let (token, withdraws) = (request.token.clone(), self.in_use.is_some().then_some(request));
         let release = PendingRelease { lock: Arc::clone(&self.lock.keys), token, withdraws, until, may_arrive_late: true };

@@ -14,6 +14,7 @@ use tracing::Instrument;
 use super::LossReport;
 use super::background::release_and_hand_off;
 use super::lease::held::HeldState;
+use super::quorum::RenewalWaiter;
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, LossReason};
 use crate::store::{LeaseStatus, ReleaseOutcome, check_adoptable};
@@ -61,7 +62,7 @@ impl Guard {
     /// under 1 ms or over 100 years.
     pub async fn extend(&self, by: Duration) -> Result<(), Error> {
         let by = Millis::new("extension", by)?;
-        // The confirmation of a grant would reset the time that is added before it.
+        // The confirmation of a grant would absorb the time that is added before it.
         self.confirm().await?;
         if self.held.lease()?.ends().is_none() {
             return Ok(());
@@ -70,7 +71,7 @@ impl Guard {
         let store = self.held.lease_store().await;
         let (sent, route) = (Instant::now(), self.held.route(store));
         let status = store.extend(&self.held.lock, &self.held.token, by).await?;
-        let status = self.held.confirm_with_replicas(store, status, sent, route).await?;
+        let status = self.held.confirm_with_replicas(store, status, sent, route, RenewalWaiter::Caller).await?;
         self.held.record_status(status, sent)
     }
 
@@ -84,11 +85,11 @@ impl Guard {
         let lease = held.lease()?;
         let Some(length) = lease.length() else {
             if !lease.is_confirmed() {
-                return self.renew_to(None).await;
+                return self.renew_to(None, false).await;
             }
             return if lease.ends().is_none() { Ok(()) } else { Err(Invalid::RenewWithoutLease.into()) };
         };
-        self.renew_to(Some(length)).await
+        self.renew_to(Some(length), true).await
     }
 
     /// The time that is left by the store's clock; `None` for a lock without a lease.
@@ -161,15 +162,16 @@ impl Guard {
     /// [`Error::NotHeld`] if the lock was lost or released before; [`Error::Unavailable`] if the store cannot be reached.
     pub async fn release(&self) -> Result<(), Error> {
         let held = &self.held;
+        let may_have_gap = held.may_have_gap(&held.lease()?, Instant::now());
         let hold_span = held.give_up(LossReason::Released)?;
         let _unless_settled = ReleaseOnDrop { held };
         let span = tracing::debug_span!(parent: &hold_span, "release", lock = self.name(), fence = self.fence());
         match release_and_hand_off(&held.shared.queues, &held.lock, &held.token, None).instrument(span).await? {
-            ReleaseOutcome::Now | ReleaseOutcome::Passed { .. } | ReleaseOutcome::Before => {
+            ReleaseOutcome::Now | ReleaseOutcome::Passed { .. } | ReleaseOutcome::Before if !may_have_gap => {
                 held.mark_released();
                 Ok(())
             }
-            ReleaseOutcome::NotHeld => Err(held.mark_gone()),
+            _ => Err(held.mark_gone()),
         }
     }
 
@@ -200,17 +202,20 @@ impl Guard {
     /// Extends a grant to a full lease, unless that is done.
     async fn confirm(&self) -> Result<(), Error> {
         let lease = self.held.lease()?;
-        if lease.is_confirmed() { Ok(()) } else { self.renew_to(lease.length()).await }
+        if lease.is_confirmed() { Ok(()) } else { self.renew_to(lease.length(), false).await }
     }
 
-    async fn renew_to(&self, lease: Option<Millis>) -> Result<(), Error> {
+    async fn renew_to(&self, lease: Option<Millis>, may_shorten: bool) -> Result<(), Error> {
         let held = &self.held;
-        let renewal = held.renewal_request(lease);
+        let renewal = [held.renewal_request(lease)];
         let store = held.lease_store().await;
         let (sent, route) = (Instant::now(), held.route(store));
         let mut uncertain = UncertainRenewal { held, sent, known: false };
-        let Some(answer) = store.renew(std::slice::from_ref(&renewal)).await.pop() else { return Ok(()) };
-        let status = held.confirm_with_replicas(store, answer?, sent, route).await?;
+        let Some(mut status) = store.renew_at_least(&renewal).await.pop().transpose()? else { return Ok(()) };
+        if may_shorten && lease.is_some_and(|lease| status.exceeds(lease)) {
+            status = held.reset(store, &renewal).await.unwrap_or(Ok(status))?;
+        }
+        let status = held.confirm_with_replicas(store, status, sent, route, RenewalWaiter::Caller).await?;
         uncertain.known = true;
         held.record_renewal(status, sent)
     }

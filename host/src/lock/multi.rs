@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-use super::acquire::{PendingAcquire, is_over, may_pass};
+use super::acquire::{PendingAcquire, is_over, may_pass, within_limit};
 use super::guard::while_not_lost;
 use super::lease::Lease;
 use super::lease::held::HeldState;
@@ -88,7 +88,9 @@ impl MultiLock {
         let (tenant, lock) = (first.owner.label(), first.name());
         let span = tracing::debug_span!("acquire", tenant, lock, "type" = labels.lock_type(), kind = labels.kind(), names);
         let waiting = metrics::AcquireTimer::begin(labels);
-        let acquire = pin!(acquire(&self.locks, wait).instrument(span));
+        let deadline = wait.deadline(Instant::now());
+        let acquire = pin!(acquire(&self.locks, wait, deadline).instrument(span));
+        let acquire = pin!(within_limit(first, wait, deadline, acquire));
         let outcome = first.owner.while_open(pin!(watch(LockWaiter { first, others }, waiting.began(), acquire))).await;
         waiting.end(&outcome);
         outcome
@@ -213,8 +215,7 @@ impl MultiGuard {
 }
 
 /// Acquires all locks; see [`MultiLock::acquire`].
-async fn acquire(locks: &[Lock], wait: Wait) -> Result<Option<MultiGuard>, Error> {
-    let deadline = wait.deadline(Instant::now());
+async fn acquire(locks: &[Lock], wait: Wait, deadline: Option<Instant>) -> Result<Option<MultiGuard>, Error> {
     // The locks that it has must not end while it waits for the others.
     let renewed: Vec<_> = locks.iter().map(renewed).collect();
     loop {
@@ -273,6 +274,8 @@ struct PendingAcquireAll<'a> {
     held: Vec<Guard>,
     /// The locks that it does not have yet.
     remaining: VecDeque<PendingAcquire<'a>>,
+    /// Keeps a late notification from releasing a lock that was lost meanwhile, and that the last step takes again.
+    _in_use: TokenInUse,
 }
 
 impl<'a> PendingAcquireAll<'a> {
@@ -284,11 +287,28 @@ impl<'a> PendingAcquireAll<'a> {
         let remaining = renewed.iter().map(|lock| PendingAcquire::new(lock, token.clone())).collect::<Result<_, _>>()?;
         let request = AcquireRequest { token, lease: first.lease, kept: first.place_ttl };
         let (keys, runtime) = (MultiLock::keys(locks), runtime()?);
-        Ok(Self { locks, keys, request, fair: first.fair, runtime, held: Vec::new(), remaining })
+        Ok(Self {
+            _in_use: TokenInUse::begin(&request.token),
+            locks,
+            keys,
+            request,
+            fair: first.fair,
+            runtime,
+            held: Vec::new(),
+            remaining,
+        })
     }
 
     /// Acquires all locks in one step; `None` if others hold one.
     async fn acquire_all(&mut self) -> Result<Option<(u64, Lease)>, Error> {
+        match self.attempt_all().await? {
+            // As in `PendingAcquire::obtain`.
+            Some((_, lease)) if lease.has_used(3, Instant::now()) => self.attempt_all().await,
+            taken => Ok(taken),
+        }
+    }
+
+    async fn attempt_all(&mut self) -> Result<Option<(u64, Lease)>, Error> {
         let Some(store) = self.locks.first().map(|lock| lock.shared.queues.store()) else { return Ok(None) };
         let sent = Instant::now();
         let before: Vec<_> = self.remaining.iter_mut().map(|pending| std::mem::replace(&mut pending.uncertain, true)).collect();
@@ -315,7 +335,7 @@ impl<'a> PendingAcquireAll<'a> {
     }
 
     /// Whether one of the locks that it had acquired is lost.
-    async fn has_lost_one(&self) -> bool {
+    async fn has_lost_one(&mut self) -> bool {
         for guard in &self.held {
             if matches!(guard.held().await, Ok(false)) {
                 return true;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::clock::{Wait, after};
 use crate::error::{Error, Invalid};
 use crate::names::LockKeys;
-use crate::store::{LeaseStatus, ReplicaAcks, Route, Store, Token};
+use crate::store::{LeaseStatus, ReplicaAcks, ReplicaPoll, Route, Store, Token};
 
 /// How many replicas have to hold a lock of kind quorum, besides the primary.
 ///
@@ -155,6 +155,13 @@ pub(super) struct ConfirmTime {
     latest: Instant,
 }
 
+/// Who waits for the confirmation of a renewal.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum RenewalWaiter {
+    Caller,
+    Watchdog,
+}
+
 /// How long replicas have for their answers, however short the wait is. They nearly always take one round trip.
 const FOR_REPLICAS: Duration = Duration::from_secs(1);
 
@@ -167,6 +174,18 @@ impl ConfirmTime {
         let end = after(now, left);
         let limit = if wait == Wait::None { least } else { deadline.map_or(end, |deadline| deadline.max(least).min(end)) };
         Self { limit, latest: after(now, left / 4 * 3) }
+    }
+
+    /// The time for a renewal of a lease that ends at `ends`, and that the replicas last confirmed after `lag`. Each new request has
+    /// to reach them anew, so a time below their lag would never be enough.
+    pub(super) fn of_renewal(waiter: RenewalWaiter, lag: Duration, ends: Option<Instant>, now: Instant) -> Self {
+        let patience = match (waiter, ends) {
+            // The other half is for another connection.
+            (RenewalWaiter::Watchdog, Some(end)) => end.saturating_duration_since(now) / 2,
+            _ => Duration::ZERO,
+        };
+        let wait = patience.max(lag.saturating_mul(2));
+        Self::new(Wait::UpTo(wait), Some(after(now, wait)), ends, now)
     }
 
     /// Gives the replicas their time from `prepared`, when they could first be asked.
@@ -182,16 +201,22 @@ pub(super) struct SeenLease {
     pub(super) ends: Option<Instant>,
     /// How much longer they may have it, because it is not known when they read their clocks.
     pub(super) margin: Duration,
+    /// How long they took to show it.
+    pub(super) lag: Duration,
 }
 
 impl SeenLease {
     /// The part of a lease until `ends` that replicas have, if theirs ends within `shown`.
     fn new(ends: Option<Instant>, shown: Option<RangeInclusive<Instant>>) -> Self {
         let Some((earliest, latest)) = shown.map(RangeInclusive::into_inner) else {
-            return Self { ends, margin: Duration::ZERO };
+            return Self { ends, margin: Duration::ZERO, lag: Duration::ZERO };
         };
         let within = |end: Instant| ends.map_or(end, |ends| ends.min(end));
-        Self { ends: Some(within(earliest)), margin: within(latest).saturating_duration_since(within(earliest)) }
+        Self {
+            ends: Some(within(earliest)),
+            margin: within(latest).saturating_duration_since(within(earliest)),
+            lag: Duration::ZERO,
+        }
     }
 }
 
@@ -213,6 +238,24 @@ pub(super) fn route(store: &dyn Store, lock: &LockKeys, quorum: Option<Quorum>) 
     quorum.and_then(|_| Some(store.replicas()?.route(lock)))
 }
 
+/// A poll that has begun with the first request of a new token, which saves an exchange with the primary.
+pub(super) struct EarlyPoll<'a> {
+    poll: Box<dyn ReplicaPoll + 'a>,
+    began: Instant,
+}
+
+impl<'a> EarlyPoll<'a> {
+    /// After this time, the primary is asked again who follows it.
+    const MOST_AGE: Duration = Duration::from_millis(20);
+
+    pub(super) fn begin(target: ConfirmTarget<'a>, token: &'a Token, ends: Option<Instant>) -> Option<Self> {
+        let route = target.route.filter(|_| target.token_is_new)?;
+        let mut poll = target.store.replicas()?.survey(target.lock, token, ends, route);
+        poll.ask_ahead();
+        Some(Self { poll, began: Instant::now() })
+    }
+}
+
 /// Asks the replicas whether they have received the request by which `token` holds the lock until `ends`, and returns the lease that
 /// they have. `None` if too few have, or if they do not answer in time. Nobody is asked about a lock that is not of kind quorum.
 pub(super) async fn confirm(
@@ -220,11 +263,14 @@ pub(super) async fn confirm(
     token: &Token,
     ends: Option<Instant>,
     mut time: ConfirmTime,
+    early: Option<EarlyPoll<'_>>,
 ) -> Result<Option<SeenLease>, Error> {
     let ConfirmTarget { store, lock, quorum: Some(quorum), .. } = target else {
-        return Ok(Some(SeenLease { ends, margin: Duration::ZERO }));
+        return Ok(Some(SeenLease { ends, margin: Duration::ZERO, lag: Duration::ZERO }));
     };
-    let mut seen = poll_replicas(target, quorum, token, ends, time).await?;
+    let began = Instant::now();
+    let early = early.filter(|early| began <= early.began + EarlyPoll::MOST_AGE);
+    let mut seen = poll_replicas(target, quorum, token, ends, time, early).await?;
     if seen == Err(ReplicaAcks::Moved) {
         // A node of a cluster may have redirected the request, or it was sent again on another connection. The present primary
         // knows whether it has the lock.
@@ -240,13 +286,14 @@ pub(super) async fn confirm(
         };
         if has_request {
             time.begin_at(now);
-            seen = poll_replicas(target, quorum, token, ends, time).await?;
+            seen = poll_replicas(target, quorum, token, ends, time, None).await?;
         }
     }
     if let Err(seen) = seen {
         tracing::warn!(tenant = target.tenant, lock = lock.name(), ?quorum, ?seen, "too few replicas hold it");
     }
-    Ok(seen.ok().filter(|seen| seen.ends.is_none_or(|end| end > Instant::now())))
+    let now = Instant::now();
+    Ok(seen.ok().filter(|seen| seen.ends.is_none_or(|end| end > now)).map(|seen| SeenLease { lag: now - began, ..seen }))
 }
 
 /// Asks the replicas of the server that had the request. If too few hold it, returns the last answer.
@@ -256,10 +303,14 @@ async fn poll_replicas(
     token: &Token,
     ends: Option<Instant>,
     time: ConfirmTime,
+    early: Option<EarlyPoll<'_>>,
 ) -> Result<Result<SeenLease, ReplicaAcks>, Error> {
     let ConfirmTarget { store, lock, route, .. } = target;
     let Some((replicas, route)) = store.replicas().zip(route) else { return Err(too_few(store, quorum, 0)) };
-    let mut poll = replicas.survey(lock, token, ends, route);
+    let mut poll = match early {
+        Some(early) => early.poll,
+        None => replicas.survey(lock, token, ends, route),
+    };
     if target.token_is_new {
         poll.token_is_new();
     }

@@ -38,8 +38,9 @@ pub trait EntryStore: Send + Sync {
     /// Stores several entries in one round trip per node. After an error some may have been stored.
     fn set_many<'a>(&'a self, entries: &'a [Entry], expire: Option<Millis>) -> Reply<'a, ()>;
 
-    /// Finds out whether an entry needs to be computed, and claims it if so and if nobody else computes it. Repeating it is harmless and has
-    /// the same answer.
+    /// Finds out whether an entry needs to be computed, and claims it if so and if nobody else computes it. Repeating it has the same
+    /// answer. But a request without a reply can arrive after a deletion, and put its claim back. So it is not repeated on a lost
+    /// connection: abandon that claim, and ask with a new one.
     fn claim<'a>(&'a self, key: &'a str, request: &'a ClaimRequest) -> Reply<'a, ClaimOutcome>;
 
     /// [`EntryStore::claim`] for a caller with little memory: if the answer would contain an entry of more than `size` bytes that the caller

@@ -52,6 +52,7 @@ pub trait LockStore: Send + Sync {
 
     /// Releases the lock if this token holds it, remembers that the token was released, and grants the lock to the next waiter: all in one
     /// step. Repeating it is harmless and has the same answer. The last eight released tokens are remembered for five minutes.
+    /// If a repetition can no longer tell what became of the first request, the error says that it may have happened.
     ///
     /// If the next waiter cannot be notified, the release still succeeds: the lock is free then, the store logs the reason, and the waiters
     /// poll. This happens when the user has lost the right to look for subscribers. The same holds for [`LockStore::break_lock`].
@@ -61,7 +62,22 @@ pub trait LockStore: Send + Sync {
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus>;
 
     /// Resets the leases of several locks, or removes their end, in one round trip per node. One answer for each, in the same order.
+    /// A lease that becomes shorter takes a second request, which is not repeated on a lost connection.
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>>;
+
+    /// [`LockStore::renew`] that keeps a longer lease, so that it does no harm however late it arrives. The default resets the leases,
+    /// so a store that wraps another one should pass this on.
+    fn renew_at_least<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
+        self.renew(renewals)
+    }
+
+    /// Extends a grant to at least the full lease, and returns the holder's fence. That differs from the fence of the grant if the
+    /// grant has ended, and the token has taken the lock again. `None` if the token does not hold the lock, or if the fence is not
+    /// known. The caller then makes an attempt, so the default sends nothing.
+    fn confirm<'a>(&'a self, grant: &'a Renewal) -> Reply<'a, Option<u64>> {
+        let _ = grant;
+        Box::pin(std::future::ready(Ok(None)))
+    }
 
     /// Whether `token` holds the lock, and for how much longer.
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus>;
@@ -248,6 +264,13 @@ pub enum LeaseStatus {
     Unlimited,
     /// It does, for this much longer.
     Left(Duration),
+}
+
+impl LeaseStatus {
+    /// Whether more is left than this.
+    pub(crate) fn exceeds(self, lease: Millis) -> bool {
+        self == Self::Unlimited || matches!(self, Self::Left(left) if left > lease.duration())
+    }
 }
 
 /// A lease to reset.

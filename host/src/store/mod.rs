@@ -88,6 +88,18 @@ pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
         Box::pin(std::future::ready(None))
     }
 
+    /// How long a reply may take. An acquire ends at most this long after its time limit. `None`: it waits for each answer.
+    fn response_timeout(&self) -> Option<Duration> {
+        None
+    }
+
+    /// A number that is equal for keys on one server. Leases on different servers are renewed by separate calls, so that a silent
+    /// server delays only its own.
+    fn server_of(&self, key: &str) -> usize {
+        let _ = key;
+        0
+    }
+
     /// Whether the server of this key is known to have been started again after `time`. It explains the loss of a lock.
     fn has_restarted_since(&self, key: &str, time: Instant) -> bool {
         let _ = (key, time);

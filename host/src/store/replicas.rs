@@ -17,7 +17,7 @@ pub trait Replicas: Send + Sync {
     fn route(&self, lock: &LockKeys) -> Route;
 
     /// Starts to poll the replicas of the server behind `route`: whether they hold the lock for `token`, and have received
-    /// the request that made its lease last until `ends`. Nothing is sent before the first [`ReplicaPoll::ask`].
+    /// the request that made its lease last until `ends`. Nothing is sent before the poll is told to ask.
     fn survey<'a>(
         &'a self,
         lock: &'a LockKeys,
@@ -36,6 +36,9 @@ pub struct Route(pub u64);
 pub trait ReplicaPoll: Send {
     /// Says that the request was the first with this token, so a replica that has the token has received the request.
     fn token_is_new(&mut self) {}
+
+    /// Sends the questions that can travel with the first request of a new token. That request follows at once.
+    fn ask_ahead(&mut self) {}
 
     /// Asks all replicas that have not confirmed the token and are not being asked already. With `doubtful`, the servers are also asked again
     /// for their list of replicas. Returns at once; [`ReplicaPoll::news`] gives the results.

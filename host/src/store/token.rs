@@ -1,7 +1,9 @@
 //! The tokens of lock holders.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::names::Holder;
@@ -13,8 +15,14 @@ const SECRET: usize = 32;
 ///
 /// Our tokens are 128 random bits in 32 hexadecimal digits, followed by `@` and the holder's label if there is one. Only the digits are
 /// secret; they are never shown.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Token(Arc<str>);
+#[derive(Clone)]
+pub struct Token(Arc<Inner>);
+
+struct Inner {
+    text: String,
+    /// It is here, and not in a store's answers, so that it passes through stores that wrap another.
+    has_stray_request: AtomicBool,
+}
 
 impl Token {
     /// A new token without a label.
@@ -22,7 +30,7 @@ impl Token {
     /// # Errors
     /// [`Error::Unavailable`] if the operating system gives no random bits.
     pub fn random() -> Result<Self, Error> {
-        Ok(Self(secret(0)?.into()))
+        Ok(Self::new(secret(0)?))
     }
 
     /// A new token with the label of its holder.
@@ -31,7 +39,7 @@ impl Token {
     /// As [`Token::random`].
     pub fn of(holder: &Holder) -> Result<Self, Error> {
         let label = holder.as_str();
-        Ok(Self((secret(1 + label.len())? + "@" + label).into()))
+        Ok(Self::new(secret(1 + label.len())? + "@" + label))
     }
 
     /// A token from a hand-over. Other programs use other forms of tokens, so any printable text of 8 to 256 bytes is accepted.
@@ -40,21 +48,49 @@ impl Token {
     /// [`Invalid::Token`] for anything else.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
         let fits = (8..=256).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
-        if fits { Ok(Self(text.into())) } else { Err(Invalid::Token) }
+        if fits { Ok(Self::new(text.into())) } else { Err(Invalid::Token) }
     }
 
     /// The token's text, which is a secret.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.0.text
     }
 
     /// The holder's label. Tokens of other programs have none.
     #[must_use]
     pub fn holder(&self) -> Option<Holder> {
-        let (secret, label) = self.0.split_once('@')?;
+        let (secret, label) = self.as_str().split_once('@')?;
         let ours = secret.len() == SECRET && secret.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         ours.then(|| Holder::new(label).ok())?
+    }
+
+    fn new(text: String) -> Self {
+        Self(Arc::new(Inner { text, has_stray_request: AtomicBool::new(false) }))
+    }
+
+    /// Whether an attempt or a release with this token has had no reply. It may have been carried out, or may still arrive.
+    pub(crate) fn has_stray_request(&self) -> bool {
+        self.0.has_stray_request.load(Ordering::Acquire)
+    }
+
+    #[cfg(feature = "redis")]
+    pub(super) fn mark_stray_request(&self) {
+        self.0.has_stray_request.store(true, Ordering::Release);
+    }
+}
+
+impl PartialEq for Token {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_str() == other.as_str()
+    }
+}
+
+impl Eq for Token {}
+
+impl Hash for Token {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_str().hash(state);
     }
 }
 

@@ -124,6 +124,15 @@ impl UnreliableStore {
         self.inner.release(lock, Release::of(token)).await.map(|_| LeaseStatus::No)
     }
 
+    async fn send_renewals(
+        &self,
+        renewals: &[Renewal],
+        done: BoxFuture<'_, Vec<Result<LeaseStatus, Error>>>,
+    ) -> Vec<Result<LeaseStatus, Error>> {
+        let lost = join_all(renewals.iter().map(|renewal| self.lose(&renewal.lock, &renewal.token)));
+        self.send(Op::Renew, done, Some(Box::pin(lost))).await.unwrap_or_else(|why| vec![Err(why); renewals.len()])
+    }
+
     /// Delays, fails or performs the next request. `if_lost` takes the place of `done` if the lock was lost.
     async fn send<T>(&self, op: Op, done: impl Future<Output = T>, if_lost: Option<BoxFuture<'_, T>>) -> Result<T, Error> {
         match ((self.fate)(self.requests.fetch_add(1, Relaxed), op.request()), if_lost) {
@@ -266,10 +275,17 @@ impl LockStore for UnreliableStore {
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
+        Box::pin(self.send_renewals(renewals, self.inner.renew(renewals)))
+    }
+
+    fn renew_at_least<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
+        Box::pin(self.send_renewals(renewals, self.inner.renew_at_least(renewals)))
+    }
+
+    fn confirm<'a>(&'a self, grant: &'a Renewal) -> Reply<'a, Option<u64>> {
         Box::pin(async move {
-            let lost = join_all(renewals.iter().map(|renewal| self.lose(&renewal.lock, &renewal.token)));
-            let renewed = self.send(Op::Renew, self.inner.renew(renewals), Some(Box::pin(lost))).await;
-            renewed.unwrap_or_else(|why| vec![Err(why); renewals.len()])
+            let lost = async move { self.lose(&grant.lock, &grant.token).await.map(|_| None) };
+            self.send(Op::Renew, self.inner.confirm(grant), Some(Box::pin(lost))).await?
         })
     }
 

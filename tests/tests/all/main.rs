@@ -21,6 +21,7 @@ mod http_cache;
 mod lock_quorum;
 mod lock_redis;
 mod lock_scripts;
+mod lock_stores_agree;
 mod managed;
 mod resharding;
 mod rights;

@@ -14,14 +14,14 @@ use tracing::Span;
 use super::loss::{LossReport, RenewalFailures};
 use super::schedule::ScheduleEntry;
 use super::{Lease, LeaseAction};
-use crate::clock::{Millis, Wait, after};
+use crate::clock::{Millis, after};
 use crate::error::{Error, Invalid, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::fallback::Fallback;
 use crate::lock::background::PendingRelease;
 use crate::lock::class::EndNotice;
 use crate::lock::leftovers::LONG_LEASE;
 use crate::lock::owner::Owner;
-use crate::lock::quorum::{ConfirmTarget, ConfirmTime, Quorum, confirm, route};
+use crate::lock::quorum::{ConfirmTarget, ConfirmTime, Quorum, RenewalWaiter, confirm, route};
 use crate::lock::wait_queue::TokenInUse;
 use crate::lock::{Lock, Shared, metrics};
 use crate::names::LockKeys;
@@ -44,6 +44,8 @@ pub(in crate::lock) struct HeldState {
     quorum: Option<Quorum>,
     acquired_at: Instant,
     renew: bool,
+    /// Whether its token has waited in a queue, whose last poll may still be on its way.
+    has_queued: bool,
     /// Whether it is among the long holds.
     is_long: AtomicBool,
     state: Mutex<State>,
@@ -95,6 +97,7 @@ impl HeldState {
             quorum: lock.options.quorum,
             acquired_at: now,
             renew: lock.options.renew,
+            has_queued: in_use.is_some(),
             is_long: AtomicBool::new(false),
             state: Mutex::new(State {
                 lease,
@@ -230,21 +233,23 @@ impl HeldState {
         status: LeaseStatus,
         sent: Instant,
         route: Option<Route>,
+        waiter: RenewalWaiter,
     ) -> Result<LeaseStatus, Error> {
         let ends = match (self.quorum, status) {
             (None, _) | (_, LeaseStatus::No) => return Ok(status),
             (_, LeaseStatus::Left(left)) => Some(after(sent, left)),
             (_, LeaseStatus::Unlimited) => None,
         };
-        let time = ConfirmTime::new(Wait::None, None, self.lease()?.ends(), Instant::now());
+        let lease = self.lease()?;
+        let time = ConfirmTime::of_renewal(waiter, lease.lag, lease.ends(), Instant::now());
         let tenant = self.owner.label();
         let target = ConfirmTarget { tenant, store, lock: &self.lock, quorum: self.quorum, route, token_is_new: false };
-        let confirmed = confirm(target, &self.token, ends, time).await;
+        let confirmed = confirm(target, &self.token, ends, time, None).await;
         let mut state = self.state();
         state.tries_shared_path = !matches!(confirmed, Ok(Some(_))) && !state.tries_shared_path;
         match confirmed {
             Ok(Some(seen)) => {
-                state.lease.margin = seen.margin;
+                (state.lease.margin, state.lease.lag) = (seen.margin, seen.lag);
                 Ok(seen.ends.map_or(status, |end| LeaseStatus::Left(end.saturating_duration_since(sent))))
             }
             // The acquire had replicas, so they can come back.
@@ -283,7 +288,7 @@ impl HeldState {
         if let Some(why) = state.lost {
             return Err(self.not_held(why));
         }
-        if !update(&mut state.lease, now) {
+        if self.may_have_gap(&state.lease, now) || !update(&mut state.lease, now) {
             let why = loss_reason(&state.lease, now);
             self.mark_lost(&mut state, why);
             return Err(self.not_held(why));
@@ -293,6 +298,29 @@ impl HeldState {
         self.schedule_renewal(&mut state, now);
         self.changed.notify_waiters();
         Ok(())
+    }
+
+    /// Whether others may have held the lock, even if the store has the token now: a late attempt can take a lock whose lease has ended.
+    pub(in crate::lock) fn may_have_gap(&self, lease: &Lease, now: Instant) -> bool {
+        (self.has_queued || self.token.has_stray_request()) && lease.is_over(now)
+    }
+
+    /// Cuts a longer lease to its full length. Until the store answers, that can happen at any time.
+    pub(in crate::lock) async fn reset(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        renewal: &[Renewal; 1],
+    ) -> Option<Result<LeaseStatus, Error>> {
+        let sent = Instant::now();
+        self.state().lease.open_resets += 1;
+        self.record_uncertain_renewal(sent);
+        let answer = store.renew(renewal).await.pop()?;
+        if !answer.as_ref().is_err_and(Error::may_have_happened) {
+            // Answers to requests that were under way meanwhile may be from before the reset.
+            self.record_uncertain_renewal(sent);
+            self.state().lease.open_resets -= 1;
+        }
+        Some(answer)
     }
 
     /// Records that a renewal of `sent` may or may not have been done.
@@ -334,7 +362,7 @@ impl HeldState {
         }
     }
 
-    /// A request that resets the lock's lease.
+    /// A request that renews the lock's lease.
     pub(in crate::lock) fn renewal_request(&self, lease: Option<Millis>) -> Renewal {
         Renewal { lock: LockKeys::clone(&self.lock), token: self.token.clone(), lease }
     }
@@ -369,7 +397,8 @@ impl HeldState {
 
     /// Puts the lock on the watchdog's schedule for when it needs to be renewed or confirmed next.
     fn schedule_renewal(self: &Arc<Self>, state: &mut State, now: Instant) {
-        if !self.renew && state.lease.is_confirmed() {
+        // Only renewals let a holder rely on all of a capped extension.
+        if !self.renew && state.lease.is_confirmed() && !state.lease.is_capped {
             self.cancel_renewal(state);
             return;
         }
@@ -437,7 +466,8 @@ impl HeldState {
         let now = Instant::now();
         let mut state = self.state();
         // A lock that has ended by the local clock may still be held in the store: the answer to a renewal may have been lost.
-        if state.release_started || matches!(state.lost, Some(LossReason::HandedOver | LossReason::Gone)) {
+        let is_gone = state.lost == Some(LossReason::Gone) && !self.token.has_stray_request();
+        if state.release_started || is_gone || state.lost == Some(LossReason::HandedOver) {
             return;
         }
         self.release(&mut state, now);

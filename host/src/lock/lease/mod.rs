@@ -30,6 +30,12 @@ pub(super) struct Lease {
     confirmed: bool,
     /// How much longer than until `ends` a quorum may have it.
     margin: Duration,
+    /// How long the quorum took to confirm it.
+    lag: Duration,
+    /// How many resets have had no answer. Each can cut the lease to its full length at any time.
+    open_resets: u32,
+    /// Whether the store has more time than the holder relies on for that reason.
+    is_capped: bool,
 }
 
 /// What a lease that is renewed needs now.
@@ -48,7 +54,16 @@ pub(super) enum LeaseAction {
 impl Lease {
     /// A lease that had `left` left at some time after `sent`.
     pub(super) fn new(length: Option<Millis>, left: Option<Duration>, sent: Instant, now: Instant) -> Self {
-        Self { length, ends: left.map(|left| after(sent, left)), last_answer: now, confirmed: true, margin: Duration::ZERO }
+        Self {
+            length,
+            ends: left.map(|left| after(sent, left)),
+            last_answer: now,
+            confirmed: true,
+            margin: Duration::ZERO,
+            lag: Duration::ZERO,
+            open_resets: 0,
+            is_capped: false,
+        }
     }
 
     /// A lock that was granted for `left` from some time after `sent`, and is not confirmed yet.
@@ -66,7 +81,7 @@ impl Lease {
 
     /// The same lease as far as a quorum was seen to have it.
     pub(super) const fn cut_to(self, seen: SeenLease) -> Self {
-        Self { ends: seen.ends, margin: seen.margin, ..self }
+        Self { ends: seen.ends, margin: seen.margin, lag: seen.lag, ..self }
     }
 
     /// Whether it is a full one.
@@ -96,6 +111,13 @@ impl Lease {
         self.ends.is_some_and(|end| end <= now)
     }
 
+    /// Whether one part in `parts` of a full lease has passed.
+    pub(super) fn has_used(&self, parts: u32, now: Instant) -> bool {
+        self.ends
+            .zip(self.length)
+            .is_some_and(|(end, length)| after(end, length.duration() / parts) <= after(now, length.duration()))
+    }
+
     /// Records the store's answer to a request of `sent`. Returns false if the lock is not held.
     ///
     /// If another answer arrived while this request was under way, it is not known which of the two the store served first. So
@@ -106,6 +128,9 @@ impl Lease {
             LeaseStatus::Unlimited => None,
             LeaseStatus::Left(left) => Some(after(sent, left)),
         };
+        let cap = self.length.filter(|length| self.open_resets > 0 && status.exceeds(*length));
+        let ends = cap.map(|length| after(sent, length.duration())).or(ends);
+        self.is_capped = cap.is_some();
         self.ends = match (self.ends, ends) {
             (Some(known), Some(told)) if sent < self.last_answer => Some(known.min(told)),
             (known @ Some(_), None) if sent < self.last_answer => known,

@@ -2,8 +2,9 @@
 //!
 //! One task serves all locks of a store, on the runtime that the store chooses. It starts with the first guard that needs it, and
 //! ends when there is none left. If its runtime ends before, it continues on that of another guard. A request that hangs delays
-//! only the guards in it: others that become due meanwhile get a request of their own.
+//! only the guards in it: those on other servers, and those that become due meanwhile, get a request of their own.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use super::held::HeldState;
 use super::schedule::{Schedule, ScheduleEntry};
 use crate::clock::Millis;
 use crate::error::{Error, LossReason, NotHeld, Unavailable, UnavailableReason};
+use crate::lock::quorum::RenewalWaiter;
 use crate::lock::{Shared, metrics};
 use crate::migrating_task::{self, MigratingTask};
 use crate::store::{LeaseStatus, Route, Store};
@@ -127,7 +129,7 @@ async fn run(shared: Arc<Shared>) {
     let mut renewals = FuturesUnordered::new();
     while let Some(next) = shared.watchdog.next(Instant::now(), !renewals.is_empty()) {
         match next {
-            Ok(due) => renewals.push(renew(&shared, DueRenewals { guards: due, sent: None })),
+            Ok(due) => renewals.extend(by_server(shared.queues.store(), due).map(|due| renew(&shared, due))),
             Err(until) => tokio::select! {
                 () = shared.watchdog.rescheduled.notified() => {}
                 Some(()) = renewals.next() => {}
@@ -135,6 +137,14 @@ async fn run(shared: Arc<Shared>) {
             },
         }
     }
+}
+
+fn by_server(store: &dyn Store, guards: Vec<Arc<HeldState>>) -> impl Iterator<Item = DueRenewals> {
+    let mut servers = BTreeMap::<_, Vec<_>>::new();
+    for held in guards {
+        servers.entry(store.server_of(held.lock.key())).or_default().push(held);
+    }
+    servers.into_values().map(|guards| DueRenewals { guards, sent: None })
 }
 
 /// Guards that are being renewed. If the task is dropped meanwhile, they return to the schedule.
@@ -179,7 +189,7 @@ async fn renew_at(store: &dyn Store, mut due: DueRenewals) {
     due.sent = Some(sent);
     let routes: Vec<_> = due.guards.iter().map(|held| held.route(store)).collect();
     let span = tracing::debug_span!("renew", guards = renewals.len());
-    let answers = store.renew(&renewals).instrument(span).await;
+    let answers = store.renew_at_least(&renewals).instrument(span).await;
     // A store that returns fewer answers than there were requests has not answered the rest.
     let missing = || {
         let why = UnavailableReason::Failed("no answer to a renewal".to_owned());
@@ -205,7 +215,7 @@ async fn record_answer(
     route: Option<Route>,
 ) {
     let confirmed = match answer {
-        Ok(status) => held.confirm_with_replicas(store, status, sent, route).await,
+        Ok(status) => held.confirm_with_replicas(store, status, sent, route, RenewalWaiter::Watchdog).await,
         Err(error) => Err(error),
     };
     let _measured = held.owner.measure();

@@ -25,11 +25,11 @@ async fn quorum_lock_is_returned_with_a_lease_from_before_the_quorum() {
     let (store, lock) = setup(of_two(1));
     let began = Instant::now();
     let (guard, ()) = tokio::join!(lock.acquire_within(20 * SECOND), async {
-        sleep(10 * SECOND).await;
+        sleep(9 * SECOND).await;
         store.faults.fleet.as_ref().unwrap().say(of_two(2));
     });
     let guard = guard.unwrap().unwrap();
-    assert!((10 * SECOND..10 * SECOND + 30 * MS).contains(&began.elapsed()), "{:?}", began.elapsed());
+    assert!((9 * SECOND..9 * SECOND + 30 * MS).contains(&began.elapsed()), "{:?}", began.elapsed());
     assert_eq!(guard.lost().await, crate::error::LossReason::Expired);
     assert_eq!(began.elapsed(), 30 * SECOND);
     assert_eq!(store.faults.fleet.as_ref().unwrap().surveys(), 1);

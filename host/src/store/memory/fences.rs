@@ -19,25 +19,24 @@ pub(super) struct Fences(Expiring<Fence>);
 #[derive(Debug, Default)]
 struct Fence {
     last: u64,
-    /// The tokens that were released last, newest first.
-    released: VecDeque<ReleasedToken>,
-    /// The last holder that lost the lock by force.
-    broken: Option<Fingerprint>,
+    /// How the last tokens have ended, newest first.
+    notes: VecDeque<Note>,
 }
 
-/// A token that cannot be used again.
-#[derive(Debug)]
-struct ReleasedToken {
-    token: Token,
-    /// Whether the token held the lock when it was released.
-    held: bool,
+/// The end of a token, as `fence.lua` notes it.
+#[derive(Debug, PartialEq, Eq)]
+enum Note {
+    /// It cannot be used again. `held`: whether it held the lock when it was released.
+    Released { token: Token, held: bool },
+    /// Its holder lost the lock by force.
+    Broken(Fingerprint),
 }
 
 /// How long a fence is remembered. After that time the wall clock gives larger ones.
 pub(super) const FENCE_KEPT: Duration = FENCE_RETENTION.duration();
 
-/// How many released tokens are remembered for each lock. They are needed only for repeated and late requests.
-const MOST_RELEASED: usize = 8;
+/// How many notes are kept for each lock. They are needed only for repeated and late requests.
+const MOST_NOTES: usize = 8;
 
 impl Fences {
     /// The last fence; 0 if it is not known.
@@ -70,27 +69,31 @@ impl Fences {
     /// Whether a released token held the lock; `None` if it was not released recently.
     pub(super) fn released(&self, lock: &LockKeys, token: &Token, now: Instant) -> Option<bool> {
         let fence = self.0.get(lock.fence(), now)?;
-        fence.value.released.iter().find(|it| it.token == *token).map(|it| it.held)
+        [true, false].into_iter().find(|held| fence.value.notes.contains(&Note::Released { token: token.clone(), held: *held }))
     }
 
     /// Remembers that a token was released, and whether it held the lock.
     pub(super) fn note_release(&mut self, lock: &LockKeys, token: &Token, held: bool, now: Instant) {
+        self.note(lock, Note::Released { token: token.clone(), held }, now);
+    }
+
+    fn note(&mut self, lock: &LockKeys, note: Note, now: Instant) {
         let mut fence = self.0.remove(lock.fence(), now).unwrap_or_default();
-        fence.released.retain(|old| old.token != *token);
-        fence.released.push_front(ReleasedToken { token: token.clone(), held });
-        fence.released.truncate(MOST_RELEASED);
+        if !fence.notes.contains(&note) {
+            fence.notes.push_front(note);
+            fence.notes.truncate(MOST_NOTES);
+        }
         self.remember(lock, fence, now);
     }
 
     /// Remembers that the lock was taken from this holder by force.
     pub(super) fn note_broken(&mut self, lock: &LockKeys, holder: &Fingerprint, now: Instant) {
-        let before = self.0.remove(lock.fence(), now).unwrap_or_default();
-        self.remember(lock, Fence { broken: Some(holder.clone()), ..before }, now);
+        self.note(lock, Note::Broken(holder.clone()), now);
     }
 
-    /// Whether this is the last holder that lost the lock by force.
+    /// Whether this holder has lost the lock by force.
     pub(super) fn was_broken(&self, lock: &LockKeys, holder: &Fingerprint, now: Instant) -> bool {
-        self.0.get(lock.fence(), now).is_some_and(|slot| slot.value.broken.as_ref() == Some(holder))
+        self.0.get(lock.fence(), now).is_some_and(|slot| slot.value.notes.contains(&Note::Broken(holder.clone())))
     }
 
     /// Keeps the fence of a lock that is held until `ends`, or without an end.

@@ -82,6 +82,16 @@ impl LockStore for MemoryStore {
         })
     }
 
+    fn renew_at_least<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
+        Box::pin(async move {
+            renewals.iter().map(|renewal| Ok(self.lengthen(renewal).map_or(LeaseStatus::No, |(status, _)| status))).collect()
+        })
+    }
+
+    fn confirm<'a>(&'a self, grant: &'a Renewal) -> Reply<'a, Option<u64>> {
+        Box::pin(async move { Ok(self.lengthen(grant).map(|(_, fence)| fence).filter(|fence| *fence > 0)) })
+    }
+
     fn holding<'a>(&'a self, lock: &'a LockKeys, token: &'a Token) -> Reply<'a, LeaseStatus> {
         Box::pin(async move {
             let now = Instant::now();
@@ -138,6 +148,16 @@ impl LockStore for MemoryStore {
 }
 
 impl MemoryStore {
+    /// Renews a lease unless it is longer. Returns it with the fence, if the token holds the lock.
+    fn lengthen(&self, Renewal { lock, token, lease }: &Renewal) -> Option<(LeaseStatus, u64)> {
+        let now = Instant::now();
+        if lock.share().is_alone() {
+            open(&self.locks).lengthen(lock, token, *lease, now)
+        } else {
+            open(&self.shared).lengthen(lock, token, *lease, now)
+        }
+    }
+
     /// How many holders a lock has.
     fn count(&self, lock: &LockKeys) -> u64 {
         let now = Instant::now();

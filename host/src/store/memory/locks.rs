@@ -61,7 +61,7 @@ impl LockTable {
         let ends = request.taken(queue_mode).map(|lease| after(now, lease.duration()));
         // The lease never becomes shorter, since this attempt may be a late one, after the lock was confirmed or extended.
         let ends = match self.held_by(lock, token, now) {
-            Some(slot) => slot.ends.and_then(|before| ends.map(|ends| ends.max(before))),
+            Some(slot) => later(slot.ends, ends),
             None => ends,
         };
         self.held.insert(lock.key(), token.clone(), ends, now);
@@ -98,7 +98,7 @@ impl LockTable {
         for lock in locks {
             // The lease never becomes shorter, since this attempt may be a late one, after the locks were extended.
             let ends = match self.held_by(lock, token, now) {
-                Some(slot) => slot.ends.and_then(|before| ends.map(|ends| ends.max(before))),
+                Some(slot) => later(slot.ends, ends),
                 None => ends,
             };
             self.held.insert(lock.key(), token.clone(), ends, now);
@@ -219,6 +219,20 @@ impl LockTable {
         status
     }
 
+    pub(super) fn lengthen(
+        &mut self,
+        lock: &LockKeys,
+        token: &Token,
+        lease: Option<Millis>,
+        now: Instant,
+    ) -> Option<(LeaseStatus, u64)> {
+        let slot = self.held_by(lock, token, now)?;
+        slot.ends = later(slot.ends, lease.map(|lease| after(now, lease.duration())));
+        let status = holding(slot, now);
+        self.keep_fence(lock, now);
+        Some((status, self.fences.last(lock, now)))
+    }
+
     pub(super) fn holding(&mut self, lock: &LockKeys, token: &Token, now: Instant) -> LeaseStatus {
         self.held_by(lock, token, now).map_or(LeaseStatus::No, |slot| holding(slot, now))
     }
@@ -260,9 +274,9 @@ impl LockTable {
         match holder {
             Some(holder) if Fingerprint::of(&holder) == *seen => {
                 self.held.remove(lock.key(), now);
-                self.fences.note_release(lock, &holder, false, now);
                 let fence = self.fences.next(lock, now);
                 self.fences.note_broken(lock, seen, now);
+                self.fences.note_release(lock, &holder, false, now);
                 self.grant_next(lock, notify, now);
                 BreakOutcome::Yes { fence, handed_on: self.is_locked(lock, now) }
             }
@@ -279,6 +293,11 @@ impl LockTable {
     fn held_by(&mut self, lock: &LockKeys, token: &Token, now: Instant) -> Option<&mut Slot<Token>> {
         self.held.get_mut(lock.key(), now).filter(|slot| slot.value == *token)
     }
+}
+
+/// The later of two ends. `None` is no end.
+pub(super) fn later(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    Some(one?.max(other?))
 }
 
 fn holding(slot: &Slot<Token>, now: Instant) -> LeaseStatus {

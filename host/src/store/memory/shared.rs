@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::expiring::Expiring;
 use super::fences::Fences;
-use super::locks::Notify;
+use super::locks::{Notify, later};
 use crate::clock::{Millis, after};
 use crate::names::{LockKeys, LockMode, Prefix};
 use crate::store::{
@@ -128,10 +128,10 @@ impl SharedTable {
             let ends = request.taken(queue_mode).map(|lease| after(now, lease.duration()));
             if let Some(holder) = state.holder(lock.share(), &request.token) {
                 // The lease never becomes shorter, since this attempt may be a late one, after the lock was confirmed or extended.
-                holder.ends = holder.ends.and_then(|before| ends.map(|ends| ends.max(before)));
-                holder.fence = fences.next(lock, now);
+                holder.ends = later(holder.ends, ends);
                 let fence = holder.fence;
                 state.leave(request);
+                state.grant_waiters(lock, fences, notify, now);
                 return Some(Attempt::Acquired { fence });
             }
             if fences.released(lock, &request.token, now).is_some() {
@@ -186,6 +186,20 @@ impl SharedTable {
         self.held(lock, token, now, |holder| holder.ends = lease.map(|lease| after(now, lease.duration())))
     }
 
+    pub(super) fn lengthen(
+        &mut self,
+        lock: &LockKeys,
+        token: &Token,
+        lease: Option<Millis>,
+        now: Instant,
+    ) -> Option<(LeaseStatus, u64)> {
+        self.with(lock, now, |state, _| {
+            let holder = state.holder(lock.share(), token)?;
+            holder.ends = later(holder.ends, lease.map(|lease| after(now, lease.duration())));
+            Some((holder.holding(now), holder.fence))
+        })
+    }
+
     pub(super) fn holding(&mut self, lock: &LockKeys, token: &Token, now: Instant) -> LeaseStatus {
         self.held(lock, token, now, |_| ())
     }
@@ -236,9 +250,9 @@ impl SharedTable {
                 };
             };
             let holder = state.holders.swap_remove(at);
-            fences.note_release(lock, &holder.token, false, now);
             let fence = fences.next(lock, now);
             fences.note_broken(lock, seen, now);
+            fences.note_release(lock, &holder.token, false, now);
             state.grant_waiters(lock, fences, notify, now);
             BreakOutcome::Yes { fence, handed_on: fences.last(lock, now) > fence }
         })

@@ -12,6 +12,7 @@ use super::connection::deadline::has_passed;
 use super::connection::identity::{ServerKind, is_replica};
 use super::connection::request_error::RequestError;
 use super::connection::{Effect, OpenConnection, Path};
+use super::scripts::repetition::Repetition;
 use super::scripts::request::Request;
 use super::server::{Server, WriteAdmission};
 use super::topology::{RetryAction, Topology};
@@ -117,7 +118,9 @@ impl Executor {
         let effect = request.effect();
         let is_usual = !effect.can_be_paused || owner.admit_write(begun) == WriteAdmission::Sent;
         let mut pending = [Pending::new(*request)];
-        if let Some(live) = self.open(&owner, effect).filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request))
+        let path = self.path_of(request, &owner);
+        if let Some(live) =
+            open_connection(&owner, path, effect).filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request))
         {
             match live.ask(&*owner, &request.command(), effect).await {
                 Ok(reply) if !matches!(reply, Value::ServerError(_)) && !request.is_denied_by(&reply) => return Ok(reply),
@@ -162,13 +165,15 @@ impl Executor {
         Ok((Some(turn), begun))
     }
 
-    /// The open connection to a server, for a request with this effect.
-    fn open(&self, server: &Server, effect: Effect) -> Option<Arc<OpenConnection>> {
-        let live = server.open(self.path)?;
-        if !effect.is_repeatable {
-            live.close_if_ended();
+    /// The connection that a request takes.
+    fn path_of(&self, request: &Request<'_>, server: &Server) -> Path {
+        // A write that its caller has abandoned may belong to the hold, so the next holder has to see it.
+        let follows_write = || request.releases() && server.open(Path::Shared).is_some_and(|live| live.has_abandoned_write());
+        if self.path == Path::Shared && request.is_for_lock() && server.keep_locks_apart() && !follows_write() {
+            Path::Locks
+        } else {
+            self.path
         }
-        Some(live).filter(|live| !live.is_closed())
     }
 
     fn answer(&self, pending: Pending<'_>) -> Result<Value, RequestError> {
@@ -239,9 +244,10 @@ impl Executor {
     /// Sends one pipeline to one server.
     async fn exchange(&self, server: Arc<Server>, mut group: Vec<&mut Pending<'_>>, begun: Instant) {
         let effect = group.iter().map(|pending| pending.request.effect()).reduce(Effect::and);
-        let Some(effect) = effect else { return };
+        let Some((effect, first)) = effect.zip(group.first()) else { return };
+        let path = self.path_of(&first.request, &server);
         let refusable = group.iter().all(|pending| pending.request.is_refusable());
-        let live = match self.reach(&server, effect, begun, refusable.then_some(group.len())).await {
+        let live = match self.reach(&server, path, effect, begun, refusable.then_some(group.len())).await {
             Ok(live) => live,
             Err(Unsent::Refused(fault)) => {
                 return group.into_iter().for_each(|pending| pending.answer = Some(Err(pending.first_cause(fault.clone()))));
@@ -309,11 +315,12 @@ impl Executor {
     async fn reach(
         &self,
         server: &Arc<Server>,
+        path: Path,
         effect: Effect,
         begun: Instant,
         refusable: Option<usize>,
     ) -> Result<Arc<OpenConnection>, Unsent> {
-        if let Some(live) = self.open(server, effect)
+        if let Some(live) = open_connection(server, path, effect)
             && (!live.is_idle(begun) || live.is_there().await)
         {
             return Ok(live);
@@ -324,7 +331,7 @@ impl Executor {
         // An earlier step can only have succeeded after the deadline because of a backlog, or because this process was late itself.
         let time = if has_passed(begun + self.timeout) { self.timeout } else { self.timeout.saturating_sub(begun.elapsed()) };
         let deadline = Instant::now() + time;
-        let fault = match server.connect(self.path, deadline).await {
+        let fault = match server.connect(path, deadline).await {
             Ok(live) => return Ok(live),
             Err(fault) => self.topology.explained(fault, server),
         };
@@ -357,7 +364,10 @@ impl Executor {
             return;
         }
         (pending.asking, pending.script) = (false, ScriptDelivery::Digest);
-        let is_lost = matches!(fault, RequestError::Lost(_)) && pending.request.repeatable();
+        if fault.leaves_stray_request() {
+            pending.request.mark_stray();
+        }
+        let is_lost = matches!(fault, RequestError::Lost(_)) && pending.request.repetition() == Repetition::Same;
         match self.topology.advice(&fault, server) {
             // The server answers over a new connection. That may be silent too, behind a write that the server holds back.
             _ if is_lost
@@ -393,9 +403,9 @@ impl Executor {
                 if pending.repeated.is_none() {
                     pending.repeated = Some(fault);
                 } else if waits {
-                    pending.last = Some(fault);
+                    pending.last = Some(pending.first_cause(fault));
                 } else {
-                    pending.answer = Some(Err(fault));
+                    pending.answer = Some(Err(pending.first_cause(fault)));
                 }
             }
             RetryAction::None if is_lost && pending.repeated.is_none() => pending.repeated = Some(fault),
@@ -425,13 +435,23 @@ impl<'a> Pending<'a> {
         }
     }
 
-    /// That the second attempt could not be sent does not tell what became of the first, so the first error is reported.
+    /// That the second attempt was not sent or not carried out does not tell what becomes of the first, so the first error is reported.
     fn first_cause(&self, fault: RequestError) -> RequestError {
         match (&self.repeated, &fault) {
             (Some(first @ RequestError::Lost(_)), RequestError::Unreachable(_) | RequestError::Refused(_)) => first.clone(),
+            (Some(first @ RequestError::Lost(_)), _) if !self.request.reads() && !fault.may_have_happened() => first.clone(),
             _ => fault,
         }
     }
+}
+
+/// The open connection to a server, for a request with this effect.
+fn open_connection(server: &Server, path: Path, effect: Effect) -> Option<Arc<OpenConnection>> {
+    let live = server.open(path)?;
+    if !effect.is_repeatable {
+        live.close_if_ended();
+    }
+    Some(live).filter(|live| !live.is_closed())
 }
 
 /// Whether a connection leads to a server that can serve a request.

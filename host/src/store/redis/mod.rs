@@ -105,7 +105,8 @@ impl RedisStore {
         let shown = address.to_string();
         // The sign tells scripts that this client understands `call_next`.
         let client = format!("{}+", Token::random()?.as_str());
-        let replicas = RedisReplicas::new(shown.clone(), topology.clone(), options.response_timeout);
+        let for_locks = if topology.path() == Path::Shared { topology.over(Path::Locks) } else { topology.clone() };
+        let replicas = RedisReplicas::new(shown.clone(), for_locks, options.response_timeout);
         let tracker = Tracker::new(topology.clone(), options.response_timeout);
         let clock = ServerClock::new(topology.clone(), options.response_timeout);
         let executor = Executor::new(topology, options.response_timeout);
@@ -130,7 +131,7 @@ impl RedisStore {
     /// The store with the connections for renewals, unless only the shared one leads to the server of this key.
     async fn renewal_path(&self, key: &str, patience: Duration) -> Option<&Self> {
         let (renewals, server) = (self.renewals.as_deref()?, self.executor.topology().owner(key));
-        if server.open(Path::Renewals).is_some() || server.open(Path::Shared).is_none() {
+        if server.open(Path::Renewals).is_some() || server.open_for_callers().is_none() {
             return Some(renewals);
         }
         // A server can serve open connections and refuse new ones: it has no room for another client, or the password has changed.
@@ -223,6 +224,14 @@ impl Store for RedisStore {
 
     fn renewal_store<'a>(&'a self, key: &'a str, patience: Duration) -> BoxFuture<'a, Option<&'a dyn Store>> {
         self.renewal_path(key, patience).map(|store| store.map(|store| store as &dyn Store)).boxed()
+    }
+
+    fn response_timeout(&self) -> Option<Duration> {
+        Some(self.executor.timeout())
+    }
+
+    fn server_of(&self, key: &str) -> usize {
+        Arc::as_ptr(&self.executor.topology().owner(key)).addr()
     }
 
     fn has_restarted_since(&self, key: &str, time: Instant) -> bool {

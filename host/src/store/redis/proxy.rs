@@ -19,7 +19,7 @@ const SCAN_PROBES: usize = 1024;
 /// Whether requests go to one server that has all keys, so that they may share a script whatever their keys are.
 pub(super) fn has_all_keys(executor: &Executor) -> bool {
     let Topology::One(primary) = executor.topology() else { return false };
-    primary.server.open(executor.topology().path()).is_some_and(|live| live.identity().kind == ServerKind::Single)
+    primary.server.open_for_callers().is_some_and(|live| live.identity().kind == ServerKind::Single)
 }
 
 /// Fails as a cluster would, unless one script may take all of these locks. Each name is asked where it leads: a proxy can route

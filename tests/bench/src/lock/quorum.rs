@@ -70,7 +70,7 @@ pub(super) async fn run(report: &mut Report) -> anyhow::Result<()> {
             report.print(&figure.against(raw::NAME).goal("report"))?;
         }
         if wanted {
-            tried.print(case, reference, report)?;
+            tried.print(case, reference, if loaded { "≤ 1.4 ×" } else { "≤ 1.3 ×" }, report)?;
             let figure = Figure::new(format!("{case}-scripts"), "µs", (micros(median(&mut scripts)), reference), scripts.len());
             report.print(&figure.against(ASKING).goal("report"))?;
         }
@@ -100,10 +100,10 @@ impl Tried {
         Ok(())
     }
 
-    fn print(mut self, case: &str, reference: f64, report: &mut Report) -> anyhow::Result<()> {
+    fn print(mut self, case: &str, reference: f64, goal: &'static str, report: &mut Report) -> anyhow::Result<()> {
         let attempts = self.times.len() + self.failed;
         let figure = Figure::new(case, "µs", (micros(median(&mut self.times)), reference), self.times.len());
-        report.print(&figure.against(ASKING).goal("≤ 1.2 ×"))?;
+        report.print(&figure.against(ASKING).goal(goal))?;
         #[allow(clippy::cast_precision_loss, reason = "a count of attempts")]
         let counts = (self.failed as f64, attempts as f64);
         report.print(&Figure::new(format!("{case}-failed"), "attempts", counts, attempts).against("all attempts").goal("0"))

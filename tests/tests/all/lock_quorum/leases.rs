@@ -41,3 +41,39 @@ async fn guard_is_lost_before_a_replica_with_a_fast_clock_drops_the_lock() {
     until("the replica to drop the lock", || Ok(holder(&replica).is_none().then_some(()))).unwrap();
     assert!(guard.loss().is_some());
 }
+
+/// A primary, and a replica that follows it over a link.
+async fn lock_with_a_link() -> (LockHandle, Proxy, [Server; 2]) {
+    let primary = Server::start().unwrap();
+    let link = Proxy::start(primary.port()).unwrap();
+    let replica = Server::start_with(ServerOptions { replica_of: Some(link.port()), ..ServerOptions::default() }).unwrap();
+    redis::pipe().set("followed", 1).cmd("WAIT").arg(1).arg(0).exec(&mut primary.connection().unwrap()).unwrap();
+    let lock = lock(&locks(&primary.url()).await, Kind::Quorum);
+    lock.acquire().await.unwrap().release().await.unwrap();
+    (lock, link, [primary, replica])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quorum_that_grants_a_lock_despite_its_lag_also_keeps_it() {
+    let (lock, link, _servers) = lock_with_a_link().await;
+    link.delay(1300 * MS);
+    let guard = lock.lease(6 * SECOND).acquire().await.unwrap();
+    guard.while_held(tokio::time::sleep(6 * SECOND)).await.unwrap();
+    guard.extend(SECOND).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quorum_lock_starts_with_most_of_its_lease_or_not_at_all() {
+    let (lock, link, [_primary, replica]) = lock_with_a_link().await;
+    replica.pause().unwrap();
+    let long = lock.clone().lease(5 * SECOND).renew(false);
+    let (guard, ()) = tokio::join!(long.acquire(), async {
+        tokio::time::sleep(3 * SECOND).await;
+        replica.resume().unwrap();
+    });
+    let guard = guard.unwrap();
+    assert!(guard.remaining().await.unwrap().unwrap() > 2500 * MS);
+    guard.release().await.unwrap();
+    link.delay(700 * MS);
+    assert!(lock.lease(SECOND).acquire_within(2 * SECOND).await.unwrap().is_none());
+}

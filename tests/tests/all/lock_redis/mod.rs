@@ -20,6 +20,7 @@ mod outage;
 mod redis_py;
 mod renewals;
 mod runtimes;
+mod slow_links;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use bellwether::cache::{Found, Herd};
 use bellwether::lock::Quorum;
 use bellwether::{Caches, Prefix};
-use bellwether_tests::{Proxy, ServerOptions};
+use bellwether_tests::{Cluster, Proxy, ServerOptions};
 
 use super::*;
 use crate::shared_servers::{CLUSTER, SENTINEL};
@@ -99,4 +99,20 @@ async fn renewals_use_the_shared_connections_if_a_replica_takes_no_other() {
     let (_primary, replicas, guard) = held_with_quorum(3 * LEASE).await;
     replicas[0].command::<()>(&["CONFIG", "SET", "maxclients", "1"]).unwrap();
     guard.while_held(tokio::time::sleep(4 * LEASE)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewals_do_not_wait_for_a_silent_node_that_has_other_locks() {
+    let cluster = Cluster::start_shared().unwrap();
+    let locks = Locks::new(StoreBuilder::new(cluster.url()).response_timeout(10 * LEASE).open().await.unwrap());
+    let [silent, kept] = ["{a}", "{b}"].map(|name| locks.lock(name).lease(LEASE));
+    let (node, (silent, kept)) =
+        (cluster.primary_of("{a}").unwrap(), tokio::try_join!(silent.acquire(), kept.acquire()).unwrap());
+    // Once the connections are open, both leases are due at the same time.
+    for _ in 0..2 {
+        tokio::try_join!(silent.renew(), kept.renew()).unwrap();
+    }
+    node.pause().unwrap();
+    kept.while_held(tokio::time::sleep(2 * LEASE)).await.unwrap();
+    assert!(silent.loss().is_some());
 }

@@ -134,11 +134,15 @@ async fn scripts_that_were_flushed_are_loaded_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn store_uses_two_connections_for_any_number_of_calls() {
+async fn store_uses_three_connections_for_any_number_of_calls() {
     let server = Server::start().unwrap();
     let store = builder(&server.url()).response_timeout(RECOVERY).open().await.unwrap();
     let locks: Vec<_> = (0..100).map(|number| lock(&format!("many-{number}"))).collect();
     let watches = join_all(locks.iter().map(|lock| store.watch(lock))).await;
+    // A request for a lock beside one for an entry opens the connection for locks.
+    for _ in 0..10 {
+        tokio::try_join!(store.get("key"), store.is_locked(&locks[0])).unwrap();
+    }
     let calls = (0..1000).map(|number| {
         let (store, lock) = (store.clone(), locks[number % locks.len()].clone());
         tokio::spawn(async move {
@@ -160,8 +164,8 @@ async fn store_uses_two_connections_for_any_number_of_calls() {
     while calls.iter().any(|call| !call.is_finished()) {
         assert_eq!(
             count("connected_clients"),
-            3,
-            "the store should have one connection for requests and one for subscriptions, and the third is this test's"
+            4,
+            "the store should have one connection each for entries, locks and subscriptions, and the fourth is this test's"
         );
         sleep(Duration::from_millis(5)).await;
     }

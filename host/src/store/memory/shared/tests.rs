@@ -82,6 +82,7 @@ fn play(modes: &[LockMode], events: &[Event], fits: impl Fn(&[LockMode]) -> bool
                 let fit = first && table.with(&locks[n], now, |state, _| state.fits(modes[n]));
                 // This attempt gets the lock, or a place in the queue, before others are granted it.
                 let before = *last.borrow();
+                let own = table.with(&locks[n], now, |state, _| Some(state.holder(modes[n], &requests[n].token)?.fence));
                 if fit && !holds {
                     waiting.borrow_mut().retain(|other| *other != n);
                 } else if !holds {
@@ -92,7 +93,7 @@ fn play(modes: &[LockMode], events: &[Event], fits: impl Fn(&[LockMode]) -> bool
                 }
                 match table.attempt(&locks[n], &requests[n], queue_mode, &notify, now) {
                     Some(Attempt::Acquired { fence }) => {
-                        assert!((holds || fit) && fence > before);
+                        assert!(if holds { own == Some(fence) } else { fit && fence > before });
                         last.replace_with(|last| fence.max(*last));
                     }
                     Some(Attempt::Busy { .. }) => assert!(!fit),

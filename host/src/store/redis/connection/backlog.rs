@@ -2,14 +2,14 @@
 //!
 //! Without a bound, requests for locks and the results of claims would wait behind a whole burst of reads, while their leases run.
 //!
-//! A caller that nobody polls neither takes up its turn nor ends it. So the backlog resets all turns if none ends although the
-//! server has answered everything.
+//! A caller that nobody polls neither takes up its turn nor ends it. So the backlog resets all turns if most of them stay out
+//! of use although the server has answered everything.
 
 use std::sync::atomic::{
     AtomicBool, AtomicU64, AtomicUsize,
     Ordering::{Relaxed, SeqCst},
 };
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -45,12 +45,25 @@ struct Shared {
     /// Rises when a turn ends, or a waiter is woken and polled. New callers do not show that the earlier ones run.
     moves: AtomicU64,
     is_watched: AtomicBool,
+    round: Mutex<Round>,
+}
+
+/// The turns that have begun since the watchdog last looked.
+#[derive(Debug, Default)]
+struct Round {
+    number: u64,
+    in_use: usize,
+    most_in_use: usize,
+    /// Whether one of them has ended. In a runtime that is only busy, the earlier turns end first.
+    has_ended: bool,
 }
 
 /// The right to send requests. Dropping it gives it to the next caller.
 pub(crate) struct Turn<'a> {
     backlog: &'a Shared,
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
+    /// The number of its round, if the watchdog was running.
+    round: Option<u64>,
 }
 
 /// Returns when the server has answered all requests that were sent before, or never will.
@@ -67,15 +80,20 @@ struct Watchdog(Option<Arc<Shared>>);
 
 impl Default for Backlog {
     fn default() -> Self {
-        let (waiters, moves, is_watched) = Default::default();
-        Self(Arc::new(Shared { turns: RwLock::new(all_turns()), waiters, moves, is_watched }))
+        let (waiters, moves, is_watched, round) = Default::default();
+        Self(Arc::new(Shared { turns: RwLock::new(all_turns()), waiters, moves, is_watched, round }))
     }
 }
 
 impl Backlog {
     /// A turn for this many requests, if one is free.
     pub(crate) fn free_turn(&self, requests: usize) -> Option<Turn<'_>> {
-        Some(Turn { backlog: &self.0, _permit: self.0.turns().try_acquire_many_owned(turns_of(requests)).ok()? })
+        Some(self.0.begin(self.0.turns().try_acquire_many_owned(turns_of(requests)).ok()?))
+    }
+
+    /// Whether requests are on their way.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.0.turns.read().unwrap_or_else(PoisonError::into_inner).available_permits() < TURNS as usize
     }
 
     /// Waits for a turn.
@@ -90,7 +108,7 @@ impl Backlog {
             let permit = turns.acquire_many_owned(turns_of(requests)).await;
             self.0.moves.fetch_add(1, Relaxed);
             if let Ok(permit) = permit {
-                return Turn { backlog: &self.0, _permit: permit };
+                return self.0.begin(permit);
             }
         }
     }
@@ -100,6 +118,13 @@ impl Drop for Turn<'_> {
     fn drop(&mut self) {
         if self.backlog.waiters.load(Relaxed) > 0 {
             self.backlog.moves.fetch_add(1, Relaxed);
+        }
+        if let Some(number) = self.round
+            && let mut round = self.backlog.round()
+            && round.number == number
+        {
+            round.in_use -= self.permit.num_permits();
+            round.has_ended = true;
         }
     }
 }
@@ -115,6 +140,34 @@ fn turns_of(requests: usize) -> u32 {
 impl Shared {
     fn turns(&self) -> Arc<Semaphore> {
         Arc::clone(&self.turns.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn round(&self) -> MutexGuard<'_, Round> {
+        self.round.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn begin(&self, permit: OwnedSemaphorePermit) -> Turn<'_> {
+        let round = self.is_watched.load(Relaxed).then(|| {
+            let mut round = self.round();
+            round.in_use += permit.num_permits();
+            round.most_in_use = round.most_in_use.max(round.in_use);
+            round.number
+        });
+        Turn { backlog: self, permit, round }
+    }
+
+    /// Begins a round, and returns the moves so far.
+    fn begin_round(&self) -> u64 {
+        let mut round = self.round();
+        *round = Round { number: round.number + 1, ..Round::default() };
+        self.moves.load(Relaxed)
+    }
+
+    /// Whether nothing has moved in this round, or callers wait while less than half of the turns go round.
+    fn has_stalled(&self, moves_before: u64) -> bool {
+        let round = self.round();
+        self.moves.load(Relaxed) == moves_before
+            || round.has_ended && round.most_in_use < TURNS as usize / 2 && self.waiters.load(SeqCst) > 0
     }
 
     /// Writes off the turns that were given, and wakes all waiters. Those that are polled ask again.
@@ -141,7 +194,7 @@ impl Watchdog {
     async fn run(mut self, barrier: impl Barrier) {
         let Some(backlog) = self.0.clone() else { return };
         loop {
-            let moves = backlog.moves.load(Relaxed);
+            let moves = backlog.begin_round();
             sleep(STALL).await;
             if backlog.waiters.load(SeqCst) == 0 {
                 backlog.is_watched.store(false, SeqCst);
@@ -150,10 +203,10 @@ impl Watchdog {
                     self.0 = None;
                     return;
                 }
-            } else if backlog.moves.load(Relaxed) == moves {
+            } else if backlog.has_stalled(moves) {
                 barrier().await;
                 sleep(STALL).await;
-                if backlog.moves.load(Relaxed) == moves {
+                if backlog.has_stalled(moves) {
                     return;
                 }
             }
@@ -207,5 +260,19 @@ mod tests {
             drop(backlog.turn(1, answered).await);
         }
         assert!(began.elapsed() <= 3 * STALL, "{:?}", began.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn backlog_does_not_slow_callers_while_a_paused_one_has_most_turns() {
+        let (backlog, began, takes) = (Backlog::default(), Instant::now(), STALL / 10);
+        let _paused: Vec<_> = (1..TURNS).map(|_| backlog.free_turn(1)).collect();
+        let call = async |_| {
+            for _ in 0..100 {
+                let _turn = backlog.turn(1, answered).await;
+                sleep(takes).await;
+            }
+        };
+        join_all((0..20).map(call)).await;
+        assert!(began.elapsed() <= 100 * takes + 3 * STALL, "{:?}", began.elapsed());
     }
 }

@@ -327,6 +327,11 @@ impl OpenConnection {
         tokio::spawn(keep_alive(Arc::downgrade(self), Arc::clone(&self.closed)));
     }
 
+    /// Whether the server may still run a write that nobody waits for.
+    pub(crate) fn has_abandoned_write(&self) -> bool {
+        self.socket.has_abandoned_write()
+    }
+
     /// How long it has been open.
     pub(crate) fn age(&self) -> Duration {
         self.opened.elapsed()

@@ -1,4 +1,4 @@
-//! The two ways of a request to its server.
+//! The ways of a request to its server.
 
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -10,6 +10,8 @@ use crate::store::renewal_thread;
 pub(crate) enum Path {
     /// The connection of all callers. The runtime of the caller who opens it drives it.
     Shared,
+    /// The connection for locks. It is the shared one, until a request for a lock would wait behind entries there.
+    Locks,
     /// The connection for renewals, which must not wait behind large values or a blocked runtime. The thread for renewals drives it.
     Renewals,
 }
@@ -18,7 +20,7 @@ impl Path {
     /// The runtime that drives its connections; `None`: that of the caller.
     pub(super) fn runtime(self) -> Option<&'static Handle> {
         match self {
-            Self::Shared => None,
+            Self::Shared | Self::Locks => None,
             Self::Renewals => renewal_thread::runtime(),
         }
     }
@@ -31,10 +33,10 @@ impl Path {
         }
     }
 
-    /// Its part of something that each path has.
+    /// Its part of something that the callers and the thread for renewals each have.
     pub(crate) fn of<T>(self, [shared, renewals]: &[T; 2]) -> &T {
         match self {
-            Self::Shared => shared,
+            Self::Shared | Self::Locks => shared,
             Self::Renewals => renewals,
         }
     }

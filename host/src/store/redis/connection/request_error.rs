@@ -83,6 +83,19 @@ impl RequestError {
         }
     }
 
+    /// Whether the request may be on its way to the server, or its reply may be lost.
+    pub(crate) fn leaves_stray_request(&self) -> bool {
+        match self {
+            Self::Answer(error) => text_passes(&error_text(error)),
+            _ => matches!(self, Self::Lost(_) | Self::TimedOut(_)),
+        }
+    }
+
+    /// Whether it tells its caller that the request may have been carried out.
+    pub(crate) fn may_have_happened(&self) -> bool {
+        self.clone().into_error("", "").may_have_happened()
+    }
+
     /// Whether the server does not have the command, or denies it to this user. Managed services reject missing commands with error
     /// texts of their own, so use this only for commands that are well-formed.
     pub(crate) fn is_withheld(&self) -> bool {

@@ -5,7 +5,7 @@ use redis::Value;
 
 use super::connection::request_error::{BAD_FENCE, RequestError, cause, integer, time_left};
 use super::scripts::lock_batch::Operation;
-use super::scripts::request::{Argument, Request, may_overtake};
+use super::scripts::request::{Argument, LeaseChange, Request, may_overtake};
 use super::scripts::{self, LockScript};
 use super::topology::{Topology, slots};
 use super::{RedisStore, proxy};
@@ -31,12 +31,14 @@ impl LockStore for RedisStore {
             let argument = Argument::Queueing(self.waiter(), queueing, request);
             let lease = request.taken(queueing).filter(|_| !queueing.joins && !queueing.fair);
             let operation = lease.map(|lease| Operation::Acquire { lease });
-            let reply = match self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await {
-                Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
-                    return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
-                }
-                reply => reply?,
-            };
+            let unanswered = Unanswered(Some(&request.token));
+            let reply =
+                match unanswered.until(self.run_or_batch(LockScript::Acquire, lock, &request.token, argument, operation).await) {
+                    Err(error) if is_half_moved(&error) && may_overtake(lock, queueing) => {
+                        return MovingSlot::begin(self).attempt(lock, request, queueing).boxed().await;
+                    }
+                    reply => reply?,
+                };
             if let Some(fence) = inspect::digits(&reply) {
                 self.after_acquire();
                 return Ok(Attempt::Acquired { fence });
@@ -52,7 +54,8 @@ impl LockStore for RedisStore {
 
     fn attempt_all<'a>(&'a self, locks: &'a [LockKeys], request: &'a AcquireRequest, fair: bool) -> Reply<'a, AttemptAll> {
         async move {
-            let outcome = attempt_all(self, locks, request, fair).await;
+            let unanswered = Unanswered(Some(&request.token));
+            let outcome = unanswered.until(attempt_all(self, locks, request, fair).await);
             if let Ok(AttemptAll::Acquired { .. }) = outcome {
                 self.after_acquire();
             }
@@ -83,7 +86,8 @@ impl LockStore for RedisStore {
 
     fn release<'a>(&'a self, lock: &'a LockKeys, release: Release<'a>) -> Reply<'a, ReleaseOutcome> {
         async move {
-            let operation = (release.withdraws.is_none() && release.next.is_none()).then_some(Operation::Release);
+            let is_plain = release.withdraws.is_none() && release.next.is_none() && !release.token.has_stray_request();
+            let operation = is_plain.then_some(Operation::Release);
             let argument = Argument::Next(self.waiter(), release);
             let reply = match self.run_or_batch(LockScript::Release, lock, release.token, argument, operation).await {
                 Err(error) if is_half_moved(&error) => return MovingSlot::begin(self).release(lock, release).boxed().await,
@@ -97,6 +101,7 @@ impl LockStore for RedisStore {
                 Some([1]) => Ok(ReleaseOutcome::Now),
                 Some([2]) => Ok(ReleaseOutcome::Before),
                 Some([3, fence]) => Ok(ReleaseOutcome::Passed { fence: fence.unsigned_abs() }),
+                Some([4]) => self.forgotten_release(release.token),
                 _ => Err(self.unexpected_reply("a release's outcome", &reply)),
             }
         }
@@ -104,25 +109,45 @@ impl LockStore for RedisStore {
     }
 
     fn extend<'a>(&'a self, lock: &'a LockKeys, token: &'a Token, by: Millis) -> Reply<'a, LeaseStatus> {
+        self.change_lease([LockScript::Extend, LockScript::ExtendKey], lock, token, LeaseChange::Extend(by)).boxed()
+    }
+
+    fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
         async move {
-            match self.number(Request::Run(LockScript::Extend.script(lock), lock, token, Argument::Time(Some(by)))).await {
-                Err(error) if is_half_moved(&error) => {
-                    MovingSlot::begin(self).change_lease(LockScript::ExtendKey, lock, token, Some(by)).boxed().await
+            let mut outcomes = self.renew_at_least(renewals).await;
+            let mut resets = Vec::new();
+            for (Renewal { lock, token, lease }, outcome) in renewals.iter().zip(&mut outcomes) {
+                if let Some(lease) = lease.filter(|lease| outcome.as_ref().is_ok_and(|status| status.exceeds(*lease))) {
+                    let reset =
+                        self.change_lease([LockScript::Renew, LockScript::RenewKey], lock, token, LeaseChange::Reset(lease));
+                    resets.push(reset.map(|now| *outcome = now));
                 }
-                left => left.map(lease_status),
+            }
+            join_all(resets).await;
+            outcomes
+        }
+        .boxed()
+    }
+
+    fn confirm<'a>(&'a self, Renewal { lock, token, lease }: &'a Renewal) -> Reply<'a, Option<u64>> {
+        async move {
+            let argument = Argument::Lease(LeaseChange::Confirm(*lease));
+            match self.ask(Request::Run(LockScript::Renew.script(lock), lock, token, argument)).await {
+                Err(error) if is_half_moved(&error) => Ok(None),
+                reply => Ok(inspect::digits(&reply?)),
             }
         }
         .boxed()
     }
 
-    fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
+    fn renew_at_least<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Result<LeaseStatus, Error>>> {
         async move {
             let request = |renewal: &'a Renewal| {
                 Request::Run(
                     LockScript::Renew.script(&renewal.lock),
                     &renewal.lock,
                     &renewal.token,
-                    Argument::Time(renewal.lease),
+                    Argument::Lease(LeaseChange::Renew(renewal.lease)),
                 )
             };
             let replies = self.executor.call_all(renewals.iter().map(request)).await;
@@ -134,7 +159,9 @@ impl LockStore for RedisStore {
             let refused = renewals.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.as_ref().is_err_and(is_half_moved));
             let repetitions: Vec<_> = refused
                 .map(|(Renewal { lock, token, lease }, outcome)| {
-                    MovingSlot::begin(self).change_lease(LockScript::RenewKey, lock, token, *lease).map(|now| *outcome = now)
+                    MovingSlot::begin(self)
+                        .change_lease(LockScript::RenewKey, lock, token, LeaseChange::Renew(*lease))
+                        .map(|now| *outcome = now)
                 })
                 .collect();
             join_all(repetitions).await;
@@ -224,6 +251,28 @@ impl RedisStore {
         eviction::warn_once(&self.eviction_checked, self.executor.topology(), self.executor.timeout(), &self.address);
     }
 
+    /// Changes a lease by the first script, or by the second if the slot is half moved.
+    async fn change_lease(
+        &self,
+        [script, on_key]: [LockScript; 2],
+        lock: &LockKeys,
+        token: &Token,
+        change: LeaseChange,
+    ) -> Result<LeaseStatus, Error> {
+        match self.number(Request::Run(script.script(lock), lock, token, Argument::Lease(change))).await {
+            Err(error) if is_half_moved(&error) => {
+                MovingSlot::begin(self).change_lease(on_key, lock, token, change).boxed().await
+            }
+            left => left.map(lease_status),
+        }
+    }
+
+    /// The outcome for a token that does not hold the lock, if the server cannot tell whether the token has released it.
+    fn forgotten_release(&self, token: &Token) -> Result<ReleaseOutcome, Error> {
+        let why = "the lock is released, but a reply was lost, so it is not known whether it was held until then";
+        if token.has_stray_request() { Err(self.error(RequestError::Lost(why.into()), "")) } else { Ok(ReleaseOutcome::NotHeld) }
+    }
+
     /// Runs a script on a lock. With an `operation` that does the same, it can be a part of a batch.
     async fn run_or_batch(
         &self,
@@ -240,6 +289,22 @@ impl RedisStore {
             return reply.map_err(|fault| self.error(fault, lock.key()));
         }
         self.ask(Request::Run(script.script(lock), lock, token, argument)).await
+    }
+}
+
+/// An attempt on its way. If its caller is dropped, nobody learns whether it has arrived.
+struct Unanswered<'a>(Option<&'a Token>);
+
+impl Unanswered<'_> {
+    fn until<T>(mut self, answer: T) -> T {
+        self.0 = None;
+        answer
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        self.0.inspect(|token| token.mark_stray_request());
     }
 }
 

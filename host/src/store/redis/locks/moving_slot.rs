@@ -24,7 +24,7 @@ use crate::names::LockKeys;
 use crate::store::redis::RedisStore;
 use crate::store::redis::connection::request_error::time_left;
 use crate::store::redis::scripts::LockScript;
-use crate::store::redis::scripts::request::{Argument, Request, share};
+use crate::store::redis::scripts::request::{Argument, LeaseChange, Request, pin, share};
 use crate::store::{
     AcquireRequest, Adopted, Attempt, AttemptAll, LeaseStatus, LockStore, QueueMode, Release, ReleaseOutcome, Token,
     already_released,
@@ -47,6 +47,8 @@ struct FenceState {
     fence: u64,
     /// Whether the note that the step looks for is there.
     is_noted: bool,
+    /// Whether newer notes may have pushed it out.
+    may_be_forgotten: bool,
 }
 
 impl<'a> MovingSlot<'a> {
@@ -68,7 +70,7 @@ impl<'a> MovingSlot<'a> {
                     return Ok(Attempt::Acquired { fence });
                 }
                 Some(AttemptAll::Busy { lease_left, .. }) => {
-                    let FenceState { fence, is_noted } = self.on_fence(lock, &["last_fence", request.token.as_str()]).await?;
+                    let FenceState { fence, is_noted, .. } = self.on_fence(lock, &["last_fence", request.token.as_str()]).await?;
                     return if is_noted {
                         Err(already_released(&self.0.address))
                     } else {
@@ -108,7 +110,7 @@ impl<'a> MovingSlot<'a> {
     pub(super) async fn adopt(self, lock: &LockKeys, old: &Token, new: &Token) -> Result<Option<Adopted>, Error> {
         let mut taken = None;
         if self.0.holding(lock, old).await? != LeaseStatus::No {
-            let raised = self.on_fence(lock, &["raise_fence", new.as_str(), ""]).await?;
+            let raised = self.raise_fence(lock, new).await?;
             if !raised.is_noted {
                 let status = self.on_lease(lock, &["replace", old.as_str(), new.as_str(), "KEEPTTL"]).await?;
                 taken = Some((raised.fence, status)).filter(|_| status != LeaseStatus::No);
@@ -125,7 +127,7 @@ impl<'a> MovingSlot<'a> {
             LeaseStatus::Left(left) => Some(left),
         };
         // The fence was lost since the first time.
-        let fence = if fence == 0 { self.on_fence(lock, &["raise_fence", new.as_str(), ""]).await?.fence } else { fence };
+        let fence = if fence == 0 { self.raise_fence(lock, new).await?.fence } else { fence };
         tidy(lock, self.on_fence(lock, &["note", old.as_str(), "!"]).await);
         self.keep_companions(lock, status).await;
         Ok(Some(Adopted { fence, lease_left }))
@@ -138,7 +140,7 @@ impl<'a> MovingSlot<'a> {
         }
         // The outcome comes from this read, because the reply to the step that deletes may be lost.
         let held = self.0.holding(lock, release.token).await? != LeaseStatus::No;
-        let noted = self.on_fence(lock, &["note", token, if held { "-" } else { "!" }]).await?;
+        let noted = self.on_fence(lock, &["note", token, if held { "-" } else { "!" }, pin(release.token)]).await?;
         if !lock.share().is_alone() {
             self.step(lock.key(), &["remove", token, &share(lock)]).await?;
             tidy(lock, self.update_holder_fences(lock, &[token, &share(lock)]).await);
@@ -148,6 +150,7 @@ impl<'a> MovingSlot<'a> {
         Ok(match (held, noted.is_noted) {
             (true, _) => ReleaseOutcome::Now,
             (false, true) => ReleaseOutcome::Before,
+            (false, false) if noted.may_be_forgotten => self.0.forgotten_release(release.token)?,
             (false, false) => ReleaseOutcome::NotHeld,
         })
     }
@@ -158,9 +161,9 @@ impl<'a> MovingSlot<'a> {
         script: LockScript,
         lock: &LockKeys,
         token: &Token,
-        time: Option<Millis>,
+        change: LeaseChange,
     ) -> Result<LeaseStatus, Error> {
-        let status = lease_status(self.0.number(Request::Run(script.script(lock), lock, token, Argument::Time(time))).await?);
+        let status = lease_status(self.0.number(Request::Run(script.script(lock), lock, token, Argument::Lease(change))).await?);
         self.keep_companions(lock, status).await;
         Ok(status)
     }
@@ -187,6 +190,12 @@ impl<'a> MovingSlot<'a> {
         self.step(lock.queue(), &["leave", &self.0.waiter().place(lock, Some(request))]).await
     }
 
+    /// Stores a new fence. The step that writes names the fence, so a late copy of it changes nothing.
+    async fn raise_fence(self, lock: &LockKeys, token: &Token) -> Result<FenceState, Error> {
+        let next = self.on_fence(lock, &["next_fence", token.as_str()]).await?.fence;
+        self.on_fence(lock, &["raise_fence", token.as_str(), "", &next.to_string()]).await
+    }
+
     async fn on_lease(self, lock: &LockKeys, step: &[&str]) -> Result<LeaseStatus, Error> {
         self.0.number(Request::Step(lock.key(), step)).await.map(lease_status)
     }
@@ -194,7 +203,9 @@ impl<'a> MovingSlot<'a> {
     async fn on_fence(self, lock: &LockKeys, step: &[&str]) -> Result<FenceState, Error> {
         let reply = self.step(lock.fence(), step).await?;
         match numbers(&reply).as_deref() {
-            Some([fence, noted]) => Ok(FenceState { fence: fence.unsigned_abs(), is_noted: *noted != 0 }),
+            Some([fence, noted]) => {
+                Ok(FenceState { fence: fence.unsigned_abs(), is_noted: *noted == 1, may_be_forgotten: *noted == 2 })
+            }
             _ => Err(self.0.unexpected_reply("a fence", &reply)),
         }
     }
@@ -255,17 +266,21 @@ impl Taking<'_> {
     /// Gives the locks one fence, which is larger than the last of each.
     async fn raise_fences(&self, locks: &[LockKeys]) -> Result<u64, Error> {
         let (token, mut fence) = (self.request.token.as_str(), 0);
+        // A holder keeps its fence, because its guard may have it already.
+        if let ([lock], [false]) = (locks, &self.reserved[..])
+            && let last @ 1.. = self.slot.on_fence(lock, &["last_fence", token]).await?.fence
+        {
+            return Ok(self.slot.on_fence(lock, &["raise_fence", token, &self.lease, &last.to_string()]).await?.fence);
+        }
         for (lock, is_reserved) in locks.iter().zip(&self.reserved) {
-            let raised = self.slot.on_fence(lock, &["raise_fence", token, &self.lease]).await?;
-            if raised.is_noted && *is_reserved {
+            let next = self.slot.on_fence(lock, &["next_fence", token]).await?;
+            if next.is_noted && *is_reserved {
                 return Err(already_released(&self.slot.0.address));
             }
-            fence = fence.max(raised.fence);
+            fence = fence.max(next.fence);
         }
-        if locks.len() > 1 {
-            for lock in locks {
-                self.slot.on_fence(lock, &["raise_fence", token, &self.lease, &fence.to_string()]).await?;
-            }
+        for lock in locks {
+            self.slot.on_fence(lock, &["raise_fence", token, &self.lease, &fence.to_string()]).await?;
         }
         Ok(fence)
     }

@@ -2,7 +2,8 @@
 -- The key of a fence holds the last fence of a lock, followed by notes of equal length, newest first. A note is a space, a sign and
 -- the first digits of a token or digest; the chance that two begin alike is 1 in 2^64. The signs: '-' for a token that released the
 -- lock, '!' for one that was given up without having it, '~' for the digest of one whose lock was broken.
-local DIGITS, OLDER = '%-16.16s', 7 * 18
+-- Eight notes are kept. Pinned notes follow them, with the sign '?', for tokens whose requests may still arrive.
+local DIGITS, NOTES, PINNED = '%-16.16s', 8 * 18, 32 * 18
 
 -- The largest integer that Lua numbers hold exactly.
 local MOST = 9007199254740991
@@ -47,7 +48,21 @@ local function with_note(notes, sign, token)
   if is_noted(notes, sign, token) then
     return notes
   end
-  return ' ' .. sign .. string.format(DIGITS, token) .. string.sub(notes, 1, OLDER)
+  return ' ' .. sign .. string.format(DIGITS, token) .. string.sub(notes, 1, NOTES - 18) .. string.sub(notes, NOTES + 1)
+end
+
+-- Adds a note that the releases of a busy lock do not push out. Copies of it fill up the other notes.
+local function with_pinned_note(notes, token)
+  local note, pinned = ' ?' .. string.format(DIGITS, token), string.sub(notes, NOTES + 1)
+  if is_noted(pinned, '?', token) then
+    return notes
+  end
+  return string.sub(notes .. string.rep(note, 8), 1, NOTES) .. note .. string.sub(pinned, 1, PINNED - 18)
+end
+
+-- Whether a release of this token may have been pushed out of the notes.
+local function may_be_forgotten(notes, token)
+  return #notes >= NOTES and not is_noted(notes, '!', token)
 end
 
 -- Fences follow the clock, so they rise even if the last one was lost, for example in a failover. They also follow the last one, so

@@ -9,6 +9,7 @@ use crate::names::LockKeys;
 
 pub(super) mod entry_script;
 pub(super) mod lock_batch;
+pub(super) mod repetition;
 pub(super) mod request;
 
 /// A script and its digest, by which a server that has loaded it runs it.
@@ -19,8 +20,6 @@ pub(super) struct Script {
     /// How many of a lock's keys it takes, in this order: the lock, its fence, its queue, its live clients, the prefix of its
     /// channels, the fences of its holders. Scripts on an entry or a tag take its only key.
     pub(super) keys: usize,
-    /// Whether running it twice in a row has the same effect as running it once.
-    pub(super) repeatable: bool,
 }
 
 impl Script {
@@ -36,7 +35,7 @@ impl Script {
 }
 
 macro_rules! script {
-    ($name:ident, $file:literal $(after $($prelude:literal)*)? $(with $($alone:literal)*)?, $keys:literal, $repeatable:literal) => {
+    ($name:ident, $file:literal $(after $($prelude:literal)*)? $(with $($alone:literal)*)?, $keys:literal) => {
         #[doc = concat!("See `", $file, "`.")]
         pub(super) static $name: Script = Script {
             source: concat!(
@@ -46,52 +45,51 @@ macro_rules! script {
             ),
             digested: LazyLock::new(|| redis::Script::new($name.source)),
             keys: $keys,
-            repeatable: $repeatable,
         };
     };
 }
 
-script!(ACQUIRE, "acquire.lua" after "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5, true);
-script!(ADOPT, "adopt.lua" after "clock.lua" "fence.lua", 2, true);
-script!(RELEASE, "release.lua" after "release_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5, true);
-script!(ACQUIRE_BATCH, "acquire_batch.lua" with "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua" "acquire.lua", 2, true);
-script!(RELEASE_BATCH, "release_batch.lua" with "release_fast.lua" "clock.lua" "fence.lua" "queue.lua" "release.lua", 5, true);
-script!(EXTEND, "extend.lua" after "extend_fence_ttl.lua", 2, false);
-script!(RENEW, "renew.lua" after "extend_fence_ttl.lua", 2, true);
-script!(HOLDING, "holding.lua", 1, true);
-script!(ACQUIRE_ALL, "acquire_all.lua" after "clock.lua" "fence.lua" "queue.lua", 4, true);
-script!(SHARED_ACQUIRE, "shared_acquire.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6, true);
-script!(SHARED_RELEASE, "shared_release.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6, true);
-script!(SHARED_EXTEND, "shared_extend.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6, false);
-script!(SHARED_RENEW, "shared_renew.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6, true);
-script!(SHARED_HOLDING, "shared_holding.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1, true);
-script!(SHARED_HOLDERS, "shared_holders.lua" after "clock.lua" "queue.lua", 1, true);
-script!(INSPECT, "inspect.lua" after "inspect_common.lua", 3, true);
-script!(SHARED_INSPECT, "shared_inspect.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua" "inspect_common.lua", 6, true);
-script!(BREAK, "break.lua" after "clock.lua" "fence.lua" "queue.lua", 5, true);
-script!(SHARED_BREAK, "shared_break.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6, true);
-script!(SERVER_ID, "server_id.lua", 1, true);
-script!(FIND_WRONG_TYPE, "find_wrong_type.lua", 6, true);
+script!(ACQUIRE, "acquire.lua" after "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5);
+script!(ADOPT, "adopt.lua" after "clock.lua" "fence.lua", 2);
+script!(RELEASE, "release.lua" after "release_fast.lua" "clock.lua" "fence.lua" "queue.lua", 5);
+script!(ACQUIRE_BATCH, "acquire_batch.lua" with "acquire_fast.lua" "clock.lua" "fence.lua" "queue.lua" "acquire.lua", 2);
+script!(RELEASE_BATCH, "release_batch.lua" with "release_fast.lua" "clock.lua" "fence.lua" "queue.lua" "release.lua", 5);
+script!(EXTEND, "extend.lua" after "extend_fence_ttl.lua", 2);
+script!(RENEW, "renew.lua" after "extend_fence_ttl.lua", 2);
+script!(HOLDING, "holding.lua", 1);
+script!(ACQUIRE_ALL, "acquire_all.lua" after "clock.lua" "fence.lua" "queue.lua", 4);
+script!(SHARED_ACQUIRE, "shared_acquire.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
+script!(SHARED_RELEASE, "shared_release.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
+script!(SHARED_EXTEND, "shared_extend.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
+script!(SHARED_RENEW, "shared_renew.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
+script!(SHARED_HOLDING, "shared_holding.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1);
+script!(SHARED_HOLDERS, "shared_holders.lua" after "clock.lua" "queue.lua", 1);
+script!(INSPECT, "inspect.lua" after "inspect_common.lua", 3);
+script!(SHARED_INSPECT, "shared_inspect.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua" "inspect_common.lua", 6);
+script!(BREAK, "break.lua" after "clock.lua" "fence.lua" "queue.lua", 5);
+script!(SHARED_BREAK, "shared_break.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 6);
+script!(SERVER_ID, "server_id.lua", 1);
+script!(FIND_WRONG_TYPE, "find_wrong_type.lua", 6);
 
 // For a slot that is half moved, where a script can have only one key.
-script!(STEP, "step.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua" "extend_fence_ttl.lua", 1, true);
-script!(EXTEND_KEY, "extend.lua" after "extend_fence_ttl.lua", 1, false);
-script!(RENEW_KEY, "renew.lua" after "extend_fence_ttl.lua", 1, true);
-script!(SHARED_EXTEND_KEY, "shared_extend.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1, false);
-script!(SHARED_RENEW_KEY, "shared_renew.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1, true);
+script!(STEP, "step.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua" "extend_fence_ttl.lua", 1);
+script!(EXTEND_KEY, "extend.lua" after "extend_fence_ttl.lua", 1);
+script!(RENEW_KEY, "renew.lua" after "extend_fence_ttl.lua", 1);
+script!(SHARED_EXTEND_KEY, "shared_extend.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1);
+script!(SHARED_RENEW_KEY, "shared_renew.lua" after "clock.lua" "fence.lua" "queue.lua" "shared.lua", 1);
 
-script!(ENTRY_CLAIM, "entry_claim.lua" after "clock.lua" "entry.lua", 1, true);
-script!(ENTRY_FILL, "entry_fill.lua" after "entry_fill_fast.lua" "clock.lua" "entry.lua", 1, true);
-script!(ENTRY_FILL_MANY, "entry_fill_many.lua" after "clock.lua" "entry.lua", 1, true);
-script!(ENTRY_RENEW, "entry_renew.lua" after "clock.lua" "entry.lua", 1, true);
-script!(ENTRY_ABANDON, "entry_abandon.lua" after "clock.lua" "entry.lua", 1, true);
-script!(ENTRY_DELETE, "entry_delete.lua" after "entry.lua", 1, false);
-script!(ENTRY_DISCARD, "entry_discard.lua" after "entry.lua", 1, true);
-script!(ENTRY_TTL, "entry_ttl.lua" after "entry.lua", 1, true);
-script!(ENTRY_INCREMENT, "entry_increment.lua", 1, false);
-script!(ENTRY_REPLACE, "entry_replace.lua", 1, false);
-script!(TAG_BEGIN, "tag_begin.lua" after "clock.lua" "tag.lua", 1, false);
-script!(TAG_INVALIDATE, "tag_invalidate.lua" after "clock.lua" "tag.lua", 1, false);
+script!(ENTRY_CLAIM, "entry_claim.lua" after "clock.lua" "entry.lua", 1);
+script!(ENTRY_FILL, "entry_fill.lua" after "entry_fill_fast.lua" "clock.lua" "entry.lua", 1);
+script!(ENTRY_FILL_MANY, "entry_fill_many.lua" after "clock.lua" "entry.lua", 1);
+script!(ENTRY_RENEW, "entry_renew.lua" after "clock.lua" "entry.lua", 1);
+script!(ENTRY_ABANDON, "entry_abandon.lua" after "clock.lua" "entry.lua", 1);
+script!(ENTRY_DELETE, "entry_delete.lua" after "entry.lua", 1);
+script!(ENTRY_DISCARD, "entry_discard.lua" after "entry.lua", 1);
+script!(ENTRY_TTL, "entry_ttl.lua" after "entry.lua", 1);
+script!(ENTRY_INCREMENT, "entry_increment.lua", 1);
+script!(ENTRY_REPLACE, "entry_replace.lua", 1);
+script!(TAG_BEGIN, "tag_begin.lua" after "clock.lua" "tag.lua", 1);
+script!(TAG_INVALIDATE, "tag_invalidate.lua" after "clock.lua" "tag.lua", 1);
 
 /// Operations on a lock that have one script for exclusive locks and another for shared ones.
 #[derive(Debug, Clone, Copy)]

@@ -2,9 +2,10 @@
 -- Releases the lock if this token holds it, notes that, and gives the lock to the next waiter.
 -- KEYS: the lock, its fence, its queue, its live clients, the prefix of its channels.
 -- ARGV: the token, PUBLISH or SPUBLISH, the place that is given up or '', the place that is next or '', 'yield' to let earlier
--- waiters go before that one. The last three only if there is such a place.
+-- waiters go before that one, 'pin' if a request with the token may still arrive. The last four only if one is not empty.
 -- Returns 1 if the lock is free or another process has it now, {3, fence} if it went to the place that is next, {2} if this token
--- released it before, {0} if this token does not hold it, and {1, reason} if waiters could not be notified.
+-- released it before, {0} if this token does not hold it, {4} for either of these two, and {1, reason} if waiters could not be
+-- notified.
 local token, withdrawn, place, yields = ARGV[1], ARGV[3] or '', ARGV[4] or '', ARGV[5] == 'yield'
 local holder = redis.call('GET', KEYS[1])
 local last, notes = read_fence(KEYS[2])
@@ -13,6 +14,10 @@ if not last then
 end
 if announced and tonumber(announced) > tonumber(last) then
   last = announced
+end
+local stored, is_forgotten = notes, holder ~= token and may_be_forgotten(notes, token)
+if ARGV[6] == 'pin' then
+  notes = with_pinned_note(notes, token)
 end
 if withdrawn ~= '' then
   leave(KEYS[3], withdrawn)
@@ -26,6 +31,9 @@ if holder ~= token then
   end
   if is_noted(notes, '-', token) then
     -- A repetition after a lost reply.
+    if notes ~= stored then
+      redis.pcall('SET', KEYS[2], last .. notes, 'KEEPTTL')
+    end
     if place ~= '' and holder == read_place(place) then
       return {3, tonumber(last)}
     end
@@ -45,7 +53,7 @@ if holder ~= token then
   if noted.err and not string.find(noted.err, 'OOM', 1, true) then
     return noted
   end
-  return {0}
+  return {is_forgotten and 4 or 0}
 end
 
 redis.call('DEL', KEYS[1])

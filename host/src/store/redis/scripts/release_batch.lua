@@ -13,7 +13,8 @@ for at = 1, count do
   replies[at] = false
   if found[at] == token and #token >= 16 and kept and #kept % 18 == 16 and not string.find(kept, note, 17, true)
     and (no_queues or redis.call('EXISTS', KEYS[2 * count + at]) == 0) then
-    free[#free + 1], fences[at] = KEYS[at], string.sub(kept, 1, 16) .. note .. string.sub(kept, 17, 142)
+    local pinned = #kept > 160 and string.sub(kept, 161) or ''
+    free[#free + 1], fences[at] = KEYS[at], string.sub(kept, 1, 16) .. note .. string.sub(kept, 17, 142) .. pinned
   end
 end
 -- The first write. A server that is out of memory does not refuse this one, and no later one of this script.

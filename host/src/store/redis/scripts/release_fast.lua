@@ -12,7 +12,7 @@ if not ARGV[3] and #ARGV[1] >= 16 then
   local kept, note = found[2], ' -' .. string.sub(ARGV[1], 1, 16)
   -- A token that released the lock before may have it again, through a place that it had left behind. It is noted once.
   if found[1] == ARGV[1] and kept and #kept % 18 == 16 and not string.find(kept, note, 17, true) then
-    local notes = note .. string.sub(kept, 17, 142)
+    local notes = note .. string.sub(kept, 17, 142) .. (#kept > 160 and string.sub(kept, 161) or '')
     -- The first write. A server that is out of memory does not refuse this one, and no later one of this script.
     local first = redis.pcall('ZPOPMIN', KEYS[3])
     local place = first[1]

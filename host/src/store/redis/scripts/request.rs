@@ -1,4 +1,4 @@
-//! Requests to a server: their command, their key, and whether they can be repeated.
+//! Requests to a server: their command, their key, and what they do.
 
 use std::borrow::Cow;
 
@@ -6,7 +6,8 @@ use bytes::Bytes;
 use redis::{Cmd, Value};
 
 use super::entry_script::EntryScript;
-use super::lock_batch::LockBatch;
+use super::lock_batch::{LockBatch, Operation};
+use super::repetition::Repetition;
 use super::{LockScript, Script, time_or_none};
 use crate::clock::Millis;
 use crate::names::{LockKeys, LockMode};
@@ -15,7 +16,7 @@ use crate::store::locks::fence_ttl;
 use crate::store::redis::connection::Effect;
 use crate::store::redis::connection::backlog::Lane;
 use crate::store::redis::connection::request_error::BAD_FENCE;
-use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, Release, Token, WriteCondition};
+use crate::store::{AcquireRequest, Entry, Fingerprint, MAX_HOLDERS, QueueMode, Release, Token};
 
 /// A request. It borrows its parts, so that it can be sent again without a copy.
 #[derive(Debug, Clone, Copy)]
@@ -30,7 +31,7 @@ pub(crate) enum Request<'a> {
     Length(&'a str),
     /// Sets a key, with an optional time to live.
     Set(&'a Entry, Option<Millis>),
-    /// Sets a key that does not exist, for this long. A repetition after a lost reply finds that it exists.
+    /// Sets a key that does not exist, for this long. Its bytes have a claim.
     SetNew(&'a str, &'a Bytes, Millis),
     /// Whether a key exists.
     Exists(&'a str),
@@ -69,12 +70,25 @@ pub(crate) enum Argument<'a> {
     None,
     /// Another token.
     Token(&'a Token),
-    /// A time in milliseconds, or none.
-    Time(Option<Millis>),
+    /// A change of the lease.
+    Lease(LeaseChange),
     /// An acquire: the client, how it queues, and its request.
     Queueing(Waiter<'a>, QueueMode, &'a AcquireRequest),
     /// A release: the client, and which waiter is next.
     Next(Waiter<'a>, Release<'a>),
+}
+
+/// What a request does to a lease. `None` is a lease without an end.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum LeaseChange {
+    /// Makes it last for at least this long.
+    Renew(Option<Millis>),
+    /// The same for a grant, and asks for the fence.
+    Confirm(Option<Millis>),
+    /// Makes it last for exactly this long.
+    Reset(Millis),
+    /// Adds this much.
+    Extend(Millis),
 }
 
 /// What a script needs to put this process into a queue.
@@ -106,6 +120,11 @@ pub(crate) fn share(lock: &LockKeys) -> Cow<'static, str> {
         LockMode::Writer => "w".into(),
         LockMode::Permit { of } => of.to_string().into(),
     }
+}
+
+/// The argument that has a release remembered for longer, if the token needs that.
+pub(crate) fn pin(token: &Token) -> &'static str {
+    if token.has_stray_request() { "pin" } else { "" }
 }
 
 /// Whether an attempt may take a free lock ahead of its waiters.
@@ -165,12 +184,14 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Whether repeating it after a lost reply gives the same reply, and cannot undo what another client has written in between.
-    pub(crate) fn repeatable(&self) -> bool {
+    /// Records on its tokens that a copy of it has had no reply.
+    pub(crate) fn mark_stray(&self) {
         match self {
-            Self::Set(..) | Self::Ready(..) => false,
-            Self::Entry(EntryScript::Fill(fill, _)) => matches!(fill.replaces, WriteCondition::Claimed(_)),
-            _ => self.script().is_none_or(|script| script.repeatable),
+            Self::Run(.., Argument::Token(token))
+            | Self::Run(_, _, token, Argument::Queueing(..) | Argument::Next(..))
+            | Self::AcquireAll { token, .. } => token.mark_stray_request(),
+            Self::Batch(batch) => batch.0.iter().for_each(|request| request.token.mark_stray_request()),
+            _ => {}
         }
     }
 
@@ -178,7 +199,7 @@ impl<'a> Request<'a> {
     pub(crate) fn has_steps(&self) -> bool {
         match self {
             Self::Run(_, lock, _, Argument::Queueing(_, mode, _)) => may_overtake(lock, *mode),
-            Self::Run(script, _, _, Argument::Time(_) | Argument::Next(..) | Argument::Token(_)) => script.keys > 1,
+            Self::Run(script, _, _, Argument::Lease(_) | Argument::Next(..) | Argument::Token(_)) => script.keys > 1,
             Self::AcquireAll { fair, .. } => !fair,
             _ => false,
         }
@@ -187,12 +208,12 @@ impl<'a> Request<'a> {
     /// What it does, as far as it matters when its reply is late.
     pub(crate) fn effect(&self) -> Effect {
         let writes = !self.reads();
-        Effect { writes, can_be_paused: writes || self.script().is_some(), is_repeatable: self.repeatable() }
+        Effect { writes, can_be_paused: writes || self.script().is_some(), is_repeatable: self.repetition() != Repetition::Never }
     }
 
     /// Whether it adds time to a lease or a claim. It waits for the end of a pause of writes, however long that has lasted.
     pub(crate) fn renews(&self) -> bool {
-        matches!(self, Self::Run(.., Argument::Time(_)) | Self::Entry(EntryScript::Renew(_)))
+        matches!(self, Self::Run(.., Argument::Lease(_)) | Self::Entry(EntryScript::Renew(_)))
     }
 
     /// Whether it has the keys of several callers, which only a server with all keys can serve.
@@ -203,7 +224,7 @@ impl<'a> Request<'a> {
     /// Whether this reply says that a lock or a claim has ended. The script has not written anything then, so a replica gives it too.
     pub(crate) fn is_denied_by(&self, reply: &Value) -> bool {
         match (self, reply) {
-            (Self::Run(.., Argument::None | Argument::Time(_)), Value::Int(-2))
+            (Self::Run(.., Argument::None | Argument::Lease(_)), Value::Int(-2))
             | (Self::Entry(EntryScript::Renew(_) | EntryScript::Fill(..)), Value::Int(0)) => true,
             (Self::Run(.., Argument::Token(_)), Value::Array(adopted)) => adopted.is_empty(),
             _ => false,
@@ -228,6 +249,19 @@ impl<'a> Request<'a> {
                 !matches!(script, EntryScript::FillMany(..) | EntryScript::Renew(_) | EntryScript::Abandon(..))
             }
             _ => false,
+        }
+    }
+
+    /// Whether it concerns a lock.
+    pub(crate) fn is_for_lock(&self) -> bool {
+        self.lane().is_none() && !matches!(self, Self::Probe)
+    }
+
+    /// Whether it ends a hold.
+    pub(crate) fn releases(&self) -> bool {
+        match self {
+            Self::Batch(batch) => batch.0.first().is_some_and(|request| matches!(request.operation, Operation::Release)),
+            _ => matches!(self, Self::Run(.., Argument::Next(..))),
         }
     }
 
@@ -393,7 +427,16 @@ fn run(script: &Script, lock: &LockKeys, token: &Token, argument: Argument<'_>) 
         Argument::Token(token) => {
             command.arg(token.as_str());
         }
-        Argument::Time(time) => time_or_none(&mut command, time),
+        Argument::Lease(change) => {
+            let (time, purpose) = match change {
+                LeaseChange::Renew(lease) => (lease, None),
+                LeaseChange::Confirm(lease) => (lease, Some("confirm")),
+                LeaseChange::Reset(lease) => (Some(lease), Some("reset")),
+                LeaseChange::Extend(by) => (Some(by), None),
+            };
+            time_or_none(&mut command, time);
+            command.arg(purpose);
+        }
         Argument::Queueing(waiter, queueing @ QueueMode { joins, fair, .. }, request) => {
             let lease = request.taken(queueing);
             time_or_none(&mut command, lease);
@@ -405,8 +448,9 @@ fn run(script: &Script, lock: &LockKeys, token: &Token, argument: Argument<'_>) 
         }
         Argument::Next(waiter, Release { withdraws, next, yields, .. }) => {
             command.arg(waiter.publish);
-            if !alone || withdraws.is_some() || next.is_some() {
+            if !alone || withdraws.is_some() || next.is_some() || token.has_stray_request() {
                 command.arg(waiter.place(lock, withdraws)).arg(waiter.place(lock, next)).arg(if yields { "yield" } else { "" });
+                command.arg(pin(token));
             }
         }
     }

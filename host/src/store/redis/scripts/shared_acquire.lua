@@ -29,11 +29,12 @@ if not ends then
     return {0, first_end(KEYS[1]), fence}
   end
 end
--- A repetition gets a new fence too, because others may have been given theirs in between.
-fence = next_fence(fence)
+-- A holder keeps its fence, because its guard may have it already.
+local own = ends and tonumber(redis.call('HGET', KEYS[6], member)) or next_fence(fence)
+fence = math.max(fence, own)
 -- Never shorter: this may be a late attempt, after the lock was confirmed or extended.
-set_holder(KEYS[1], KEYS[6], member, math.max(lease_end(lease), ends or 0), fence)
+set_holder(KEYS[1], KEYS[6], member, math.max(lease_end(lease), ends or 0), own)
 leave(KEYS[3], place)
 local given = hand_out(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, fence)
 redis.call('SET', KEYS[2], digits(given) .. notes, 'PX', RETENTION)
-return digits(fence)
+return digits(own)

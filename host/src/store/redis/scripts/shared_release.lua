@@ -2,7 +2,7 @@
 -- Releases this token's share of the lock, notes that, and gives the lock to as many waiters as there is room for.
 -- KEYS and ARGV: all those of release.lua, then the fences of the holders, and the share. The place that is next gets no priority.
 -- Returns the same as release.lua.
-local token, publish, withdrawn, share = ARGV[1], ARGV[2], ARGV[3], ARGV[6]
+local token, publish, withdrawn, share = ARGV[1], ARGV[2], ARGV[3], ARGV[#ARGV]
 local last, notes = read_fence(KEYS[2])
 if not last then
   return notes
@@ -13,6 +13,10 @@ end
 drop_ended(KEYS[1], KEYS[6])
 local held = remove_holder(KEYS[1], KEYS[6], holder(share, token))
 local before = not held and is_noted(notes, '-', token)
+local outcome = held and 1 or before and 2 or may_be_forgotten(notes, token) and 4 or 0
+if ARGV[6] == 'pin' then
+  notes = with_pinned_note(notes, token)
+end
 if not before then
   notes = with_note(notes, held and '-' or '!', token)
 end
@@ -23,4 +27,4 @@ local noted = redis.pcall('SET', KEYS[2], digits(fence) .. notes, 'PX', RETENTIO
 if noted.err and not string.find(noted.err, 'OOM', 1, true) then
   return noted
 end
-return {held and 1 or before and 2 or 0, why}
+return {outcome, why}

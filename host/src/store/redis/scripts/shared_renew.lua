@@ -1,11 +1,13 @@
 -- Uses clock.lua, fence.lua, queue.lua and shared.lua, which run before this.
--- Renews the lease of this token's share of the lock.
+-- Makes the lease of this token's share of the lock last for at least this long.
 -- KEYS: as for shared_acquire.lua, or only the lock if the slot is half moved.
--- ARGV: the token, the lease in ms, or '' for no end, the share.  Returns the same as renew.lua.
-local member = holder(ARGV[3], ARGV[1])
-if not ends_of(KEYS[1], member) then
+-- ARGV: those of renew.lua, then the share.  Returns the same as renew.lua.
+local member = holder(ARGV[#ARGV], ARGV[1])
+local before = ends_of(KEYS[1], member)
+if not before then
   return -2
 end
-local ends = lease_end(ARGV[2])
+local ends = math.max(lease_end(ARGV[2]), ARGV[3] == 'reset' and 0 or before)
 renew_lease(KEYS[1], KEYS[6], member, ends)
-return left_until(ends)
+local fence = ARGV[3] == 'confirm' and redis.pcall('HGET', KEYS[6], member)
+return type(fence) == 'string' and fence or left_until(ends)

@@ -96,21 +96,29 @@ steps.last_fence = on_fence(function(last, notes, token)
   return {last, is_settled(notes, token) and 1 or 0}
 end)
 
--- Stores a new fence, or a given one unless the last is larger. Returns the same as last_fence does afterwards.
+-- Returns a new fence in place of the last one, and stores nothing.
+steps.next_fence = on_fence(function(last, notes, token)
+  return {next_fence(last), is_settled(notes, token) and 1 or 0}
+end)
+
+-- Stores a fence, unless the last is larger. Returns the same as last_fence does afterwards.
 steps.raise_fence = on_fence(function(last, notes, token, lease, given)
-  local fence = given and math.max(last, tonumber(given)) or next_fence(last)
+  local fence = math.max(last, tonumber(given))
   local stored = store_fence(fence, notes, lease)
   return stored.err and stored or {fence, is_settled(notes, token) and 1 or 0}
 end)
 
--- Notes a token with a sign of fence.lua. Returns {last fence, 1 if the token had released the lock before}.
-steps.note = on_fence(function(last, notes, token, sign)
-  if is_noted(notes, '-', token) then
+-- Notes a token with a sign of fence.lua, and with 'pin' for longer.
+-- Returns {last fence, 1 if the token had released the lock before, or 2 if that is no longer known}.
+steps.note = on_fence(function(last, notes, token, sign, pin)
+  local before = is_noted(notes, '-', token) and 1 or may_be_forgotten(notes, token) and 2 or 0
+  local kept = pin == 'pin' and with_pinned_note(notes, token) or notes
+  if before == 1 and kept == notes then
     return {last, 1}
   end
-  local stored = store_fence(last, with_note(notes, sign, token))
+  local stored = store_fence(last, before == 1 and kept or with_note(kept, sign, token))
   -- A server that is out of memory cannot store the note, nor the fence of an attempt that is still in transit.
-  return stored.err and not string.find(stored.err, 'OOM', 1, true) and stored or {last, 0}
+  return stored.err and not string.find(stored.err, 'OOM', 1, true) and stored or {last, before}
 end)
 
 -- Keeps the fence for a lease in ms, or '' for no end.

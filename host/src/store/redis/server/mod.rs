@@ -18,6 +18,7 @@ use super::connection::request_error::RequestError;
 use super::connection::{Connection, Examiner, OpenConnection, Opened, Path, PushHandler};
 use super::metrics;
 use super::sentinel::Sentinels;
+use crate::fallback::Fallback;
 
 mod probes;
 mod state;
@@ -32,8 +33,11 @@ pub(crate) struct Server {
     /// How long a reply may take.
     timeout: Duration,
     authority: Authority,
-    /// One for each [`Path`].
+    /// For the callers, and for renewals.
     requests: [Requests; 2],
+    locks: Connection,
+    /// Whether requests for locks take that connection.
+    are_locks_apart: AtomicBool,
     subscriptions: Connection,
     known: Mutex<Known>,
     /// Whether its condition is another than up. Most requests read only this.
@@ -66,6 +70,8 @@ struct Requests {
 struct Known {
     state: ServerState,
     connections: Vec<Weak<OpenConnection>>,
+    /// Until when locks take the shared connection, because theirs could not be opened.
+    locks_shared_until: Option<Instant>,
 }
 
 impl Server {
@@ -78,6 +84,8 @@ impl Server {
             timeout,
             authority,
             requests: [Path::Shared, Path::Renewals].map(requests),
+            locks: Connection::new(Path::Locks),
+            are_locks_apart: AtomicBool::new(false),
             subscriptions: Connection::new(Path::Shared),
             known: Mutex::default(),
             has_trouble: AtomicBool::new(false),
@@ -98,17 +106,53 @@ impl Server {
 
     /// The connection for requests, if it is open.
     pub(crate) fn open(&self, path: Path) -> Option<Arc<OpenConnection>> {
-        path.of(&self.requests).connection.open()
+        self.connection(path).open()
+    }
+
+    /// A connection for the requests of callers, if one is open.
+    pub(crate) fn open_for_callers(&self) -> Option<Arc<OpenConnection>> {
+        self.open(Path::Shared).or_else(|| self.locks.open())
+    }
+
+    fn connection(&self, path: Path) -> &Connection {
+        if self.is_apart(path) { &self.locks } else { &path.of(&self.requests).connection }
+    }
+
+    fn is_apart(&self, path: Path) -> bool {
+        path == Path::Locks && self.are_locks_apart.load(Ordering::Relaxed)
+    }
+
+    /// Gives locks their own connection if requests for entries are on their way, and returns whether they have it. They keep it,
+    /// so that their requests stay in order.
+    pub(crate) fn keep_locks_apart(&self) -> bool {
+        let Requests { calls, claims, .. } = Path::Shared.of(&self.requests);
+        if !self.is_apart(Path::Locks)
+            && (calls.is_in_use() || claims.is_in_use())
+            && self.known().locks_shared_until < Some(Instant::now())
+        {
+            self.are_locks_apart.store(true, Ordering::Relaxed);
+        }
+        self.is_apart(Path::Locks)
     }
 
     /// The number of the connection that a request sent now would use.
     pub(crate) fn number(&self, path: Path) -> u64 {
-        path.of(&self.requests).connection.number()
+        self.connection(path).number()
     }
 
     /// The connection for requests, opened if needed.
     pub(crate) async fn connect(self: &Arc<Self>, path: Path, deadline: Instant) -> Opened {
-        self.connect_by(&path.of(&self.requests).connection, None, deadline).await
+        if self.is_apart(path) && self.open(Path::Shared).is_some() {
+            // A server can serve open connections and refuse new ones. An attempt that is only slow continues.
+            match self.connect_by(&self.locks, None, deadline.min(Instant::now() + self.timeout / 4)).await {
+                Ok(live) => return Ok(live),
+                Err(fault) => tracing::debug!(%fault, "no connection for locks yet: using the shared one"),
+            }
+            Fallback::SharedLockRequest.count();
+            self.known().locks_shared_until = Some(Instant::now() + self.timeout);
+            self.are_locks_apart.store(false, Ordering::Relaxed);
+        }
+        self.connect_by(self.connection(path), None, deadline).await
     }
 
     /// The connection for subscriptions, opened if needed. A new one gives its messages to `on_push`.
@@ -134,8 +178,8 @@ impl Server {
         };
         let listens = purpose.on_push.is_some();
         let live = OpenConnection::new(self.connector.connect(&Purpose { preferred, ..purpose }).await?, number, self.timeout);
-        let has_primary = self.open(Path::Shared).is_some_and(|shared| !shared.identity().is_replica);
-        let arrival = self.change(|Known { state, connections }| {
+        let has_primary = self.open_for_callers().is_some_and(|shared| !shared.identity().is_replica);
+        let arrival = self.change(|Known { state, connections, .. }| {
             let arrival = state.connected(attempt, live.identity(), has_primary, Instant::now());
             if arrival == Arrival::Moved {
                 // What the former server has yet to say must not grant or end a lock.

@@ -1,7 +1,7 @@
 //! Finds out whether a lock has arrived at the replicas of a server.
 //!
 //! A poll asks the primary and the replicas at the same time. The primary says where its stream of writes stands, and who follows
-//! it. A replica says where it stands in which stream, and what it has of the lock.
+//! it. A replica says what it has of the lock. Unless the token is new and proves itself, it also says where it stands in which stream.
 //!
 //! Each replica has a connection that stays open; in a cluster, one that allows reads from a replica. A replica that cannot be
 //! asked, or no longer serves the key, counts as one that does not have the lock, and the list of replicas is refreshed.
@@ -25,8 +25,8 @@ use crate::clock::after;
 use crate::error::{Error, Unavailable};
 use crate::names::LockKeys;
 use crate::store::address::Endpoint;
-use crate::store::redis::connection::request_error::{RequestError, lines, unexpected_reply};
-use crate::store::redis::connection::{OpenConnection, Opened};
+use crate::store::redis::connection::request_error::{RequestError, lines};
+use crate::store::redis::connection::{OpenConnection, Opened, Path};
 use crate::store::redis::server::Server;
 use crate::store::{ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
 
@@ -58,6 +58,9 @@ impl RedisReplicas {
 impl Replicas for RedisReplicas {
     fn route(&self, lock: &LockKeys) -> Route {
         let (primary, path) = (self.topology.owner(lock.key()), self.topology.path());
+        if path == Path::Locks {
+            primary.keep_locks_apart();
+        }
         // The list then travels at the same time as the request.
         let is_due = !matches!(self.topology.replica_set(lock.key()), Some(Ok(set)) if !set.is_due(Instant::now()));
         if is_due && primary.open(path).is_some() && Handle::try_current().is_ok() {
@@ -73,9 +76,6 @@ impl Replicas for RedisReplicas {
         ends: Option<Instant>,
         route: Route,
     ) -> Box<dyn ReplicaPoll + 'a> {
-        let mut question = redis::pipe();
-        // The place in the stream comes first, so that the lock is at least as new.
-        question.cmd("INFO").arg("replication").cmd("GET").arg(lock.key()).cmd("PTTL").arg(lock.key());
         Box::new(Poll {
             replicas: self,
             lock,
@@ -84,7 +84,7 @@ impl Replicas for RedisReplicas {
             ends,
             begun: Instant::now(),
             prepared: None,
-            question: Arc::new(question),
+            route_connection: connection_of(&self.topology, lock, route),
             route,
             primary: PolledPrimary::default(),
             seen: Vec::new(),
@@ -104,9 +104,9 @@ struct Poll<'a> {
     begun: Instant,
     /// When the last list or connection came that the poll had to wait for.
     prepared: Option<Instant>,
-    question: Arc<Pipeline>,
     /// The connection to the primary that the request used. After it is lost, the next one may lead to another server.
     route: Route,
+    route_connection: Option<Arc<OpenConnection>>,
     primary: PolledPrimary,
     seen: Vec<PolledReplica>,
     answers: FuturesUnordered<BoxFuture<'static, Answer>>,
@@ -148,7 +148,8 @@ enum State {
 struct Shown {
     /// The connection, which knows who the server is.
     live: Arc<OpenConnection>,
-    replication: Replication,
+    /// `None` if it was not asked, because it can have the token only from the primary.
+    replication: Option<Replication>,
     holder: Option<Vec<u8>>,
     /// The lock ends there within this range, because the server read its clock between the question and the answer. `None` if it
     /// never ends.
@@ -164,6 +165,14 @@ enum Answer {
 impl ReplicaPoll for Poll<'_> {
     fn token_is_new(&mut self) {
         self.token_is_new = true;
+    }
+
+    fn ask_ahead(&mut self) {
+        self.ask_primary(false, self.begun);
+        // Polling sends the question.
+        if let Some(Some(answer)) = self.answers.next().now_or_never() {
+            self.take(answer);
+        }
     }
 
     fn ask(&mut self, doubtful: bool) {
@@ -228,8 +237,7 @@ impl Poll<'_> {
 
     /// The connection that the request used, unless it is lost.
     fn primary_connection(&self) -> Option<Arc<OpenConnection>> {
-        let topology = &self.replicas.topology;
-        topology.owner(self.lock.key()).open(topology.path()).filter(|live| Route(live.number()) == self.route)
+        connection_of(&self.replicas.topology, self.lock, self.route)
     }
 
     fn statement(&self) -> Option<&Statement> {
@@ -279,7 +287,14 @@ impl Poll<'_> {
     }
 
     fn ask_replica(&self, server: Arc<Server>, live: Arc<OpenConnection>) -> State {
-        let (question, timeout) = (Arc::clone(&self.question), self.replicas.timeout);
+        let (mut question, timeout) = (Pipeline::with_capacity(3), self.replicas.timeout);
+        let is_another =
+            self.route_connection.as_ref().is_some_and(|primary| primary.identity().is_another_process(live.identity()));
+        if !(self.token_is_new && is_another && live.identity().is_replica) {
+            // The place in the stream comes first, so that the lock is at least as new.
+            question.cmd("INFO").arg("replication");
+        }
+        question.get(self.lock.key()).pttl(self.lock.key());
         self.answers.push(async move { Answer::Replica(server, ask_replica(live, &question, timeout).await) }.boxed());
         State::Asked
     }
@@ -323,7 +338,10 @@ impl Poll<'_> {
     fn may_hold(&self, shown: &Shown) -> bool {
         let has_request = |Statement { replication: primary, .. }: &Statement| {
             // The remaining time cannot prove that a renewal has arrived, because it depends on the replica's clock.
-            shown.replication.is_replica_of(primary) && (self.token_is_new || shown.replication.offset >= primary.offset)
+            shown
+                .replication
+                .as_ref()
+                .is_none_or(|own| own.is_replica_of(primary) && (self.token_is_new || own.offset >= primary.offset))
         };
         let lasts = |there: &RangeInclusive<Instant>| {
             self.ends.is_some_and(|ends| {
@@ -371,7 +389,7 @@ impl Poll<'_> {
         }
         let is_primary = |address: &Endpoint| {
             let seen = self.seen.iter().find(|seen| seen.server.connector().endpoint() == Some(address));
-            seen.and_then(PolledReplica::shown).is_some_and(|shown| shown.replication.is(primary))
+            seen.and_then(PolledReplica::shown).and_then(|shown| shown.replication.as_ref()).is_some_and(|own| own.is(primary))
         };
         let holding = self.holders().count();
         let replicas = set.source.count(set.replicas.len(), &primary.following, nodes.as_deref(), is_primary).max(holding);
@@ -398,6 +416,10 @@ impl Drop for Poll<'_> {
     }
 }
 
+fn connection_of(topology: &Topology, lock: &LockKeys, route: Route) -> Option<Arc<OpenConnection>> {
+    topology.owner(lock.key()).open(topology.path()).filter(|live| Route(live.number()) == route)
+}
+
 async fn ask_primary(live: &OpenConnection, with_nodes: bool, deadline: Instant) -> Result<Statement, RequestError> {
     let mut question = redis::pipe();
     question.cmd("INFO").arg("replication");
@@ -414,15 +436,14 @@ async fn ask_primary(live: &OpenConnection, with_nodes: bool, deadline: Instant)
 
 async fn ask_replica(live: Arc<OpenConnection>, question: &Pipeline, timeout: Duration) -> Result<Shown, RequestError> {
     let asked = Instant::now();
-    let replies = live.send_all(question, after(asked, timeout)).await?;
-    let (replication, holder, left) = match <[Value; 3]>::try_from(replies) {
-        Ok([_, Value::ServerError(error), _] | [_, _, Value::ServerError(error)]) => return Err(RequestError::Answer(error)),
-        Ok([replication, Value::BulkString(holder), Value::Int(left @ -1..)]) => (replication, Some(holder), left),
-        Ok([replication, ..]) => (replication, None, 0),
-        Err(replies) => return Err(unexpected_reply("three replies", &Value::Array(replies))),
+    let mut replies = live.send_all(question, after(asked, timeout)).await?;
+    let (holder, left) = match (replies.pop(), replies.pop()) {
+        (_, Some(Value::ServerError(error))) | (Some(Value::ServerError(error)), _) => return Err(RequestError::Answer(error)),
+        (Some(Value::Int(left @ -1..)), Some(Value::BulkString(holder))) => (Some(holder), left),
+        _ => (None, 0),
     };
     let ends = u64::try_from(left).ok().map(Duration::from_millis).map(|left| after(asked, left)..=after(Instant::now(), left));
-    Ok(Shown { live, replication: Replication::read(&replication)?, holder, ends })
+    Ok(Shown { live, replication: replies.first().map(Replication::read).transpose()?, holder, ends })
 }
 
 /// A temporary error does not count yet.

@@ -226,7 +226,7 @@ impl SlotMap {
         let endpoint = server.connector().endpoint();
         let is_replica = || self.replicas().iter().any(|replica| replica.connector().endpoint() == endpoint);
         now.saturating_duration_since(last) < IMPORTED
-            && [Path::Shared, Path::Renewals].iter().any(|path| server.open(*path).is_some())
+            && [Path::Shared, Path::Locks, Path::Renewals].iter().any(|path| server.open(*path).is_some())
             && !is_replica()
     }
 

@@ -1,0 +1,56 @@
+//! Locks of a process whose link is full of values, or slow.
+
+use bellwether::store::Entry;
+use bellwether_tests::Proxy;
+use tokio::task::JoinSet;
+
+use super::*;
+
+async fn behind_proxy() -> (Server, Proxy, Arc<dyn Store>) {
+    let server = Server::start().unwrap();
+    let proxy = Proxy::start(server.port()).unwrap();
+    let store = StoreBuilder::new(format!("redis://127.0.0.1:{}", proxy.port())).open().await.unwrap();
+    (server, proxy, store)
+}
+
+/// Sends ten values a second.
+async fn upload(proxy: &Proxy, store: &Arc<dyn Store>, values: usize) -> JoinSet<()> {
+    proxy.throttle(200_000);
+    let entries: Vec<_> = (1..=values).map(|key| Entry { key: key.to_string(), bytes: vec![7; 20_000].into() }).collect();
+    let (store, mut uploads, before) = (Arc::clone(store), JoinSet::new(), proxy.bytes_sent());
+    uploads.spawn(async move { store.set_many(&entries, None).await.unwrap() });
+    while proxy.bytes_sent() < before + 10_000 {
+        tokio::time::sleep(MS).await;
+    }
+    uploads
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lock_requests_do_not_wait_behind_values() {
+    let (server, proxy, store) = behind_proxy().await;
+    let _uploads = upload(&proxy, &store, 150).await;
+    Locks::new(store).lock("lock").acquire().await.unwrap().release().await.unwrap();
+    assert!(!server.command::<bool>(&["EXISTS", "150"]).unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wait_ends_one_timeout_after_its_limit_even_behind_values() {
+    let (_server, proxy, store) = behind_proxy().await;
+    // No further connection can be opened.
+    proxy.lead_to(0);
+    let (_uploads, locks, began) = (upload(&proxy, &store, 150).await, Locks::new(store), std::time::Instant::now());
+    let (one, other, several) = (locks.lock("a"), locks.write_lock("b"), locks.multi_lock(["c", "d"]));
+    let (one, other, several) = tokio::join!(one.acquire_within(200 * MS), other.try_acquire(), several.acquire_within(200 * MS));
+    assert!([one.unwrap_err(), other.unwrap_err(), several.unwrap_err()].iter().all(bellwether::Error::is_transient));
+    assert!(began.elapsed() < 4 * SECOND, "{:?}", began.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn release_does_not_overtake_an_abandoned_write() {
+    let (server, proxy, store) = behind_proxy().await;
+    let mut uploads = upload(&proxy, &store, 20).await;
+    let guard = Locks::new(store).lock("lock").acquire().await.unwrap();
+    uploads.shutdown().await;
+    guard.release().await.unwrap();
+    assert!(server.command::<bool>(&["EXISTS", "20"]).unwrap());
+}
