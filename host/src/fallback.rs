@@ -18,6 +18,7 @@ pub(crate) enum Fallback {
     /// A renewal used the shared connection, because the separate ones did not work.
     SharedRenewal,
     /// Requests for locks stayed on the shared connection, because theirs could not be opened.
+    #[cfg(feature = "redis")]
     SharedLockRequest,
     /// A connection logged in with earlier credentials, because their source was slow or failed.
     #[cfg(feature = "redis")]
@@ -46,6 +47,7 @@ impl Fallback {
             #[cfg(feature = "redis")]
             Self::Resubscribe => "resubscribe",
             Self::SharedRenewal => "shared_renewal",
+            #[cfg(feature = "redis")]
             Self::SharedLockRequest => "shared_lock_request",
             #[cfg(feature = "redis")]
             Self::LastCredentials => "last_credentials",

@@ -1,8 +1,7 @@
 //! Acquires a lock: with one attempt at the store, and then as a waiter in the queue.
 
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
@@ -14,6 +13,7 @@ use super::lease::Lease;
 use super::lease::held::HeldState;
 use super::options::HandoffLease;
 use super::quorum::{ConfirmTarget, ConfirmTime, EarlyPoll, confirm, route};
+use super::time_limit::TimeLimit;
 use super::wait_queue::{DirectAttempt, TokenInUse, WaiterHandle, Wakeup};
 use super::{Lock, metrics, runtime};
 use crate::backoff::{back_off, random};
@@ -24,13 +24,14 @@ use crate::store::{AcquireRequest, Attempt, QueueMode, Renewal, Route, Token};
 
 /// Acquires the lock; see [`Lock::acquire`]. The futures that a free lock does not need are boxed, to keep this one small.
 pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Error> {
-    let deadline = wait.deadline(Instant::now());
+    let store = lock.shared.queues.store();
+    let limit = &TimeLimit::new(wait, store, Instant::now());
     let mut failures = 0;
     loop {
         let token = Token::of(&lock.holder)?;
         let mut pending = PendingAcquire::new(lock, token.clone())?;
         pending.quorum_token = lock.options.quorum.map(|_| &token);
-        let Some((fence, lease)) = within_limit(lock, wait, deadline, pin!(pending.obtain(wait, deadline))).await? else {
+        let Some((fence, lease)) = limit.bound(store, pin!(pending.obtain(limit))).await? else {
             return Ok(None);
         };
         if lock.options.quorum.is_none() {
@@ -38,13 +39,13 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
         }
         // Replicas can take long, and the queue does not know that they are asked.
         let _shown_while_waiting = lock.retry_error.set(no_quorum(lock));
-        let confirmed = Box::pin(pending.reach_quorum(wait, deadline, fence, lease)).await;
+        let confirmed = limit.for_replicas().bound(store, Box::pin(pending.reach_quorum(limit, fence, lease)).as_mut()).await;
         if let Ok(Some((fence, lease))) = confirmed {
             return Ok(pending.into_guard(fence, lease));
         }
         // Not in the background: after an error, this process may be about to end.
-        let _ = within_limit(lock, wait, deadline, Box::pin(pending.release_now().map(Ok)).as_mut()).await;
-        let is_over = is_over(wait, deadline);
+        let _ = limit.bound(store, Box::pin(pending.release_now().map(Ok)).as_mut()).await;
+        let is_over = limit.is_over();
         match confirmed {
             Err(error) if is_over || !may_pass(&error) => return Err(error),
             Ok(_) if is_over => return Ok(None),
@@ -52,42 +53,13 @@ pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Er
         }
         failures += 1;
         let pause = after(Instant::now(), back_off(failures, random()));
-        sleep_until(deadline.map_or(pause, |deadline| deadline.min(pause))).await;
-    }
-}
-
-/// Ends the requests of an acquire one time-out of the store after its limit. They can wait behind others for much longer.
-pub(super) async fn within_limit<T>(
-    lock: &Lock,
-    wait: Wait,
-    deadline: Option<Instant>,
-    mut requests: Pin<&mut impl Future<Output = Result<T, Error>>>,
-) -> Result<T, Error> {
-    /// The store's own error for the first request comes within this time after its time-out, and says more.
-    const MOMENT: Duration = Duration::from_millis(100);
-    let store = lock.shared.queues.store();
-    let Some(timeout) = store.response_timeout().filter(|_| wait != Wait::Forever) else { return requests.await };
-    let earliest = after(Instant::now(), MOMENT);
-    let mut limit = after(deadline.map_or(earliest, |deadline| deadline.max(earliest)), timeout);
-    loop {
-        match timeout_at(limit, requests.as_mut()).await {
-            Ok(outcome) => return outcome,
-            // This process was late itself, so the store has not had its time.
-            Err(_) if limit.elapsed() > MOMENT => limit = after(Instant::now(), limit.elapsed().min(timeout)),
-            Err(_) => {
-                return Err(Unavailable { store: store.address().to_owned(), why: UnavailableReason::TimedOut(timeout) }.into());
-            }
-        }
+        sleep_until(limit.deadline.map_or(pause, |deadline| deadline.min(pause))).await;
     }
 }
 
 /// Whether a wait continues after this error. A full store has room again when entries or leases expire.
 pub(super) fn may_pass(error: &Error) -> bool {
     error.is_transient() || matches!(error, Error::Limit(Limit::StoreFull { .. }))
-}
-
-pub(super) fn is_over(wait: Wait, deadline: Option<Instant>) -> bool {
-    wait == Wait::None || deadline.is_some_and(|deadline| deadline <= Instant::now())
 }
 
 /// Takes over the lock that `old` holds; see [`Lock::adopt`].
@@ -101,7 +73,8 @@ pub(super) async fn adopt(lock: &Lock, old: &Token) -> Result<Guard, Error> {
     let Some(adopted) = answer? else { return Err(gone(lock)) };
     lock.shared.queues.mark_held(&lock.keys, &new);
     let lease = Lease::new(lock.options.lease, adopted.lease_left, pending.sent, Instant::now());
-    let confirmed = pending.confirm_with_replicas(Wait::None, None, lease).await;
+    let confirmed =
+        pending.confirm_with_replicas(&TimeLimit::new(Wait::None, lock.shared.queues.store(), Instant::now()), lease).await;
     let Ok(Some(lease)) = confirmed else {
         pending.release_now().await;
         confirmed?;
@@ -172,34 +145,32 @@ impl<'a> PendingAcquire<'a> {
     }
 
     /// Gets the lock from the store; `None` if the time is up before.
-    pub(super) async fn obtain(&mut self, wait: Wait, deadline: Option<Instant>) -> Result<Option<(u64, Lease)>, Error> {
-        match self.take(wait, deadline).await? {
-            // A slow answer has used up too much of the lease. Another attempt starts it again.
-            Some((_, lease)) if lease.is_confirmed() && lease.has_used(3, Instant::now()) => {
-                Box::pin(self.take(wait, deadline)).await
-            }
+    pub(super) async fn obtain(&mut self, limit: &TimeLimit) -> Result<Option<(u64, Lease)>, Error> {
+        match self.take(limit).await? {
+            // Another attempt starts the lease again.
+            Some((_, lease)) if limit.asks_again(&lease, Instant::now()) => Box::pin(self.take(limit)).await,
             taken => Ok(taken),
         }
     }
 
-    async fn take(&mut self, wait: Wait, deadline: Option<Instant>) -> Result<Option<(u64, Lease)>, Error> {
+    async fn take(&mut self, limit: &TimeLimit) -> Result<Option<(u64, Lease)>, Error> {
         let lock = self.lock;
         // The token may already hold the lock.
-        let mut must_ask = wait == Wait::None || self.uncertain;
+        let mut must_ask = limit.wait == Wait::None || self.uncertain;
         loop {
             let mut queueing = QueueMode { joins: false, fair: lock.options.fair, brief: false };
             let direct = lock.shared.queues.begin_attempt(&lock.keys, self.token()?, lock.options.places, must_ask);
             if let Some(direct) = &direct {
-                queueing.joins = direct.joins && wait != Wait::None;
+                queueing.joins = direct.joins && limit.wait != Wait::None;
                 match self.attempt(direct, queueing).await {
                     Ok(Attempt::Acquired { fence }) => return Ok(Some((fence, self.full_lease(Instant::now())))),
-                    Ok(Attempt::Busy { .. }) if is_over(wait, deadline) => return Ok(None),
+                    Ok(Attempt::Busy { .. }) if limit.is_over() => return Ok(None),
                     Ok(Attempt::Busy { .. }) => {}
-                    Err(error) if may_pass(&error) && !is_over(wait, deadline) => direct.record_failure(&error),
+                    Err(error) if may_pass(&error) && !limit.is_over() => direct.record_failure(&error),
                     Err(error) => return Err(error),
                 }
             }
-            match Box::pin(self.wait_for_turn(direct, queueing, deadline)).await {
+            match Box::pin(self.wait_for_turn(direct, queueing, limit.deadline)).await {
                 Some(Wakeup::Granted { fence, sent, left }) => {
                     let now = Instant::now();
                     if let Some(lease) = self.lease_of_full_grant(fence, now) {
@@ -213,7 +184,7 @@ impl<'a> PendingAcquire<'a> {
                         }
                         match self.confirm_grant().await {
                             Ok(Some(confirmed)) => return Ok(Some(confirmed)),
-                            Err(error) if !may_pass(&error) || is_over(wait, deadline) => return Err(error),
+                            Err(error) if !may_pass(&error) || limit.is_over() => return Err(error),
                             // Asks again with the same token. It may still hold the lock, and otherwise joins the queue again.
                             Ok(None) | Err(_) => {}
                         }
@@ -329,23 +300,13 @@ impl<'a> PendingAcquire<'a> {
 
     /// The fence, and the lease that enough replicas have. `None` unless more than half of it is left: replicas that take longer
     /// could not confirm a renewal in time either.
-    async fn reach_quorum(
-        &mut self,
-        wait: Wait,
-        deadline: Option<Instant>,
-        fence: u64,
-        lease: Lease,
-    ) -> Result<Option<(u64, Lease)>, Error> {
-        let confirmed = self.confirm_with_replicas(wait, deadline, lease).await?;
-        if confirmed.is_none_or(|lease| !lease.has_used(3, Instant::now())) {
-            return Ok(confirmed.map(|lease| (fence, lease)));
+    async fn reach_quorum(&mut self, limit: &TimeLimit, fence: u64, lease: Lease) -> Result<Option<(u64, Lease)>, Error> {
+        let (lock, mut fence, mut confirmed) = (self.lock, fence, self.confirm_with_replicas(limit, lease).await?);
+        // They may have been slow only once, as while connections were opened.
+        if confirmed.is_some_and(|lease| limit.asks_again(&lease, Instant::now()) || lease.has_used(2, Instant::now())) {
+            let Some((again, lease)) = Box::pin(self.take(limit)).await? else { return Ok(None) };
+            (fence, confirmed) = (again, self.confirm_with_replicas(limit, lease).await?);
         }
-        // They may have been slow only once.
-        let lock = self.lock;
-        let Some((fence, lease)) = within_limit(lock, wait, deadline, Box::pin(self.take(wait, deadline)).as_mut()).await? else {
-            return Ok(None);
-        };
-        let confirmed = self.confirm_with_replicas(wait, deadline, lease).await?;
         if confirmed.is_some_and(|lease| lease.has_used(2, Instant::now())) {
             metrics::no_quorum();
             tracing::warn!(
@@ -359,13 +320,8 @@ impl<'a> PendingAcquire<'a> {
     }
 
     /// The lease that enough replicas have; `None` if too few hold the lock in time. A lock that is not of kind quorum keeps its lease.
-    async fn confirm_with_replicas(
-        &mut self,
-        wait: Wait,
-        deadline: Option<Instant>,
-        lease: Lease,
-    ) -> Result<Option<Lease>, Error> {
-        let time = ConfirmTime::new(wait, deadline, lease.ends(), Instant::now());
+    async fn confirm_with_replicas(&mut self, limit: &TimeLimit, lease: Lease) -> Result<Option<Lease>, Error> {
+        let time = ConfirmTime::new(limit.wait, limit.deadline, lease.ends(), Instant::now());
         let seen = confirm(self.confirm_target(), &self.token()?, lease.ends(), time, self.early_poll.take()).await?;
         if seen.is_none() {
             metrics::no_quorum();

@@ -17,7 +17,7 @@ use crate::backoff::{back_off, random};
 use crate::clock::{Millis, after};
 use crate::error::{Error, UnavailableReason};
 use crate::names::{LockKeys, LockMode, LockType, Prefix};
-use crate::store::{AcquireRequest, ReleaseOutcome, Token};
+use crate::store::{AcquireRequest, ReleaseOutcome, Token, is_forgotten_release};
 
 /// The tasks under way.
 #[derive(Debug)]
@@ -165,6 +165,7 @@ async fn retry_release(queues: &WaitQueues, pending: &PendingRelease, until: Ins
             release_and_hand_off(queues, &pending.lock, &pending.token, pending.withdraws.as_ref()).await
         };
         match released {
+            Err(error) if is_forgotten_release(&error) => return Ok(ReleaseOutcome::NotHeld),
             Err(error) if may_change(&error) => {
                 failures += 1;
                 let next = after(Instant::now(), back_off(failures, random()));

@@ -162,12 +162,12 @@ impl Guard {
     /// [`Error::NotHeld`] if the lock was lost or released before; [`Error::Unavailable`] if the store cannot be reached.
     pub async fn release(&self) -> Result<(), Error> {
         let held = &self.held;
-        let may_have_gap = held.may_have_gap(&held.lease()?, Instant::now());
         let hold_span = held.give_up(LossReason::Released)?;
         let _unless_settled = ReleaseOnDrop { held };
         let span = tracing::debug_span!(parent: &hold_span, "release", lock = self.name(), fence = self.fence());
+        let has_gap = held.has_gap(held.shared.queues.store()).await?;
         match release_and_hand_off(&held.shared.queues, &held.lock, &held.token, None).instrument(span).await? {
-            ReleaseOutcome::Now | ReleaseOutcome::Passed { .. } | ReleaseOutcome::Before if !may_have_gap => {
+            ReleaseOutcome::Now | ReleaseOutcome::Passed { .. } | ReleaseOutcome::Before if !has_gap => {
                 held.mark_released();
                 Ok(())
             }
@@ -226,7 +226,7 @@ impl Guard {
         let store = self.held.lease_store().await;
         let sent = Instant::now();
         let status = store.holding(&self.held.lock, &self.held.token).await?;
-        self.held.record_query(status, sent)
+        self.held.record_query(self.held.unless_gap(store, status).await?, sent)
     }
 }
 

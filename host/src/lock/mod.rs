@@ -81,6 +81,7 @@ mod owner;
 mod quorum;
 #[cfg(test)]
 mod tests;
+mod time_limit;
 mod wait_queue;
 mod wait_reason;
 

@@ -10,12 +10,13 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-use super::acquire::{PendingAcquire, is_over, may_pass, within_limit};
+use super::acquire::{PendingAcquire, may_pass};
 use super::guard::while_not_lost;
 use super::lease::Lease;
 use super::lease::held::HeldState;
 use super::long_wait::LockWaiter;
 use super::options::{HandoffLease, ValidatedOptions};
+use super::time_limit::TimeLimit;
 use super::wait_queue::TokenInUse;
 use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, WaitReason, metrics, runtime};
 use crate::backoff::{back_off, random};
@@ -88,9 +89,10 @@ impl MultiLock {
         let (tenant, lock) = (first.owner.label(), first.name());
         let span = tracing::debug_span!("acquire", tenant, lock, "type" = labels.lock_type(), kind = labels.kind(), names);
         let waiting = metrics::AcquireTimer::begin(labels);
-        let deadline = wait.deadline(Instant::now());
-        let acquire = pin!(acquire(&self.locks, wait, deadline).instrument(span));
-        let acquire = pin!(within_limit(first, wait, deadline, acquire));
+        let store = first.shared.queues.store();
+        let limit = &TimeLimit::new(wait, store, Instant::now());
+        let acquire = pin!(acquire(&self.locks, limit).instrument(span));
+        let acquire = pin!(limit.bound(store, acquire));
         let outcome = first.owner.while_open(pin!(watch(LockWaiter { first, others }, waiting.began(), acquire))).await;
         waiting.end(&outcome);
         outcome
@@ -215,28 +217,28 @@ impl MultiGuard {
 }
 
 /// Acquires all locks; see [`MultiLock::acquire`].
-async fn acquire(locks: &[Lock], wait: Wait, deadline: Option<Instant>) -> Result<Option<MultiGuard>, Error> {
+async fn acquire(locks: &[Lock], limit: &TimeLimit) -> Result<Option<MultiGuard>, Error> {
     // The locks that it has must not end while it waits for the others.
     let renewed: Vec<_> = locks.iter().map(renewed).collect();
     loop {
         let mut pending = PendingAcquireAll::new(locks, &renewed)?;
-        match pending.acquire_all().await {
+        match pending.acquire_all(limit).await {
             Ok(Some((fence, lease))) => return Ok(Some(pending.into_guard(fence, lease))),
-            Ok(None) if is_over(wait, deadline) => return Ok(None),
-            Err(error) if !may_pass(&error) || is_over(wait, deadline) => return Err(error),
+            Ok(None) if limit.is_over() => return Ok(None),
+            Err(error) if !may_pass(&error) || limit.is_over() => return Err(error),
             Ok(None) | Err(_) => {}
         }
-        if !pending.acquire_each(wait, deadline).await? {
+        if !pending.acquire_each(limit).await? {
             return Ok(None);
         }
         let mut failures = 0;
         loop {
-            match pending.acquire_all().await {
+            match pending.acquire_all(limit).await {
                 Ok(Some((fence, lease))) => return Ok(Some(pending.into_guard(fence, lease))),
-                Ok(None) if is_over(wait, deadline) => return Ok(None),
+                Ok(None) if limit.is_over() => return Ok(None),
                 // One was lost meanwhile. So it starts again, with a token that was not released yet.
                 Ok(None) => break,
-                Err(error) if is_over(wait, deadline) => return Err(error),
+                Err(error) if limit.is_over() => return Err(error),
                 // The token of a lock that was broken cannot be used again.
                 Err(error) if !may_pass(&error) => {
                     if !pending.has_lost_one().await {
@@ -248,7 +250,7 @@ async fn acquire(locks: &[Lock], wait: Wait, deadline: Option<Instant>) -> Resul
                     let _shown_while_waiting = locks.first().map(|lock| lock.retry_error.set(error));
                     failures += 1;
                     let next = after(Instant::now(), back_off(failures, random()));
-                    sleep_until(deadline.map_or(next, |deadline| deadline.min(next))).await;
+                    sleep_until(limit.deadline.map_or(next, |deadline| deadline.min(next))).await;
                 }
             }
         }
@@ -300,10 +302,10 @@ impl<'a> PendingAcquireAll<'a> {
     }
 
     /// Acquires all locks in one step; `None` if others hold one.
-    async fn acquire_all(&mut self) -> Result<Option<(u64, Lease)>, Error> {
+    async fn acquire_all(&mut self, limit: &TimeLimit) -> Result<Option<(u64, Lease)>, Error> {
         match self.attempt_all().await? {
             // As in `PendingAcquire::obtain`.
-            Some((_, lease)) if lease.has_used(3, Instant::now()) => self.attempt_all().await,
+            Some((_, lease)) if limit.asks_again(&lease, Instant::now()) => self.attempt_all().await,
             taken => Ok(taken),
         }
     }
@@ -326,9 +328,9 @@ impl<'a> PendingAcquireAll<'a> {
     }
 
     /// Acquires one lock after the other, and waits for each. False if the time is up before it has all.
-    async fn acquire_each(&mut self, wait: Wait, deadline: Option<Instant>) -> Result<bool, Error> {
+    async fn acquire_each(&mut self, limit: &TimeLimit) -> Result<bool, Error> {
         while let Some(pending) = self.remaining.front_mut() {
-            let Some((fence, lease)) = pending.obtain(wait, deadline).await? else { return Ok(false) };
+            let Some((fence, lease)) = pending.obtain(limit).await? else { return Ok(false) };
             self.held.extend(self.remaining.pop_front().and_then(|pending| pending.into_guard(fence, lease)));
         }
         Ok(true)

@@ -163,7 +163,7 @@ pub(super) enum RenewalWaiter {
 }
 
 /// How long replicas have for their answers, however short the wait is. They nearly always take one round trip.
-const FOR_REPLICAS: Duration = Duration::from_secs(1);
+pub(super) const FOR_REPLICAS: Duration = Duration::from_secs(1);
 
 impl ConfirmTime {
     /// The time for a wait that ends at `deadline`, and a lease that ends at `ends`. What the caller does not wait for takes only a

@@ -290,6 +290,15 @@ pub(super) fn already_released(store: &str) -> Error {
     Unavailable { store: store.to_owned(), why: UnavailableReason::Failed(why.into()) }.into()
 }
 
+/// Why a release can fail although the token no longer holds the lock.
+pub(super) const FORGOTTEN_RELEASE: &str =
+    "the lock is released, but a reply was lost, so it is not known whether it was held until then";
+
+/// Whether a release has failed for that reason, so that another one would change nothing.
+pub(crate) fn is_forgotten_release(error: &Error) -> bool {
+    matches!(error, Error::Unavailable(Unavailable { why: UnavailableReason::Disconnected(why), .. }) if why == FORGOTTEN_RELEASE)
+}
+
 /// Refuses the hand-over of a lock that can have several holders.
 pub(crate) fn check_adoptable(lock: &LockKeys) -> Result<(), Error> {
     if lock.share().is_alone() {

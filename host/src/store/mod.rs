@@ -49,10 +49,10 @@ pub use entries::{
 };
 pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, MAX_HOLDERS, TimedLockInfo};
 use locks::already_released;
-pub(crate) use locks::check_adoptable;
 pub use locks::{
     AcquireRequest, Adopted, Attempt, AttemptAll, LeaseStatus, LockStore, QueueMode, Release, ReleaseOutcome, Renewal,
 };
+pub(crate) use locks::{check_adoptable, is_forgotten_release};
 pub(crate) use notifications::WatchEvent;
 pub use notifications::{InvalidationListener, Notification, Tracking, Watch};
 pub use open::{StoreBuilder, StoreOptions};

@@ -235,6 +235,7 @@ impl HeldState {
         route: Option<Route>,
         waiter: RenewalWaiter,
     ) -> Result<LeaseStatus, Error> {
+        let status = self.unless_gap(store, status).await?;
         let ends = match (self.quorum, status) {
             (None, _) | (_, LeaseStatus::No) => return Ok(status),
             (_, LeaseStatus::Left(left)) => Some(after(sent, left)),
@@ -288,7 +289,7 @@ impl HeldState {
         if let Some(why) = state.lost {
             return Err(self.not_held(why));
         }
-        if self.may_have_gap(&state.lease, now) || !update(&mut state.lease, now) {
+        if !update(&mut state.lease, now) {
             let why = loss_reason(&state.lease, now);
             self.mark_lost(&mut state, why);
             return Err(self.not_held(why));
@@ -300,9 +301,18 @@ impl HeldState {
         Ok(())
     }
 
-    /// Whether others may have held the lock, even if the store has the token now: a late attempt can take a lock whose lease has ended.
-    pub(in crate::lock) fn may_have_gap(&self, lease: &Lease, now: Instant) -> bool {
-        (self.has_queued || self.token.has_stray_request()) && lease.is_over(now)
+    /// Whether others may have held the lock, even if the store has the token now. A late attempt can take a lock whose lease has
+    /// ended, and it gets a new fence then.
+    pub(in crate::lock) async fn has_gap(&self, store: &dyn Store) -> Result<bool, Error> {
+        if !(self.has_queued || self.token.has_stray_request()) || !self.state().lease.is_over(Instant::now()) {
+            return Ok(false);
+        }
+        Ok(store.sight(&self.lock).await?.is_none_or(|seen| seen.holders.iter().all(|holder| holder.fence != Some(self.fence))))
+    }
+
+    /// An answer of the store, unless it is about a later hold of the same token.
+    pub(in crate::lock) async fn unless_gap(&self, store: &dyn Store, status: LeaseStatus) -> Result<LeaseStatus, Error> {
+        Ok(if status != LeaseStatus::No && self.has_gap(store).await? { LeaseStatus::No } else { status })
     }
 
     /// Cuts a longer lease to its full length. Until the store answers, that can happen at any time.

@@ -113,9 +113,14 @@ impl Lease {
 
     /// Whether one part in `parts` of a full lease has passed.
     pub(super) fn has_used(&self, parts: u32, now: Instant) -> bool {
+        self.length.is_some_and(|length| self.used(now) >= length.duration() / parts)
+    }
+
+    /// How much less than a full lease is left.
+    pub(super) fn used(&self, now: Instant) -> Duration {
         self.ends
             .zip(self.length)
-            .is_some_and(|(end, length)| after(end, length.duration() / parts) <= after(now, length.duration()))
+            .map_or(Duration::ZERO, |(end, length)| after(now, length.duration()).saturating_duration_since(end))
     }
 
     /// Records the store's answer to a request of `sent`. Returns false if the lock is not held.

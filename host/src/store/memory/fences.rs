@@ -21,6 +21,8 @@ struct Fence {
     last: u64,
     /// How the last tokens have ended, newest first.
     notes: VecDeque<Note>,
+    /// The last tokens that were adopted or broken. Their holders never release them.
+    pinned: VecDeque<Token>,
 }
 
 /// The end of a token, as `fence.lua` notes it.
@@ -37,6 +39,7 @@ pub(super) const FENCE_KEPT: Duration = FENCE_RETENTION.duration();
 
 /// How many notes are kept for each lock. They are needed only for repeated and late requests.
 const MOST_NOTES: usize = 8;
+const MOST_PINNED: usize = 32;
 
 impl Fences {
     /// The last fence; 0 if it is not known.
@@ -69,12 +72,24 @@ impl Fences {
     /// Whether a released token held the lock; `None` if it was not released recently.
     pub(super) fn released(&self, lock: &LockKeys, token: &Token, now: Instant) -> Option<bool> {
         let fence = self.0.get(lock.fence(), now)?;
-        [true, false].into_iter().find(|held| fence.value.notes.contains(&Note::Released { token: token.clone(), held: *held }))
+        [true, false]
+            .into_iter()
+            .find(|held| fence.value.notes.contains(&Note::Released { token: token.clone(), held: *held }))
+            .or_else(|| fence.value.pinned.contains(token).then_some(false))
     }
 
     /// Remembers that a token was released, and whether it held the lock.
     pub(super) fn note_release(&mut self, lock: &LockKeys, token: &Token, held: bool, now: Instant) {
         self.note(lock, Note::Released { token: token.clone(), held }, now);
+    }
+
+    /// Remembers that the lock was taken from a token, for longer than a release.
+    pub(super) fn note_taken(&mut self, lock: &LockKeys, token: &Token, now: Instant) {
+        self.note_release(lock, token, false, now);
+        if let Some(fence) = self.0.get_mut(lock.fence(), now) {
+            fence.value.pinned.push_front(token.clone());
+            fence.value.pinned.truncate(MOST_PINNED);
+        }
     }
 
     fn note(&mut self, lock: &LockKeys, note: Note, now: Instant) {

@@ -119,7 +119,7 @@ impl LockTable {
         let slot = self.held_by(lock, old, now)?;
         slot.value = new.clone();
         let lease_left = slot.left(now);
-        self.fences.note_release(lock, old, false, now);
+        self.fences.note_taken(lock, old, now);
         let fence = self.fences.next(lock, now);
         self.keep_fence(lock, now);
         Some(Adopted { fence, lease_left })
@@ -276,7 +276,7 @@ impl LockTable {
                 self.held.remove(lock.key(), now);
                 let fence = self.fences.next(lock, now);
                 self.fences.note_broken(lock, seen, now);
-                self.fences.note_release(lock, &holder, false, now);
+                self.fences.note_taken(lock, &holder, now);
                 self.grant_next(lock, notify, now);
                 BreakOutcome::Yes { fence, handed_on: self.is_locked(lock, now) }
             }

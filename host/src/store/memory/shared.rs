@@ -252,7 +252,7 @@ impl SharedTable {
             let holder = state.holders.swap_remove(at);
             let fence = fences.next(lock, now);
             fences.note_broken(lock, seen, now);
-            fences.note_release(lock, &holder.token, false, now);
+            fences.note_taken(lock, &holder.token, now);
             state.grant_waiters(lock, fences, notify, now);
             BreakOutcome::Yes { fence, handed_on: fences.last(lock, now) > fence }
         })

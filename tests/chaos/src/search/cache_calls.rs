@@ -18,7 +18,7 @@ use crate::history::{EntryEvent, EntryEventKind, Span};
 pub(super) const COPY_GRACE: Duration = Duration::from_secs(3);
 
 /// A time that outlasts every run.
-const LONG: Duration = Duration::from_secs(120);
+const LONG: Duration = Duration::from_mins(2);
 
 const KEY: &str = "one";
 const TAG: &str = "tag";

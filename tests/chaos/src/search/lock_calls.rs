@@ -19,7 +19,7 @@ use crate::{LockKind, clock};
 const GRANT: Duration = Duration::from_secs(3);
 
 /// A lease or a wait that outlasts every run.
-const LONG: Duration = Duration::from_secs(120);
+const LONG: Duration = Duration::from_mins(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LockCall {
@@ -197,7 +197,9 @@ impl LockUsers {
                 }
                 Err(_) => {}
             },
-            _ => _ = guard.held().await,
+            // The store's word counts for a broken holder too.
+            _ if guard.held().await == Ok(true) => self.record(attempt, began, &EventKind::Held),
+            _ => {}
         }
         self.ask_guard(attempt, guard);
     }

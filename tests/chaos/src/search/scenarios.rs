@@ -109,6 +109,7 @@ fn of_lock(kind: LockKind) -> Vec<Scenario> {
         &[L(A, Try), LeasesEnd, L(B, Try), L(B, Release), L(A, Ask), L(A, Release)],
     );
     if matches!(kind, LockKind::Simple | LockKind::Rw) {
+        add("broken-holder", usual, &[L(A, Try), L(B, Break), L(C, Churn), L(A, Ask)]);
         add("break", usual, &[L(A, Try), L(B, Wait), L(C, Break), Returns(B), L(A, Release), L(B, Ask), L(B, Release)]);
         add(
             "short-grant",
@@ -117,7 +118,7 @@ fn of_lock(kind: LockKind) -> Vec<Scenario> {
         );
     }
     if matches!(kind, LockKind::Simple | LockKind::Quorum) {
-        add("hand-over", usual, &[L(A, Try), L(A, HandOver), L(B, Adopt), L(C, Try), L(B, Release)]);
+        add("hand-over", usual, &[L(A, Try), L(A, HandOver), L(B, Adopt), L(C, Try), L(B, Release), L(C, Churn)]);
     }
     if kind == LockKind::Simple {
         add(

@@ -54,3 +54,25 @@ async fn release_does_not_overtake_an_abandoned_write() {
     guard.release().await.unwrap();
     assert!(server.command::<bool>(&["EXISTS", "20"]).unwrap());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cancelled_attempts_are_released_without_repetitions() {
+    let (_server, proxy, store) = behind_proxy().await;
+    let locks = Locks::new(store);
+    let lock = locks.lock("lock");
+    lock.acquire().await.unwrap().release().await.unwrap();
+    proxy.delay(100 * MS);
+    tokio::time::timeout(20 * MS, futures_util::future::join_all((0..20).map(|_| lock.try_acquire()))).await.unwrap_err();
+    tokio::time::timeout(10 * SECOND, locks.wait_idle()).await.unwrap();
+    assert!(!lock.is_locked().await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn holder_that_the_store_has_kept_beyond_its_known_lease_releases_its_lock() {
+    let server = Server::start().unwrap();
+    let guard = locks(&server).await.multi_lock(["lock"]).lease(SECOND).renew(false).acquire().await.unwrap();
+    // As after an extension whose reply was lost.
+    assert!(server.command::<bool>(&["PEXPIRE", "lock", "60000"]).unwrap());
+    tokio::time::sleep(SECOND).await;
+    guard.release().await.unwrap();
+}

@@ -12,6 +12,7 @@ use super::{RedisStore, proxy};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::names::{LockKeys, Prefix};
+use crate::store::locks::FORGOTTEN_RELEASE;
 use crate::store::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, Fingerprint, LeaseStatus, LockInfo, LockStore, QueueMode,
     Release, ReleaseOutcome, Renewal, Reply, TimedLockInfo, Token, Watch, already_released, check_adoptable,
@@ -269,8 +270,11 @@ impl RedisStore {
 
     /// The outcome for a token that does not hold the lock, if the server cannot tell whether the token has released it.
     fn forgotten_release(&self, token: &Token) -> Result<ReleaseOutcome, Error> {
-        let why = "the lock is released, but a reply was lost, so it is not known whether it was held until then";
-        if token.has_stray_request() { Err(self.error(RequestError::Lost(why.into()), "")) } else { Ok(ReleaseOutcome::NotHeld) }
+        if token.has_stray_request() {
+            Err(self.error(RequestError::Lost(FORGOTTEN_RELEASE.into()), ""))
+        } else {
+            Ok(ReleaseOutcome::NotHeld)
+        }
     }
 
     /// Runs a script on a lock. With an `operation` that does the same, it can be a part of a batch.

@@ -128,7 +128,7 @@ impl<'a> MovingSlot<'a> {
         };
         // The fence was lost since the first time.
         let fence = if fence == 0 { self.raise_fence(lock, new).await?.fence } else { fence };
-        tidy(lock, self.on_fence(lock, &["note", old.as_str(), "!"]).await);
+        tidy(lock, self.on_fence(lock, &["note", old.as_str(), "!", "pin"]).await);
         self.keep_companions(lock, status).await;
         Ok(Some(Adopted { fence, lease_left }))
     }

@@ -25,5 +25,5 @@ redis.call('SET', KEYS[1], new, 'KEEPTTL')
 fence = next_fence(fence)
 -- An attempt with the old token may still be in transit, and must find that it comes too late.
 local left = redis.call('PTTL', KEYS[1])
-write_fence(KEYS[2], digits(fence), with_note(notes, '!', old), left < 0 and '' or left)
+write_fence(KEYS[2], digits(fence), with_pinned_note(with_note(notes, '!', old), old), left < 0 and '' or left)
 return {fence, left}

@@ -26,7 +26,7 @@ notes = with_note(notes, '~', seen)
 -- An attempt of the holder may still be in transit, and must find that it comes too late. A token with other characters cannot be
 -- noted, and is not from this library.
 if string.find(holder, '^[!-~]+$') then
-  notes = with_note(notes, '!', holder)
+  notes = with_pinned_note(with_note(notes, '!', holder), holder)
 end
 local announced, given, why = hand_on_if_possible(KEYS[1], KEYS[3], KEYS[4], KEYS[5], ARGV[2], stale)
 redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', RETENTION)

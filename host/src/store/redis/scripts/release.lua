@@ -42,7 +42,8 @@ if holder ~= token then
   -- Noted as refused: the attempt that is being given up may still be in transit on a connection that was given up, and must find
   -- that it comes too late. The '!' keeps a repetition of this call from taking the note for a release. A server that is out of
   -- memory cannot store the note, nor grant that attempt, so the answer stays right.
-  local kept, noted = last .. with_note(notes, '!', token)
+  -- A pinned note refuses it too, and leaves open whether the token has released the lock.
+  local kept, noted = last .. (is_forgotten and ARGV[6] == 'pin' and notes or with_note(notes, '!', token))
   -- The holder needs the key for as long as its lease lasts, which may be for ever.
   local left = holder and redis.call('PTTL', KEYS[2]) or 0
   if left == -1 or left > RETENTION then

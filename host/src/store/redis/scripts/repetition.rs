@@ -39,8 +39,8 @@ impl Request<'_> {
             Self::Probe => Same,
 
             // While the token holds the lock, a copy keeps the fence and does not shorten the lease. Before, it acts for a caller
-            // that still waits. The caller releases the token in any case, and a pinned note refuses the copy from then on. If a copy
-            // takes the lock after the lease has ended, the guard stays lost.
+            // that still waits. The token ends by a release, an adoption or a break, whose pinned note refuses the copy from then on.
+            // If a copy takes the lock after the lease has ended, the guard notices the new fence.
             Self::Run(.., Argument::Queueing(..)) | Self::AcquireAll { .. } => Same,
             // An adoption needs the old token to hold the lock, and the new one not to be released.
             Self::Run(.., Argument::Token(_)) => Same,

@@ -29,7 +29,7 @@ local stale = next_fence(tonumber(last))
 notes = with_note(notes, '~', seen)
 local token = string.sub(member, 3)
 if string.find(token, '^[!-~]+$') then
-  notes = with_note(notes, '!', token)
+  notes = with_pinned_note(with_note(notes, '!', token), token)
 end
 local announced, given, why = hand_out_if_possible(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, stale)
 redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', RETENTION)

@@ -17,7 +17,7 @@ local outcome = held and 1 or before and 2 or may_be_forgotten(notes, token) and
 if ARGV[6] == 'pin' then
   notes = with_pinned_note(notes, token)
 end
-if not before then
+if not before and not (outcome == 4 and ARGV[6] == 'pin') then
   notes = with_note(notes, held and '-' or '!', token)
 end
 -- Also if it did not hold the lock: waiters behind a place that was given up may fit where that did not.

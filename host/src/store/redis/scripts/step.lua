@@ -116,7 +116,8 @@ steps.note = on_fence(function(last, notes, token, sign, pin)
   if before == 1 and kept == notes then
     return {last, 1}
   end
-  local stored = store_fence(last, before == 1 and kept or with_note(kept, sign, token))
+  local stays = before == 1 or before == 2 and sign == '!' and pin == 'pin'
+  local stored = store_fence(last, stays and kept or with_note(kept, sign, token))
   -- A server that is out of memory cannot store the note, nor the fence of an attempt that is still in transit.
   return stored.err and not string.find(stored.err, 'OOM', 1, true) and stored or {last, before}
 end)
