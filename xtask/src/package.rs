@@ -49,6 +49,8 @@ fn crates(steps: &Steps) -> Result<()> {
     steps.step("packing the crates", || {
         let shell = steps.shell();
         let packages = PUBLISHED.iter().flat_map(|(package, _)| ["--package", package]);
+        // The commands below work offline, and this may be the first check on a machine.
+        cmd!(shell, "cargo fetch --quiet --locked").run()?;
         cmd!(shell, "cargo package --quiet --offline --allow-dirty --no-verify {packages...}").run()?;
         for (package, directory) in PUBLISHED {
             // Not beside the others as in the repository, so that a path that leaves the package finds nothing.
