@@ -146,7 +146,7 @@ impl Run<'_> {
             Step::Returns(actor) => self.until_stopped(actor).await,
             Step::Renews(actor) => {
                 let step = self.proxy.stage.borrow().step;
-                self.until(|traffic| sent(traffic, actor, "renew") > 0 || traffic.holds_up(actor.client, 0) > step).await;
+                self.until(|traffic| sent(traffic, actor, "renew") >= 2 || traffic.holds_up(actor.client, 0) > step).await;
             }
             Step::LeasesEnd => self.end_leases().await,
             Step::CopiesEnd => sleep(COPY_GRACE).await,

@@ -28,7 +28,7 @@ pub(super) enum Step {
     Cache(Actor, CacheCall),
     /// The actor's earlier calls return.
     Returns(Actor),
-    /// The actor's process sends a renewal by itself.
+    /// The actor's process sends two renewals by itself, so that the repetition of the first is over.
     Renews(Actor),
     /// No request arrives until short leases, grants and claims have ended.
     LeasesEnd,

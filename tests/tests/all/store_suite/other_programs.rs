@@ -28,7 +28,8 @@ async fn fence_rises_after_the_clock_was_set_back_and_after_it_was_lost() {
     assert_eq!(fence(store.acquire(&lock, &token, Some(ms(LONG))).await.unwrap()), future + 1);
     assert_eq!(store.adopt(&lock, &token, &next).await.unwrap().unwrap().fence, future + 2);
     let kept = SERVER.command::<String>(&["GET", lock.fence()]).unwrap();
-    assert_eq!(kept, format!("{} !{}", future + 2, &token.as_str()[..16]));
+    let start = &token.as_str()[..16];
+    assert_eq!(kept, format!("{} !{start}{}", future + 2, format!(" ?{start}").repeat(8)));
     // Without the old fence, the next one comes from the clock.
     SERVER.command::<()>(&["DEL", lock.fence()]).unwrap();
     let clock = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_micros();
