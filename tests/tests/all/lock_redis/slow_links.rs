@@ -76,3 +76,15 @@ async fn holder_that_the_store_has_kept_beyond_its_known_lease_releases_its_lock
     tokio::time::sleep(SECOND).await;
     guard.release().await.unwrap();
 }
+
+#[test]
+fn connection_for_locks_does_not_depend_on_the_runtime_that_first_needs_it() {
+    let service = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let occasional = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (_server, proxy, store) = service.block_on(behind_proxy());
+    let _uploads = service.block_on(upload(&proxy, &store, 150));
+    let lock = Locks::new(store).lock("lock");
+    occasional.block_on(lock.is_locked()).unwrap();
+    service.block_on(lock.is_locked()).unwrap();
+    assert!(proxy.connections()[1], "it was given up");
+}

@@ -138,7 +138,11 @@ class Vacancy(Resource):
         """As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error."""
         if self._give_back() and store.is_available and pause is not None:
             old = store.entries.get(self.address)
-            store.failures[self.address] = (why, min(store.now + pause, math.inf if old is None else old.gone_at), self.claim.tags if old is None else [])
+            store.failures[self.address] = (
+                why,
+                min(store.now + pause, math.inf if old is None else old.gone_at),
+                self.claim.tags if old is None else [],
+            )
         return wit.Failure(None)
 
     def __exit__(self, *exception: object) -> None:

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Pipeline, PushInfo, RedisResult, Value};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -39,6 +40,7 @@ pub(crate) struct OpenConnection {
     endpoint: Endpoint,
     identity: Identity,
     number: u64,
+    runtime: Option<Handle>,
     closed: Arc<ClosedFlag>,
     timeout: Duration,
     opened: Instant,
@@ -121,6 +123,7 @@ impl OpenConnection {
             endpoint,
             identity,
             number,
+            runtime: Handle::try_current().ok(),
             closed,
             timeout,
             opened,
@@ -134,6 +137,11 @@ impl OpenConnection {
     /// The number that tells it from all other connections for requests.
     pub(crate) fn number(&self) -> u64 {
         self.number
+    }
+
+    /// The runtime that has opened it, and drives it.
+    pub(crate) fn runtime(&self) -> Option<Handle> {
+        self.runtime.clone()
     }
 
     /// The address that it was opened to.
@@ -330,6 +338,11 @@ impl OpenConnection {
     /// Whether the server may still run a write that nobody waits for.
     pub(crate) fn has_abandoned_write(&self) -> bool {
         self.socket.has_abandoned_write()
+    }
+
+    /// A number that changes while bytes move.
+    pub(crate) fn progress(&self) -> u64 {
+        self.socket.progress()
     }
 
     /// How long it has been open.

@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::connection::backlog::{Backlog, Lane, Turn};
 use super::connection::connector::{Connector, Purpose};
@@ -142,17 +143,32 @@ impl Server {
 
     /// The connection for requests, opened if needed.
     pub(crate) async fn connect(self: &Arc<Self>, path: Path, deadline: Instant) -> Opened {
-        if self.is_apart(path) && self.open(Path::Shared).is_some() {
-            // A server can serve open connections and refuse new ones. An attempt that is only slow continues.
-            match self.connect_by(&self.locks, None, deadline.min(Instant::now() + self.timeout / 4)).await {
-                Ok(live) => return Ok(live),
-                Err(fault) => tracing::debug!(%fault, "no connection for locks yet: using the shared one"),
+        if self.is_apart(path)
+            && let Some(shared) = self.open(Path::Shared)
+        {
+            // A server can serve open connections and refuse new ones.
+            match self.connect_beside(&shared, deadline).await {
+                Some(Ok(live)) => return Ok(live),
+                other => {
+                    tracing::debug!(fault = ?other.and_then(Result::err), "no connection for locks yet: using the shared one");
+                }
             }
             Fallback::SharedLockRequest.count();
             self.known().locks_shared_until = Some(Instant::now() + self.timeout);
             self.are_locks_apart.store(false, Ordering::Relaxed);
         }
         self.connect_by(self.connection(path), None, deadline).await
+    }
+
+    /// The connection for locks. `None` if it is slow to open; the attempt continues then.
+    async fn connect_beside(self: &Arc<Self>, shared: &OpenConnection, deadline: Instant) -> Option<Opened> {
+        let (runtime, progress, began) = (shared.runtime()?, shared.progress(), Instant::now());
+        let dial = |number| Arc::clone(self).dial_on(runtime.clone(), number).boxed();
+        match self.locks.connect(deadline.min(began + self.timeout / 8), dial).await {
+            // Only a server that answers is worth more time. With a silent one, the wait would add to the request's time-out.
+            None if shared.progress() != progress => self.locks.connect(deadline.min(began + self.timeout / 2), dial).await,
+            opened => opened,
+        }
     }
 
     /// The connection for subscriptions, opened if needed. A new one gives its messages to `on_push`.
@@ -168,6 +184,12 @@ impl Server {
     async fn connect_by(self: &Arc<Self>, connection: &Connection, on_push: Option<PushHandler>, deadline: Instant) -> Opened {
         let dial = |number| Arc::clone(self).dial(number, Purpose { on_push: on_push.clone(), ..Purpose::default() }).boxed();
         connection.connect(deadline, dial).await.unwrap_or_else(|| Err(self.connector.too_slow(self.timeout)))
+    }
+
+    /// Opens a connection that this runtime drives. That of the caller may run only now and then.
+    async fn dial_on(self: Arc<Self>, runtime: Handle, number: u64) -> Opened {
+        let dialed = timeout(self.timeout, runtime.spawn(Arc::clone(&self).dial(number, Purpose::default()))).await;
+        dialed.ok().and_then(Result::ok).unwrap_or_else(|| Err(self.connector.too_slow(self.timeout)))
     }
 
     /// Opens a connection, and compares whom it has reached with the server of the others.
