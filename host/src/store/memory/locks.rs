@@ -57,7 +57,10 @@ impl LockTable {
                 return Some(Attempt::Busy { lease_left, fence: last });
             }
         };
-        self.leave(lock, request, now);
+        // As on a server, where any other attempt leaves the queue as it is.
+        if joins {
+            self.leave(lock, request, now);
+        }
         let ends = request.taken(queue_mode).map(|lease| after(now, lease.duration()));
         // The lease never becomes shorter, since this attempt may be a late one, after the lock was confirmed or extended.
         let ends = match self.held_by(lock, token, now) {
