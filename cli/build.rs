@@ -26,12 +26,13 @@ const SDKS: [(&str, &str, &[&str]); 3] = [
 ];
 
 /// What tools leave behind, tests, and the parts of the library that the SDK does not compile.
-const LEFT_OUT: [&str; 10] = [
+const LEFT_OUT: [&str; 11] = [
     "__pycache__",
     "node_modules",
     "host/src/cbor/tests",
     "host/src/component_info",
     "host/src/config",
+    "host/src/engine",
     "host/src/guest",
     "host/src/http_cache",
     "host/src/runtime",

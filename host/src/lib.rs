@@ -66,6 +66,8 @@ mod component_info;
 pub mod config;
 #[cfg(any(feature = "redis", feature = "http", feature = "oci"))]
 mod crypto_provider;
+#[cfg(feature = "component")]
+mod engine;
 #[doc(hidden)]
 pub mod envelope;
 pub mod error;
@@ -88,8 +90,6 @@ pub mod own_files;
 mod recorders;
 #[cfg(feature = "component")]
 pub mod runtime;
-#[cfg(feature = "component")]
-mod split;
 pub mod stage;
 pub mod store;
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub(crate) mod processor_clock;
 mod quotas;
 mod rates;
 pub(crate) mod short_pauses;
-mod turns;
+pub(crate) mod turns;
 
 pub use caller::Caller;
 pub(crate) use quotas::machine_cores;
@@ -57,11 +57,11 @@ pub(crate) struct Account {
     /// Paused work continues in the order of its arrival. Otherwise a loop could take all the time of the tenant's other calls.
     paused: tokio::sync::Mutex<()>,
     /// For the cache requests of its guests.
-    pub(crate) request_turns: Turns,
+    pub(crate) request_turns: Arc<Turns>,
     /// For the blocking threads of all its stages that are components.
-    pub(crate) stage_threads: Turns,
+    pub(crate) stage_threads: Arc<Turns>,
     /// For its places in the queue of large jobs.
-    pub(crate) large_jobs: Turns,
+    pub(crate) large_jobs: Arc<Turns>,
     holdings: WeakSet<dyn Holding>,
     closed: OnceLock<TenantClosed>,
     closing: Notify,
@@ -135,9 +135,9 @@ impl Account {
             max_memory: AtomicU64::new(0),
             pace: Rule::default(),
             paused: tokio::sync::Mutex::default(),
-            request_turns: Turns::new(0),
-            stage_threads: Turns::new(0),
-            large_jobs: Turns::new(0),
+            request_turns: Turns::new(Some(0)),
+            stage_threads: Turns::new(Some(0)),
+            large_jobs: Turns::new(Some(0)),
             holdings: WeakSet::default(),
             closed: OnceLock::new(),
             closing: Notify::new(),
@@ -158,9 +158,9 @@ impl Account {
         }
         self.pace.set(new.cores, |cores| Pace::new(cores, now), |pace, cores| pace.set_cores(cores, now));
         self.max_memory.store(new.memory.unwrap_or(u64::MAX), Relaxed);
-        self.request_turns.resize(new.request_turns());
-        self.stage_threads.resize(new.threads().unwrap_or(1));
-        self.large_jobs.resize(new.threads().unwrap_or(usize::MAX).min(machine_cores()));
+        self.request_turns.set_max(Some(new.request_turns()));
+        self.stage_threads.set_max(Some(new.threads().unwrap_or(1)));
+        self.large_jobs.set_max(Some(new.threads().unwrap_or(usize::MAX).min(machine_cores())));
         *quotas = new;
         drop(quotas);
         self.quotas_changed.notify_waiters();
@@ -347,6 +347,11 @@ impl Account {
 
     pub(crate) fn check_open(&self) -> Result<(), TenantClosed> {
         self.closed.get().map_or(Ok(()), |why| Err(why.clone()))
+    }
+
+    /// Why one of its holdings is gone.
+    pub(crate) fn why_closed(&self) -> TenantClosed {
+        self.check_open().err().unwrap_or_else(|| TenantClosed::Removed { tenant: self.id.to_string() })
     }
 
     /// Awaits `work`, unless the account is closed before it ends.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::loads::own_tenant;
 use super::rights::under_policy;
 use crate::error::Error;
-use crate::runtime::{CallLimits, GuestPolicy, HttpGuest, Runtime, Wasm};
+use crate::runtime::{CallLimits, GuestPolicy, HttpGuest, HttpLimits, Runtime, Wasm};
 
 impl Runtime {
     #[doc(hidden)]
@@ -41,17 +41,6 @@ impl HttpGuest {
             limits;
         self.with_http_limits(&CallLimits { http_response, http_body, http_concurrency, http_wait, ..CallLimits::default() })
     }
-}
-
-#[doc(hidden)]
-#[deprecated(since = "0.1.0", note = "use the `http_…` limits of `CallLimits`")]
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct HttpLimits {
-    pub response: Duration,
-    pub request_body: u64,
-    pub concurrency: usize,
-    pub wait: Duration,
 }
 
 impl Default for HttpLimits {

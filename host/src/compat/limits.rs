@@ -1,93 +1,14 @@
-//! The former types and setters of limits, which are all parts of [`CallLimits`].
+//! The former setters of limits, which are all parts of [`CallLimits`].
 
 use std::time::Duration;
 
 use crate::cache::Caches;
 use crate::guest::{BellwetherCtx, CallLimits, Grant};
 use crate::lock::Locks;
-use crate::runtime::{GuestMeter, GuestPolicy, TenantQuotas};
-
-/// Programs name it by a deprecated alias. The fields that have this type use this path, and so need no `allow`.
-#[doc(hidden)]
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GuestLimits {
-    pub memory: u64,
-    pub table: u64,
-    pub deadline: Option<Duration>,
-    pub call_bytes: u64,
-    pub quotas: Quotas,
-}
-
-impl GuestLimits {
-    pub(crate) fn of(limits: &CallLimits) -> Self {
-        let CallLimits { memory, table, deadline, call_bytes, resources, calls, bytes, .. } = *limits;
-        Self { memory, table, deadline, call_bytes, quotas: Quotas { resources, calls, bytes } }
-    }
-
-    fn over(&self, rest: &CallLimits) -> CallLimits {
-        let Self { memory, table, deadline, call_bytes, quotas: Quotas { resources, calls, bytes } } = *self;
-        CallLimits { memory, table, deadline, call_bytes, resources, calls, bytes, ..*rest }
-    }
-}
-
-impl Default for GuestLimits {
-    fn default() -> Self {
-        Self::of(&CallLimits::default())
-    }
-}
-
-#[doc(hidden)]
-#[deprecated(since = "0.1.0", note = "use `CallLimits`")]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Quotas {
-    pub resources: u64,
-    pub calls: u64,
-    pub bytes: u64,
-}
-
-impl Default for Quotas {
-    fn default() -> Self {
-        GuestLimits::default().quotas
-    }
-}
-
-// It is here because it has to name the deprecated fields.
-impl Default for GuestPolicy {
-    fn default() -> Self {
-        let call_limits @ CallLimits { output, write_bytes, lock_names, max_lease, min_retry, .. } = CallLimits::default();
-        Self {
-            grant: Grant::default(),
-            hosts: Vec::new(),
-            env: Vec::new(),
-            config: std::sync::Arc::default(),
-            prefix: String::new(),
-            reuse: 1,
-            tenant_quotas: TenantQuotas::default(),
-            shared_prefix: false,
-            call_limits,
-            limits: GuestLimits::of(&call_limits),
-            output,
-            write_bytes,
-            lock_names,
-            max_lease,
-            min_retry,
-        }
-    }
-}
+use crate::runtime::former_rights::{GuestLimits, Quotas};
+use crate::runtime::{GuestMeter, GuestPolicy};
 
 impl GuestPolicy {
-    pub(crate) fn set_former_limits(&mut self, limits: &CallLimits) {
-        self.limits = GuestLimits::of(limits);
-        (self.output, self.write_bytes, self.lock_names) = (limits.output, limits.write_bytes, limits.lock_names);
-        (self.max_lease, self.min_retry) = (limits.max_lease, limits.min_retry);
-    }
-
-    /// A program may have written to the deprecated fields, so they count.
-    pub(crate) fn former_limits_over(&self, rest: &CallLimits) -> CallLimits {
-        let Self { output, write_bytes, lock_names, max_lease, min_retry, .. } = *self;
-        CallLimits { output, write_bytes, lock_names, max_lease, min_retry, ..self.limits.over(rest) }
-    }
-
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `call_limits`")]
     pub fn limits(self, limits: GuestLimits) -> Self {

@@ -8,13 +8,13 @@ pub(crate) mod caches;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(feature = "component")]
-pub(crate) mod limits;
+mod limits;
 #[cfg(feature = "component")]
 mod loads;
 mod locks;
 pub(crate) mod renamed;
 #[cfg(feature = "component")]
-pub(crate) mod rights;
+mod rights;
 #[cfg(feature = "component")]
 mod stages;
 mod store;

@@ -209,21 +209,12 @@ pub(crate) mod store_browse {
 
 #[cfg(feature = "component")]
 pub(crate) mod guest {
-    pub use crate::compat::limits::Quotas;
-}
-
-#[cfg(feature = "component")]
-pub(crate) mod runtime {
-    #[cfg(feature = "http")]
-    pub use crate::compat::http::HttpLimits;
-
-    #[deprecated(since = "0.1.0", note = "use `CallLimits`")]
-    pub type GuestLimits = crate::compat::limits::GuestLimits;
+    pub use crate::runtime::former_rights::Quotas;
 }
 
 /// What the root of the crate had besides.
 pub(crate) mod root {
-    #[cfg(feature = "component")]
-    pub use super::runtime::GuestLimits;
     pub use crate::lock::Lock;
+    #[cfg(feature = "component")]
+    pub use crate::runtime::GuestLimits;
 }

@@ -1,50 +1,9 @@
 //! Rights and limits that are given to a runtime, to a loaded guest or to a run, in place of a tenant.
 
-use std::time::Duration;
-
-use super::limits::GuestLimits;
 use crate::error::Error;
 use crate::guest::Grant;
+use crate::runtime::former_rights::GuestLimits;
 use crate::runtime::{Guest, GuestPolicy, GuestRun, Plugin, PluginWorld, Runtime, RuntimeBuilder, Tenant};
-
-/// What a builder was given for guests.
-#[derive(Debug, Default)]
-pub(crate) struct FormerRights {
-    /// That of guests which are loaded without a tenant. It contains the other two.
-    pub(super) policy: GuestPolicy,
-    grant: Option<Grant>,
-    limits: Option<GuestLimits>,
-}
-
-impl FormerRights {
-    /// The grant and the limits take precedence over the policy, in whatever order they are set.
-    pub(crate) fn set_policy(&mut self, policy: GuestPolicy) {
-        let (grant, limits) = (self.grant.clone().unwrap_or(policy.grant), self.limits.clone().unwrap_or(policy.limits));
-        self.policy = GuestPolicy { grant, limits, ..policy };
-    }
-
-    /// The policy of a tenant, within [`RuntimeBuilder::guest_limits`].
-    ///
-    /// Each limit that the policy leaves at its default becomes the runtime's, if that is stricter. So a tenant never gains anything.
-    pub(crate) fn limit(&self, mut policy: GuestPolicy) -> GuestPolicy {
-        let Some(runtime) = &self.limits else { return policy };
-        let (own, default) = (&mut policy.limits, GuestLimits::default());
-        own.deadline = own.deadline.or(runtime.deadline);
-        for (own, default, runtime) in [
-            (&mut own.memory, default.memory, runtime.memory),
-            (&mut own.table, default.table, runtime.table),
-            (&mut own.call_bytes, default.call_bytes, runtime.call_bytes),
-            (&mut own.quotas.resources, default.quotas.resources, runtime.quotas.resources),
-            (&mut own.quotas.calls, default.quotas.calls, runtime.quotas.calls),
-            (&mut own.quotas.bytes, default.quotas.bytes, runtime.quotas.bytes),
-        ] {
-            if *own == default {
-                *own = default.min(runtime);
-            }
-        }
-        policy
-    }
-}
 
 impl RuntimeBuilder {
     #[doc(hidden)]
@@ -139,23 +98,5 @@ impl GuestRun {
     #[deprecated(since = "0.1.0", note = "give `CallLimits` to the tenant's policy, or use `Tenant::with_policy`")]
     pub fn limits(self, limits: GuestLimits) -> Self {
         Self { limits: Some(limits), ..self }
-    }
-
-    pub(crate) fn has_former_rights(&self) -> bool {
-        self.grant.is_some() || self.limits.is_some()
-    }
-
-    /// The policy with the grant and the limits of this run, if it has any.
-    pub(crate) fn former_rights_over(&self, policy: &GuestPolicy) -> GuestPolicy {
-        let policy = policy.clone();
-        GuestPolicy {
-            grant: self.grant.clone().unwrap_or(policy.grant),
-            limits: self.limits.clone().unwrap_or(policy.limits),
-            ..policy
-        }
-    }
-
-    pub(crate) fn former_deadline_or(&self, of_policy: Option<Duration>) -> Option<Duration> {
-        self.limits.as_ref().map_or(of_policy, |limits| limits.deadline)
     }
 }

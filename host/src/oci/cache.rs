@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::reference::Reference;
 use crate::component_info::ComponentDigest;
-use crate::stage::component::OpenCodeCache;
+use crate::engine::OpenCodeCache;
 
 /// A digest finds only a file of its own kind.
 #[derive(Debug, Clone, Copy)]

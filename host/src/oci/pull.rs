@@ -12,8 +12,8 @@ use super::session::Session;
 use super::{Reference, Registries, Registry};
 use crate::blocking::blocking;
 use crate::component_info::{ComponentDigest, ComponentInfo};
+use crate::engine::{CodeCache, CompileLimits, OpenCodeCache};
 use crate::error::{Error, Invalid, RegistryFault, WrongDigest};
-use crate::stage::component::{CodeCache, CompileLimits, OpenCodeCache};
 use crate::weak_map::WeakMap;
 
 /// What all pulls of a runtime share. It opens nothing before the first one.

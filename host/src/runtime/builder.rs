@@ -6,12 +6,12 @@ use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
 use super::code::Code;
+use super::former_rights::FormerRights;
 use super::loading::{Loader, OwnTurns};
 use super::stages::{LoadedStages, Stage, StageOptions};
 use super::unknown_imports::UnknownImports;
 use super::{CodeCache, CompileLimits, ComponentSource, FetchedComponent, Inner, Runtime, StageLimits, Wasm};
 use crate::cache::{CacheSettings, Caches, NearLimits, StageChoice};
-use crate::compat::rights::FormerRights;
 use crate::error::Error;
 use crate::lock::{LockClass, Locks, Quorum};
 use crate::names::{Holder, Prefix};

@@ -15,8 +15,8 @@ use super::pool::Changes;
 use super::run::GuestRun;
 use super::source::Wasm;
 use super::state::Host;
-use super::tenant::held::Held;
 use super::{CallMeter, ComponentDigest, ComponentSource, Tenant};
+use crate::engine::Replaceable;
 use crate::error::{Error, Invalid};
 
 /// How long a trial start can take if the policy has no deadline.
@@ -40,7 +40,7 @@ pub(super) trait Exports: Sized + Send + Sync + 'static {
 /// The present build of one load.
 pub(super) struct Builds<E> {
     imports: Option<Arc<Linker<Host>>>,
-    present: Arc<Held<Arc<Build<E>>>>,
+    present: Arc<Replaceable<Build<E>>>,
     /// It outlasts the build, which ends with its tenant.
     digest: Mutex<ComponentDigest>,
     pub(super) replacements: Arc<Changes>,
@@ -85,13 +85,14 @@ impl<E: Exports> Builds<E> {
     }
 
     fn new(loaded: Loaded, imports: Option<Arc<Linker<Host>>>, build: Arc<Build<E>>) -> (Loaded, Arc<Self>) {
-        let (digest, present) = (Mutex::new(build.digest()), Held::new(loaded.account(), build));
+        let (digest, present) = (Mutex::new(build.digest()), Replaceable::new(Some(build)));
+        loaded.account().hold(&present);
         let (replacements, replacing) = Default::default();
         (loaded, Arc::new(Self { imports, present, digest, replacements, replacing }))
     }
 
     pub(super) fn present(&self, loaded: &Loaded) -> Result<Arc<Build<E>>, GuestError> {
-        self.present.get().map_err(|why| loaded.closed(why))
+        self.present.present().ok_or_else(|| loaded.closed(loaded.account().why_closed()))
     }
 
     pub(super) fn digest(&self) -> ComponentDigest {
@@ -104,22 +105,24 @@ impl<E: Exports> Builds<E> {
         let has_trial_start = wasm.has_trial_start;
         let (name, build) = compile::<E>(&loaded.tenant, self.imports.clone(), wasm).await?;
         if !has_trial_start {
-            return self.put(build);
+            return self.put(loaded, build);
         }
         let GuestRun { stdin, stdout, stderr, .. } = GuestRun::default();
         match try_start(loaded, settings.clone().stdin(stdin).stdout(stdout).stderr(stderr), &build).await {
-            Ok(()) => self.put(build),
+            Ok(()) => self.put(loaded, build),
             Err(Failure::Untried(why) | Failure::Tried(why)) => Err(refusal(&loaded.tenant, name, why)),
         }
     }
 
     pub(super) fn replace_on_this_thread(&self, loaded: &Loaded, wasm: &Wasm) -> Result<(), Error> {
-        self.put(E::compile(loaded.code(), self.imports.as_deref(), wasm)?)
+        self.put(loaded, E::compile(loaded.code(), self.imports.as_deref(), wasm)?)
     }
 
-    fn put(&self, build: Arc<Build<E>>) -> Result<(), Error> {
+    fn put(&self, loaded: &Loaded, build: Arc<Build<E>>) -> Result<(), Error> {
         let (new, mut digest) = (build.digest(), self.digest.lock().unwrap_or_else(PoisonError::into_inner));
-        self.present.put(build)?;
+        if !self.present.replace(Some(build)) {
+            return Err(loaded.account().why_closed().into());
+        }
         *digest = new;
         drop(digest);
         self.replacements.record();

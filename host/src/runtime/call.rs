@@ -4,10 +4,10 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use super::call_meter::Meters;
-use super::call_turns::{CHAIN, CallTurns, Permit};
 use super::compute_threads::Clock;
 use super::error::GuestError;
 use super::loaded::Loaded;
+use crate::account::turns::{CHAIN, Permit, Turns};
 use crate::guest::Caller;
 
 tokio::task_local! {
@@ -30,9 +30,9 @@ pub(super) struct Call {
     /// Its own, and those of the calls around it.
     pub(super) meters: Meters,
     /// Those of its tenant.
-    turns: Arc<CallTurns>,
+    turns: Arc<Turns>,
     /// Its turn as a loan to inner calls.
-    loan: OnceLock<Arc<CallTurns>>,
+    loan: OnceLock<Arc<Turns>>,
     occupied: Weak<OccupiedTurn>,
     outer: Option<Arc<Self>>,
 }
@@ -76,7 +76,7 @@ impl Call {
         std::iter::successors(Some(self), |call| call.outer.as_deref())
     }
 
-    fn nearest_in(&self, turns: &Arc<CallTurns>) -> Option<&Self> {
+    fn nearest_in(&self, turns: &Arc<Turns>) -> Option<&Self> {
         self.chain().find(|call| Arc::ptr_eq(&call.turns, turns))
     }
 
@@ -86,15 +86,15 @@ impl Call {
     }
 
     /// The turns that this call and those around it occupy.
-    pub(super) fn occupied_turns(&self) -> impl Iterator<Item = &Arc<CallTurns>> {
+    pub(super) fn occupied_turns(&self) -> impl Iterator<Item = &Arc<Turns>> {
         self.chain().map(|call| &call.turns)
     }
 
     /// What an inner call of this one can borrow in place of one of `turns`: the turn of the nearest call of the same tenant. No other
     /// call can take that, so the holder of a lock never waits for those that wait for it.
-    pub(super) fn loan_in(&self, turns: &Arc<CallTurns>) -> Option<&Arc<CallTurns>> {
+    pub(super) fn loan_in(&self, turns: &Arc<Turns>) -> Option<&Arc<Turns>> {
         let lender = self.nearest_in(turns).filter(|_| self.depth() <= CHAIN)?;
-        Some(lender.loan.get_or_init(|| CallTurns::new(Some(1))))
+        Some(lender.loan.get_or_init(|| Turns::new(Some(1))))
     }
 
     /// Lets its guest compute, unless its processor time is spent.

@@ -8,7 +8,7 @@ use wasmtime_wasi::{p2, p3};
 use super::accepted;
 use super::code::Code;
 use super::state::Host;
-use crate::stage::component::CompiledComponent;
+use crate::engine::CompiledComponent;
 
 /// A component that can be run, by its entry point.
 pub(super) enum Command {

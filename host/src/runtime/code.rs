@@ -6,7 +6,6 @@ use std::sync::Arc;
 use wasmtime::component::{InstancePre, Linker};
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig};
 
-use super::footprint::Footprint;
 use super::platform_imports::has_platform_resources;
 use super::slots::Slots;
 use super::source::Wasm;
@@ -14,11 +13,12 @@ use super::state::Host;
 use super::unknown_imports::{UnknownImports, define_as_traps};
 use super::{accepted, check, wasi_config, wasi_logging};
 use crate::component_info::{ComponentDigest, ComponentInfo};
-use crate::error::{Error, Invalid};
-use crate::stage::component::{
-    CodeCache, CompileLimits, CompiledComponent, EpochTicker, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within,
-    on_demand,
+use crate::engine::{
+    CodeCache, CompileLimits, CompiledComponent, EpochTicker, Footprint, OpenCodeCache, PartCompiler, SharedCode, Target,
+    compile_within,
 };
+use crate::error::{Error, Invalid};
+use crate::stage::component::on_demand;
 
 /// The engine of guests, and the imports that they can use.
 pub(super) struct Code {
@@ -231,7 +231,7 @@ const KEPT: usize = 1 << 20;
 /// Without it, components are compiled on a thread. If that takes too long, loading fails, but the thread goes on.
 #[must_use]
 pub fn compiler_process() -> Option<ExitCode> {
-    crate::stage::component::compiler_process(|target, cache| match target {
+    crate::engine::compiler_process(|target, cache| match target {
         Target::Guest => engine(cache, 0).map(|(engine, _)| engine),
         Target::Stage { has_images } => on_demand(cache, has_images),
     })

@@ -6,8 +6,9 @@ use super::code::Code;
 use super::unknown_imports::UnknownImports;
 use super::{CodeCache, CompileLimits, RuntimeBuilder, Wasm};
 use crate::component_info::{ComponentInfo, ComponentKind};
+use crate::engine::{Target, needs_trial};
 use crate::error::{Error, Invalid};
-use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits, Target, needs_trial};
+use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits};
 
 /// Compiles guests and stages for the code cache of a [`RuntimeBuilder`]: see [`RuntimeBuilder::compiler`].
 ///

@@ -7,8 +7,8 @@ use thiserror::Error as ThisError;
 use wasmtime::{Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
+use crate::engine::out_of_hostcall_fuel;
 use crate::error::{Denied, SpentQuota, TenantClosed};
-use crate::stage::component::out_of_hostcall_fuel;
 
 /// Why a guest did not end by itself. In all cases its locks are released in the background.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]

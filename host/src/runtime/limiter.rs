@@ -11,8 +11,8 @@ use super::error::GuestError;
 use super::limits::GuestMeter;
 use super::loaded::until;
 use super::metrics;
+use crate::engine::EpochTicker;
 use crate::error::{Error, Invalid};
-use crate::stage::component::EpochTicker;
 
 /// Runs guest code with the [limits](super::CallLimits) that a [`Runtime`](super::Runtime) applies to its guests, and keeps code that computes
 /// away from the threads that serve everybody. For platforms that have a linker and store data of their own, which contain a [`GuestMeter`].

@@ -7,18 +7,15 @@ use wasmtime::component::ResourceTableError;
 use wasmtime::{ResourceLimiter, Store};
 
 use super::error::MemoryRefusal;
-use super::footprint::Footprint;
+use super::former_rights::GuestLimits;
 use super::pool::Room;
 use super::tenant::LivePolicy;
 use crate::account::{Account, MemoryShare};
-use crate::compat::limits::GuestLimits;
+use crate::engine::{Footprint, INSTANCES};
 use crate::guest::{CallLimits, PolicySource as _};
 
 /// The most memories of a guest. Each takes 4 GiB of address space, however small it is.
 const MEMORIES: u32 = 64;
-
-/// The most core instances of a guest, and the most tables. Each shared library of a component needs a few.
-pub(super) const INSTANCES: usize = 1_000;
 
 /// What an empty memory costs a tenant.
 const PAGE: u64 = 64 << 10;

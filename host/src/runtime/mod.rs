@@ -20,8 +20,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use tokio_util::task::TaskTracker;
 
+use self::former_rights::FormerRights;
 use crate::cache::Caches;
-use crate::compat::rights::FormerRights;
 use crate::lock::Locks;
 use crate::names::Prefix;
 use crate::store::Store;
@@ -31,13 +31,12 @@ mod builder;
 mod builds;
 mod call;
 mod call_meter;
-mod call_turns;
 mod check;
 mod code;
 mod compile;
 mod compute_threads;
 mod error;
-mod footprint;
+pub(crate) mod former_rights;
 mod guest;
 #[cfg(feature = "http")]
 mod http;
@@ -66,8 +65,6 @@ mod wasi_logging;
 mod withdrawal;
 
 pub use crate::account::{Budget, TenantQuotas, Usage};
-#[doc(hidden)]
-pub use crate::compat::renamed::runtime::*;
 pub use crate::component_info::{ComponentDigest, ComponentInfo, ComponentKind, Language, Need};
 pub use crate::guest::{CallLimits, Caller};
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
@@ -76,6 +73,9 @@ pub use call_meter::{CallMeter, CallUsage};
 pub use code::compiler_process;
 pub use compile::{Compiled, Compiler};
 pub use error::GuestError;
+#[cfg(feature = "http")]
+#[allow(deprecated, reason = "released programs use this path")]
+pub use former_rights::HttpLimits;
 pub use guest::Guest;
 #[cfg(feature = "http")]
 pub use http::{HttpGuest, ResponseBody};
@@ -91,6 +91,10 @@ pub use source::{ComponentSource, FetchedComponent, Wasm};
 pub use stages::{PreparedStages, StageOptions};
 pub use state::Host;
 pub use tenant::{Shutdown, Tenant};
+
+#[doc(hidden)]
+#[deprecated(since = "0.1.0", note = "use `CallLimits`")]
+pub type GuestLimits = former_rights::GuestLimits;
 
 /// A store, the locks and caches on it, and an engine for guests. Clones share all of it.
 #[derive(Clone)]

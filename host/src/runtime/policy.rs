@@ -5,10 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::former_rights::GuestLimits;
 use super::network::AllowedHost;
 use super::run::GuestRun;
 use crate::account::TenantQuotas;
-use crate::compat::limits::GuestLimits;
 use crate::guest::{CallLimits, Grant};
 
 /// What the guests of a [tenant](super::Runtime::tenant) may do, and how much they may use.

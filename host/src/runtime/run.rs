@@ -4,9 +4,9 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use super::former_rights::GuestLimits;
 use super::output::{Capture, Output, OutputLine};
 use super::policy::names_of;
-use crate::compat::limits::GuestLimits;
 use crate::guest::Grant;
 
 /// The settings of one run of a guest. By default it has no arguments, no environment and an empty standard input, and its output is

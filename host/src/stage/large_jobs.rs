@@ -3,11 +3,12 @@
 use std::sync::{Arc, LazyLock};
 
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::binding;
+use crate::account::turns::Permit;
 use crate::account::{Account, machine_cores};
 
 /// Permits for large jobs, one for each core. More jobs at once would not end earlier: they would use more memory, and take time from the
@@ -40,8 +41,8 @@ pub(crate) async fn run_large<T: Send + 'static>(
 }
 
 /// A job cannot pause once it runs, so it waits here until its tenant is within its cores.
-async fn place_of(runtime: &Handle, account: &Arc<Account>) -> Result<Option<OwnedSemaphorePermit>, JoinError> {
-    let place = account.large_jobs.take().await;
+async fn place_of(runtime: &Handle, account: &Arc<Account>) -> Result<Option<Permit>, JoinError> {
+    let place = account.large_jobs.wait().await;
     if account.must_pause() {
         let account = Arc::clone(account);
         // On a task, because pauses have a queue, and the caller may stop polling.

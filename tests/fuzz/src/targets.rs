@@ -13,7 +13,7 @@ use split::Splitting;
 use wasmparser::{Validator, WasmFeatures};
 
 // In the library it needs the feature `component`, with which all of wasmtime would be instrumented.
-#[path = "../../../host/src/split/mod.rs"]
+#[path = "../../../host/src/engine/split/mod.rs"]
 #[allow(dead_code, reason = "the library uses more of it")]
 mod split;
 

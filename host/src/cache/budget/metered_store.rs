@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::Notify;
 
+use crate::account::turns::Permit;
 use crate::account::{Account, charged};
 use crate::clock::Millis;
 use crate::envelope::Tag;
@@ -154,11 +155,11 @@ impl MeteredStore {
 
 impl Meter {
     /// Waits for a turn, and charges a request that writes this many bytes. One that is given up before costs nothing.
-    async fn admit(&self, takes_turns: bool, is_prepaid: bool, written: usize) -> Result<Option<OwnedSemaphorePermit>, Error> {
+    async fn admit(&self, takes_turns: bool, is_prepaid: bool, written: usize) -> Result<Option<Permit>, Error> {
         let turn = async {
             tokio::select! {
                 biased;
-                turn = self.account.request_turns.take() => turn,
+                turn = self.account.request_turns.wait() => turn,
                 () = self.outage.notified() => None,
             }
         };

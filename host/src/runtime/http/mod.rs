@@ -43,7 +43,6 @@ use wasmtime_wasi_http::{p2, p3};
 
 use super::builds::{Builds, Exports};
 use super::call::Call;
-use super::call_turns::{CallTurns, Permit, Rank};
 use super::code::{Build, Code};
 use super::error::GuestError;
 use super::loaded::Loaded;
@@ -53,6 +52,7 @@ use super::run::GuestRun;
 use super::source::Wasm;
 use super::state::Host;
 use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant, accepted, check};
+use crate::account::turns::{Permit, Rank, Turns};
 use crate::clock::after;
 use crate::component_info::ComponentInfo;
 use crate::error::{Error, Invalid};
@@ -84,7 +84,7 @@ struct Shared {
     settings: GuestRun,
     /// Their `http_…` parts apply in place of those of the policy.
     own_limits: Option<CallLimits>,
-    turns: Arc<CallTurns>,
+    turns: Arc<Turns>,
     pool: Arc<Pool<Box<Instance>>>,
     is_inline: bool,
 }
@@ -124,7 +124,7 @@ impl Exports for ProxyPre<Host> {
 
 impl HttpGuest {
     fn new((loaded, builds): (Loaded, Arc<Builds<ProxyPre<Host>>>)) -> Self {
-        let (pool, turns, settings) = (Pool::new(&loaded, &builds.replacements, 0), CallTurns::new(None), GuestRun::default());
+        let (pool, turns, settings) = (Pool::new(&loaded, &builds.replacements, 0), Turns::new(None), GuestRun::default());
         Self(Arc::new(Shared { loaded, builds, settings, own_limits: None, turns, pool, is_inline: false }))
     }
 
@@ -149,7 +149,7 @@ impl HttpGuest {
 
     /// The same handler with the `http_…` parts of these limits, and with turns of its own.
     pub(crate) fn with_http_limits(&self, limits: &CallLimits) -> Self {
-        Self(Arc::new(Shared { own_limits: Some(*limits), turns: CallTurns::new(None), ..Shared::clone(&self.0) }))
+        Self(Arc::new(Shared { own_limits: Some(*limits), turns: Turns::new(None), ..Shared::clone(&self.0) }))
     }
 
     /// The same handler with these arguments, this environment and this output. By default it has none of them.

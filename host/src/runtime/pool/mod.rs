@@ -8,7 +8,7 @@ pub(super) use self::changes::{Changes, Follower};
 use self::waiting::{Place, Waiting};
 pub(super) use self::wear::{Room, Wear};
 use super::loaded::{Loaded, Prepared};
-use crate::stage::component::Revision;
+use crate::engine::Revision;
 
 mod changes;
 mod waiting;

@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::changes::{Changes, Follower};
 use crate::account::Holding;
+use crate::engine::{IdleInstances, Reusable, Revision};
 use crate::runtime::slots::SpareInstances;
-use crate::stage::component::{IdleInstances, Reusable, Revision};
 
 /// How long an instance waits that has served a call.
 const IDLE_TIME: Duration = Duration::from_secs(10);

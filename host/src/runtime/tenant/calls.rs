@@ -14,10 +14,10 @@ use tokio_util::task::AbortOnDropHandle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Tenant;
+use crate::account::turns::{Permit, Rank, Turns};
 use crate::account::{Account, Holding};
 use crate::runtime::call::{Call, OccupiedTurn};
 use crate::runtime::call_meter::Meters;
-use crate::runtime::call_turns::{CallTurns, Permit, Rank};
 use crate::runtime::compute_threads::at_home;
 use crate::runtime::loaded::Loaded;
 use crate::runtime::{CallMeter, GuestError, GuestRun};
@@ -122,7 +122,7 @@ impl Loaded {
     async fn wait_for_turn(&self, places: Vec<Receiver<Permit>>, outer: Option<&Call>) -> Result<Permit, GuestError> {
         let (account, guest, turns) = (self.account(), &*self.name, &self.tenant.state.calls);
         let of_others = outer.into_iter().flat_map(Call::occupied_turns).filter(|other| !Arc::ptr_eq(other, turns));
-        let _blocked: Vec<_> = of_others.map(CallTurns::blocked).collect();
+        let _blocked: Vec<_> = of_others.map(Turns::blocked).collect();
         match account.while_open(timeout(account.quotas().wait, select_all(places))).await {
             Ok(Ok((Ok(permit), ..))) => Ok(permit),
             Ok(_) => Err(self.without_turn()),
@@ -133,7 +133,7 @@ impl Loaded {
 
 /// A turn, or the places in the queues from which the call can get one. There is at least one place.
 fn take_turn(
-    turns: &Arc<CallTurns>,
+    turns: &Arc<Turns>,
     outer: Option<&Call>,
     is_holder: impl FnOnce() -> bool,
 ) -> Result<Permit, Vec<Receiver<Permit>>> {

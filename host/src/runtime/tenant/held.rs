@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::account::{Account, Holding};
 use crate::error::TenantClosed;
 
-/// The place of a tenant's value, such as its code or a started instance.
+/// The place of a tenant's value, such as a started instance.
 pub(in crate::runtime) struct Held<T> {
     account: Arc<Account>,
     value: Mutex<Option<T>>,
@@ -30,23 +30,12 @@ impl<T: Send + 'static> Held<T> {
 
     /// Takes the value until it is put back.
     pub(in crate::runtime) fn take(&self) -> Result<T, TenantClosed> {
-        self.lock().take().ok_or_else(|| self.why_empty())
-    }
-
-    pub(in crate::runtime) fn get(&self) -> Result<T, TenantClosed>
-    where
-        T: Clone,
-    {
-        self.lock().clone().ok_or_else(|| self.why_empty())
+        self.lock().take().ok_or_else(|| self.account.why_closed())
     }
 
     /// Looks at the value, unless it is taken or gone.
     pub(in crate::runtime) fn with<R>(&self, look: impl FnOnce(&mut T) -> R) -> Option<R> {
         self.lock().as_mut().map(look)
-    }
-
-    fn why_empty(&self) -> TenantClosed {
-        self.account.check_open().err().unwrap_or_else(|| TenantClosed::Removed { tenant: self.account.id().to_string() })
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<T>> {

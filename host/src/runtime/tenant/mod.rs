@@ -8,10 +8,10 @@ use tokio::time::timeout;
 
 use self::live_policy::Policies;
 use self::registry::PrefixClaim;
-use super::call_turns::CallTurns;
 use super::pool::Changes;
 use super::stages::TenantStages;
 use super::{GuestPolicy, GuestRun, Inner, Runtime};
+use crate::account::turns::Turns;
 use crate::account::{Account, TenantQuotas, Usage};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid, TenantClosed};
@@ -67,7 +67,7 @@ pub(super) struct TenantState {
     policies: Policies,
     pub(super) locks: Locks,
     pub(super) stages: TenantStages,
-    pub(super) calls: Arc<CallTurns>,
+    pub(super) calls: Arc<Turns>,
     /// Those of its stages and its policies.
     pub(super) changes: Arc<Changes>,
     #[cfg(feature = "http")]
@@ -184,7 +184,7 @@ impl Tenant {
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
             stages: TenantStages::new(&caches.with_prefix(prefix.clone()), name, &account, &changes),
-            calls: CallTurns::new(policy.tenant_quotas.calls),
+            calls: Turns::new(policy.tenant_quotas.calls),
             changes,
             #[cfg(feature = "http")]
             connections: super::http::Connections::new(&account),

@@ -4,11 +4,12 @@
 //! other. So the first call of an operation decides which build all its calls use. The old build is dropped after the last operation that uses it.
 
 use std::cell::RefCell;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use futures_util::future::Either;
 
 use super::instance::Blueprint;
+use crate::engine::Replaceable;
 use crate::envelope::Digest;
 
 /// A loaded component, with the name of its format.
@@ -19,8 +20,7 @@ pub(super) struct Build {
 }
 
 /// The present build of a component, until it is removed. All stages that were taken from one [`super::StageComponent`] share it.
-#[derive(Debug)]
-pub(super) struct Builds(RwLock<Option<Arc<Build>>>);
+pub(super) type Builds = Replaceable<Build>;
 
 /// The builds that an operation uses.
 type Used = RefCell<Vec<(Arc<Builds>, Arc<Build>)>>;
@@ -30,10 +30,6 @@ tokio::task_local! {
 }
 
 impl Builds {
-    pub(super) fn new(build: Option<Arc<Build>>) -> Arc<Self> {
-        Arc::new(Self(RwLock::new(build)))
-    }
-
     /// The build for a call: the one that the operation uses already, or else the present one.
     pub(super) fn of_operation(self: &Arc<Self>) -> Option<Arc<Build>> {
         let of_operation = USED.try_with(|used| {
@@ -46,17 +42,6 @@ impl Builds {
             Some(build)
         });
         of_operation.unwrap_or_else(|_| self.present())
-    }
-
-    pub(super) fn present(&self) -> Option<Arc<Build>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Lets all operations that begin from now on use another build.
-    pub(super) fn replace(&self, build: Option<Arc<Build>>) {
-        let old = std::mem::replace(&mut *self.0.write().unwrap_or_else(PoisonError::into_inner), build);
-        // Instances can take a while to end, so this is done without the lock.
-        drop(old);
     }
 }
 

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use wasmtime::component::InstancePre;
 
 use super::accepted;
-use super::compiled::CompiledComponent;
 use super::exports::Exports;
 use super::sandbox::{self, Unlinked};
 use super::state::{InstanceState, MAX_MEMORIES};
 use crate::component_info::ComponentDigest;
+use crate::engine::CompiledComponent;
 
 /// The code for one wasmtime engine.
 pub(super) struct Code {

@@ -7,16 +7,14 @@ use std::time::Duration;
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 use super::code::Code;
-use super::code_cache::{CodeCache, OpenCodeCache};
-use super::epoch_ticker::EpochTicker;
 use super::instance::Blueprint;
 use super::kept::Kept;
 use super::threads::Threads;
-use super::trial::{CompileLimits, Target, compile_within};
-use super::{LoadedSettings, PartCompiler, SharedCode, StageComponent, StageLimits, StageSettings, accepted};
+use super::{LoadedSettings, StageComponent, StageLimits, StageSettings, accepted};
 use crate::account::Account;
 use crate::clock::MAX_TIME;
 use crate::component_info::{ComponentDigest, ComponentInfo};
+use crate::engine::{CodeCache, CompileLimits, EpochTicker, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within};
 use crate::error::{Error, Invalid, StageFault};
 
 /// The most table elements in a reserved slot. Instances of a component with larger tables use no reserved slots.

@@ -10,14 +10,13 @@ use wasmtime::{Engine, PoolConcurrencyLimitError, Store, Trap, UpdateDeadline, W
 use super::StageLimits;
 use super::code::Code;
 use super::engine::Shared;
-use super::epoch_ticker::{EpochTicker, KeepTicking};
 use super::exports::{Answer, Functions};
-use super::idle::{Reusable, Revision};
 use super::kept::Ticket;
 use super::settings::LoadedSettings;
 use super::state::InstanceState;
 use super::threads::SLOW_TICKS;
 use crate::account::Account;
+use crate::engine::{EpochTicker, KeepTicking, Reusable, Revision, out_of_hostcall_fuel};
 use crate::error::StageFault;
 
 /// How much an instance's memory may grow before the instance is replaced, in bytes. Large enough to reuse a stage that works on megabytes,
@@ -267,11 +266,6 @@ impl Instance {
     pub(super) fn bytes(&self) -> u64 {
         self.store.data().bytes()
     }
-}
-
-/// Whether wasmtime refused to copy so many bytes out of an instance. It has no public type for this error.
-pub(crate) fn out_of_hostcall_fuel(error: &wasmtime::Error) -> bool {
-    error.root_cause().to_string().contains("fuel allocated for hostcalls has been exhausted")
 }
 
 fn within(max: u64, size: u64) -> Result<(), StageFault> {

@@ -5,9 +5,9 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
-use super::idle::Revision;
 use super::instance::Blueprint;
 use super::pool::Pool;
+use crate::engine::Revision;
 use crate::weak_set::WeakSet;
 
 /// The most memories. Most instances have one, and each takes some 4 GiB of addresses.

@@ -30,51 +30,35 @@
 //! # }
 //! ```
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use crate::engine::lock;
 
 mod accepted;
 mod builds;
 mod caller;
 mod code;
-mod code_cache;
-mod code_eviction;
-mod compiled;
 mod engine;
-mod epoch_ticker;
 mod exports;
-mod idle;
 mod instance;
 mod kept;
-mod part_compiler;
 mod pool;
 mod sandbox;
 mod settings;
-mod shared_code;
 mod stage_component;
 mod state;
 mod tenant_pools;
 mod threads;
-mod trial;
 
+pub use crate::engine::{CodeCache, CompileLimits};
 pub(crate) use accepted::refusal;
 pub(crate) use builds::{in_operation, one_build, use_present_builds};
 pub use caller::INLINE;
-pub use code_cache::CodeCache;
-pub(crate) use code_cache::OpenCodeCache;
-pub(crate) use compiled::CompiledComponent;
 pub(crate) use engine::on_demand;
 pub use engine::{StageEngine, StageEngineOptions};
-pub(crate) use epoch_ticker::EpochTicker;
-pub(crate) use idle::{IdleInstances, Reusable, Revision};
-pub(crate) use instance::out_of_hostcall_fuel;
-pub(crate) use part_compiler::PartCompiler;
 pub(crate) use settings::LoadedSettings;
 pub use settings::StageSettings;
-pub(crate) use shared_code::SharedCode;
 pub use stage_component::StageComponent;
-pub use trial::CompileLimits;
-pub(crate) use trial::{Target, compile_within, compiler_process, needs_trial};
 
 /// The limits of one stage component.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,9 +108,4 @@ impl StageLimits {
             ..limits
         }
     }
-}
-
-/// No code that can panic runs under the locks of this module.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,8 +7,8 @@ use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem
 use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType, Val};
 use wasmtime::{Engine, StoreContextMut};
 
-use super::compiled::CompiledComponent;
 use super::state::InstanceState;
+use crate::engine::CompiledComponent;
 
 /// The packages of WASI 0.2 that the standard libraries of languages import.
 const PACKAGES: [&str; 6] = ["wasi:io", "wasi:cli", "wasi:clocks", "wasi:filesystem", "wasi:random", "wasi:sockets"];

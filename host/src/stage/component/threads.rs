@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::account::turns::Permit;
 use crate::account::{self, Account};
 
 /// The number of epoch ticks from which a call counts as slow. Three ticks mean that it took at least some 10 ms.
@@ -62,29 +63,29 @@ impl Slowness {
 #[derive(Debug)]
 pub(super) struct Threads {
     all: Arc<Semaphore>,
-    spare: Arc<Semaphore>,
+    spare: Arc<account::Turns>,
 }
 
 /// The turns of one tenant, or of a pool without one.
 #[derive(Debug)]
 pub(super) enum Turns {
     Tenant(Arc<Account>),
-    Pool(account::Turns),
+    Pool(Arc<account::Turns>),
 }
 
 impl Turns {
     pub(super) fn new(owner: Option<&Arc<Account>>) -> Self {
-        owner.map_or_else(|| Self::Pool(account::Turns::new(1)), |owner| Self::Tenant(Arc::clone(owner)))
+        owner.map_or_else(|| Self::Pool(account::Turns::new(Some(1))), |owner| Self::Tenant(Arc::clone(owner)))
     }
 }
 
-// The semaphores are never closed, so there always is a permit.
+// The queues are never closed, so there always is a permit.
 impl Threads {
     pub(super) fn new() -> Self {
-        Self { all: Arc::new(Semaphore::new(THREADS)), spare: Arc::new(Semaphore::new(SPARE_THREADS)) }
+        Self { all: Arc::new(Semaphore::new(THREADS)), spare: account::Turns::new(Some(SPARE_THREADS)) }
     }
 
-    pub(super) async fn turn(&self, turns: &Turns) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn turn(&self, turns: &Turns) -> Option<Permit> {
         let (own, may_borrow) = match turns {
             // A call cannot pause once it runs, so a tenant with a quota of cores gets only as many threads.
             Turns::Tenant(account) => (&account.stage_threads, !account.has_cores()),
@@ -92,8 +93,8 @@ impl Threads {
         };
         tokio::select! {
             biased;
-            own = own.take() => own,
-            spare = Arc::clone(&self.spare).acquire_owned(), if may_borrow => spare.ok(),
+            own = own.wait() => own,
+            spare = self.spare.wait(), if may_borrow => spare,
         }
     }
 

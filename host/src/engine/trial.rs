@@ -23,10 +23,10 @@ use super::code_cache::{CodeCache, OpenCodeCache};
 use super::compiled::CompiledComponent;
 use super::part_compiler::{PartCompiler, try_out};
 use super::shared_code::{CodeDigest, digest};
+use super::split::Splitting;
 use crate::clock::millis;
 use crate::error::Error;
 use crate::own_files::{self, FileError, Replace};
-use crate::split::Splitting;
 
 /// The limits of the compiler for one component, and of the code that is kept of all.
 ///

@@ -49,7 +49,7 @@ impl EpochTicker {
         Ok(Self { shared, thread: handle.thread().clone() })
     }
 
-    pub(super) fn add(&self, engine: &Engine) {
+    pub(crate) fn add(&self, engine: &Engine) {
         lock(&self.shared.engines).push(engine.clone());
     }
 
@@ -62,12 +62,12 @@ impl EpochTicker {
     }
 
     /// The time in ticks. It advances while calls are made.
-    pub(super) fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.shared.ticks.load(Relaxed)
     }
 
     /// Converts a deadline to ticks, and prepares the ticker for calls with that deadline.
-    pub(super) fn ticks(&self, deadline: Duration) -> u64 {
+    pub(crate) fn ticks(&self, deadline: Duration) -> u64 {
         let whole = u64::try_from(deadline.as_nanos().div_ceil(TICK.as_nanos())).unwrap_or(u64::MAX >> 1);
         // The call begins in the middle of a tick, which does not count.
         let ticks = whole.saturating_add(1);
@@ -77,7 +77,7 @@ impl EpochTicker {
 
     /// Notes that a call begins. Set its epoch deadline before: then, however long this thread is suspended after the next line, either
     /// the ticker is still running or the deadline has already passed.
-    pub(super) fn begin(&self) {
+    pub(crate) fn begin(&self) {
         if !self.shared.used.load(SeqCst) {
             self.shared.used.store(true, SeqCst);
             if self.shared.parked.swap(false, SeqCst) {

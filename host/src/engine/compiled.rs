@@ -1,4 +1,4 @@
-//! A compiled component, which is used in the same way whether it was [split](crate::split) or not.
+//! A compiled component, which is used in the same way whether it was [split](super::split) or not.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime::{FrameInfo, Module, WasmBacktrace};
 
-use crate::split::{Move, Needs, import_name};
+use super::split::{Move, Needs, import_name};
 
 const IMAGE_ATTEMPTS: usize = 3;
 
@@ -47,7 +47,7 @@ impl CompiledComponent {
     }
 
     /// If it is, all modules that it imports are its own.
-    pub(super) fn is_split(&self) -> bool {
+    pub(crate) fn is_split(&self) -> bool {
         !self.modules.is_empty()
     }
 

@@ -5,7 +5,8 @@ use wasmparser::{
     Instance, Parser, Payload, WasmFeatures,
 };
 
-use super::limits::INSTANCES;
+/// The most core instances of a guest, and the most tables. Each shared library of a component needs a few.
+pub(crate) const INSTANCES: usize = 1_000;
 
 /// The bytes of an empty core instance.
 const INSTANCE: u64 = 512;
@@ -15,13 +16,13 @@ const ITEM: u64 = 32;
 
 /// What one instance of a component needs, with all that it instantiates.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Footprint {
+pub(crate) struct Footprint {
     /// The bytes of its core instances.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     /// Its component instances that can have handles.
-    pub(super) handle_tables: u64,
+    pub(crate) handle_tables: u64,
     /// How many reserved places it fills beyond its own.
-    pub(super) extra_places: u64,
+    pub(crate) extra_places: u64,
     /// Instances of modules that were passed around. Each counts as the largest one.
     unknown: u64,
 }
@@ -38,7 +39,7 @@ struct Scope {
 
 impl Footprint {
     /// Reads a component that the compiler has accepted.
-    pub(super) fn read(bytes: &[u8]) -> wasmparser::Result<Self> {
+    pub(crate) fn read(bytes: &[u8]) -> wasmparser::Result<Self> {
         let mut parser = Parser::new(0);
         parser.set_features(WasmFeatures::all());
         let (mut scope, mut outer, mut largest) = (Scope::default(), Vec::new(), 0_u64);

@@ -7,7 +7,7 @@ use wasmtime::{Engine, Module};
 
 use super::compiled::CompiledComponent;
 use super::shared_code::{CodeDigest, SharedCode, digest};
-use crate::split::{ImportedModule, Split, Splitting, split};
+use super::split::{ImportedModule, Split, Splitting, split};
 
 /// Clones share the parts. It has no limits: see [`super::compile_within`].
 #[derive(Clone)]
