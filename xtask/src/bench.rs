@@ -77,25 +77,16 @@ fn measure(steps: &Steps, options: &Options, profile: &str, what: &[What]) -> Re
         system_packages::ensure_wrk(steps)?;
     }
     let load = what.contains(&What::Load);
-    if http || load {
-        // With the same features as the bench, so that wasmtime is compiled once.
-        let build = cmd!(
-            shell,
-            "cargo build --profile {profile} --package bellwether-cli --package bellwether-bench --features bellwether-bench/peers"
-        );
-        steps.step("building the program (the first time this compiles wasmtime, optimised)", || Ok(build.run()?))?;
-    }
-    let mut command = match (http || load, components) {
-        // On its own, cargo would give the library other features than the program has, and compile it again.
-        (true, _) => shell.cmd(steps.target().join(profile).join("bellwether-bench")),
-        (false, true) => cmd!(shell, "cargo run --quiet --profile {profile} --package bellwether-bench --features peers --"),
-        (false, false) => {
-            cmd!(
-                shell,
-                "cargo run --quiet --profile {profile} --package bellwether-bench --features peers --no-default-features --"
-            )
-        }
-    };
+    // The program is built together with the bench. On its own, it would give the library other features, and compile it again.
+    let (program, features) =
+        ((http || load).then_some("--package=bellwether-cli"), (!components).then_some("--no-default-features"));
+    let cargo = cmd!(
+        shell,
+        "cargo build --profile {profile} --package bellwether-bench {program...} --features bellwether-bench/peers {features...}"
+    );
+    let note = if components { " (the first time this compiles wasmtime, optimised)" } else { "" };
+    steps.step(&format!("building{note}"), || Ok(cargo.run()?))?;
+    let mut command = shell.cmd(steps.target().join(profile).join("bellwether-bench"));
     if components {
         let built = components::build(steps, &components::BENCH)?;
         command = command.arg("--stage").arg(built.of("bench-stage")).arg("--guest").arg(built.of("bench-guest"));
@@ -119,8 +110,7 @@ fn measure(steps: &Steps, options: &Options, profile: &str, what: &[What]) -> Re
     command = command.args(options.cases.iter().flat_map(|case| ["--case", case.as_str()]));
     let rounds = options.rounds.map(|rounds| format!("--rounds={rounds}"));
     command = command.args(rounds).args(options.json.then_some("--json"));
-    let note = if components { " (the first time this compiles wasmtime, optimised)" } else { "" };
-    steps.step(&format!("measuring{note}"), || Ok(command.run()?))
+    steps.step("measuring", || Ok(command.run()?))
 }
 
 /// The program `wasmtime`, below the target directory. Cargo installs it if need be.

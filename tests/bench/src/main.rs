@@ -50,7 +50,7 @@ struct Args {
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     extism: Option<std::path::PathBuf>,
-    /// The component `bench-guest`. `bench-blocking`, `bench-plugin`, `example-loyalty` and `example-msgpack` have to be beside it.
+    /// The component `bench-guest`. The other components that `cargo xtask bench` builds have to be beside it.
     #[cfg(feature = "components")]
     #[arg(long, value_name = "FILE")]
     guest: Option<std::path::PathBuf>,
@@ -195,6 +195,7 @@ async fn measure(args: Args) -> anyhow::Result<()> {
         cache::components::guest(&server.url(), guest, rounds, &mut report).await?;
         start::run(&hostile(guest), rounds, &mut report).await?;
         plugins::empty_call::run(rounds, &mut report).await?;
+        plugins::readme::run(&server.url(), &guest.with_file_name("example_tickets.wasm"), rounds, &mut report).await?;
         plugins::lock_read::run(&server.url(), &guest.with_file_name("bench_plugin.wasm"), rounds, &mut report).await?;
     }
     #[cfg(feature = "components")]

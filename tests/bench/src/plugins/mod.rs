@@ -3,3 +3,4 @@
 pub(crate) mod empty_call;
 pub(crate) mod lock_read;
 mod msgpack;
+pub(crate) mod readme;

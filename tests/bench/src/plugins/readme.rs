@@ -1,0 +1,38 @@
+//! `plugin-readme*`: the README's plugin and service, compared with the same five calls of the store natively.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use tokio::process::Command;
+
+use crate::measure::Figure;
+use crate::report::Report;
+
+/// The name, the callers, the reuse, and the goal.
+const CASES: [(&str, usize, u32, &str); 4] = [
+    ("plugin-readme", 1, 1, "≥ 0.55 ×"),
+    ("plugin-readme-64", 64, 1, "≥ 0.4 ×"),
+    ("plugin-readme-reuse", 1, 128, "≥ 0.7 ×"),
+    ("plugin-readme-64-reuse", 64, 128, "≥ 0.6 ×"),
+];
+
+/// Measures the selected cases. `plugin` is the component `example-tickets`.
+pub(crate) async fn run(url: &str, plugin: &Path, rounds: usize, report: &mut Report) -> Result<()> {
+    let (service, rounds) = (std::env::current_exe()?.with_file_name("readme-service"), rounds * 3);
+    for (case, callers, reuse, goal) in CASES {
+        let floor_case = format!("{case}-floor");
+        if !report.wants(case) && !report.wants(&floor_case) {
+            continue;
+        }
+        let mut command = Command::new(&service);
+        command.arg(url).arg(plugin).args(["plugin", "floor", "native"]);
+        command.args([format!("--callers={callers}"), format!("--reuse={reuse}"), format!("--rounds={rounds}")]);
+        let output = command.output().await.with_context(|| format!("cannot start {}", service.display()))?;
+        ensure!(output.status.success(), "the service has failed: {}", String::from_utf8_lossy(&output.stderr));
+        let [ours, floor, native]: [f64; 3] = serde_json::from_slice(&output.stdout)?;
+        for (case, rate, goal) in [(case, ours, goal), (&floor_case, floor, "none")] {
+            report.print(&Figure::new(case, "1/s", (rate, native), rounds).against("the same natively").goal(goal))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,134 @@
+//! The README's service, for the cases `plugin-readme*`. It is a program of its own, so that it has `#[tokio::main]` and the system's
+//! allocator, as a user's service does.
+//!
+//! It prints the calls per second of each side, as a list in JSON.
+
+mod bare_host;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, ensure};
+use bellwether::guest::Grant;
+use bellwether::runtime::{GuestPolicy, Plugin, Runtime, TenantQuotas};
+use bellwether::{Cache, Locks};
+use clap::{Parser, ValueEnum};
+use futures_util::future::try_join_all;
+
+use self::bare_host::BareHost;
+
+#[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
+mod wit {
+    bellwether::wasmtime::component::bindgen!({
+        inline: "package my:shop; world shop { export sell: func(show: string) -> result<u32, string>; }",
+        exports: { default: async },
+    });
+}
+bellwether::plugin_world!(wit::Shop, wit::ShopPre);
+
+/// How long one side runs before the next has its turn.
+const ROUND: Duration = Duration::from_millis(200);
+
+const BASE_PRICE: u32 = 40;
+
+#[derive(Parser)]
+struct Args {
+    store: String,
+    /// The component `example-tickets`.
+    plugin: PathBuf,
+    sides: Vec<Side>,
+    #[arg(long)]
+    callers: usize,
+    #[arg(long)]
+    reuse: u32,
+    #[arg(long)]
+    rounds: usize,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Side {
+    Plugin,
+    Floor,
+    Native,
+}
+
+struct Service {
+    plugin: Plugin<wit::Shop>,
+    floor: BareHost,
+    native: Arc<Native>,
+}
+
+/// The reference has no tenant, and opens its caches once.
+struct Native {
+    locks: Locks,
+    prices: Cache,
+    sales: Cache,
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let args = Args::parse();
+    let runtime = Runtime::builder().store(&args.store).build().await?;
+    // The quotas are counted, but not reached. The README's own would be what is measured.
+    let quotas = TenantQuotas::default().cores(64.0).memory(1 << 30);
+    let tenant = runtime.tenant("theatre", GuestPolicy::default().grant(Grant::all()).tenant_quotas(quotas).reuse(args.reuse))?;
+    let open = |name| runtime.caches().cache(name).open();
+    let native = Arc::new(Native { locks: runtime.locks(), prices: open("prices")?, sales: open("sales")? });
+    let floor = BareHost::new(&args.plugin, &native, args.reuse).map_err(|why| anyhow!("{why:#}"))?;
+    let service = Arc::new(Service { plugin: tenant.load_plugin(&args.plugin).await?, floor, native });
+
+    let mut rates = vec![Vec::new(); args.sides.len()];
+    for _ in 0..=args.rounds {
+        for (side, rates) in args.sides.iter().zip(&mut rates) {
+            rates.push(service.round(*side, args.callers).await?);
+        }
+    }
+    // The first round warms all sides up.
+    let median = |rates: &mut Vec<f64>| *rates[1..].select_nth_unstable_by(args.rounds / 2, f64::total_cmp).1;
+    println!("{}", serde_json::to_string(&rates.iter_mut().map(median).collect::<Vec<_>>())?);
+    Ok(())
+}
+
+impl Service {
+    /// Returns the calls per second. Each caller has its own show, whose price has to rise with each sale.
+    async fn round(self: &Arc<Self>, side: Side, callers: usize) -> Result<f64> {
+        let began = Instant::now();
+        let caller = |number| {
+            let (service, show) = (Arc::clone(self), format!("show-{number}"));
+            tokio::spawn(async move {
+                let (first, mut calls) = (service.sell(side, &show).await?, 1);
+                while began.elapsed() < ROUND {
+                    ensure!(service.sell(side, &show).await? == first + calls, "a sale of {show} was lost");
+                    calls += 1;
+                }
+                Ok(calls)
+            })
+        };
+        let calls: u32 = try_join_all((0..callers).map(caller)).await?.into_iter().sum::<Result<_>>()?;
+        Ok(f64::from(calls) / began.elapsed().as_secs_f64())
+    }
+
+    async fn sell(&self, side: Side, show: &str) -> Result<u32> {
+        let price = match side {
+            Side::Plugin => {
+                let show = show.to_owned();
+                self.plugin.call(move |s, st| Box::pin(async move { s.call_sell(st, &show).await })).await?
+            }
+            Side::Floor => self.floor.sell(show).await.map_err(|why| anyhow!("{why:#}"))?,
+            Side::Native => Ok(self.native.sell(show).await?),
+        };
+        price.map_err(anyhow::Error::msg)
+    }
+}
+
+impl Native {
+    async fn sell(&self, show: &str) -> Result<u32, bellwether::Error> {
+        let base: u32 = self.prices.get_or_insert_with(show, || async { BASE_PRICE }).await?;
+        let guard = self.locks.lock(show).acquire().await?;
+        let sold: u32 = self.sales.get(show).await?.unwrap_or(0);
+        self.sales.set(show, &(sold + 1), None).await?;
+        guard.release().await?;
+        Ok(base + sold)
+    }
+}
