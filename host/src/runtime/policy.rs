@@ -1,6 +1,6 @@
 //! What the guests of a tenant may do and use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,9 +84,9 @@ impl GuestPolicy {
         self
     }
 
-    /// Adds an environment variable.
+    /// Sets an environment variable.
     pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.env.push((name.into(), value.into()));
+        set_variable(&mut self.env, name.into(), value.into());
         self
     }
 
@@ -139,8 +139,11 @@ impl GuestPolicy {
     /// The policy of one run, which can add to the environment.
     pub(super) fn of_run(&self, run: &mut GuestRun) -> Self {
         let mut policy = run.former_rights_over(self);
-        policy.env.retain(|(name, _)| run.env.iter().all(|(other, _)| other != name));
         policy.env.append(&mut run.env);
+        // The fields are public, so a name can be there twice. Guests would take the first.
+        let mut seen = HashSet::new();
+        let mut is_last: Vec<_> = policy.env.iter().rev().map(|(name, _)| seen.insert(name)).collect();
+        policy.env.retain(|_| is_last.pop().unwrap_or(true));
         policy
     }
 }
@@ -160,6 +163,12 @@ impl fmt::Debug for GuestPolicy {
             .field("call_limits", &self.get_call_limits())
             .finish_non_exhaustive()
     }
+}
+
+/// Replaces the former value, which may be a secret that was revoked.
+pub(super) fn set_variable(env: &mut Vec<(String, String)>, name: String, value: String) {
+    env.retain(|(other, _)| *other != name);
+    env.push((name, value));
 }
 
 /// The names of environment variables.

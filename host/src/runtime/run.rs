@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::former_rights::GuestLimits;
 use super::output::{Capture, Output, OutputLine};
-use super::policy::names_of;
+use super::policy::{names_of, set_variable};
 use crate::guest::Grant;
 
 /// The settings of one run of a guest. By default it has no arguments, no environment and an empty standard input, and its output is
@@ -39,9 +39,9 @@ impl GuestRun {
         self
     }
 
-    /// Adds an environment variable.
+    /// Sets an environment variable.
     pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.env.push((name.into(), value.into()));
+        set_variable(&mut self.env, name.into(), value.into());
         self
     }
 

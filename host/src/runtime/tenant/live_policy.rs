@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use super::narrowing::Change;
+use super::narrowing::GivenPolicy;
 use crate::error::Denied;
 use crate::guest::{CallLimits, Grant, PolicySource};
 use crate::runtime::GuestPolicy;
@@ -19,11 +19,11 @@ pub(in crate::runtime) struct LivePolicy {
     changes: AtomicU64,
     changed: Notify,
     /// What these guests were given, which they never exceed. `None` for the tenant's own policy.
-    given: Option<Mutex<GuestPolicy>>,
+    given: Option<Mutex<GivenPolicy>>,
 }
 
 impl LivePolicy {
-    fn new(policy: GuestPolicy, given: Option<GuestPolicy>) -> Arc<Self> {
+    fn new(policy: GuestPolicy, given: Option<GivenPolicy>) -> Arc<Self> {
         // An instance takes the limits that it was made with for those of change 0. That holds only for the tenant's own policy.
         let changes = AtomicU64::new(given.is_some().into());
         Arc::new(Self { current: RwLock::new(Arc::new(policy)), changes, changed: Notify::new(), given: given.map(Mutex::new) })
@@ -93,7 +93,7 @@ impl Policies {
 impl PoliciesGuard<'_> {
     /// Adds a policy for some guests.
     pub(super) fn add(&self, policy: GuestPolicy) -> Arc<LivePolicy> {
-        let live = LivePolicy::new(policy.clone(), Some(policy));
+        let live = LivePolicy::new(policy.clone(), Some(GivenPolicy { own: policy, of_tenant: self.of_tenant.current() }));
         self.of_guests.insert(Arc::downgrade(&live));
         live
     }
@@ -101,12 +101,11 @@ impl PoliciesGuard<'_> {
     /// Replaces one of the policies. If it is the tenant's own, the others follow.
     pub(super) fn replace(&self, live: &LivePolicy, policy: GuestPolicy) {
         if let Some(given) = &live.given {
-            lock(given).clone_from(&policy);
+            *lock(given) = GivenPolicy { own: policy.clone(), of_tenant: self.of_tenant.current() };
         } else {
-            let change = Change { before: &self.of_tenant.current(), after: &policy };
             for other in self.of_guests.members() {
                 if let Some(given) = &other.given {
-                    other.publish(change.apply(&lock(given), &other.current()));
+                    other.publish(lock(given).under(&policy));
                 }
             }
         }

@@ -210,8 +210,8 @@ impl Tenant {
     /// The same tenant, for guests that need other rights or limits than its other ones. The guests that the result loads have this
     /// policy, and still share the tenant's prefix, quotas and stages.
     ///
-    /// They never gain from a [change](Tenant::set_policy) of the tenant's policy. If a change withdraws any lock, lock class, cache,
-    /// directory or host, they keep of that kind only what the tenant has. A limit that it lowers applies to them too.
+    /// They never gain from a [change](Tenant::set_policy) of the tenant's policy. While the tenant lacks a lock, lock class, cache,
+    /// directory or host that it has now, they keep of that kind only what the tenant has. A limit that is lower than now applies to them too.
     ///
     /// # Errors
     /// [`Invalid::TenantSetting`] if the policy has another prefix or other quotas than the tenant.

@@ -1,25 +1,28 @@
 //! Decides what a change of a tenant's policy means for guests that were given another policy.
 //!
-//! They never get more than they were given. If the tenant loses anything of one kind, such as a cache, they keep of that kind only
-//! what the tenant still has. They get it back when the tenant does.
+//! They never get more than they were given. While the tenant lacks anything of one kind that it had at that time, such as a cache,
+//! they keep of that kind only what the tenant has. The policies in between do not count, so a change that is undone leaves no trace.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::glob::Glob;
 use crate::guest::{CallLimits, Directory, Grant, Names};
 use crate::runtime::{AllowedHost, GuestPolicy};
 
-/// A change of a tenant's own policy.
-pub(super) struct Change<'a> {
-    pub(super) before: &'a GuestPolicy,
-    pub(super) after: &'a GuestPolicy,
+/// The policy that some guests were given.
+#[derive(Debug)]
+pub(super) struct GivenPolicy {
+    pub(super) own: GuestPolicy,
+    /// What the tenant had at that time.
+    pub(super) of_tenant: Arc<GuestPolicy>,
 }
 
-impl Change<'_> {
-    /// The new policy of guests that were `given` one, and `have` another by now.
-    pub(super) fn apply(&self, given: &GuestPolicy, have: &GuestPolicy) -> GuestPolicy {
-        let all = [given, have, self.before, self.after];
+impl GivenPolicy {
+    /// What the guests have while their tenant has the policy `present`.
+    pub(super) fn under(&self, present: &GuestPolicy) -> GuestPolicy {
+        let all @ [given, ..] = [&self.own, &*self.of_tenant, present];
         let names =
             |of: fn(&Grant) -> &Names| Names::of_patterns(rights(&all.map(|one| of(&one.grant).patterns()), Glob::covers));
         let hosts = rights(&all.map(reach), |one, other| match (one, other) {
@@ -36,7 +39,7 @@ impl Change<'_> {
         };
         policy.hosts = hosts.into_iter().flatten().collect();
         policy.reuse = limit(all.map(|one| one.reuse));
-        policy.tenant_quotas(self.after.tenant_quotas.clone())
+        policy.tenant_quotas(present.tenant_quotas.clone())
     }
 }
 
@@ -46,14 +49,16 @@ fn reach(policy: &GuestPolicy) -> Vec<Option<AllowedHost>> {
 }
 
 /// The rights of one kind. Of two patterns that only overlap, neither is kept.
-fn rights<T: Clone>([given, have, before, after]: &[Vec<T>; 4], covers: impl Fn(&T, &T) -> bool) -> Vec<T> {
+fn rights<T: Clone>([given, before, after]: &[Vec<T>; 3], covers: impl Fn(&T, &T) -> bool) -> Vec<T> {
     let has = |all: &[T], right: &T| all.iter().any(|one| covers(one, right));
-    let nothing_is_lost = before.iter().all(|right| has(after, right));
+    if before.iter().all(|right| has(after, right)) {
+        return given.clone();
+    }
     let common = given.iter().filter(|right| has(after, right)).chain(after.iter().filter(|right| has(given, right)));
-    let mut rights = if nothing_is_lost { have.clone() } else { Vec::new() };
+    let mut rights = Vec::new();
     for right in common {
         if !has(&rights, right) {
-            // A directory that becomes writable again must not be there twice.
+            // A directory must not be there both read-only and writable.
             rights.retain(|former| !covers(right, former));
             rights.push(right.clone());
         }
@@ -62,16 +67,16 @@ fn rights<T: Clone>([given, have, before, after]: &[Vec<T>; 4], covers: impl Fn(
 }
 
 /// The same for a limit that allows more if it is higher.
-fn limit<T: Ord>([given, have, before, after]: [T; 4]) -> T {
-    given.min(if after < before { after } else { have.max(after) })
+fn limit<T: Ord>([given, before, after]: [T; 3]) -> T {
+    if after < before { given.min(after) } else { given }
 }
 
 /// The same for a limit that a policy can lack.
-fn optional_limit<T: Ord>(all: [Option<T>; 4]) -> Option<T> {
+fn optional_limit<T: Ord>(all: [Option<T>; 3]) -> Option<T> {
     limit(all.map(|one| (one.is_none(), one))).1
 }
 
-fn limits(all: &[CallLimits; 4]) -> CallLimits {
+fn limits(all: &[CallLimits; 3]) -> CallLimits {
     let number = |of: fn(CallLimits) -> u64| limit(all.map(of));
     let time = |of: fn(CallLimits) -> Duration| limit(all.map(of));
     CallLimits {
@@ -109,12 +114,8 @@ mod tests {
 
     /// The policy of guests after each change of their tenant's.
     fn follow(given: &GuestPolicy, of_tenant: &[GuestPolicy]) -> Vec<GuestPolicy> {
-        let mut have = given.clone();
-        let mut next = |pair: &[GuestPolicy]| {
-            have = Change { before: &pair[0], after: &pair[1] }.apply(given, &have);
-            have.clone()
-        };
-        of_tenant.windows(2).map(&mut next).collect()
+        let given = GivenPolicy { own: given.clone(), of_tenant: Arc::new(of_tenant[0].clone()) };
+        of_tenant[1..].iter().map(|present| given.under(present)).collect()
     }
 
     fn patterns() -> impl Strategy<Value = Vec<String>> {
@@ -129,7 +130,7 @@ mod tests {
             for name in ["a", "b", "c", "aa", "ab", "ba", "bb", "ca", "aab", "aba", "abc", "bab", "abab"] {
                 let has = |policy: &GuestPolicy| policy.grant.caches.contain(name);
                 for (step, have) in followed.iter().enumerate() {
-                    let is_withdrawn = of_tenant[..=step].iter().any(has) && !has(&of_tenant[step + 1]);
+                    let is_withdrawn = has(&of_tenant[0]) && !has(&of_tenant[step + 1]);
                     prop_assert!(!has(have) || (has(&given) && !is_withdrawn), "{name} after change {step}");
                 }
             }
