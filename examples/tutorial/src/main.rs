@@ -38,11 +38,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn hours(State(plugin): State<Plugin<Desk>>) -> (StatusCode, String) {
-    reply(plugin.call(|desk, store| Box::pin(desk.call_hours(store))).await)
+    reply(bellwether::call!(plugin, call_hours()).await)
 }
 
 async fn take(State(plugin): State<Plugin<Desk>>, Path(queue): Path<String>) -> (StatusCode, String) {
-    reply(plugin.call(|desk, store| Box::pin(async move { desk.call_take(store, &queue).await })).await)
+    reply(bellwether::call!(plugin, call_take(&queue)).await)
 }
 
 fn reply(result: Result<Result<impl Display, String>, GuestError>) -> (StatusCode, String) {

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
@@ -23,8 +23,16 @@ pub(crate) struct EpochTicker {
     thread: Thread,
 }
 
+/// Work that usually ends within an epoch. A timer of tokio for each would often have to wake another thread.
+pub(crate) trait ShortWork: Send + Sync {
+    /// Called on the ticker's thread if the work is still there after a whole epoch. It must not block.
+    fn has_lasted(self: Arc<Self>);
+}
+
 #[derive(Debug, Default)]
 struct Shared {
+    /// What has begun since the last tick.
+    short_work: Mutex<Vec<Weak<dyn ShortWork>>>,
     engines: Mutex<Vec<Engine>>,
     /// Whether a call began since the last tick.
     used: AtomicBool,
@@ -59,6 +67,16 @@ impl EpochTicker {
         self.shared.kept.fetch_add(1, SeqCst);
         self.begin();
         KeepTicking(Arc::clone(&self.shared))
+    }
+
+    /// Tells the work when it has lasted for one or two epochs.
+    pub(crate) fn watch(&self, work: Weak<dyn ShortWork>) {
+        let mut watched = lock(&self.shared.short_work);
+        // This thread frees it more cheaply than the ticker would.
+        let _ended = watched.pop_if(|last| last.strong_count() == 0);
+        watched.push(work);
+        drop(watched);
+        self.begin();
     }
 
     /// The time in ticks. It advances while calls are made.
@@ -106,7 +124,7 @@ impl Drop for KeepTicking {
 
 impl Shared {
     fn run(&self) {
-        let mut idle = 0;
+        let (mut idle, mut watched) = (0, Vec::<Weak<dyn ShortWork>>::new());
         loop {
             thread::park_timeout(TICK);
             if self.stop.load(SeqCst) {
@@ -115,7 +133,10 @@ impl Shared {
             // First, so that a call which its epoch interrupts sees the new time.
             self.ticks.fetch_add(1, Relaxed);
             lock(&self.engines).iter().for_each(Engine::increment_epoch);
-            if self.used.swap(false, SeqCst) || self.kept.load(SeqCst) > 0 {
+            watched.drain(..).filter_map(|work| work.upgrade()).for_each(ShortWork::has_lasted);
+            let is_used = self.used.swap(false, SeqCst);
+            std::mem::swap(&mut watched, &mut lock(&self.short_work));
+            if is_used || !watched.is_empty() || self.kept.load(SeqCst) > 0 {
                 idle = 0;
             } else if idle <= self.longest.load(SeqCst) {
                 idle += 1;

@@ -17,7 +17,7 @@ mod trial;
 pub use code_cache::CodeCache;
 pub(crate) use code_cache::OpenCodeCache;
 pub(crate) use compiled::CompiledComponent;
-pub(crate) use epoch_ticker::{EpochTicker, KeepTicking};
+pub(crate) use epoch_ticker::{EpochTicker, KeepTicking, ShortWork};
 pub(crate) use footprint::{Footprint, INSTANCES};
 pub(crate) use idle::{IdleInstances, Reusable, Revision};
 pub(crate) use part_compiler::PartCompiler;

@@ -39,6 +39,7 @@ mod cache;
 mod call;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod convert;
+mod executor;
 mod grant;
 mod interface;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]

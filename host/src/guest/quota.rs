@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::call::lock;
 use super::limits::CallLimits;
 use crate::account::{Account, MemoryShare};
 use crate::clock::{MAX_TIME, Millis};
+use crate::engine::lock;
 use crate::error::{Denied, Error, Limit, limited};
 use crate::lock::contract::AnyGuard;
 use crate::lock::{Kind, LockOptions};
@@ -188,6 +188,18 @@ struct UsedNames {
 
 const DAY: Duration = Duration::from_hours(24);
 
+impl UsedNames {
+    fn any_without_lease(&self) -> bool {
+        self.today.values().chain(self.yesterday.values()).any(|without| *without)
+    }
+
+    /// Whether the guest opened this lock without a lease.
+    fn is_without_lease(&self, name: &str) -> bool {
+        let digest = self.hasher.hash_one(name);
+        self.today.get(&digest).or_else(|| self.yesterday.get(&digest)).is_some_and(|without| *without)
+    }
+}
+
 impl LockUse {
     pub(super) fn new(rules: LockRules) -> Self {
         let (today, yesterday) = (HashMap::new(), HashMap::new());
@@ -221,29 +233,25 @@ impl LockUse {
         Ok(())
     }
 
-    /// Forgets all names, for a new run.
-    pub(super) fn reset(&self) {
+    /// Forgets the names, for a new call. A name without a lease stays if it is still `open`, because nothing else knows that.
+    pub(super) fn reset<'a>(&self, open: impl Iterator<Item = &'a str>) {
         let mut names = self.names();
-        (names.today, names.yesterday) = Default::default();
+        let mut kept = HashMap::new();
+        if names.any_without_lease() {
+            kept.extend(open.filter(|name| names.is_without_lease(name)).map(|name| (names.hasher.hash_one(name), true)));
+        }
+        (names.today, names.yesterday) = (kept, HashMap::new());
     }
 
     /// Whether the guest opened any lock without a lease.
     pub(super) fn has_name_without_lease(&self) -> bool {
-        let names = self.names();
-        names.today.values().chain(names.yesterday.values()).any(|without| *without)
-    }
-
-    /// Whether the guest opened this lock without a lease.
-    fn is_without_lease(&self, name: &str) -> bool {
-        let names = self.names();
-        let digest = names.hasher.hash_one(name);
-        names.today.get(&digest).or_else(|| names.yesterday.get(&digest)).is_some_and(|without| *without)
+        self.names().any_without_lease()
     }
 
     /// The time that is left of a guest's lock.
     pub(super) async fn remaining(&self, guard: &AnyGuard) -> Result<Option<Duration>, Error> {
         let remaining = guard.remaining().await?;
-        Ok(remaining.filter(|_| !self.is_without_lease(guard.name())))
+        Ok(remaining.filter(|_| !self.names().is_without_lease(guard.name())))
     }
 
     /// Extends the lease of a guest's lock, but not over the longest one.
@@ -322,7 +330,7 @@ mod tests {
         used.add("a", false).unwrap();
         used.add("b", true).unwrap();
         used.add("a", false).unwrap();
-        assert!(used.is_without_lease("b") && !used.is_without_lease("a"));
+        assert!(used.names().is_without_lease("b") && !used.names().is_without_lease("a"));
         let why = used.add("c", false).unwrap_err().to_string();
         assert!(why.contains("`lock_names`") && why.contains("at most 2"), "{why}");
         tokio::time::advance(DAY).await;

@@ -25,10 +25,20 @@ impl BellwetherCtxView<'_> {
             let caches = self.table.iter_mut().filter_map(|resource| resource.downcast_ref::<Entry<Cache>>());
             caches.for_each(|cache| cache.native().forget_claims());
         }
-        self.ctx.lock_use.reset();
+        self.reset_counts();
+        Ok(())
+    }
+
+    /// Resets what is counted for each call.
+    pub(crate) fn reset_counts(&mut self) {
+        let open_names = self.table.iter_mut().flat_map(|resource| {
+            let of_lock = resource.downcast_ref::<Entry<AnyLock>>().map(|lock| lock.native().names());
+            let of_guard = resource.downcast_ref::<Entry<AnyGuard>>().map(|guard| guard.native().names());
+            of_lock.into_iter().flatten().chain(of_guard.into_iter().flatten())
+        });
+        self.ctx.lock_use.reset(open_names);
         self.ctx.caches.reset_write_quota();
         self.ctx.last_error = None;
-        Ok(())
     }
 
     /// Whether it has a lock or a claim, or is about to get one. Other calls may then wait for it.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use wasmtime::component::{HasData, Linker, ResourceTable};
 
-use super::call::CallExecutor;
+use super::executor::CallExecutor;
 use super::grant::Grant;
 use super::interface::{Calls, Interface};
 use super::limits::CallLimits;
@@ -13,6 +13,7 @@ use super::rights::Rights;
 use super::{Caller, cache, keyvalue, lock, v0};
 use crate::account::Account;
 use crate::cache::Caches;
+use crate::engine::EpochTicker;
 use crate::error::Error;
 use crate::lock::Locks;
 
@@ -163,6 +164,12 @@ impl BellwetherCtx {
     pub(crate) fn account(mut self, account: &Arc<Account>) -> Self {
         self.executor.account = account.is_metered().then(|| Arc::clone(account));
         self.quota.account.clone_from(&self.executor.account);
+        self
+    }
+
+    /// Lets short calls do without a task.
+    pub(crate) fn with_ticker(mut self, ticker: &Arc<EpochTicker>) -> Self {
+        self.executor.ticker = Some(Arc::clone(ticker));
         self
     }
 

@@ -9,6 +9,7 @@ use wasmtime::component::Linker;
 
 use super::call::Call;
 use super::code::{Build, Code};
+use super::deadline::Deadline;
 use super::error::GuestError;
 use super::loaded::Loaded;
 use super::pool::Changes;
@@ -147,7 +148,7 @@ async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
     let deadline = run.former_deadline_or(loaded.tenant.current_policy().get_call_limits().deadline);
     let mut turn = loaded.trial_turn(&run, deadline.map(CallMeter::with_processor_time).as_ref()).map_err(Failure::Tried)?;
-    turn.deadline = Some(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE)));
+    turn.deadline = Some(Deadline::after(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE))));
     let mut prepared = loaded.prepare(run, build.code()).await.map_err(|why| match why {
         // No reserved place is free, or the grant is wrong.
         GuestError::Start { .. } | GuestError::Directory { .. } => Failure::Untried(why),

@@ -67,10 +67,6 @@ impl Call {
         CALL.try_with(|_| ()).is_ok()
     }
 
-    pub(super) fn is_inner(&self) -> bool {
-        self.outer.is_some()
-    }
-
     /// This call and those around it, from the inside out.
     fn chain(&self) -> impl Iterator<Item = &Self> {
         std::iter::successors(Some(self), |call| call.outer.as_deref())

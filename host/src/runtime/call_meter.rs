@@ -71,7 +71,7 @@ impl CallMeter {
 }
 
 /// The meters that count one call. Most calls have none.
-#[derive(Clone, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Meters(Vec<CallMeter>);
 
 impl Meters {

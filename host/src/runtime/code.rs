@@ -30,7 +30,7 @@ pub(super) struct Code {
     base_linker: Linker<Host>,
     pub(super) unknown_imports: UnknownImports,
     shared: SharedCode<GuestCode>,
-    pub(super) ticker: EpochTicker,
+    pub(super) ticker: Arc<EpochTicker>,
     pub(super) slots: Slots,
 }
 
@@ -73,6 +73,7 @@ impl Code {
         let base_linker = linker(&engine).map_err(|why| cannot(format!("{why:#}")))?;
         let linker = completed(base_linker.clone());
         let ticker = EpochTicker::start("bellwether-guests", vec![engine.clone()])
+            .map(Arc::new)
             .map_err(|why| cannot(format!("no thread could be started: {why}")))?;
         let (compiler, shared, slots) = (PartCompiler::new(engine), SharedCode::default(), Slots::new(reserved));
         Ok(Self { cache, compile_limits, compiler, linker, base_linker, unknown_imports, shared, ticker, slots })

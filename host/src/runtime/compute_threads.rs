@@ -145,8 +145,14 @@ pub(super) struct Run<T> {
 
 enum Place<T> {
     Here(BoxFuture<'static, T>),
-    There { task: JoinHandle<T>, end: EndToken },
-    Moving,
+    There {
+        task: JoinHandle<T>,
+        end: EndToken,
+    },
+    /// Its task was told to end.
+    Ending(JoinHandle<T>),
+    /// It is being moved, or was stopped.
+    Nowhere,
 }
 
 /// Filled when a run is dropped, and dropped after its future.
@@ -190,7 +196,7 @@ impl<T: Send + 'static> Future for Run<T> {
             && Call::is_running_here()
             && let Some(home) = home()
         {
-            let (place, computed) = (std::mem::replace(&mut this.place, Place::Moving), std::mem::take(&mut this.computed));
+            let (place, computed) = (std::mem::replace(&mut this.place, Place::Nowhere), std::mem::take(&mut this.computed));
             let apart = Self { place, computed, moves: Arc::clone(&this.moves), ending: this.ending.clone() };
             this.place = Place::on_task(&home, Box::pin(apart));
         }
@@ -201,7 +207,7 @@ impl<T: Send + 'static> Future for Run<T> {
                 return polled;
             }
             this.moves.record();
-            if let Place::Here(run) = std::mem::replace(&mut this.place, Place::Moving) {
+            if let Place::Here(run) = std::mem::replace(&mut this.place, Place::Nowhere) {
                 this.place = Place::on_threads(run);
             }
         }
@@ -214,18 +220,40 @@ impl<T: Send + 'static> Future for Run<T> {
                     Err(_) => Poll::Pending,
                 },
             },
-            // There are no threads. The poll above has registered the waker.
-            Place::Here(_) | Place::Moving => Poll::Pending,
+            // It was stopped, or there are no threads. Then the poll above has registered the waker.
+            Place::Here(_) | Place::Ending(_) | Place::Nowhere => Poll::Pending,
         }
+    }
+}
+
+impl<T> Run<T> {
+    /// Whether it has ended on its task, so that a poll only fetches the result.
+    pub(super) fn has_result(&self) -> bool {
+        matches!(&self.place, Place::There { task, .. } if task.is_finished())
+    }
+
+    /// Ends it without a result.
+    pub(super) fn stop(&mut self) {
+        match std::mem::replace(&mut self.place, Place::Nowhere) {
+            Place::There { task, end } => {
+                *end.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.ending.token());
+                task.abort();
+                self.place = Place::Ending(task);
+            }
+            ending @ Place::Ending(_) => self.place = ending,
+            Place::Here(_) | Place::Nowhere => {}
+        }
+    }
+
+    /// Waits until a run that was stopped no longer computes.
+    pub(super) fn poll_stopped(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Place::Ending(task) = &mut self.place { Pin::new(task).poll(cx).map(drop) } else { Poll::Ready(()) }
     }
 }
 
 impl<T> Drop for Run<T> {
     fn drop(&mut self) {
-        if let Place::There { task, end } = &self.place {
-            *end.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.ending.token());
-            task.abort();
-        }
+        self.stop();
     }
 }
 

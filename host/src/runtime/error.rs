@@ -1,6 +1,8 @@
 //! Errors of guests.
 
+use std::error::Error as StdError;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error as ThisError;
@@ -23,6 +25,14 @@ pub enum GuestError {
         message: String,
         /// The stack at the trap, one line for each frame; empty if unknown.
         backtrace: String,
+    },
+    /// A function of the platform has ended the guest with a [`PlatformError`]. [`GuestError::platform_error`] gives it its type.
+    #[error("the guest {guest:?} was stopped by a function of the platform: {error}")]
+    Platform {
+        /// The guest's name.
+        guest: String,
+        /// What the function has returned.
+        error: PlatformError,
     },
     /// The guest requested more memory than its limit, and then trapped or could not start. A guest can continue after such a refusal, so
     /// `message` says what ended it.
@@ -115,6 +125,33 @@ pub enum GuestError {
     },
 }
 
+/// An error with which a function of the platform ends its guest, and which keeps its type for the guest's caller. Any other error of
+/// such a function is a [trap](GuestError::Trapped), and keeps only its text.
+///
+/// Clones share the error, and only they are equal.
+#[derive(Debug, Clone, ThisError)]
+#[error(transparent)]
+pub struct PlatformError(Arc<dyn StdError + Send + Sync>);
+
+impl PlatformError {
+    /// Wraps an error, as in `database.query().map_err(PlatformError::new)?`.
+    pub fn new(error: impl StdError + Send + Sync + 'static) -> Self {
+        Self(Arc::new(error))
+    }
+}
+
+impl PartialEq for PlatformError {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for PlatformError {}
+
+// The error is only read. Without these, `GuestError` would lose both traits.
+impl std::panic::UnwindSafe for PlatformError {}
+impl std::panic::RefUnwindSafe for PlatformError {}
+
 /// What refused a guest more memory.
 #[derive(Debug, Clone)]
 pub(super) enum MemoryRefusal {
@@ -134,6 +171,12 @@ impl GuestError {
         }
     }
 
+    /// The error in the [`PlatformError`] that has ended the guest, if it has this type.
+    #[must_use]
+    pub fn platform_error<E: StdError + 'static>(&self) -> Option<&E> {
+        if let Self::Platform { error, .. } = self { error.0.downcast_ref() } else { None }
+    }
+
     pub(super) fn quota(guest: &str, quota: Box<SpentQuota>) -> Self {
         Self::Quota { guest: guest.to_owned(), quota, message: String::new() }
     }
@@ -144,6 +187,9 @@ impl GuestError {
 
     /// The error of a trap. `refusal` is from the same call, and so is `printed`, the end of the standard error.
     pub(super) fn of_trap(guest: &str, trap: &wasmtime::Error, refusal: Option<MemoryRefusal>, printed: &str) -> Self {
+        if let Some(error) = trap.downcast_ref::<PlatformError>() {
+            return Self::Platform { guest: guest.to_owned(), error: error.clone() };
+        }
         let (guest, backtrace) = (guest.to_owned(), frames(trap));
         let message = if printed.is_empty() { message(trap) } else { format!("{}; it printed: {printed}", message(trap)) };
         match refusal.filter(|_| !is_unrelated_panic(printed)) {

@@ -7,9 +7,9 @@ use tokio_util::task::TaskTracker;
 use wasmtime::{Engine, Store};
 
 use super::compute_threads::{RecentMoves, Run};
+use super::deadline::{Deadline, until};
 use super::error::GuestError;
 use super::limits::GuestMeter;
-use super::loaded::until;
 use super::metrics;
 use crate::engine::EpochTicker;
 use crate::error::{Error, Invalid};
@@ -102,7 +102,7 @@ impl GuestLimiter {
             }
         };
         let running = Run::new(Box::pin(work), Arc::clone(&self.moves), self.ending.clone());
-        metrics::counted(until(name, deadline, running)).await
+        metrics::counted(until(name, deadline.map(Deadline::after), false, running)).await
     }
 
     /// Waits until guests have ended whose run was dropped, or exceeded its deadline, while they were computing.

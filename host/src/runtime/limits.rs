@@ -6,6 +6,7 @@ use std::sync::Arc;
 use wasmtime::component::ResourceTableError;
 use wasmtime::{ResourceLimiter, Store};
 
+use super::call_meter::Meters;
 use super::error::MemoryRefusal;
 use super::former_rights::GuestLimits;
 use super::pool::Room;
@@ -56,6 +57,8 @@ pub struct GuestMeter {
     table_used: u64,
     /// Limits the growth of memories and tables in place of `limits`. A panic leaves it intact.
     policy: AssertUnwindSafe<Option<Arc<LivePolicy>>>,
+    /// Those of its present call.
+    call_meters: Meters,
     memories: u32,
     /// The bytes of its WASI resources.
     resources: u64,
@@ -78,6 +81,7 @@ impl GuestMeter {
             memory_used: 0,
             table_used: 0,
             policy: AssertUnwindSafe(None),
+            call_meters: Meters::default(),
             memories: 0,
             resources: 0,
             share: AssertUnwindSafe(None),
@@ -99,7 +103,7 @@ impl GuestMeter {
         Self { policy: AssertUnwindSafe(Some(Arc::clone(policy))), ..self }
     }
 
-    fn current_limits(&self) -> CallLimits {
+    pub(super) fn current_limits(&self) -> CallLimits {
         self.policy.as_ref().filter(|policy| policy.changes() > 0).map_or(self.limits, |policy| policy.limits())
     }
 
@@ -153,9 +157,10 @@ impl GuestMeter {
         Room([memory_left, table_left, for_resources, self.tenant_memory.saturating_sub(used)])
     }
 
-    /// The size of its memories together, in bytes.
-    pub(super) fn memory(&self) -> u64 {
-        self.memory_used
+    /// Reports the size of its memories to these meters, now and whenever it grows. A call may end before its instance does.
+    pub(super) fn report_to(&mut self, meters: &Meters) {
+        self.call_meters.clone_from(meters);
+        meters.count_memory(self.memory_used);
     }
 
     /// Forgets refusals that the guest has survived.
@@ -221,6 +226,7 @@ impl ResourceLimiter for GuestMeter {
             return Ok(self.refuse(why));
         }
         (self.memory_used, self.memories) = (self.memory_used + more, memories);
+        self.call_meters.count_memory(self.memory_used);
         Ok(true)
     }
 

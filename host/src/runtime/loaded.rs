@@ -1,7 +1,6 @@
 //! What programs, plugins and HTTP handlers have in common: a tenant, stores with its limits, and calls that end at their deadline.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tracing::{Instrument as _, Span};
@@ -9,10 +8,10 @@ use wasmtime::Store;
 use wasmtime_wasi::I32Exit;
 
 use super::call::Call;
-use super::call_meter::Meters;
 use super::code::{Code, GuestCode};
 use super::compute_threads::{RecentMoves, Run, at_home};
-use super::error::GuestError;
+use super::deadline::until;
+use super::error::{GuestError, PlatformError};
 use super::limits::GuestMeter;
 use super::pool::Wear;
 use super::run::GuestRun;
@@ -45,8 +44,6 @@ pub(super) struct Prepared {
     extra_places: u64,
     /// Those places, while it waits for a call.
     extra_slots: Option<Slot>,
-    /// Those of its present call.
-    call_meters: Meters,
 }
 
 /// What guest code needs while it runs: see [`Prepared::begin_call`].
@@ -64,12 +61,6 @@ impl CallScope<'_> {
     }
 }
 
-impl Drop for Prepared {
-    fn drop(&mut self) {
-        self.end_call();
-    }
-}
-
 impl Prepared {
     /// Begins a start or a call. Call it within the work of [`Loaded::run`], and run the guest's code in the result.
     pub(super) fn begin_call<'a>(&mut self, loaded: &'a Loaded) -> CallScope<'a> {
@@ -78,16 +69,15 @@ impl Prepared {
         if let Some(call) = Call::current() {
             self.outputs.iter().flatten().for_each(|output| output.begin_call(call.caller.call()));
             host.bellwether().ctx.set_caller(call.caller.clone());
-            self.call_meters.clone_from(&call.meters);
+            GuestState::meter(host).report_to(&call.meters);
         }
         CallScope { loaded, system_access: GuestState::of(host).system_access.clone() }
     }
 
-    /// Reports the usage of a call.
-    pub(super) fn end_call(&mut self) {
-        if !self.call_meters.is_empty() {
-            std::mem::take(&mut self.call_meters).count_memory(GuestState::meter(self.store.data_mut()).memory());
-        }
+    /// Readies a started instance for its next call. Call it on the caller's tokio runtime.
+    pub(super) fn renew_limits(&mut self) {
+        self.resume();
+        GuestState::renew_limits(&mut self.store);
     }
 
     /// Whether other calls may wait for it.
@@ -160,7 +150,7 @@ impl Loaded {
             GuestError::of_trap(guest, &why, Some(refusal), "")
         })?;
         let (wear, extra_places) = (Wear::default(), code.footprint.extra_places);
-        Ok(Prepared { store, outputs, wear, slot, extra_places, extra_slots: None, call_meters: Meters::default() })
+        Ok(Prepared { store, outputs, wear, slot, extra_places, extra_slots: None })
     }
 
     /// Runs guest code until it returns, or until its deadline. While it computes, it is kept away from the threads that serve everybody.
@@ -178,17 +168,10 @@ impl Loaded {
         turn: Turn,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> impl Future<Output = Result<R, GuestError>> {
-        let (mut deadline, is_inner) = (turn.deadline, turn.call.is_inner());
+        let (deadline, is_measured) = (turn.deadline, !turn.call.meters.is_empty());
         let work = Charged::new(&self.tenant, &self.name, turn, work).instrument(self.span());
-        let work: BoxFuture<'static, _> = if is_inner {
-            // It runs on a task of its own, also while the guest around it is not polled. So that task has to keep the deadline.
-            let (name, deadline) = (Arc::clone(&self.name), deadline.take());
-            Box::pin(async move { until(&name, deadline, work).await })
-        } else {
-            Box::pin(work)
-        };
-        let running = Run::new(work, Arc::clone(&self.moves), self.tenant.runtime.ending_guests.clone());
-        until(&self.name, deadline, running)
+        let running = Run::new(Box::pin(work), Arc::clone(&self.moves), self.tenant.runtime.ending_guests.clone());
+        until(&self.name, deadline, is_measured, running)
     }
 
     fn span(&self) -> Span {
@@ -212,7 +195,7 @@ impl Loaded {
         }
         let explained = state.meter.explain(why);
         let (why, refusal) = (explained.as_ref().unwrap_or(why), state.meter.refusal());
-        let mut error = if started || refusal.is_some() || why.downcast_ref::<I32Exit>().is_some() {
+        let mut error = if started || refusal.is_some() || why.is::<I32Exit>() || why.is::<PlatformError>() {
             GuestError::of_trap(&self.name, why, refusal, &state.printed.last_errors())
         } else {
             GuestError::Start { guest: self.name.to_string(), why: format!("{why:#}") }
@@ -224,21 +207,5 @@ impl Loaded {
             state.code.component.correct_offsets(text, why);
         }
         error
-    }
-}
-
-/// Waits until guest code ends, or until its deadline.
-pub(super) async fn until<R>(
-    guest: &str,
-    deadline: Option<Duration>,
-    running: impl Future<Output = Result<R, GuestError>>,
-) -> Result<R, GuestError> {
-    match deadline {
-        None => running.await,
-        // The timeout is around the whole run: wasmtime may not poll futures inside `run_concurrent` while the guest computes.
-        Some(deadline) => match tokio::time::timeout(deadline, running).await {
-            Ok(end) => end,
-            Err(_) => Err(GuestError::Deadline { guest: guest.to_owned(), deadline }),
-        },
     }
 }

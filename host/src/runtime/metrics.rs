@@ -58,7 +58,7 @@ impl Running {
     fn end(mut self, why: Option<&GuestError>) {
         self.end = match why {
             None => RETURNED,
-            Some(GuestError::Trapped { .. }) => "trapped",
+            Some(GuestError::Trapped { .. } | GuestError::Platform { .. }) => "trapped",
             Some(GuestError::Memory { .. }) => "memory",
             Some(GuestError::Deadline { .. } | GuestError::ProcessorTime { .. }) => "deadline",
             Some(GuestError::Output { .. }) => "output",

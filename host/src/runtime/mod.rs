@@ -30,11 +30,14 @@ mod accepted;
 mod builder;
 mod builds;
 mod call;
+#[doc(hidden)]
+pub mod call_macro;
 mod call_meter;
 mod check;
 mod code;
 mod compile;
 mod compute_threads;
+mod deadline;
 mod error;
 pub(crate) mod former_rights;
 mod guest;
@@ -72,7 +75,7 @@ pub use builder::{RuntimeBuilder, StoreChoice};
 pub use call_meter::{CallMeter, CallUsage};
 pub use code::compiler_process;
 pub use compile::{Compiled, Compiler};
-pub use error::GuestError;
+pub use error::{GuestError, PlatformError};
 #[cfg(feature = "http")]
 #[allow(deprecated, reason = "released programs use this path")]
 pub use former_rights::HttpLimits;

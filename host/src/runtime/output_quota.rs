@@ -77,6 +77,12 @@ impl OutputQuota {
         !printed.exceeded
     }
 
+    /// Allows this many bytes from now on, whatever was printed before.
+    pub(super) fn renew(&self, max: u64) {
+        let mut printed = self.printed();
+        (printed.max, printed.today, printed.exceeded) = (max, 0, false);
+    }
+
     /// The end of the standard error of the present call, as one line for a log.
     pub(super) fn last_errors(&self) -> String {
         let tail = Vec::from(self.printed().tail.clone());

@@ -16,11 +16,11 @@
 //!
 //! async fn greet(tenant: &Tenant) -> Result<String, Box<dyn std::error::Error>> {
 //!     let plugin = tenant.load_plugin::<greeter::Greeter>("greeter.wasm").await?;
-//!     Ok(plugin.call(|greeter, store| Box::pin(greeter.call_greet(store, "Ann"))).await?)
+//!     Ok(bellwether::call!(plugin, call_greet("Ann")).await?)
 //! }
 //! ```
 //!
-//! Each [`Plugin::call`] has an instance of its own, so that no call can leave anything behind for the next. [`Plugin::start`] starts an instance
+//! Each [`call!`](crate::call) has an instance of its own, so that no call can leave anything behind for the next. [`Plugin::start`] starts an instance
 //! for several calls, and [`GuestPolicy::reuse`](super::GuestPolicy::reuse) lets the runtime use instances again.
 
 use std::sync::Arc;
@@ -97,7 +97,7 @@ impl Tenant {
     /// # bellwether::plugin_world!(greeter::Greeter, greeter::GreeterPre);
     /// # async fn example(tenant: bellwether::Tenant) -> Result<(), Box<dyn std::error::Error>> {
     /// let plugin = tenant.load_plugin::<greeter::Greeter>("greeter.wasm").await?;
-    /// let text: String = plugin.call(|greeter, store| Box::pin(greeter.call_greet(store, "Ann"))).await?;
+    /// let text: String = bellwether::call!(plugin, call_greet("Ann")).await?;
     /// # Ok(()) }
     /// ```
     ///
@@ -216,7 +216,7 @@ impl<W: PluginWorld> Plugin<W> {
     }
 
     /// Calls a function of a new instance, or with [reuse](super::GuestPolicy::reuse) of one that has served earlier calls. `call` gets the
-    /// instance and its store, whose data is a [`Host`].
+    /// instance and its store, whose data is a [`Host`]. [`call!`](crate::call) writes that closure for you.
     ///
     /// The locks that the instance still holds afterwards are released. Dropping the future ends the call, and releases them too. The
     /// policy's deadline includes the start.
@@ -321,7 +321,6 @@ impl<W: PluginWorld> Plugin<W> {
             match prepared.begin_call(&loaded).run(W::start(&build.exports.0, &mut prepared.store)).await? {
                 Ok(world) => {
                     prepared.started();
-                    prepared.end_call();
                     Ok(Live(Box::new(Running { world, prepared, loaded })))
                 }
                 Err(why) => Err(loaded.error(prepared.store.data(), &why, false)),
@@ -348,7 +347,7 @@ pub struct PluginInstance<W> {
 }
 
 impl<W: PluginWorld> PluginInstance<W> {
-    /// Calls a function, as [`Plugin::call`] does. The deadline is for each call. After an error, and after a call whose future was dropped, the
+    /// Calls a function, as [`Plugin::call`] does. The limits are for each call. After an error, and after a call whose future was dropped, the
     /// instance has ended.
     ///
     /// The quota `calls` never refuses an instance that holds a lock or a claim, because the other calls may wait for that. If
@@ -408,7 +407,9 @@ impl<W: PluginWorld> PluginInstance<W> {
         })?;
         let live = held.take();
         self.check_rights()?;
-        let call = perform(live.map_err(|why| self.loaded.closed(why))?);
+        let mut live = live.map_err(|why| self.loaded.closed(why))?;
+        live.0.prepared.renew_limits();
+        let call = perform(live);
         let work = async move {
             let (live, answer) = call.await?;
             Ok((held.put(live).ok().map(|()| held), answer))
@@ -467,8 +468,7 @@ impl<W: PluginWorld> Live<W> {
         self.end(answer)
     }
 
-    fn end<R>(mut self, answer: wasmtime::Result<R>) -> Result<(Self, R), GuestError> {
-        self.0.prepared.end_call();
+    fn end<R>(self, answer: wasmtime::Result<R>) -> Result<(Self, R), GuestError> {
         match answer {
             Ok(answer) => Ok((self, answer)),
             Err(why) => Err(self.0.loaded.error(self.0.prepared.store.data(), &why, true)),

@@ -21,7 +21,7 @@ use super::run::{GuestRun, Input};
 use super::tenant::LivePolicy;
 use super::withdrawal::SystemAccess;
 use crate::error::Error;
-use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, Directory};
+use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, CallLimits, Directory};
 
 /// The standard output and the standard error of a run; `None` if discarded.
 pub(super) type Outputs = [Option<GuestOutput>; 2];
@@ -72,7 +72,7 @@ impl GuestState {
             code: Arc::clone(code),
             network,
             system_access,
-            bellwether: bellwether.following(live.clone()),
+            bellwether: bellwether.following(live.clone()).with_ticker(&tenant.runtime.code.ticker),
             printed,
             meter: GuestMeter::of_tenant(&limits, &tenant.state.account).following(&live),
             #[cfg(feature = "http")]
@@ -115,6 +115,15 @@ impl GuestState {
             return Err("its output could not be written");
         }
         Ok(())
+    }
+
+    /// Gives a started instance the whole of its present limits for its next call. It keeps its locks and its data.
+    pub(super) fn renew_limits(store: &mut Store<Host>) {
+        let state = Self::of(store.data());
+        let CallLimits { output, call_bytes, .. } = state.meter.current_limits();
+        state.printed.renew(output);
+        store.set_hostcall_fuel(usize::try_from(call_bytes).unwrap_or(usize::MAX));
+        store.data_mut().bellwether().reset_counts();
     }
 
     /// Readies an instance that has waited. Call it on the caller's tokio runtime.

@@ -109,8 +109,7 @@ impl Engine {
     pub(crate) async fn discounts(&self, order: &Order) -> BTreeMap<String, Result<u32, String>> {
         let rules = self.rules().clone();
         let asked = rules.into_iter().map(async |(author, rule)| {
-            let order = order.clone();
-            let answer = rule.call(|rule, store| Box::pin(async move { rule.call_discount(store, &order).await })).await;
+            let answer = bellwether::call!(rule, call_discount(order)).await;
             (author, answer.map_err(|why| why.to_string()).flatten())
         });
         join_all(asked).await.into_iter().collect()

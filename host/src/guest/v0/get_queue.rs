@@ -20,11 +20,13 @@ use super::cache::{deliver, only};
 use super::{OldInterface, types};
 use crate::cache::Cache;
 use crate::cache::contract::{self, Answer as Read, GetOptions, JOINED_GETS};
+use crate::engine::lock;
 use crate::error::{Error, Invalid};
 use crate::guest::bindings::bellwether::core::types::Cbor;
 use crate::guest::cache::{self as present, Answers, CacheEntry};
-use crate::guest::call::{Call, CallExecutor, Entry, lock};
+use crate::guest::call::{Call, Entry};
 use crate::guest::convert::Failure;
+use crate::guest::executor::CallExecutor;
 use crate::guest::interface::{Caller, call, returned};
 use crate::guest::view::{BellwetherCtxView, BellwetherView};
 

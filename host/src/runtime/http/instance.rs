@@ -63,7 +63,6 @@ impl Instance {
             Err(why) => return Err(self.error(&why, loaded)),
         };
         breaking.disarm();
-        self.prepared.end_call();
         match ticket.filter(|_| has_responded) {
             // The client's connection could not go on before the body is dropped.
             Some(_) if !progress.is_request_over() => log_end("it has kept the body of its request, or that was too large"),

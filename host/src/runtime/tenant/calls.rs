@@ -19,6 +19,7 @@ use crate::account::{Account, Holding};
 use crate::runtime::call::{Call, OccupiedTurn};
 use crate::runtime::call_meter::Meters;
 use crate::runtime::compute_threads::at_home;
+use crate::runtime::deadline::Deadline;
 use crate::runtime::loaded::Loaded;
 use crate::runtime::{CallMeter, GuestError, GuestRun};
 
@@ -31,7 +32,7 @@ const COLLECTING: Duration = Duration::from_secs(1);
 /// The right of guest code to run, and the parts of the policy that were read when it got that right.
 pub(in crate::runtime) struct Turn {
     pub(in crate::runtime) call: Arc<Call>,
-    pub(in crate::runtime) deadline: Option<Duration>,
+    pub(in crate::runtime) deadline: Option<Deadline>,
     pub(in crate::runtime) reuse: u32,
     _occupied: Option<Arc<OccupiedTurn>>,
     /// Lets a removal wait for code that may have no turn of its own.
@@ -94,7 +95,13 @@ impl Loaded {
         let own = limits.processor_time.map(CallMeter::with_processor_time);
         let meters = meters.and(outer.iter().flat_map(|outer| outer.meters.all())).and(&own);
         let (call, occupied) = Call::begin(self, outer, permit, meters);
-        Turn { call, deadline: run.former_deadline_or(limits.deadline), reuse: policy.reuse, _occupied: occupied, _token: None }
+        Turn {
+            call,
+            deadline: run.former_deadline_or(limits.deadline).map(Deadline::after),
+            reuse: policy.reuse,
+            _occupied: occupied,
+            _token: None,
+        }
     }
 
     /// A guest's imports are not polled while it computes or pauses. Their places in the queue would then keep the turns that they get.

@@ -63,7 +63,7 @@ pub(crate) async fn run(rounds: usize, report: &mut Report) -> anyhow::Result<()
 async fn calls(plugin: &mut PluginInstance<wit::Plugin>) -> anyhow::Result<Duration> {
     let start = Instant::now();
     for _ in 0..CALLS {
-        plugin.call(|plugin, store| Box::pin(plugin.call_call(store))).await?;
+        bellwether::call!(plugin, call_call()).await?;
     }
     Ok(start.elapsed() / CALLS)
 }

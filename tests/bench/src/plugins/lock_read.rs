@@ -130,7 +130,7 @@ impl Case {
 }
 
 async fn call_plugin(plugin: Arc<Plugin<wit::Shop>>, customer: String) -> Result<u64> {
-    let total = plugin.call(|shop, store| Box::pin(async move { shop.call_total(store, &customer).await })).await?;
+    let total = bellwether::call!(plugin, call_total(&customer)).await?;
     total.map_err(anyhow::Error::msg)
 }
 

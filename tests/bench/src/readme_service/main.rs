@@ -111,10 +111,7 @@ impl Service {
 
     async fn sell(&self, side: Side, show: &str) -> Result<u32> {
         let price = match side {
-            Side::Plugin => {
-                let show = show.to_owned();
-                self.plugin.call(move |s, st| Box::pin(async move { s.call_sell(st, &show).await })).await?
-            }
+            Side::Plugin => bellwether::call!(self.plugin, call_sell(show)).await?,
             Side::Floor => self.floor.sell(show).await.map_err(|why| anyhow!("{why:#}"))?,
             Side::Native => Ok(self.native.sell(show).await?),
         };

@@ -29,7 +29,7 @@ pub(super) fn loader(runtime: &Runtime) -> Result<Plugins> {
 pub(super) async fn load_and_call(tenant: &Tenant, loader: &Plugins, file: &Path) -> Result<Plugin<world::Rule>> {
     let plugin = tenant.load_plugin_with::<world::Rule>(loader, file).await?;
     let order = world::Order { customer: "ann".to_owned(), article: "figs".to_owned(), total: 1_000 };
-    let answer = plugin.call(|rule, store| Box::pin(async move { rule.call_discount(store, &order).await })).await?;
+    let answer = bellwether::call!(plugin, call_discount(&order)).await?;
     answer.map_err(anyhow::Error::msg)?;
     Ok(plugin)
 }

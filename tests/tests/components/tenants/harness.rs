@@ -147,12 +147,11 @@ impl AnyGuest {
 }
 
 pub(crate) async fn call_plugin(plugin: &Plugin<Script>, commands: &str) -> End {
-    let commands = commands.to_owned();
-    plugin.call(move |script, store| Box::pin(async move { script.call_perform(store, &commands).await })).await
+    bellwether::call!(plugin, call_perform(commands)).await
 }
 
-pub(crate) async fn call_instance(instance: &mut PluginInstance<Script>, commands: &'static str) -> End {
-    instance.call(move |script, store| Box::pin(script.call_perform(store, commands))).await
+pub(crate) async fn call_instance(instance: &mut PluginInstance<Script>, commands: &str) -> End {
+    bellwether::call!(instance, call_perform(commands)).await
 }
 
 pub(crate) async fn request(handler: &HttpGuest, commands: &str) -> Response<ResponseBody> {

@@ -18,3 +18,4 @@ mod reports;
 pub(crate) mod reuse;
 pub(crate) mod settings;
 mod stages;
+mod ways_to_call;

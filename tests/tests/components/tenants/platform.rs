@@ -1,11 +1,12 @@
 //! What the functions of a platform see of any guest, and which builds it accepts.
 
+use std::io;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use bellwether::error::{Invalid, Limit};
-use bellwether::runtime::{CallLimits, Caller, ComponentDigest, Host, Plugins};
+use bellwether::runtime::{CallLimits, Caller, ComponentDigest, Host, PlatformError, Plugins};
 use bellwether::wasmtime::component::ResourceType;
 use bellwether::{Error, GuestRun, Runtime};
 use bytes::Bytes;
@@ -23,6 +24,8 @@ use crate::fixtures::{granted, within};
 const RETURN: u32 = 0;
 const TRAP: u32 = 1;
 const LOOP: u32 = 2;
+/// The platform gives an error in place of an answer.
+const FAIL: u32 = 3;
 
 const START: &str = r#"(component
     (import "begin" (func $begin (result u32)))
@@ -66,7 +69,10 @@ pub(crate) fn platform(runtime: &Runtime) -> (Arc<Platform>, Plugins) {
         linker.root().resource("account", ResourceType::host::<u8>(), |_, _| Ok(()))?;
         linker.root().func_wrap("begin", move |_, (): ()| {
             theirs.callers.lock().unwrap().push(Caller::current().unwrap());
-            Ok((theirs.answer.load(SeqCst),))
+            match theirs.answer.load(SeqCst) {
+                FAIL => Err(PlatformError::new(io::Error::from(io::ErrorKind::TimedOut)).into()),
+                answer => Ok((answer,)),
+            }
         })
     });
     (platform, plugins.unwrap())
@@ -147,5 +153,19 @@ async fn reuse_never_lets_a_handle_outlive_the_objects_of_the_platform() {
         call().await.unwrap();
         let (calls, uses) = call().await.unwrap();
         assert_eq!((calls.as_str(), uses), expected);
+    }
+}
+
+#[tokio::test]
+async fn error_of_the_platform_reaches_the_caller_with_its_type() {
+    let runtime = runtime().await;
+    let (tenant, (platform, plugins)) = (runtime.tenant("shop", granted()).unwrap(), platform(&runtime));
+    for kind in KINDS {
+        let guest = kind.load_with(&tenant, &plugins, ASKING.clone()).await.unwrap();
+        platform.answer.store(FAIL, SeqCst);
+        let why = guest.call("nothing").await.unwrap_err();
+        assert_eq!(why.platform_error().map(io::Error::kind), Some(io::ErrorKind::TimedOut), "{kind:?}: {why}");
+        assert!(why.platform_error::<Error>().is_none() && why.to_string().ends_with("timed out"), "{why}");
+        platform.answer.store(RETURN, SeqCst);
     }
 }

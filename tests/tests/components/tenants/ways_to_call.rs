@@ -1,0 +1,118 @@
+//! Limits and policies hold however a guest is called: without being polled, on a started instance, or after a change.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bellwether::guest::Grant;
+use bellwether::runtime::{CallLimits, CallMeter};
+use bellwether::{GuestError, GuestPolicy, GuestRun, Runtime};
+use bellwether_tests::Server;
+use tokio::time::timeout;
+
+use super::harness::{KINDS, Kind, Script, build, call_instance, is_held, runtime, until, until_held, wasm};
+use crate::fixtures::granted;
+
+const DEADLINE: Duration = Duration::from_secs(2);
+
+fn with_deadline() -> GuestPolicy {
+    granted().call_limits(CallLimits::default().deadline(DEADLINE))
+}
+
+#[tokio::test]
+async fn deadline_ends_a_call_that_nobody_polls() {
+    let runtime = runtime().await;
+    let mut calls = Vec::new();
+    for (kind, (name, rest)) in
+        KINDS.into_iter().flat_map(|kind| [("waits", "sleep"), ("computes", "repeat nothing")].map(|it| (kind, it)))
+    {
+        let (tenant, guest) = kind.add(&runtime, name, with_deadline()).await;
+        let mut call = Box::pin(async move { guest.call(&format!("hold job; {rest}")).await });
+        while !is_held(&runtime, &tenant, "job").await {
+            assert!(timeout(DEADLINE / 20, &mut call).await.is_err());
+        }
+        calls.push((tenant, call));
+    }
+    for (tenant, call) in calls {
+        until(tenant.id(), async || !is_held(&runtime, &tenant, "job").await && tenant.usage().memory == 0).await;
+        assert!(matches!(call.await, Err(GuestError::Deadline { deadline: DEADLINE, .. })));
+    }
+}
+
+#[tokio::test]
+async fn acquire_goes_on_while_nobody_polls_its_guest() {
+    let server = Server::start().unwrap();
+    let runtime = build(Runtime::builder().store(server.url())).await;
+    let (tenant, guest) = Kind::Plugin.add(&runtime, "shop", granted()).await;
+    let guard = tenant.locks().lock("job").acquire().await.unwrap();
+    let (mut call, before) = (pin!(guest.call("hold job")), tenant.usage().requests);
+    until("the acquire", async || futures_util::poll!(&mut call).is_pending() && tenant.usage().requests > before).await;
+    guard.release().await.unwrap();
+    until_held(&runtime, &tenant, "job").await;
+    assert_eq!(call.await.as_deref(), Ok("ok"));
+}
+
+#[tokio::test]
+async fn call_meter_has_all_usage_after_a_deadline() {
+    let runtime = runtime().await;
+    for kind in KINDS {
+        let (_, guest) = kind.add(&runtime, "shop", with_deadline()).await;
+        let (end, usage) = CallMeter::default().measure(guest.call("allocate 20; repeat nothing")).await;
+        assert!(matches!(end, Err(GuestError::Deadline { .. })), "{end:?}");
+        assert!(usage.peak_memory > 20 << 20 && !usage.processor_time.is_zero(), "{kind:?}: {usage:?}");
+    }
+}
+
+#[tokio::test]
+async fn started_instance_has_the_present_limits_for_each_call() {
+    let limits = CallLimits::default().write_bytes(1_500).lock_names(1).output(1_500);
+    let tenant = runtime().await.tenant("shop", granted().call_limits(limits)).unwrap();
+    let plugin = tenant.load_plugin::<Script>(wasm()).await.unwrap().with_settings(GuestRun::default().output_lines(|_| ()));
+    let mut instance = plugin.start().await.unwrap();
+    for commands in ["pass a; fill 1000; print", "pass b; fill 1000; print"].repeat(500) {
+        assert_eq!(call_instance(&mut instance, commands).await.as_deref(), Ok("ok"));
+    }
+    for (commands, limit) in [("pass c; pass d", "lock_names"), ("fill 1000; fill 1000", "write_bytes")] {
+        assert!(call_instance(&mut instance, commands).await.unwrap().contains(limit));
+    }
+    tenant.set_policy(granted().call_limits(limits.output(500))).unwrap();
+    assert!(matches!(call_instance(&mut instance, "print").await, Err(GuestError::Output { .. })));
+}
+
+#[test]
+fn started_instance_outlives_the_tokio_runtimes_of_its_calls() {
+    let (server, tokio) = (Server::start().unwrap(), || tokio::runtime::Runtime::new().unwrap());
+    let mut instance = tokio().block_on(async {
+        let tenant = build(Runtime::builder().store(server.url())).await.tenant("shop", granted()).unwrap();
+        tenant.load_plugin::<Script>(wasm()).await.unwrap().start().await.unwrap()
+    });
+    for commands in ["keep pages job; kept set", "kept acquire", "kept get; kept renew", "kept release"] {
+        assert_eq!(tokio().block_on(call_instance(&mut instance, commands)).as_deref(), Ok("ok"), "{commands}");
+    }
+}
+
+#[tokio::test]
+async fn variable_has_only_the_value_that_was_set_last() {
+    let runtime = runtime().await;
+    for kind in KINDS {
+        let (tenant, guest) = kind.add(&runtime, "shop", granted().env("KEY", "old")).await;
+        tenant.set_policy(GuestPolicy::clone(&tenant.current_policy()).env("KEY", "new")).unwrap();
+        guest.answers("env", r#"[("KEY", "new")]"#).await;
+        assert_eq!(tenant.current_policy().env.len(), 1, "the old secret is kept");
+        let mut run = GuestRun::default().env("KEY", "first");
+        run.env.push(("KEY".to_owned(), "last".to_owned()));
+        assert_eq!(guest.call_with("env", run).await.as_deref(), Ok(r#"[("KEY", "last")]"#));
+    }
+}
+
+#[tokio::test]
+async fn change_of_a_policy_that_is_undone_leaves_no_trace() {
+    let with_memory = |grant, mib: u64| GuestPolicy::default().grant(grant).call_limits(CallLimits::default().memory(mib << 20));
+    let usual = with_memory(Grant::none(), 16);
+    let tenant = runtime().await.tenant("shop", usual.clone()).unwrap();
+    let guest = Kind::Plugin.load(&tenant.with_policy(with_memory(Grant::all(), 64)).unwrap()).await.unwrap();
+    for meanwhile in [with_memory(Grant::none(), 8), with_memory(Grant::all(), 24)] {
+        tenant.set_policy(meanwhile).unwrap();
+        tenant.set_policy(usual.clone()).unwrap();
+        guest.answers("set pages key value; allocate 32", "ok").await;
+    }
+}
