@@ -191,7 +191,7 @@ impl From<GuestError> for Failure {
             GuestError::Trapped { .. } | GuestError::Memory { .. } => status::TRAPPED,
             GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => status::DEADLINE,
             GuestError::Directory { .. } => status::NO_INPUT,
-            GuestError::Quota { .. } => status::LIMIT,
+            GuestError::Quota { .. } | GuestError::NoRoom { .. } => status::LIMIT,
             GuestError::Closed { .. } => status::UNAVAILABLE,
             _ => status::UNUSABLE,
         };

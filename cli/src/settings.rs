@@ -78,13 +78,13 @@ impl Settings {
         self.runtime_for(self.read_config()?, stages, 0).await
     }
 
-    /// The same for a configuration that has been read, and for this many guests at once.
+    /// The same for a configuration that has been read, and with a pool for this many instances.
     ///
     /// # Errors
     /// As [`Settings::runtime`].
     pub(crate) async fn runtime_for(&self, config: Option<Config>, stages: &Stages, instances: u32) -> Result<Runtime, Failure> {
         let (builder, store) = self.builder(config, stages)?;
-        self.build(builder.store(store.lazy(true)).reserve_instances(instances), stages).await
+        self.build(builder.store(store.lazy(true)).pooled_instances(instances), stages).await
     }
 
     /// The runtime for a command that works on a shared store.
@@ -93,7 +93,7 @@ impl Settings {
     /// As [`Settings::runtime`], and for a store in memory, as that begins empty and ends with the command.
     pub(crate) async fn shared_store(&self, stages: &Stages) -> Result<Runtime, Failure> {
         let (builder, store) = self.shared_builder(stages)?;
-        self.build(builder.store(store), stages).await
+        self.build(builder.store(store).pooled_instances(0), stages).await
     }
 
     /// The same for a command that waits for a store that is not up yet.
@@ -102,7 +102,7 @@ impl Settings {
     /// As [`Settings::shared_store`], but not for a store that cannot be reached.
     pub(crate) async fn lazy_store(&self, stages: &Stages) -> Result<Runtime, Failure> {
         let (builder, store) = self.shared_builder(stages)?;
-        self.build(builder.store(store.lazy(true)), stages).await
+        self.build(builder.store(store.lazy(true)).pooled_instances(0), stages).await
     }
 
     /// The file of the configuration.

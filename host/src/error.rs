@@ -12,6 +12,7 @@ mod corrupt;
 mod digest;
 mod invalid;
 pub(crate) mod limited;
+mod no_room;
 #[cfg(feature = "component")]
 mod registry;
 mod stage;
@@ -23,6 +24,7 @@ pub use corrupt::Corrupt;
 #[cfg(feature = "component")]
 pub use digest::WrongDigest;
 pub use invalid::{CborFault, Invalid};
+pub use no_room::{NoRoom, SystemResource};
 #[cfg(feature = "component")]
 pub use registry::{RegistryError, RegistryFault};
 pub use stage::{StageError, StageFault, StageKind};
@@ -80,7 +82,7 @@ impl Error {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Unavailable(unavailable) => unavailable.is_transient(),
-            Self::Stage(StageError { why: StageFault::Busy { .. }, .. }) => true,
+            Self::Stage(StageError { why: StageFault::Busy { .. } | StageFault::NoRoom(_), .. }) => true,
             _ => false,
         }
     }
@@ -161,6 +163,9 @@ pub enum Limit {
     /// A quota of a tenant is spent.
     #[error(transparent)]
     Quota(Box<SpentQuota>),
+    /// The process has no room for a load.
+    #[error(transparent)]
+    NoRoom(NoRoom),
     /// A component in a registry is too large.
     #[cfg(feature = "component")]
     #[error(transparent)]

@@ -304,7 +304,6 @@ impl OwnFolder {
     }
 
     /// Writes or replaces a file under the same rule. It gets its name when it is whole, so readers never find a part of it.
-    #[cfg(feature = "oci")]
     pub(crate) fn write(&self, file: &Path, contents: &[u8]) -> Result<(), FileError> {
         self.check_within(file).map_err(failed(file))?;
         file.parent().map_or(Ok(()), create_folders)?;
@@ -316,7 +315,6 @@ impl OwnFolder {
     }
 
     /// Records that a file was used, unless the folder is read-only.
-    #[cfg(feature = "oci")]
     pub(crate) fn touch(&self, file: &Path) {
         let _ = self.check_within(file).and_then(|()| File::open(file)?.set_modified(std::time::SystemTime::now()));
     }

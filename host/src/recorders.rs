@@ -55,6 +55,14 @@ impl Metric {
         metrics_0_24::with_recorder(|recorder| recorder.register_histogram(&self.old_key, &OLD_METADATA)).record(time);
     }
 
+    /// Sets a gauge.
+    #[cfg(feature = "component")]
+    #[allow(clippy::cast_precision_loss, reason = "gauges have no other type")]
+    pub(crate) fn set(&self, value: u64) {
+        metrics::with_recorder(|recorder| recorder.register_gauge(&self.key, &METADATA)).set(value as f64);
+        metrics_0_24::with_recorder(|recorder| recorder.register_gauge(&self.old_key, &OLD_METADATA)).set(value as f64);
+    }
+
     /// Adds one to a gauge, until the result is dropped.
     pub(crate) fn raise(&self) -> RaisedGauge {
         let gauge = metrics::with_recorder(|recorder| recorder.register_gauge(&self.key, &METADATA));

@@ -21,7 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for block in markdown::blocks("rust")?.iter().filter(|block| block.file().is_none()) {
         let name = block.location.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
         let (module, source) = match block.marker("module") {
-            Some(module) => (module, items(&block.code)),
+            Some(module) => (module, block.code.clone()),
             None => (name.as_str(), fragment(&block.code)),
         };
         fs::write(out.join(format!("{name}.rs")), source)?;
@@ -30,14 +30,12 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let mut all = String::new();
     for (module, includes) in modules {
+        if module == "readme_service" {
+            fs::write(out.join("readme_service.rs"), &includes)?;
+        }
         writeln!(all, "pub(crate) mod {module} {{\n{includes}}}")?;
     }
     Ok(fs::write(out.join("blocks.rs"), all)?)
-}
-
-/// Complete code, which gets no context. Tests can call its `main` as `run`.
-fn items(code: &str) -> String {
-    if code.contains("fn main()") { format!("{code}pub(crate) fn run() -> {RESULT} {{ main() }}\n") } else { code.to_owned() }
 }
 
 /// Statements, as the body of a function that nobody calls.

@@ -202,7 +202,7 @@ fn interpreter_is_shared() {
         second.join().unwrap()
     });
 
-    let is_code = |name: &str| name.len() == 43;
+    let is_code = |name: &str| name.starts_with("code-");
     files(is_code).iter().try_for_each(fs::remove_file).unwrap();
     let third = load(3);
     assert_eq!(files(is_code).len(), 1, "only its data is new");

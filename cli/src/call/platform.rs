@@ -46,7 +46,7 @@ pub(super) fn imports(runtime: &Runtime, info: &ComponentInfo, world: &World, an
             None => output::note(&format!("--import {name} has no effect: the plugin does not import such a function")),
         }
     }
-    Ok(runtime.plugins(|linker| {
+    Ok(runtime.platform_functions(|linker| {
         define_resources(linker, world, &items)?;
         for (function, stand_in) in stand_ins {
             stand_in.define(&mut instance(linker, function.interface_name().as_deref())?, function)?;
@@ -76,6 +76,7 @@ fn instance<'a>(linker: &'a mut Linker<Host>, interface: Option<&str>) -> wasmti
 }
 
 /// One function of the platform.
+#[derive(Clone)]
 struct StandIn {
     name: String,
     /// The type of its result, and a value of that type.

@@ -34,11 +34,13 @@ pub(super) struct Apps<'a> {
     /// `http.listen` as it was at the start.
     pub(super) listen: Option<SocketAddr>,
     fixed: FixedSettings,
-    reserved_instances: usize,
     guests: BTreeMap<String, Guest>,
     /// Guests and builds that a reload has replaced, until their requests have ended.
     retired: Vec<(String, Guest)>,
 }
+
+/// The size of the pool, which all guests share. It has room for the default concurrency of one.
+const POOLED_INSTANCES: u32 = 1000;
 
 /// A reload that only has to be applied.
 struct Prepared {
@@ -53,8 +55,7 @@ impl<'a> Apps<'a> {
     pub(super) async fn start(settings: &'a Settings, options: &'a Options) -> Result<(Self, Routes), Failure> {
         let config = settings.read_config()?;
         let plan = Plan::new(settings, config.as_ref(), options)?;
-        let reserved_instances = plan.instances();
-        let runtime = settings.runtime_for(config, &options.stages, reserved_instances.try_into().unwrap_or(u32::MAX)).await?;
+        let runtime = settings.runtime_for(config, &options.stages, POOLED_INSTANCES).await?;
         let mut guests = BTreeMap::new();
         for (name, planned) in plan.guests {
             guests.insert(name, Guest::load(planned, &runtime, options).await?);
@@ -62,7 +63,7 @@ impl<'a> Apps<'a> {
         let routes = Routes::new(&plan.http, &guests, &runtime, options)?;
         reload_metrics::start();
         let (listen, fixed) = (plan.http.listen, plan.fixed);
-        Ok((Self { settings, options, runtime, listen, fixed, reserved_instances, guests, retired: Vec::new() }, routes))
+        Ok((Self { settings, options, runtime, listen, fixed, guests, retired: Vec::new() }, routes))
     }
 
     /// Reloads on each request to do so, and follows the components for `--watch`. Returns when the terminal is closed.
@@ -139,11 +140,8 @@ impl<'a> Apps<'a> {
         let removed: Vec<_> = removed.map(|name| format!("the guest {name}")).collect();
         self.retired.extend(former);
 
-        let mut unapplied = self.fixed.changed_in(&plan.fixed);
+        let unapplied = self.fixed.changed_in(&plan.fixed);
         self.fixed.add_stages_of(&plan.fixed);
-        if plan.concurrency > self.reserved_instances {
-            unapplied.push("http.concurrency".to_owned());
-        }
         reload_metrics::applied(unapplied.len());
         if !unapplied.is_empty() {
             output::warn(&format!("these settings need a restart: {}", unapplied.join(", ")));

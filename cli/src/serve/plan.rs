@@ -11,17 +11,12 @@ use crate::failure::Failure;
 use crate::settings::{self, Settings};
 use crate::{output, run};
 
-/// The fewest instances that are reserved, if the address space has room.
-const LEAST_RESERVED: usize = 1000;
-
 pub(super) struct Plan {
     /// With the routes that are served.
     pub(super) http: HttpConfig,
     /// By their names in the routes.
     pub(super) guests: BTreeMap<String, PlannedGuest>,
     pub(super) fixed: FixedSettings,
-    /// How many requests each guest handles at once.
-    pub(super) concurrency: usize,
 }
 
 #[derive(Clone)]
@@ -45,7 +40,7 @@ impl Plan {
             let why = "there is nothing to serve: name a component, or give `--config` a file with `[[http.route]]`";
             return Err(Failure::usage(why));
         }
-        let concurrency = fitting_concurrency(&http, options, names.len());
+        let concurrency = concurrency(&http, options);
         let mut guests = BTreeMap::new();
         for name in names {
             let component = options.component.as_deref().unwrap_or(Path::new(name));
@@ -58,14 +53,7 @@ impl Plan {
             let policy = options.rights.extend(policy).call_limits(limits).reuse(reuse);
             guests.insert(name.to_owned(), PlannedGuest { configured, file, source, policy });
         }
-        Ok(Self { http, guests, fixed: config.map(Config::fixed_settings).cloned().unwrap_or_default(), concurrency })
-    }
-
-    /// How many instances to reserve: one for each request that can be handled at once. A low concurrency gets more, because a
-    /// reload needs room for its trial starts, for new guests, and for a new build beside the requests of the former one.
-    pub(super) fn instances(&self) -> usize {
-        let least = capacity::instances().map_or(LEAST_RESERVED, |fitting| fitting.min(LEAST_RESERVED));
-        self.concurrency.saturating_mul(self.guests.len()).max(least)
+        Ok(Self { http, guests, fixed: config.map(Config::fixed_settings).cloned().unwrap_or_default() })
     }
 }
 
@@ -76,15 +64,14 @@ fn with_http_limits(limits: CallLimits, config: &HttpConfig, options: &Options) 
         .http_body(options.max_body.or(config.max_body).unwrap_or(limits.http_body))
 }
 
-/// How many requests each of these guests can handle at once in the address space of this process.
-fn fitting_concurrency(config: &HttpConfig, options: &Options, guests: usize) -> usize {
+/// How many requests each guest handles at once.
+fn concurrency(config: &HttpConfig, options: &Options) -> usize {
     let given = options.concurrency.map(|requests| usize::try_from(requests).unwrap_or(usize::MAX));
     let wanted = given.or(config.concurrency).unwrap_or(CallLimits::default().http_concurrency);
-    let most = capacity::instances().map_or(usize::MAX, |instances| (instances / guests).max(1));
-    if most < wanted {
+    if let Some(most) = capacity::instances().filter(|most| *most < wanted) {
         output::warn(&format!(
-            "a guest handles only {most} requests at once, because each needs 4 GiB of address space: raise `ulimit -v`"
+            "at most {most} requests are handled at once, because each needs 4 GiB of address space: raise `ulimit -v`"
         ));
     }
-    wanted.min(most)
+    wanted
 }

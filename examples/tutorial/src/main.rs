@@ -1,7 +1,7 @@
 //! The service of `docs/tutorial.md`. `tests/docs` compares this file with the page.
 #![allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 
-use std::{env, error::Error, fmt::Display};
+use std::{env, error::Error, fmt::Display, process::ExitCode};
 
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
@@ -17,7 +17,10 @@ bellwether::wasmtime::component::bindgen!({
 bellwether::plugin_world!(Desk, DeskPre);
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn main() -> Result<ExitCode, Box<dyn Error>> {
+    if let Some(done) = bellwether::runtime::compiler_process() {
+        return Ok(done); // this process has compiled a component for the service, within limits
+    }
     let runtime = Runtime::builder().store(env::var("BELLWETHER_STORE")?).build().await?;
 
     // Each tenant may use all of its own locks and caches, but no files and no network.
@@ -34,7 +37,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let listener = tokio::net::TcpListener::bind(env::args().nth(1).ok_or("give an address")?).await?;
     println!("listening on {}", listener.local_addr()?);
-    Ok(axum::serve(listener, app).await?)
+    axum::serve(listener, app).await?;
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn hours(State(plugin): State<Plugin<Desk>>) -> (StatusCode, String) {

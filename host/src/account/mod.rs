@@ -41,6 +41,8 @@ const STALLED: Duration = Duration::from_millis(100);
 /// The account of one tenant. Two accounts are different tenants, even if their ids are equal.
 pub(crate) struct Account {
     id: Arc<str>,
+    /// No other account of this process has it.
+    pub(crate) number: u64,
     quotas: RwLock<TenantQuotas>,
     quotas_changed: Notify,
     is_metered: bool,
@@ -116,11 +118,13 @@ impl<T> Default for Rule<T> {
 impl Account {
     /// Opens an account. The quotas have to be checked. See [`Account::is_metered`].
     pub(crate) fn new(id: &str, quotas: TenantQuotas, is_metered: bool, metrics: Option<Arc<TenantMetrics>>) -> Arc<Self> {
+        static OPENED: AtomicU64 = AtomicU64::new(0);
         let cleanup = TaskTracker::new();
         // A closed tracker still gives tokens. Its `wait` returns when there are none.
         cleanup.close();
         let account = Arc::new(Self {
             id: id.into(),
+            number: OPENED.fetch_add(1, Relaxed),
             quotas: RwLock::default(),
             quotas_changed: Notify::new(),
             is_metered,

@@ -1,10 +1,12 @@
-//! Loads without a tenant, and loads that block the thread.
+//! Loads without a tenant or without the pool, and loads that block the thread.
 
 use std::sync::Arc;
 
+use wasmtime::component::Linker;
+
 use crate::config::ConfiguredGuest;
 use crate::error::Error;
-use crate::runtime::{Guest, Inner, Plugin, PluginWorld, Plugins, Runtime, Tenant, Wasm};
+use crate::runtime::{Guest, Host, Inner, Plugin, PluginWorld, Plugins, Runtime, Tenant, Wasm};
 
 /// Guests do not trust each other, so each gets a tenant of its own.
 pub(super) fn own_tenant(runtime: &Arc<Inner>, wasm: &Wasm) -> Result<Tenant, Error> {
@@ -12,6 +14,12 @@ pub(super) fn own_tenant(runtime: &Arc<Inner>, wasm: &Wasm) -> Result<Tenant, Er
 }
 
 impl Runtime {
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.0", note = "these guests cannot use the pool, so they start more slowly: use `platform_functions`")]
+    pub fn plugins(&self, imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>) -> Result<Plugins, Error> {
+        self.functions_on_demand(imports)
+    }
+
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `load` of a `tenant` or an `unlisted_tenant`")]
     pub fn load(&self, wasm: impl Into<Wasm>) -> Result<Guest, Error> {
@@ -32,7 +40,7 @@ impl Plugins {
     #[deprecated(since = "0.1.0", note = "use `Tenant::load_plugin_with`")]
     pub fn load<W: PluginWorld>(&self, wasm: impl Into<Wasm>) -> Result<Plugin<W>, Error> {
         let wasm = wasm.into();
-        Plugin::load_on_this_thread(own_tenant(&self.runtime, &wasm)?, Some(Arc::clone(&self.linker)), &wasm)
+        Plugin::load_on_this_thread(own_tenant(&self.runtime, &wasm)?, Some(self.linkers.clone()), &wasm)
     }
 }
 

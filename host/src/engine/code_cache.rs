@@ -1,16 +1,21 @@
 //! The cache of compiled code on disk.
+//!
+//! wasmtime's own cache runs whatever it finds, and does not report a failed write. Here a file has a SHA-256 of its name and its
+//! contents, and then the code as one frame of Zstandard.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
 
-use wasmtime::{Cache, CacheConfig};
+use sha2::{Digest as _, Sha256};
+use wasmtime::Engine;
 
 use super::code_eviction;
+use crate::component_info::ComponentDigest;
 use crate::error::{Error, Invalid};
-use crate::own_files::{self, FileError, OwnFolder, Replace};
+use crate::own_files::{FileError, OwnFolder};
 
 /// Where compiled code is kept between starts, and the components that were pulled from registries.
 ///
@@ -33,17 +38,23 @@ pub enum CodeCache {
 #[derive(Debug, Clone)]
 pub(crate) struct OpenCodeCache {
     folder: OwnFolder,
-    wasmtime: Cache,
-    /// wasmtime counts each part of a component.
-    components_found: Arc<AtomicUsize>,
+    counts: Arc<Counts>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    parts_found: AtomicUsize,
+    parts_compiled: AtomicUsize,
+    components_found: AtomicUsize,
+}
+
+/// The file for the code of one part.
+pub(super) struct CodeFile<'a> {
+    cache: &'a OpenCodeCache,
+    name: String,
 }
 
 const FOLDER: &str = "bellwether-code";
-
-/// wasmtime's own cleanup deletes all that it does not recognise, and the end of a compiler's process cuts it short. It does not
-/// begin while a file with such a name is younger than its interval.
-const NO_CLEANUP: &str = ".cleanup.wip-never";
-const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
 
 impl CodeCache {
     /// Opens the cache; `None` if there is none.
@@ -80,39 +91,30 @@ impl CodeCache {
 
 impl OpenCodeCache {
     fn within(directory: &Path) -> Result<Self, FileError> {
-        // wasmtime accepts only absolute paths.
+        // The process may change its directory.
         let directory = std::path::absolute(directory).map_err(|why| FileError::Failed(directory.to_owned(), why))?;
-        let folder = OwnFolder::open(directory.join(FOLDER))?;
-        // If another process was faster, the file is there. If the folder is read-only, wasmtime cannot delete anything either.
-        let _ = own_files::write(&folder.path().join(NO_CLEANUP), b"", Replace::Nothing);
-        let mut config = CacheConfig::new();
-        config
-            .with_directory(folder.path())
-            .with_cleanup_interval(CENTURY)
-            .with_allowed_clock_drift_for_files_from_future(CENTURY);
-        // Otherwise the 256th use of an entry compresses it again, which takes over 150 MB in a running service.
-        config.with_optimized_compression_level(config.baseline_compression_level());
-        let failed = |why| FileError::Failed(folder.path().to_owned(), std::io::Error::other(format!("{why:#}")));
-        Ok(Self { wasmtime: Cache::new(config).map_err(failed)?, folder, components_found: Arc::default() })
+        Ok(Self { folder: OwnFolder::open(directory.join(FOLDER))?, counts: Arc::default() })
     }
 
-    /// The same cache, for an engine.
-    pub(crate) fn for_engine(&self) -> Cache {
-        self.wasmtime.clone()
+    pub(super) fn file_for(&self, engine: &Engine, source: ComponentDigest) -> CodeFile<'_> {
+        // It covers the exact version of wasmtime, its settings, and the instructions of the processor.
+        let mut settings = DefaultHasher::new();
+        engine.precompile_compatibility_hash().hash(&mut settings);
+        CodeFile { cache: self, name: format!("code-{:016x}-{source}", settings.finish()) }
     }
 
     /// How often all code of a component was found.
     pub(crate) fn hits(&self) -> usize {
-        self.components_found.load(Relaxed)
+        self.counts.components_found.load(Relaxed)
     }
 
     /// Runs the compilation of one component, and tells whether this process has added code meanwhile.
     pub(super) fn observe<T>(&self, compile: impl FnOnce() -> T) -> (T, bool) {
-        let (hits, misses) = (self.wasmtime.cache_hits(), self.wasmtime.cache_misses());
+        let (hits, misses) = (self.counts.parts_found.load(Relaxed), self.counts.parts_compiled.load(Relaxed));
         let compiled = compile();
-        let has_added = self.wasmtime.cache_misses() != misses;
-        if !has_added && self.wasmtime.cache_hits() != hits {
-            self.components_found.fetch_add(1, Relaxed);
+        let has_added = self.counts.parts_compiled.load(Relaxed) != misses;
+        if !has_added && self.counts.parts_found.load(Relaxed) != hits {
+            self.counts.components_found.fetch_add(1, Relaxed);
         }
         (compiled, has_added)
     }
@@ -141,6 +143,43 @@ impl OpenCodeCache {
     /// Deletes the code that was not used for the longest time, until the rest fits into this many bytes.
     pub(crate) fn shrink_to(&self, size: u64) {
         code_eviction::shrink(&self.folder, size);
+    }
+}
+
+impl CodeFile<'_> {
+    /// Gives `load` exactly the bytes that were written. `None` if the file is missing or damaged.
+    pub(super) fn read<T>(&self, load: impl FnOnce(&[u8]) -> wasmtime::Result<T>) -> Option<T> {
+        let path = self.path();
+        let contents = std::fs::read(&path).ok()?;
+        let verified = contents.split_first_chunk().filter(|(checksum, code)| **checksum == self.checksum(code));
+        let loaded =
+            verified.ok_or_else(|| wasmtime::Error::msg("it is damaged")).and_then(|(_, code)| load(&zstd::decode_all(code)?));
+        let loaded =
+            loaded.inspect_err(|why| tracing::warn!(file = %path.display(), "cached code is compiled again: {why:#}")).ok()?;
+        self.cache.folder.touch(&path);
+        self.cache.counts.parts_found.fetch_add(1, Relaxed);
+        Some(loaded)
+    }
+
+    /// A load works without the cache, so a failure is only logged.
+    pub(super) fn write(&self, code: wasmtime::Result<Vec<u8>>) {
+        self.cache.counts.parts_compiled.fetch_add(1, Relaxed);
+        let written = code.and_then(|code| {
+            let code = zstd::bulk::compress(&code, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+            Ok(self.cache.folder.write(&self.path(), &[&self.checksum(&code), code.as_slice()].concat())?)
+        });
+        if let Err(why) = written {
+            tracing::warn!("compiled code is not cached, so the next start compiles it again: {why:#}");
+        }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.cache.folder.path().join(code_eviction::CODE).join(code_eviction::COMPILED).join(&self.name)
+    }
+
+    /// With the name, so that a file in the place of another is noticed too.
+    fn checksum(&self, code: &[u8]) -> [u8; 32] {
+        Sha256::new().chain_update(&self.name).chain_update(code).finalize().into()
     }
 }
 

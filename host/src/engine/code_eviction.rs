@@ -1,4 +1,4 @@
-//! Keeps the code cache within its size. It deletes only files with the names that wasmtime, trials and pulls give them.
+//! Keeps the code cache within its size. It deletes only files with the names that this release and earlier ones give them.
 
 use std::collections::HashMap;
 use std::fs::{self, DirEntry};
@@ -7,27 +7,29 @@ use std::time::{Duration, SystemTime};
 
 use crate::own_files::OwnFolder;
 
-/// The folder that has a folder of code for each version of wasmtime.
+/// The folder around the next three. Earlier releases have a folder there for each version of wasmtime.
 pub(super) const CODE: &str = "modules";
 
-/// The folder beside those, with the marks of components that have passed their trial.
+/// The folder with the code.
+pub(super) const COMPILED: &str = "bellwether-compiled";
+
+/// The folder with the marks of components that have passed their trial.
 pub(super) const MARKS: &str = "bellwether-known";
 
-/// The folder beside those, with the manifests and components that were pulled from registries.
+/// The folder with the manifests and components that were pulled from registries.
 pub(super) const PULLED: &str = "bellwether-pulled";
 
 /// The least that a file counts for, so that the size also limits the number of marks.
 const BLOCK: u64 = 4096;
 
-/// A draft of this age has lost its writer. wasmtime cannot store that code again while the draft exists.
+/// A draft of this age has lost its writer.
 const ABANDONED: Duration = Duration::from_hours(1);
 
-/// The code of one component with its statistics, a mark, or a pulled file.
+/// The code of one part, a mark, or a pulled file. The code of earlier releases has a second file, with statistics.
 #[derive(Debug)]
 struct Entry {
     files: Vec<PathBuf>,
     size: u64,
-    /// wasmtime writes the statistics at each use.
     used: SystemTime,
 }
 
@@ -76,13 +78,13 @@ fn list(folder: &Path) -> impl Iterator<Item = DirEntry> + use<> {
     fs::read_dir(folder).into_iter().flatten().flatten()
 }
 
-/// Whether a file is named by a SHA-256: in hexadecimal digits at the end of a mark or a pulled file, in Base64 for code.
+/// Whether a file is named by a SHA-256: in hexadecimal digits at its end, or in Base64 for the code of earlier releases.
 fn is_ours(file: &Path) -> bool {
     let folder = file.parent().and_then(Path::file_name).and_then(|name| name.to_str()).unwrap_or_default();
     let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    if folder == MARKS || folder == PULLED {
-        // The draft of a pulled file has an extension.
-        let name = name.split_once('.').filter(|_| folder == PULLED).map_or(name, |(name, _)| name);
+    if [COMPILED, MARKS, PULLED].contains(&folder) {
+        // A draft has an extension.
+        let name = name.split_once('.').filter(|_| folder != MARKS).map_or(name, |(name, _)| name);
         let digest = name.rsplit_once('-').map_or("", |(_, digest)| digest);
         return digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
     }

@@ -6,37 +6,55 @@ use std::sync::Arc;
 use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime::{FrameInfo, Module, WasmBacktrace};
 
+use super::budget::{Amount, Share};
+use super::part::Part;
 use super::split::{Move, Needs, import_name};
+use super::{Footprint, INSTANCES, MEMORIES};
+use crate::error::NoRoom;
 
 const IMAGE_ATTEMPTS: usize = 3;
 
+/// The memories that are assumed for a component that imports modules of the platform.
+const UNKNOWN_MEMORIES: u32 = 4;
+
 /// Other loads find the parts for as long as this lives.
 pub(crate) struct CompiledComponent {
-    component: Arc<Component>,
+    pub(super) component: Arc<Part<Component>>,
     /// What the split has taken out of the component.
-    modules: Vec<Arc<Module>>,
-    moves: Vec<Move>,
-    needs: Option<Needs>,
+    pub(super) modules: Vec<Arc<Part<Module>>>,
+    pub(super) moves: Vec<Move>,
+    pub(super) needs: Option<Needs>,
+    pub(crate) footprint: Footprint,
 }
 
 impl CompiledComponent {
-    pub(super) fn whole(component: Component) -> Self {
-        let needs = component.resources_required().map(|it| Needs { memories: it.num_memories, tables: it.num_tables });
-        Self { component: Arc::new(component), modules: Vec::new(), moves: Vec::new(), needs }
+    /// Draws what its code takes from the budget, and readies it for instances.
+    pub(super) fn admit(self, draw: impl Fn(Amount) -> Result<Share, NoRoom>) -> Result<Self, NoRoom> {
+        self.component.admit(&draw)?;
+        self.modules.iter().try_for_each(|module| module.admit(&draw))?;
+        self.create_images();
+        Ok(self)
     }
 
-    pub(super) fn of_parts(rest: Arc<Component>, modules: Vec<Arc<Module>>, moves: Vec<Move>, needs: Needs) -> Self {
-        Self { component: rest, modules, moves, needs: Some(needs) }
+    /// What one instance takes of the budget if it starts on demand.
+    pub(crate) fn instance_need(&self) -> Amount {
+        let memories = self.needs.map_or(UNKNOWN_MEMORIES, |needs| needs.memories.min(MEMORIES));
+        Amount::MEMORY * memories.into() + Amount::STACK * self.stacks()
+    }
+
+    /// Each component instance can wait on a stack of its own. Stages run on the stack of their caller.
+    pub(super) fn stacks(&self) -> u64 {
+        if self.engine().get_concurrency_support() { self.footprint.handle_tables.clamp(1, INSTANCES as u64) } else { 0 }
     }
 
     /// Creates the images of its memories, which the first instance would do otherwise.
     ///
     /// Linux can refuse to seal an image while the kernel still uses one of its new pages, so a failure is tried again. A lasting one, such
     /// as a lack of file descriptors, is reported when an instance starts.
-    pub(super) fn create_images(&self) {
+    fn create_images(&self) {
         let create = || {
-            self.component.initialize_copy_on_write_image()?;
-            self.modules.iter().try_for_each(|module| module.initialize_copy_on_write_image())
+            self.initialize_copy_on_write_image()?;
+            self.modules.iter().try_for_each(|module| module.code.initialize_copy_on_write_image())
         };
         for _ in 0..IMAGE_ATTEMPTS {
             match create() {
@@ -64,7 +82,7 @@ impl CompiledComponent {
         // In a copy, so that no other component can import them.
         let mut linker = linker.clone();
         for (index, module) in self.modules.iter().enumerate() {
-            linker.root().module(&import_name(index), module)?;
+            linker.root().module(&import_name(index), &module.code)?;
         }
         linker.instantiate_pre(self)
     }
@@ -82,7 +100,7 @@ impl CompiledComponent {
     /// The offset of a frame in its part, and in the file.
     fn offsets(&self, frame: &FrameInfo) -> Option<(usize, usize)> {
         let now = frame.module_offset()?;
-        let module = self.modules.iter().position(|module| Module::same(module, frame.module()));
+        let module = self.modules.iter().position(|module| Module::same(&module.code, frame.module()));
         Some((now, self.moves.iter().find_map(|code| code.offset_before(module, now))?))
     }
 }
@@ -91,6 +109,6 @@ impl Deref for CompiledComponent {
     type Target = Component;
 
     fn deref(&self) -> &Component {
-        &self.component
+        &self.component.code
     }
 }

@@ -8,6 +8,9 @@ use wasmparser::{
 /// The most core instances of a guest, and the most tables. Each shared library of a component needs a few.
 pub(crate) const INSTANCES: usize = 1_000;
 
+/// The most memories of a guest. Each takes 4 GiB of address space, however small it is.
+pub(crate) const MEMORIES: u32 = 64;
+
 /// The bytes of an empty core instance.
 const INSTANCE: u64 = 512;
 
@@ -21,8 +24,6 @@ pub(crate) struct Footprint {
     pub(crate) bytes: u64,
     /// Its component instances that can have handles.
     pub(crate) handle_tables: u64,
-    /// How many reserved places it fills beyond its own.
-    pub(crate) extra_places: u64,
     /// Instances of modules that were passed around. Each counts as the largest one.
     unknown: u64,
 }

@@ -1,30 +1,39 @@
-//! What the instances of guests and stages have in common: wasmtime's engines, the compiler, the code cache, and epochs.
+//! What the instances of guests and stages have in common: wasmtime's engines, the compiler, the code cache, epochs, pools of
+//! memories, and the budget of the process.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub(crate) mod budget;
 mod code_cache;
 mod code_eviction;
 mod compiled;
+mod config;
 mod epoch_ticker;
 mod footprint;
 mod idle;
+mod memory_pool;
+mod part;
 mod part_compiler;
 mod replaceable;
 mod shared_code;
 mod split;
+mod threads;
 mod trial;
 
 pub use code_cache::CodeCache;
 pub(crate) use code_cache::OpenCodeCache;
 pub(crate) use compiled::CompiledComponent;
+pub(crate) use config::Target;
 pub(crate) use epoch_ticker::{EpochTicker, KeepTicking, ShortWork};
-pub(crate) use footprint::{Footprint, INSTANCES};
+pub(crate) use footprint::{Footprint, INSTANCES, MEMORIES};
 pub(crate) use idle::{IdleInstances, Reusable, Revision};
+pub(crate) use memory_pool::{MemoryPool, Places};
 pub(crate) use part_compiler::PartCompiler;
 pub(crate) use replaceable::Replaceable;
 pub(crate) use shared_code::SharedCode;
-pub use trial::CompileLimits;
-pub(crate) use trial::{Target, compile_within, compiler_process, needs_trial};
+pub(crate) use threads::check_for_thread;
+pub use trial::{CompileLimits, compiler_process};
+pub(crate) use trial::{compile_within, needs_trial};
 
 /// Whether wasmtime refused to copy so many bytes out of an instance. It has no public type for this error.
 pub(crate) fn out_of_hostcall_fuel(error: &wasmtime::Error) -> bool {

@@ -6,20 +6,35 @@ use wasmtime::component::Component;
 use wasmtime::{Engine, Module};
 
 use super::compiled::CompiledComponent;
+use super::part::{MachineCode, Part};
 use super::shared_code::{CodeDigest, SharedCode, digest};
-use super::split::{ImportedModule, Split, Splitting, split};
+use super::split::{ImportedModule, Needs, Split, Splitting, split};
+use super::{Footprint, OpenCodeCache, Target};
+use crate::component_info::ComponentDigest;
+use crate::error::Error;
 
 /// Clones share the parts. It has no limits: see [`super::compile_within`].
 #[derive(Clone)]
 pub(crate) struct PartCompiler {
+    pub(super) target: Target,
     engine: Engine,
-    modules: Arc<SharedCode<Module>>,
-    rests: Arc<SharedCode<Component>>,
+    cache: Option<OpenCodeCache>,
+    modules: Arc<SharedCode<Part<Module>>>,
+    rests: Arc<SharedCode<Part<Component>>>,
 }
 
 impl PartCompiler {
-    pub(crate) fn new(engine: Engine) -> Self {
-        Self { engine, modules: Arc::default(), rests: Arc::default() }
+    /// With an engine whose instances start on demand.
+    pub(crate) fn new(target: Target, cache: Option<OpenCodeCache>) -> Result<Self, Error> {
+        Ok(Self::of_engine(target, target.engine()?, cache))
+    }
+
+    pub(super) fn of_engine(target: Target, engine: Engine, cache: Option<OpenCodeCache>) -> Self {
+        Self { target, engine, cache, modules: Arc::default(), rests: Arc::default() }
+    }
+
+    pub(crate) fn cache(&self) -> Option<&OpenCodeCache> {
+        self.cache.as_ref()
     }
 
     pub(crate) fn engine(&self) -> &Engine {
@@ -31,20 +46,42 @@ impl PartCompiler {
         [self.modules.in_use(), self.rests.in_use()].concat()
     }
 
-    pub(super) fn compile(&self, wasm: &[u8], splitting: Splitting) -> wasmtime::Result<CompiledComponent> {
-        let engine = &self.engine;
+    pub(super) fn compile(
+        &self,
+        wasm: &[u8],
+        digest: ComponentDigest,
+        splitting: Splitting,
+    ) -> wasmtime::Result<CompiledComponent> {
         let module = |module: &ImportedModule<'_>| match module {
-            ImportedModule::Code(code) => self.modules.get_or_compile(code, |_| Module::from_binary(engine, code)),
-            ImportedModule::Data(data) => Module::from_binary(engine, data).map(Arc::new),
+            ImportedModule::Code(code) => self.modules.get_or_compile(code, |digest| self.load(code, digest)),
+            ImportedModule::Data(data) => self.load(data, ComponentDigest::of(data)).map(Arc::new),
         };
-        let in_parts = in_parts(engine, wasm, splitting, |split| {
-            let rest = self.rests.get_or_compile(&split.rest, |_| Component::from_binary(engine, &split.rest))?;
+        let in_parts = in_parts(&self.engine, wasm, splitting, |split| {
+            let rest = self.rests.get_or_compile(&split.rest, |digest| self.load(&split.rest, digest))?;
             let modules = split.modules.iter().map(module).collect::<wasmtime::Result<_>>()?;
-            Ok(CompiledComponent::of_parts(rest, modules, split.moves.clone(), split.needs))
+            Ok((rest, modules, split.moves.clone(), Some(split.needs)))
         });
-        in_parts
-            .unwrap_or_else(|| Component::from_binary(engine, wasm).map(CompiledComponent::whole))
-            .inspect(CompiledComponent::create_images)
+        let (component, modules, moves, needs) = in_parts.unwrap_or_else(|| {
+            let whole = self.load::<Component>(wasm, digest)?;
+            let needs = whole.code.resources_required().map(|it| Needs { memories: it.num_memories, tables: it.num_tables });
+            Ok((Arc::new(whole), Vec::new(), Vec::new(), needs))
+        })?;
+        Ok(CompiledComponent { component, modules, moves, needs, footprint: Footprint::read(wasm)? })
+    }
+
+    /// Copies the code of another engine.
+    pub(super) fn copy(&self, original: &CompiledComponent) -> wasmtime::Result<CompiledComponent> {
+        let modules = original.modules.iter().map(|module| self.modules.get_or_make(module.digest, || module.copy(&self.engine)));
+        Ok(CompiledComponent {
+            component: self.rests.get_or_make(original.component.digest, || original.component.copy(&self.engine))?,
+            modules: modules.collect::<wasmtime::Result<_>>()?,
+            moves: original.moves.clone(),
+            ..*original
+        })
+    }
+
+    fn load<T: MachineCode>(&self, wasm: &[u8], digest: ComponentDigest) -> wasmtime::Result<Part<T>> {
+        Part::load(&self.engine, self.cache(), wasm, digest)
     }
 }
 
@@ -58,26 +95,28 @@ impl std::fmt::Debug for PartCompiler {
 ///
 /// `turn` waits while another process compiles the same part, and keeps others waiting until its result is dropped.
 pub(super) fn try_out<T>(
-    engine: &Engine,
+    compiler: &PartCompiler,
     wasm: &[u8],
     splitting: Splitting,
     in_use: &[CodeDigest],
     turn: impl Fn(&CodeDigest) -> T,
 ) -> wasmtime::Result<()> {
     let turn_if_new = |part: &[u8]| Some(digest(part)).filter(|digest| !in_use.contains(digest)).map(|digest| turn(&digest));
-    let in_parts = in_parts(engine, wasm, splitting, |split| {
+    let in_parts = in_parts(&compiler.engine, wasm, splitting, |split| {
         if let Some(_turn) = turn_if_new(&split.rest) {
-            Component::from_binary(engine, &split.rest)?;
+            compiler.load::<Component>(&split.rest, ComponentDigest::of(&split.rest))?;
         }
         for module in &split.modules {
             match module {
-                ImportedModule::Code(code) => turn_if_new(code).map(|_turn| Module::from_binary(engine, code)).transpose()?,
-                ImportedModule::Data(data) => Some(Module::from_binary(engine, data)?),
+                ImportedModule::Code(code) => {
+                    turn_if_new(code).map(|_turn| compiler.load::<Module>(code, ComponentDigest::of(code))).transpose()?
+                }
+                ImportedModule::Data(data) => Some(compiler.load::<Module>(data, ComponentDigest::of(data))?),
             };
         }
         Ok(())
     });
-    in_parts.unwrap_or_else(|| Component::from_binary(engine, wasm).map(drop))
+    in_parts.unwrap_or_else(|| compiler.load::<Component>(wasm, ComponentDigest::of(wasm)).map(drop))
 }
 
 /// `None` if the component is to be compiled whole. That includes one with an invalid part, so that an error names a place in the

@@ -38,12 +38,17 @@ impl<T> SharedCode<T> {
         compile: impl FnOnce(ComponentDigest) -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
         let digest = ComponentDigest::of(wasm);
+        self.get_or_make(digest, || compile(digest))
+    }
+
+    /// The same for bytes whose digest is known.
+    pub(crate) fn get_or_make<E>(&self, digest: ComponentDigest, make: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E> {
         let place = self.place(digest);
         let _compiling = lock(&place.compiling);
         if let Some(code) = lock(&place.code).upgrade() {
             return Ok(code);
         }
-        let code = Arc::new(compile(digest)?);
+        let code = Arc::new(make()?);
         *lock(&place.code) = Arc::downgrade(&code);
         Ok(code)
     }

@@ -17,15 +17,16 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use wasmtime::Engine;
-
+use super::Target;
+use super::budget::{BUDGET, Purpose};
 use super::code_cache::{CodeCache, OpenCodeCache};
 use super::compiled::CompiledComponent;
 use super::part_compiler::{PartCompiler, try_out};
 use super::shared_code::{CodeDigest, digest};
 use super::split::Splitting;
 use crate::clock::millis;
-use crate::error::Error;
+use crate::component_info::ComponentDigest;
+use crate::error::{Error, Invalid};
 use crate::own_files::{self, FileError, Replace};
 
 /// The limits of the compiler for one component, and of the code that is kept of all.
@@ -99,16 +100,6 @@ impl CompileLimits {
     }
 }
 
-/// What a component is compiled for. Each has its own settings of the engine, and so its own code.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Target {
-    Guest,
-    /// Code without copy-on-write images copies its data into each instance.
-    Stage {
-        has_images: bool,
-    },
-}
-
 /// Whether this program can be started as a compiler.
 static CAN_COMPILE: AtomicBool = AtomicBool::new(false);
 
@@ -128,17 +119,32 @@ const SPLIT_EVERYTHING: &str = "BELLWETHER_TEST_SPLIT_EVERYTHING";
 const LONG: Duration = Duration::from_secs(1);
 
 /// Compiles a component elsewhere if it is new to this machine, and then here, where the code is found in the cache.
+/// `tenant` is the number of the account that loads it.
 ///
 /// # Errors
-/// If the component exceeds a limit, or cannot be compiled. The text continues a sentence about it.
+/// If the component exceeds a limit or cannot be compiled, or if the budget has no room for its code.
 pub(crate) fn compile_within(
     limits: &CompileLimits,
     name: &str,
     wasm: &[u8],
-    target: Target,
-    code_cache: Option<&OpenCodeCache>,
+    digest: ComponentDigest,
+    compiler: &PartCompiler,
+    tenant: Option<u64>,
+) -> Result<CompiledComponent, Error> {
+    let component =
+        compile(limits, name, wasm, digest, compiler).map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
+    Ok(component.admit(|need| BUDGET.draw(Purpose::Code { tenant }, need))?)
+}
+
+/// An error continues a sentence about the component.
+fn compile(
+    limits: &CompileLimits,
+    name: &str,
+    wasm: &[u8],
+    digest: ComponentDigest,
     compiler: &PartCompiler,
 ) -> Result<CompiledComponent, String> {
+    let (target, code_cache) = (compiler.target, compiler.cache());
     let size = wasm.len() as u64;
     if size > limits.size {
         return Err(format!(
@@ -147,7 +153,7 @@ pub(crate) fn compile_within(
             raise("max_size", "size")
         ));
     }
-    let known = KnownComponent::of(wasm, target, code_cache);
+    let known = KnownComponent::of(digest.as_bytes(), target, code_cache);
     let is_known = known.as_ref().is_some_and(KnownComponent::is_known);
     let has_trial = !is_known && CAN_COMPILE.load(Relaxed);
     if has_trial {
@@ -155,7 +161,7 @@ pub(crate) fn compile_within(
         known.iter().for_each(KnownComponent::record);
     }
     let (compiler, splitting) = (compiler.clone(), splitting(limits.share_interpreters));
-    let compile = move |wasm: &[u8]| compiler.compile(wasm, splitting).map_err(|why| target.refusal(&why));
+    let compile = move |wasm: &[u8]| compiler.compile(wasm, digest, splitting).map_err(|why| target.refusal(&why));
     let compile_here = || {
         if !is_known && !has_trial {
             return compile_on_thread(name, wasm, limits, compile)?;
@@ -196,9 +202,11 @@ fn compile_on_thread<T: Send + 'static>(
     compile: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, String> {
     let (sender, receiver) = mpsc::channel();
-    let wasm = wasm.to_vec();
+    let (wasm, dispatch) = (wasm.to_vec(), tracing::dispatcher::get_default(Clone::clone));
     let thread = std::thread::Builder::new().name("bellwether-compiler".to_owned());
-    thread.spawn(move || sender.send(compile(&wasm))).map_err(|why| format!("cannot be compiled, as no thread starts: {why}"))?;
+    thread
+        .spawn(move || sender.send(tracing::dispatcher::with_default(&dispatch, || compile(&wasm))))
+        .map_err(|why| format!("cannot be compiled, as no thread starts: {why}"))?;
     let compiled = receiver.recv_timeout(LONG.min(limits.time)).or_else(|_| {
         mention(name);
         receiver.recv_timeout(limits.time.saturating_sub(LONG))
@@ -208,7 +216,7 @@ fn compile_on_thread<T: Send + 'static>(
 
 /// Whether another process compiles a component first, because it is new to this machine.
 pub(crate) fn needs_trial(wasm: &[u8], target: Target, code_cache: Option<&OpenCodeCache>) -> bool {
-    CAN_COMPILE.load(Relaxed) && !KnownComponent::of(wasm, target, code_cache).is_some_and(|known| known.is_known())
+    CAN_COMPILE.load(Relaxed) && !KnownComponent::of(&digest(wasm), target, code_cache).is_some_and(|known| known.is_known())
 }
 
 /// Tells the user why nothing happens. Each compilation is mentioned once at most.
@@ -312,8 +320,24 @@ impl Drop for Compiler {
     }
 }
 
-/// Becomes a compiler if this process was started as one. `engine` makes the engine for a target.
-pub(crate) fn compiler_process(engine: fn(Target, Option<&OpenCodeCache>) -> Result<Engine, Error>) -> Option<ExitCode> {
+/// Lets new components be compiled by another process, in which the compiler has [limits](CompileLimits). Call this first in `main`, also under
+/// `#[tokio::main]`, and never in a test. That process is this program again, and there the result is its exit code.
+///
+/// ```
+/// use std::process::ExitCode;
+///
+/// fn main() -> ExitCode {
+///     if let Some(done) = bellwether::runtime::compiler_process() {
+///         return done;
+///     }
+///     // The program begins here.
+///     ExitCode::SUCCESS
+/// }
+/// ```
+///
+/// Without it, components are compiled on a thread. If that takes too long, loading fails, but the thread goes on.
+#[must_use]
+pub fn compiler_process() -> Option<ExitCode> {
     CAN_COMPILE.store(true, Relaxed);
     let target = Target::of_text(&std::env::var(TARGET).ok()?)?;
     let code_cache = cache_of_variable(std::env::var_os(CACHE));
@@ -328,8 +352,8 @@ pub(crate) fn compiler_process(engine: fn(Target, Option<&OpenCodeCache>) -> Res
             .and_then(|()| input.read_to_end(&mut wasm))
             .map_err(|why| format!("cannot be read: {why}"))?;
         let cache = code_cache.open().map_err(|why| why.to_string())?;
-        let engine = engine(target, cache.as_ref()).map_err(|why| why.to_string())?;
-        try_out(&engine, &wasm, splitting, &parts_in_use, |part| wait_for_turn(cache.as_ref()?, target, part))
+        let parts = PartCompiler::new(target, cache.clone()).map_err(|why| why.to_string())?;
+        try_out(&parts, &wasm, splitting, &parts_in_use, |part| wait_for_turn(cache.as_ref()?, target, part))
             .map_err(|why| target.refusal(&why))
     };
     Some(match compile() {
@@ -432,8 +456,8 @@ struct KnownComponent(PathBuf);
 
 impl KnownComponent {
     /// `None` without a directory for marks.
-    fn of(wasm: &[u8], target: Target, code_cache: Option<&OpenCodeCache>) -> Option<Self> {
-        Some(Self(code_cache?.mark(&target.mark(&digest(wasm)))))
+    fn of(digest: &CodeDigest, target: Target, code_cache: Option<&OpenCodeCache>) -> Option<Self> {
+        Some(Self(code_cache?.mark(&target.mark(digest))))
     }
 
     fn is_known(&self) -> bool {

@@ -95,4 +95,7 @@ pub enum StageFault {
     /// The stage was removed from its tenant.
     #[error("it was removed from its tenant: open the cache again")]
     Removed,
+    /// The process has no room for an instance.
+    #[error(transparent)]
+    NoRoom(super::NoRoom),
 }

@@ -75,7 +75,7 @@ impl ComponentInfo {
         self.refusal_with(UnknownImports::Trap)
     }
 
-    /// The imports that a runtime does not have, so that a platform has to [add them](super::Runtime::plugins). Some of them may be only
+    /// The imports that a runtime does not have, so that a platform has to [add them](super::Runtime::platform_functions). Some of them may be only
     /// types, which need nothing.
     pub fn platform_imports(&self) -> impl Iterator<Item = &str> {
         self.imports().filter(|name| !is_accepted(name) && !name.starts_with(NAMESPACE))

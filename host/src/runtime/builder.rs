@@ -19,6 +19,9 @@ use crate::oci::Registries;
 use crate::stage::Stages;
 use crate::store::{Store, StoreBuilder};
 
+/// The size of the pool by default. It takes 3 % of the mappings that Linux gives a process.
+const POOLED_INSTANCES: u32 = 128;
+
 /// The settings of a [`Runtime`]. [`RuntimeBuilder::build`] checks all of them.
 ///
 /// The setters can be called in any order: none of them undoes another. A value that is given twice replaces the first.
@@ -48,6 +51,7 @@ pub struct RuntimeBuilder {
     compile_limits: CompileLimits,
     registries: Registries,
     reserved_instances: u32,
+    pooled_instances: Option<u32>,
     unknown_imports: UnknownImports,
     #[cfg(feature = "http")]
     uses_proxies: bool,
@@ -101,6 +105,7 @@ impl Default for RuntimeBuilder {
             compile_limits: CompileLimits::default(),
             registries: Registries::default(),
             reserved_instances: 0,
+            pooled_instances: None,
             unknown_imports: UnknownImports::Refuse,
             #[cfg(feature = "http")]
             uses_proxies: false,
@@ -205,9 +210,17 @@ impl RuntimeBuilder {
         self
     }
 
-    /// Reserves address space for this many guests at once, so that each starts faster. By default none is reserved. Further guests then fail to
-    /// start, and a table can have at most 1,000,000 elements, whatever the limits say. A place that a guest has left keeps up to 1 MiB of memory
-    /// for the next one. If the system does not have the address space, nothing is reserved, and none of this applies.
+    /// Sets for how many instances of guests the memory stays mapped, so that they start faster. 128 by default, and 0 for none.
+    ///
+    /// It is no limit: further instances, and those that do not fit, start on demand. Each instance finds its memory fresh. A free
+    /// place keeps up to 1 MiB. All pools of a process together take at most a quarter of its mappings and its address space.
+    pub fn pooled_instances(mut self, instances: u32) -> Self {
+        self.pooled_instances = Some(instances);
+        self
+    }
+
+    /// Limits how many instances of guests there are at once. Further ones fail to start. It is also the size of the
+    /// [pool](RuntimeBuilder::pooled_instances), unless that is set. With 0, the default, only the budget of the process is a limit.
     pub fn reserve_instances(mut self, instances: u32) -> Self {
         self.reserved_instances = instances;
         self
@@ -312,7 +325,9 @@ impl RuntimeBuilder {
         let with_stages = defaults
             .into_iter()
             .fold(self.configured_caches, |settings, (kind, name)| settings.stage(kind, StageChoice::Named(name)));
-        let code = Code::new(&self.code_cache, self.compile_limits, self.reserved_instances, self.unknown_imports)?;
+        let pooled =
+            self.pooled_instances.unwrap_or(if self.reserved_instances > 0 { self.reserved_instances } else { POOLED_INSTANCES });
+        let code = Code::new(&self.code_cache, self.compile_limits, pooled, self.unknown_imports)?;
         let store = match self.opened_store {
             None => self.store.open().await?,
             Some(store) => store,
@@ -345,6 +360,7 @@ impl RuntimeBuilder {
                 stages: loaded_stages,
                 prefix,
                 code,
+                slots: super::slots::Slots::new(self.reserved_instances),
                 loader,
                 #[cfg(feature = "http")]
                 http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers)),

@@ -8,16 +8,19 @@ use wasmtime::Store;
 use wasmtime::component::Linker;
 
 use super::call::Call;
-use super::code::{Build, Code};
+use super::code::Build;
 use super::deadline::Deadline;
 use super::error::GuestError;
-use super::loaded::Loaded;
+use super::linker::PlatformLinkers;
+use super::loaded::{Loaded, Prepared};
 use super::pool::Changes;
 use super::run::GuestRun;
 use super::source::Wasm;
 use super::state::Host;
+use super::tenant::calls::Turn;
+use super::unknown_imports::UnknownImports;
 use super::{CallMeter, ComponentDigest, ComponentSource, Tenant};
-use crate::engine::Replaceable;
+use crate::engine::{CompiledComponent, Replaceable};
 use crate::error::{Error, Invalid};
 
 /// How long a trial start can take if the policy has no deadline.
@@ -31,8 +34,13 @@ pub(super) trait Exports: Sized + Send + Sync + 'static {
     /// The kind, for spans.
     const KIND: &'static str;
 
-    /// Compiles a component, and finds the exports. `imports` has the functions of the platform. This blocks the thread.
-    fn compile(code: &Code, imports: Option<&Linker<Host>>, wasm: &Wasm) -> Result<Arc<Build<Self>>, Error>;
+    /// Refuses what it can before the component is compiled. Errors continue a sentence about the component.
+    fn examine(_wasm: &[u8], _unknown: UnknownImports) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Links a component, and finds the exports.
+    fn link(component: &CompiledComponent, linker: &Linker<Host>, unknown: UnknownImports) -> Result<Self, String>;
 
     /// Starts an instance that gets no call.
     fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>>;
@@ -40,7 +48,7 @@ pub(super) trait Exports: Sized + Send + Sync + 'static {
 
 /// The present build of one load.
 pub(super) struct Builds<E> {
-    imports: Option<Arc<Linker<Host>>>,
+    imports: Option<PlatformLinkers>,
     present: Arc<Replaceable<Build<E>>>,
     /// It outlasts the build, which ends with its tenant.
     digest: Mutex<ComponentDigest>,
@@ -59,7 +67,7 @@ enum Failure {
 impl<E: Exports> Builds<E> {
     pub(super) async fn load(
         tenant: &Tenant,
-        imports: Option<Arc<Linker<Host>>>,
+        imports: Option<PlatformLinkers>,
         wasm: ComponentSource,
     ) -> Result<(Loaded, Arc<Self>), Error> {
         let has_trial_start = wasm.has_trial_start;
@@ -78,15 +86,15 @@ impl<E: Exports> Builds<E> {
     /// Without a trial start, which would need a tokio runtime.
     pub(super) fn load_on_this_thread(
         tenant: Tenant,
-        imports: Option<Arc<Linker<Host>>>,
+        imports: Option<PlatformLinkers>,
         wasm: &Wasm,
     ) -> Result<(Loaded, Arc<Self>), Error> {
-        let build = E::compile(&tenant.runtime.code, imports.as_deref(), wasm)?;
+        let build = tenant.runtime.code.build(wasm, imports.as_ref(), Some(tenant.state.account.number))?;
         Ok(Self::new(Loaded::new(tenant, E::KIND, &wasm.name()), imports, build))
     }
 
-    fn new(loaded: Loaded, imports: Option<Arc<Linker<Host>>>, build: Arc<Build<E>>) -> (Loaded, Arc<Self>) {
-        let (digest, present) = (Mutex::new(build.digest()), Replaceable::new(Some(build)));
+    fn new(loaded: Loaded, imports: Option<PlatformLinkers>, build: Arc<Build<E>>) -> (Loaded, Arc<Self>) {
+        let (digest, present) = (Mutex::new(build.code.digest), Replaceable::new(Some(build)));
         loaded.account().hold(&present);
         let (replacements, replacing) = Default::default();
         (loaded, Arc::new(Self { imports, present, digest, replacements, replacing }))
@@ -94,6 +102,24 @@ impl<E: Exports> Builds<E> {
 
     pub(super) fn present(&self, loaded: &Loaded) -> Result<Arc<Build<E>>, GuestError> {
         self.present.present().ok_or_else(|| loaded.closed(loaded.account().why_closed()))
+    }
+
+    /// The present build, and a store for an instance of it. An instance that `is_lasting` would keep others out of the pool.
+    pub(super) async fn prepare(
+        &self,
+        loaded: &Loaded,
+        turn: &Turn,
+        run: GuestRun,
+        is_lasting: bool,
+    ) -> Result<(Arc<Build<E>>, Prepared), GuestError> {
+        let build = self.present(loaded)?;
+        let pool = loaded.code().pool.as_ref().filter(|_| !is_lasting && turn.fits_pool);
+        let (build, places) = match pool.and_then(|pool| pool.take(&build, self.imports.as_ref())) {
+            Some((copy, places)) => (copy, Some(places)),
+            None => (build, None),
+        };
+        let prepared = loaded.prepare(turn, run, &build.code, places).await?;
+        Ok((build, prepared))
     }
 
     pub(super) fn digest(&self) -> ComponentDigest {
@@ -116,11 +142,11 @@ impl<E: Exports> Builds<E> {
     }
 
     pub(super) fn replace_on_this_thread(&self, loaded: &Loaded, wasm: &Wasm) -> Result<(), Error> {
-        self.put(loaded, E::compile(loaded.code(), self.imports.as_deref(), wasm)?)
+        self.put(loaded, loaded.code().build(wasm, self.imports.as_ref(), Some(loaded.account().number))?)
     }
 
     fn put(&self, loaded: &Loaded, build: Arc<Build<E>>) -> Result<(), Error> {
-        let (new, mut digest) = (build.digest(), self.digest.lock().unwrap_or_else(PoisonError::into_inner));
+        let (new, mut digest) = (build.code.digest, self.digest.lock().unwrap_or_else(PoisonError::into_inner));
         if !self.present.replace(Some(build)) {
             return Err(loaded.account().why_closed().into());
         }
@@ -134,24 +160,24 @@ impl<E: Exports> Builds<E> {
 /// The name of the component in errors, and its build.
 async fn compile<E: Exports>(
     tenant: &Tenant,
-    imports: Option<Arc<Linker<Host>>>,
+    imports: Option<PlatformLinkers>,
     wasm: ComponentSource,
 ) -> Result<(String, Arc<Build<E>>), Error> {
-    let runtime = Arc::clone(&tenant.runtime);
-    tenant.loading(wasm, move |wasm| Ok((wasm.name(), E::compile(&runtime.code, imports.as_deref(), wasm)?))).await
+    let (runtime, account) = (Arc::clone(&tenant.runtime), tenant.state.account.number);
+    tenant.loading(wasm, move |wasm| Ok((wasm.name(), runtime.code.build(wasm, imports.as_ref(), Some(account))?))).await
 }
 
 /// Starts a build within the limits of its tenant, and ends it again. That is no call, so it needs no turn.
 async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build<E>>) -> Result<(), Failure> {
-    // One at a time, so that a tenant's uploads cannot take all reserved places. A load inside a call may be inside such a start.
+    // One at a time, so that a tenant's uploads cannot take all room for instances. A load inside a call may be inside such a start.
     let _one = if Call::is_running_here() { None } else { Some(loaded.tenant.state.loading.trial_start.lock().await) };
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
-    let deadline = run.former_deadline_or(loaded.tenant.current_policy().get_call_limits().deadline);
+    let deadline = run.former_limits_over(&loaded.tenant.current_policy()).deadline;
     let mut turn = loaded.trial_turn(&run, deadline.map(CallMeter::with_processor_time).as_ref()).map_err(Failure::Tried)?;
     turn.deadline = Some(Deadline::after(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE))));
-    let mut prepared = loaded.prepare(run, build.code()).await.map_err(|why| match why {
-        // No reserved place is free, or the grant is wrong.
-        GuestError::Start { .. } | GuestError::Directory { .. } => Failure::Untried(why),
+    let mut prepared = loaded.prepare(&turn, run, &build.code, None).await.map_err(|why| match why {
+        // There is no room for an instance, or the grant is wrong.
+        GuestError::Start { .. } | GuestError::NoRoom { .. } | GuestError::Directory { .. } => Failure::Untried(why),
         why => Failure::Tried(why),
     })?;
     let (this, build) = (loaded.clone(), Arc::clone(build));
@@ -171,6 +197,7 @@ fn refusal(tenant: &Tenant, name: String, why: GuestError) -> Error {
     match why {
         GuestError::Quota { quota, .. } => quota.into(),
         GuestError::Closed { why, .. } => why.into(),
+        GuestError::NoRoom { why, .. } => why.into(),
         why => {
             let frames = if why.backtrace().is_empty() { String::new() } else { format!("\n{}", why.backtrace()) };
             let why = format!("does not start, so it was not loaded: {why}. Correct its start, or its limits{frames}");

@@ -6,7 +6,6 @@ use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime_wasi::{p2, p3};
 
 use super::accepted;
-use super::code::Code;
 use super::state::Host;
 use crate::engine::CompiledComponent;
 
@@ -19,13 +18,16 @@ pub(super) enum Command {
 }
 
 /// Finds the entry point of a component. An error says why it cannot be run, and what to do.
-pub(super) fn command(component: &CompiledComponent, code: &Code, imports: Option<&Linker<Host>>) -> Result<Command, String> {
+pub(super) fn command(
+    component: &CompiledComponent,
+    link: impl FnOnce() -> Result<InstancePre<Host>, String>,
+) -> Result<Command, String> {
     let engine = component.engine();
     let run = Run::of(component, engine)?;
     if let Run::P2(name) = &run {
         refuse_async_imports(component, engine, &format!("its synchronous `{name}`"))?;
     }
-    run.command(code.link(component, imports)?)
+    run.command(link()?)
 }
 
 /// Links a component. An error says which import is missing, and what to do.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::check::Command;
 use super::code::Code;
 use super::unknown_imports::UnknownImports;
 use super::{CodeCache, CompileLimits, RuntimeBuilder, Wasm};
@@ -70,9 +71,9 @@ impl Compiler {
         let (began, hits) = (Instant::now(), self.guests.cache_hits());
         match info.refusal_with(self.guests.unknown_imports) {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),
-            None if matches!(kind, ComponentKind::Guest { .. }) => drop(self.guests.command(&wasm, None)?),
+            None if matches!(kind, ComponentKind::Guest { .. }) => drop(self.guests.build::<Command>(&wasm, None, None)?),
             // Only the platform knows what a plugin exports and imports.
-            None => drop(self.guests.compile(&wasm, |_| Ok(()))?),
+            None => drop(self.guests.compile(&wasm.name(), &bytes, None)?),
         }
         let was_cached = !is_new && self.guests.cache_hits() > hits;
         Ok(Compiled { kind, was_cached, took: began.elapsed() })

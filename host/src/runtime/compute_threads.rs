@@ -4,6 +4,7 @@
 //! them. A guest that computes moves to threads of its own, which have a lower priority, and stays there until it ends. Otherwise as many
 //! looping guests as tokio has workers would delay every other task of the process by an epoch for each of them.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -19,6 +20,7 @@ use tracing::Instrument as _;
 use super::call::Call;
 use crate::account::processor_clock::thread_time;
 use crate::account::short_pauses;
+use crate::engine::check_for_thread;
 
 /// How long a guest can compute on its caller's thread at a stretch. Somewhat less than an epoch, after which it yields.
 const BURST: Duration = Duration::from_millis(4);
@@ -43,7 +45,12 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         lower_priority();
         short_pauses::allow_on_this_thread();
     });
-    threads.build().inspect_err(|why| tracing::warn!("no threads for guests that compute: {why}")).ok()
+    // tokio panics if its first thread does not start, and another process may take the last one after the check.
+    let built = check_for_thread().ok().and_then(|()| catch_unwind(AssertUnwindSafe(|| threads.build())).ok()?.ok());
+    if built.is_none() {
+        tracing::warn!("guests that compute have no threads of their own: raise `ulimit -u` and `ulimit -n`, and restart");
+    }
+    built
 });
 
 tokio::task_local! {

@@ -10,7 +10,7 @@ use wasmtime::{Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
 use crate::engine::out_of_hostcall_fuel;
-use crate::error::{Denied, SpentQuota, TenantClosed};
+use crate::error::{Denied, NoRoom, SpentQuota, TenantClosed};
 
 /// Why a guest did not end by itself. In all cases its locks are released in the background.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
@@ -88,6 +88,14 @@ pub enum GuestError {
         guest: String,
         /// The cause.
         why: String,
+    },
+    /// The process had no room for an instance within the tenant's `wait` and the call's deadline. Nothing of the guest has run.
+    #[error("the guest {guest:?} could not be started: {why}")]
+    NoRoom {
+        /// The guest's name.
+        guest: String,
+        /// What is missing.
+        why: NoRoom,
     },
     /// The guest has ended, and some of its output could not be written.
     #[error("the output of the guest {guest:?} could not be written: {why}")]

@@ -142,8 +142,9 @@ impl GuestRun {
         }
     }
 
-    pub(crate) fn former_deadline_or(&self, of_policy: Option<Duration>) -> Option<Duration> {
-        self.limits.as_ref().map_or(of_policy, |limits| limits.deadline)
+    pub(crate) fn former_limits_over(&self, policy: &GuestPolicy) -> CallLimits {
+        let of_policy = policy.get_call_limits();
+        self.limits.as_ref().map_or(of_policy, |limits| limits.over(&of_policy))
     }
 }
 

@@ -10,14 +10,15 @@ use wasmtime_wasi::I32Exit;
 
 use super::builds::{Builds, Exports};
 use super::check::Command;
-use super::code::{Build, Code};
 use super::error::GuestError;
 use super::loaded::{Loaded, Prepared};
 use super::policy::GuestPolicy;
 use super::run::{ExitStatus, GuestRun};
 use super::source::Wasm;
 use super::state::{GuestState, Host};
-use super::{ComponentDigest, ComponentSource, Plugins, Tenant};
+use super::unknown_imports::UnknownImports;
+use super::{ComponentDigest, ComponentInfo, ComponentSource, Plugins, Tenant, accepted, check, linker};
+use crate::engine::CompiledComponent;
 use crate::error::Error;
 
 /// A compiled guest. Clones share the code.
@@ -43,7 +44,7 @@ impl Tenant {
         Builds::load(self, None, wasm.into()).await.map(Guest::new)
     }
 
-    /// [`Tenant::load`] for a program that can import the functions of [`Runtime::plugins`](super::Runtime::plugins).
+    /// [`Tenant::load`] for a program that can import the functions of [`Runtime::platform_functions`](super::Runtime::platform_functions).
     ///
     /// # Errors
     /// As [`Tenant::load`].
@@ -55,8 +56,12 @@ impl Tenant {
 impl Exports for Command {
     const KIND: &'static str = "program";
 
-    fn compile(code: &Code, imports: Option<&Linker<Host>>, wasm: &Wasm) -> Result<Arc<Build<Self>>, Error> {
-        code.command(wasm, imports)
+    fn examine(wasm: &[u8], unknown: UnknownImports) -> Result<(), String> {
+        accepted::of_program(&ComponentInfo::parse(wasm)?, unknown).map_or(Ok(()), Err)
+    }
+
+    fn link(component: &CompiledComponent, linker: &Linker<Host>, unknown: UnknownImports) -> Result<Self, String> {
+        check::command(component, || linker::link(component, linker, unknown))
     }
 
     fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {
@@ -126,8 +131,7 @@ impl Guest {
     /// [`GuestError`] if the guest trapped, exceeded a limit, or could not be started.
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
         let turn = self.loaded.admit(&run).await?;
-        let build = self.builds.present(&self.loaded)?;
-        let mut prepared = self.loaded.prepare(run, build.code()).await?;
+        let (build, mut prepared) = self.builds.prepare(&self.loaded, &turn, run, false).await?;
         let (loaded, outputs) = (self.loaded.clone(), prepared.outputs.clone());
         let running = async move {
             let scope = prepared.begin_call(&loaded);

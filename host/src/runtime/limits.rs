@@ -12,17 +12,11 @@ use super::former_rights::GuestLimits;
 use super::pool::Room;
 use super::tenant::LivePolicy;
 use crate::account::{Account, MemoryShare};
-use crate::engine::{Footprint, INSTANCES};
+use crate::engine::{Footprint, INSTANCES, MEMORIES};
 use crate::guest::{CallLimits, PolicySource as _};
-
-/// The most memories of a guest. Each takes 4 GiB of address space, however small it is.
-const MEMORIES: u32 = 64;
 
 /// What an empty memory costs a tenant.
 const PAGE: u64 = 64 << 10;
-
-/// What each reserved place costs a tenant that an instance fills beyond its own.
-const PLACE: u64 = 2 << 20;
 
 /// The bytes of core instances that cost a tenant nothing. Most components have less.
 const FREE_FOOTPRINT: u64 = 256 << 10;
@@ -133,8 +127,7 @@ impl GuestMeter {
         if footprint.bytes > meter.limits.host_memory() {
             return Err(MemoryRefusal::Limit(meter.limits.memory));
         }
-        let places = footprint.extra_places.saturating_mul(PLACE);
-        meter.charge(footprint.bytes.saturating_sub(FREE_FOOTPRINT).saturating_add(places))?;
+        meter.charge(footprint.bytes.saturating_sub(FREE_FOOTPRINT))?;
         // Wasmtime limits the live handles, but each table keeps the places of all that it ever had at once.
         let promised = meter.limits.resources.saturating_add(meter.limits.calls);
         let handles = (meter.unmeasured / HANDLE).max(promised.saturating_mul(COMPONENTS)) / footprint.handle_tables.max(1);

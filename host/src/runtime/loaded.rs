@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tokio::time::Instant;
 use tracing::{Instrument as _, Span};
 use wasmtime::Store;
 use wasmtime_wasi::I32Exit;
@@ -22,6 +23,9 @@ use super::tenant::calls::{Charged, Turn};
 use super::withdrawal::{SystemAccess, unless_withdrawn};
 use super::{Tenant, metrics};
 use crate::account::{Account, MemoryShare};
+use crate::clock::after;
+use crate::engine::Places;
+use crate::engine::budget::{Amount, BUDGET, Purpose, Share};
 use crate::error::TenantClosed;
 use crate::guest::BellwetherView as _;
 
@@ -40,10 +44,15 @@ pub(super) struct Prepared {
     pub(super) store: Store<Host>,
     pub(super) outputs: Outputs,
     pub(super) wear: Wear,
-    slot: Slot,
-    extra_places: u64,
-    /// Those places, while it waits for a call.
-    extra_slots: Option<Slot>,
+    /// Dropped after the store.
+    admission: Admission,
+}
+
+/// The room that one instance has in the process.
+pub(super) struct Admission {
+    places: Option<Places>,
+    share: Share,
+    _slot: Slot,
 }
 
 /// What guest code needs while it runs: see [`Prepared::begin_call`].
@@ -85,18 +94,15 @@ impl Prepared {
         self.store.data_mut().bellwether().holds_locks()
     }
 
-    /// Lets it wait for another call. One with several memories fills more than its own place. It takes the others too for as long
-    /// as it waits, so that a call which needs them makes it give way.
+    /// Lets it wait for another call.
     pub(super) fn suspend(&mut self) -> Result<(), &'static str> {
         GuestState::end_call(&mut self.store, &self.outputs)?;
         self.wear.check(GuestState::meter(self.store.data_mut()).room())?;
-        self.extra_slots = Some(self.slot.try_take_more(self.extra_places).ok_or("too few reserved places are free")?);
-        Ok(())
+        if self.admission.share.is_wanted() { Err("a call waits for its room in the process") } else { Ok(()) }
     }
 
     /// Readies an instance that has waited. Call it on the caller's tokio runtime.
     pub(super) fn resume(&mut self) {
-        self.extra_slots = None;
         at_home(|| GuestState::resume(&mut self.store));
     }
 
@@ -130,27 +136,59 @@ impl Loaded {
     }
 
     /// Makes a store with the policy's limits, in which one instance can be started. Call it on the caller's tokio runtime: the
-    /// guest's locks and caches work there, even if the guest moves to other threads.
-    pub(super) async fn prepare(&self, run: GuestRun, code: &Arc<GuestCode>) -> Result<Prepared, GuestError> {
-        let slot = self.code().slots.take().await.ok_or_else(|| GuestError::Start {
+    /// guest's locks and caches work there, even if the guest moves to other threads. `places` are for code of the pool.
+    pub(super) async fn prepare(
+        &self,
+        turn: &Turn,
+        run: GuestRun,
+        code: &Arc<GuestCode>,
+        places: Option<Places>,
+    ) -> Result<Prepared, GuestError> {
+        let slot = self.tenant.runtime.slots.take().await.ok_or_else(|| GuestError::Start {
             guest: self.name.to_string(),
             why: "all reserved instances are in use: raise `reserve_instances`, or limit the `calls` and `memory` of tenants"
                 .to_owned(),
         })?;
-        self.prepare_in(slot, run, code)
+        let purpose = Purpose::Call { tenant: self.account().number, depth: turn.call.depth() as u64 - 1 };
+        let need = need(turn, places.is_none().then_some(code));
+        let share = match BUDGET.try_draw(purpose, need) {
+            Ok(share) => share,
+            // Boxed, so that calls that need not wait stay small.
+            Err(_) => Box::pin(self.wait_for_room(turn, purpose, need)).await?,
+        };
+        self.prepare_in(Admission { places, share, _slot: slot }, run, code)
     }
 
-    pub(super) fn prepare_in(&self, slot: Slot, mut run: GuestRun, code: &Arc<GuestCode>) -> Result<Prepared, GuestError> {
+    async fn wait_for_room(&self, turn: &Turn, purpose: Purpose, need: Amount) -> Result<Share, GuestError> {
+        let end = after(Instant::now(), self.account().quotas().wait);
+        let waiting = BUDGET.wait(purpose, need, turn.deadline.map_or(end, |deadline| deadline.at.min(end)));
+        let share = self.account().while_open(waiting).await.map_err(|why| self.closed(why))?;
+        share.map_err(|why| GuestError::NoRoom { guest: self.name.to_string(), why })
+    }
+
+    /// Room for a start in advance, if there is plenty.
+    pub(super) fn admit_warm(&self, turn: &Turn, code: &GuestCode) -> Option<Admission> {
+        let slot = self.tenant.runtime.slots.try_take()?;
+        let share = BUDGET.try_draw(Purpose::Warm { tenant: self.account().number }, need(turn, Some(code))).ok()?;
+        Some(Admission { places: None, share, _slot: slot })
+    }
+
+    pub(super) fn prepare_in(
+        &self,
+        admission: Admission,
+        mut run: GuestRun,
+        code: &Arc<GuestCode>,
+    ) -> Result<Prepared, GuestError> {
         let policy = self.tenant.current_policy().of_run(&mut run);
         let (tenant, guest) = (self.account().id(), &self.name);
         let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
         let mut store = at_home(|| GuestState::new_store(&self.tenant, guest, run, &outputs, policy, code))?;
-        GuestMeter::admit(&mut store, GuestState::meter, code.footprint).map_err(|refusal| {
+        GuestMeter::admit(&mut store, GuestState::meter, code.component.footprint).map_err(|refusal| {
             let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
             GuestError::of_trap(guest, &why, Some(refusal), "")
         })?;
-        let (wear, extra_places) = (Wear::default(), code.footprint.extra_places);
-        Ok(Prepared { store, outputs, wear, slot, extra_places, extra_slots: None })
+        metrics::count_start(admission.places.is_some());
+        Ok(Prepared { store, outputs, wear: Wear::default(), admission })
     }
 
     /// Runs guest code until it returns, or until its deadline. While it computes, it is kept away from the threads that serve everybody.
@@ -208,4 +246,9 @@ impl Loaded {
         }
         error
     }
+}
+
+/// What an instance takes of the budget. The memories and stacks of the pool are counted already.
+fn need(turn: &Turn, on_demand: Option<&GuestCode>) -> Amount {
+    on_demand.map(|code| code.component.instance_need()).unwrap_or_default() + Amount::DESCRIPTOR * turn.directories
 }

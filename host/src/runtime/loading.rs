@@ -13,6 +13,7 @@ use super::source::{ComponentSource, FetchedComponent, Wasm};
 use super::{CodeCache, CompileLimits, Runtime, Tenant};
 use crate::blocking::blocking;
 use crate::component_info::ComponentDigest;
+use crate::engine::check_for_thread;
 use crate::error::Error;
 use crate::oci::Registries;
 use crate::weak_map::WeakMap;
@@ -166,6 +167,7 @@ impl Loader {
 
     /// Reads or pulls a component, and checks its pin.
     pub(super) async fn fetch(&self, own: &OwnTurns, source: ComponentSource) -> Result<FetchedComponent, Error> {
+        check_for_thread()?;
         if source.is_in_memory() {
             return own.work(move || source.read()).await;
         }

@@ -12,6 +12,7 @@ use super::error::GuestError;
 use crate::recorders::{Metric, to_recorders};
 
 const RUNNING: &str = "bellwether_guests_running";
+const STARTS: &str = "bellwether_guest_starts_total";
 const RUNS: &str = "bellwether_guest_runs_total";
 const SECONDS: &str = "bellwether_guest_run_seconds";
 
@@ -20,11 +21,19 @@ const RETURNED: &str = "returned";
 /// Describes the metrics to the recorder. [`super::RuntimeBuilder::build`] does that; call it again if the recorder is installed later.
 pub fn describe() {
     crate::account::metrics::describe();
+    crate::engine::budget::metrics::describe();
     to_recorders! {
+        describe_counter!(STARTS, Unit::Count, "instances of guests that were started");
         describe_gauge!(RUNNING, Unit::Count, "guests that run");
         describe_counter!(RUNS, Unit::Count, "runs of guests that have ended");
         describe_histogram!(SECONDS, Unit::Seconds, "duration of runs of guests");
     }
+}
+
+pub(super) fn count_start(is_pooled: bool) {
+    static COUNTERS: LazyLock<[Metric; 2]> =
+        LazyLock::new(|| ["on_demand", "pooled"].map(|memory| Metric::new(STARTS, &[("memory", memory)])));
+    COUNTERS[usize::from(is_pooled)].count(1);
 }
 
 /// How many run in this process.
@@ -62,7 +71,7 @@ impl Running {
             Some(GuestError::Memory { .. }) => "memory",
             Some(GuestError::Deadline { .. } | GuestError::ProcessorTime { .. }) => "deadline",
             Some(GuestError::Output { .. }) => "output",
-            Some(GuestError::Start { .. } | GuestError::Directory { .. }) => "start",
+            Some(GuestError::Start { .. } | GuestError::NoRoom { .. } | GuestError::Directory { .. }) => "start",
             Some(GuestError::Quota { .. } | GuestError::TooDeep { .. }) => "quota",
             Some(GuestError::Closed { .. } | GuestError::Withdrawn { .. }) => "closed",
         };

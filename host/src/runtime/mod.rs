@@ -45,6 +45,7 @@ mod guest;
 mod http;
 mod limiter;
 mod limits;
+mod linker;
 mod loaded;
 mod loading;
 pub mod metrics;
@@ -55,6 +56,7 @@ mod platform_imports;
 mod plugin;
 mod policy;
 mod pool;
+mod pooled_code;
 mod run;
 mod slots;
 mod source;
@@ -69,11 +71,11 @@ mod withdrawal;
 
 pub use crate::account::{Budget, TenantQuotas, Usage};
 pub use crate::component_info::{ComponentDigest, ComponentInfo, ComponentKind, Language, Need};
+pub use crate::engine::compiler_process;
 pub use crate::guest::{CallLimits, Caller};
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
 pub use builder::{RuntimeBuilder, StoreChoice};
 pub use call_meter::{CallMeter, CallUsage};
-pub use code::compiler_process;
 pub use compile::{Compiled, Compiler};
 pub use error::{GuestError, PlatformError};
 #[cfg(feature = "http")]
@@ -113,6 +115,7 @@ pub(crate) struct Inner {
     stages: stages::LoadedStages,
     prefix: Prefix,
     code: code::Code,
+    slots: slots::Slots,
     loader: loading::Loader,
     #[cfg(feature = "http")]
     http: Arc<http::HttpClient>,

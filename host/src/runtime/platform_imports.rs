@@ -6,15 +6,16 @@ use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, Linker, ResourceType};
 
 use super::accepted::is_accepted;
+use super::linker::PlatformLinkers;
 use super::state::Host;
 use super::{Inner, Runtime, Tenant};
 use crate::error::{Error, Invalid};
 
-/// The functions of the platform that guests can import: see [`Runtime::plugins`]. Clones share the linker.
+/// The functions of the platform that guests can import: see [`Runtime::platform_functions`]. Clones share the linker.
 #[derive(Clone)]
 pub struct Plugins {
     pub(crate) runtime: Arc<Inner>,
-    pub(crate) linker: Arc<Linker<Host>>,
+    pub(crate) linkers: PlatformLinkers,
 }
 
 impl Runtime {
@@ -22,7 +23,11 @@ impl Runtime {
     /// with the `add_to_linker` that `bindgen!` has generated. They get a value of your own type from [`Host::own`] or [`Host::kept`],
     /// and their caller from [`Caller::current`](super::Caller::current).
     ///
-    /// Such a function can await a call of another guest, also if it is an `async func`.
+    /// Such a function can await a call of another guest, also if it is an `async func`. It can end its guest with a
+    /// [`PlatformError`](super::PlatformError).
+    ///
+    /// A clone of `imports` fills the linker of the [pool](super::RuntimeBuilder::pooled_instances). So create the state of your
+    /// functions outside of it, in an `Arc`.
     ///
     /// ```
     /// use bellwether::runtime::{GuestPolicy, Host, Runtime};
@@ -48,7 +53,7 @@ impl Runtime {
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # tokio::runtime::Runtime::new()?.block_on(async {
     /// let runtime = Runtime::builder().build().await?;
-    /// let rules = runtime.plugins(|linker| rules::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own))?;
+    /// let rules = runtime.platform_functions(|linker| rules::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own))?;
     /// let tenant = runtime.tenant("shop", GuestPolicy::default())?;
     /// # let load = async {
     /// let rule = tenant.load_plugin_with::<rules::Rule>(&rules, "rule.wasm").await?;
@@ -59,23 +64,37 @@ impl Runtime {
     ///
     /// # Errors
     /// [`Invalid::Config`] if the linker already has one of the imports. Those of `wasi:config` and `wasi:logging` replace the runtime's.
-    pub fn plugins(&self, imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>) -> Result<Plugins, Error> {
-        let linker = self
-            .inner
-            .code
-            .linker_with(imports)
-            .map_err(|why| Invalid::Config { what: "the imports of plugins".to_owned(), why: format!("{why:#}") })?;
-        Ok(Plugins { runtime: Arc::clone(&self.inner), linker })
+    pub fn platform_functions(
+        &self,
+        imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()> + Clone,
+    ) -> Result<Plugins, Error> {
+        let mut plugins = self.functions_on_demand(imports.clone())?;
+        let of_pool = self.inner.code.pool.as_ref().and_then(|pool| pool.linkers());
+        plugins.linkers.pooled = of_pool.map(|linkers| linkers.with(imports)).transpose().map_err(|why| refusal(&why))?;
+        Ok(plugins)
     }
+
+    /// The same for guests that never use the pool.
+    pub(crate) fn functions_on_demand(
+        &self,
+        imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>,
+    ) -> Result<Plugins, Error> {
+        let on_demand = self.inner.code.linkers.with(imports).map_err(|why| refusal(&why))?;
+        Ok(Plugins { runtime: Arc::clone(&self.inner), linkers: PlatformLinkers { on_demand, pooled: None } })
+    }
+}
+
+fn refusal(why: &wasmtime::Error) -> Invalid {
+    Invalid::Config { what: "the imports of plugins".to_owned(), why: format!("{why:#}") }
 }
 
 impl Plugins {
     /// The linker for a guest of this tenant.
-    pub(super) fn linker_for(&self, tenant: &Tenant) -> Result<Arc<Linker<Host>>, Error> {
+    pub(super) fn linker_for(&self, tenant: &Tenant) -> Result<PlatformLinkers, Error> {
         if Arc::ptr_eq(&self.runtime, &tenant.runtime) {
-            return Ok(Arc::clone(&self.linker));
+            return Ok(self.linkers.clone());
         }
-        let why = "belong to another runtime: call `plugins` on the runtime of this tenant".to_owned();
+        let why = "belong to another runtime: call `platform_functions` on the runtime of this tenant".to_owned();
         Err(Invalid::TenantSetting { tenant: tenant.id().to_owned(), setting: "plugins", why }.into())
     }
 }

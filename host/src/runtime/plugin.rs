@@ -31,8 +31,9 @@ use wasmtime::Store;
 use wasmtime::component::{Accessor, InstancePre, Linker};
 
 use super::builds::{Builds, Exports};
-use super::code::{Build, Code};
+use super::code::Build;
 use super::error::GuestError;
+use super::linker::PlatformLinkers;
 use super::loaded::{Loaded, Prepared};
 use super::pool::{Pool, Ticket};
 use super::run::GuestRun;
@@ -40,9 +41,11 @@ use super::source::Wasm;
 use super::state::{GuestState, Host};
 use super::tenant::calls::Turn;
 use super::tenant::held::Held;
+use super::unknown_imports::UnknownImports;
 use super::withdrawal::IdleWatch;
 use super::{ComponentDigest, ComponentSource, Plugins, Tenant, check};
 use crate::account::MemoryShare;
+use crate::engine::CompiledComponent;
 use crate::error::Error;
 
 /// A world of a platform, as `bindgen!` has generated it. [`plugin_world!`](crate::plugin_world) implements this.
@@ -50,7 +53,7 @@ pub trait PluginWorld: Sized + Send + Sync + 'static {
     /// The world's `…Pre` type: a component that was found to have the world's exports.
     type Pre: Send + Sync + 'static;
 
-    /// Checks the exports.
+    /// Checks the exports. This is repeated for the copy of a build that the pool gets.
     ///
     /// # Errors
     /// If one is missing or has another type.
@@ -107,7 +110,7 @@ impl Tenant {
         Builds::load(self, None, wasm.into()).await.map(Plugin::new)
     }
 
-    /// [`Tenant::load_plugin`] for a plugin that can import the functions of [`Runtime::plugins`](super::Runtime::plugins).
+    /// [`Tenant::load_plugin`] for a plugin that can import the functions of [`Runtime::platform_functions`](super::Runtime::platform_functions).
     ///
     /// # Errors
     /// As [`Tenant::load_plugin`].
@@ -126,12 +129,10 @@ struct OfWorld<W: PluginWorld>(W::Pre);
 impl<W: PluginWorld> Exports for OfWorld<W> {
     const KIND: &'static str = "plugin";
 
-    fn compile(code: &Code, imports: Option<&Linker<Host>>, wasm: &Wasm) -> Result<Arc<Build<Self>>, Error> {
-        code.compile(wasm, |component| {
-            check::refuse_calls_that_trap(component)?;
-            let fitting = W::check(check::linked(component, imports.unwrap_or(code.linker()))?);
-            fitting.map(Self).map_err(|why| format!("does not fit the world of the platform: {why:#}"))
-        })
+    fn link(component: &CompiledComponent, linker: &Linker<Host>, _: UnknownImports) -> Result<Self, String> {
+        check::refuse_calls_that_trap(component)?;
+        let fitting = W::check(check::linked(component, linker)?);
+        fitting.map(Self).map_err(|why| format!("does not fit the world of the platform: {why:#}"))
     }
 
     fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {
@@ -152,7 +153,7 @@ impl<W: PluginWorld> Plugin<W> {
         Self { pool: Pool::new(&loaded, &builds.replacements, 0), loaded, builds, settings: GuestRun::default() }
     }
 
-    pub(crate) fn load_on_this_thread(tenant: Tenant, imports: Option<Arc<Linker<Host>>>, wasm: &Wasm) -> Result<Self, Error> {
+    pub(crate) fn load_on_this_thread(tenant: Tenant, imports: Option<PlatformLinkers>, wasm: &Wasm) -> Result<Self, Error> {
         Builds::load_on_this_thread(tenant, imports, wasm).map(Self::new)
     }
 
@@ -169,7 +170,7 @@ impl<W: PluginWorld> Plugin<W> {
     /// call, unless the policy has [reuse](super::GuestPolicy::reuse). Worth it for plugins in languages that start slowly, such as Python.
     /// Outside of a tokio runtime, the first call starts them.
     ///
-    /// They give way when a call needs their [reserved place](super::RuntimeBuilder::reserve_instances), or their tenant its memory.
+    /// They give way when a call needs their room in the process, or their tenant its memory.
     #[must_use]
     pub fn keep_warm(&self, instances: usize) -> Self {
         let plugin = self.clone().with_new_pool(instances);
@@ -254,7 +255,8 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Plugin::call`].
     pub async fn start(&self) -> Result<PluginInstance<W>, GuestError> {
-        let (turn, start) = (self.loaded.admit(&self.settings).await?, self.starting().await?);
+        let turn = self.loaded.admit(&self.settings).await?;
+        let start = self.starting(&turn, true).await?;
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
         let live = self.loaded.run(turn, Box::pin(work)).await?;
@@ -268,34 +270,32 @@ impl<W: PluginWorld> Plugin<W> {
         let (used, ticket) = self.pool.begin_call(&self.loaded, turn.reuse);
         let start: Starting<W> = match used {
             Some(live) => Box::pin(std::future::ready(Ok(live))),
-            None => self.starting().await?,
+            None => self.starting(turn, false).await?,
         };
         Ok((start, ticket))
     }
 
     /// A new instance for one caller, once it is awaited.
-    async fn starting(&self) -> Result<Starting<W>, GuestError> {
+    async fn starting(&self, turn: &Turn, is_lasting: bool) -> Result<Starting<W>, GuestError> {
         let start: Starting<W> = if let Some(live) = self.pool.take_warm() {
             Box::pin(std::future::ready(Ok(live)))
         } else {
-            let build = self.builds.present(&self.loaded)?;
-            let prepared = self.loaded.prepare(self.settings.clone(), build.code()).await?;
+            let (build, prepared) = self.builds.prepare(&self.loaded, turn, self.settings.clone(), is_lasting).await?;
             self.starting_new(build, prepared)
         };
         self.start_missing();
         Ok(start)
     }
 
-    /// Starts as many instances as are missing, if there are free slots. Has to be called inside a tokio runtime.
+    /// Starts as many instances as are missing, if there is room. Has to be called inside a tokio runtime.
     fn start_missing(&self) {
         for place in self.pool.missing(&self.loaded) {
-            let (Some(slot), Ok(build)) = (self.loaded.code().slots.try_take(), self.builds.present(&self.loaded)) else {
-                return;
-            };
+            let Ok(build) = self.builds.present(&self.loaded) else { return };
             let (plugin, turn) = (self.clone(), self.loaded.background_turn(&self.settings));
+            let Some(admission) = self.loaded.admit_warm(&turn, &build.code) else { return };
             tokio::spawn(async move {
                 // A call that finds no instance starts one itself, and reports why it cannot.
-                let Ok(mut prepared) = plugin.loaded.prepare_in(slot, plugin.settings.clone(), build.code()) else { return };
+                let Ok(mut prepared) = plugin.loaded.prepare_in(admission, plugin.settings.clone(), &build.code) else { return };
                 if let Some(share) = prepared.memory_share() {
                     share.defer();
                 }

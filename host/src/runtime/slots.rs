@@ -1,49 +1,30 @@
-//! The reserved places of instances. Instances that wait for a caller give theirs up when a call needs one.
+//! The limit of `reserve_instances`. Instances that wait for a caller give their slots up when a call needs one.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::engine::budget::SpareInstances;
 use crate::weak_set::WeakSet;
 
 /// How long a call waits for the slot of an instance that was told to end. One that computes ends at its next epoch.
 const ENDING: Duration = Duration::from_secs(1);
 
-/// Mirrors the pool of wasmtime, which only says that it is full when a start fails.
 pub(super) struct Slots {
-    /// `None` if nothing is reserved.
+    /// `None` without a limit.
     free: Option<Arc<Semaphore>>,
     spare: WeakSet<dyn SpareInstances>,
 }
 
-/// Instances that no caller has yet.
-pub(super) trait SpareInstances: Send + Sync {
-    /// Ends at least one of them. False if none of them has a slot.
-    fn give_way(&self) -> bool;
-}
-
-/// The place of one instance. Drop it after the instance.
+/// The right to have one instance. Drop it after the instance.
 pub(super) struct Slot {
-    permit: Option<OwnedSemaphorePermit>,
-}
-
-impl Slot {
-    /// This many more places, if they are free now.
-    pub(super) fn try_take_more(&self, places: u64) -> Option<Self> {
-        let Some(permit) = self.permit.as_ref().filter(|_| places > 0) else { return Some(Self { permit: None }) };
-        let more = Arc::clone(permit.semaphore()).try_acquire_many_owned(places.try_into().ok()?).ok()?;
-        Some(Self { permit: Some(more) })
-    }
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Slots {
     pub(super) fn new(reserved: u32) -> Self {
         Self { free: (reserved > 0).then(|| Arc::new(Semaphore::new(reserved as usize))), spare: WeakSet::default() }
-    }
-
-    pub(super) fn are_reserved(&self) -> bool {
-        self.free.is_some()
     }
 
     pub(super) fn add_spare<S: SpareInstances + 'static>(&self, spare: &Arc<S>) {
@@ -53,7 +34,7 @@ impl Slots {
     /// A slot that is free now.
     pub(super) fn try_take(&self) -> Option<Slot> {
         let permit = self.free.as_ref().map(|free| Arc::clone(free).try_acquire_owned()).transpose().ok()?;
-        Some(Slot { permit })
+        Some(Slot { _permit: permit })
     }
 
     /// A slot for a call. `None` if other calls have all of them.
@@ -76,7 +57,7 @@ impl Slots {
             // As a waiter, this call gets the next slot before any new start in advance.
             let next = tokio::time::timeout(ENDING / 100, Arc::clone(self.free.as_ref()?).acquire_owned());
             if let Ok(permit) = next.await {
-                return Some(Slot { permit: permit.ok() });
+                return Some(Slot { _permit: permit.ok() });
             }
         }
     }

@@ -82,7 +82,7 @@ impl GuestState {
             config,
         };
         let mut store =
-            Store::new(tenant.runtime.code.engine(), bellwether_wasi::new_host(table, wasi, has_descriptors, Box::new(state)));
+            Store::new(code.component.engine(), bellwether_wasi::new_host(table, wasi, has_descriptors, Box::new(state)));
         GuestMeter::attach(&mut store, Self::meter);
         Ok(store)
     }

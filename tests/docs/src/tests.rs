@@ -1,8 +1,8 @@
 //! What compiling the blocks does not check.
 
 use std::error::Error;
+use std::fs;
 use std::path::Path;
-use std::{env, fs};
 
 use bellwether::config::{Config, VERSION};
 use bellwether::runtime::{CodeCache, GuestPolicy, Runtime};
@@ -10,19 +10,6 @@ use bellwether_tests::component;
 use toml::Table;
 
 use crate::markdown::{blocks, pages, parse, root};
-
-#[test]
-fn docs_service_of_the_readme_runs_with_its_plugin_and_serializer() {
-    let directory = tempfile::tempdir().unwrap();
-    for (package, file) in [("example-tickets", "tickets.wasm"), ("example-rmp", "msgpack.wasm")] {
-        fs::copy(component(package).unwrap(), directory.path().join(file)).unwrap();
-    }
-    // The service names its files by relative paths. No other test of this program depends on the working directory.
-    env::set_current_dir(&directory).unwrap();
-    let end = crate::blocks::readme_service::run();
-    env::set_current_dir(root()).unwrap();
-    end.unwrap();
-}
 
 #[tokio::test]
 async fn docs_optional_export_comes_and_goes_with_the_build() {

@@ -28,15 +28,6 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// Waits until wasmtime's thread has noted so many components. It cleans up after one, before it notes the next.
-fn wait_until_noted(folder: &Path, components: usize) {
-    let began = std::time::Instant::now();
-    while files(folder).iter().filter(|file| file.extension().is_some_and(|it| it == "stats")).count() < components {
-        assert!(began.elapsed().as_secs() < 60, "{:?}", files(folder));
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
-}
-
 fn fill(folder: &Path) -> [PathBuf; 4] {
     ["notes.txt", "uploads/ann/rule.wasm", "db/2026/12/orders", "modules/mine/orders"].map(|name| {
         let file = folder.join(name);
@@ -59,7 +50,6 @@ fn code_cache_keeps_the_files_of_its_directory() {
     let within = fill(&directory.path().join(FOLDER));
     load(&engine, 1);
     load(&engine, 2);
-    wait_until_noted(directory.path(), 2);
     assert_kept(&beside);
     assert_kept(&within);
 }
@@ -98,20 +88,68 @@ fn code_cache_is_created_by_many_at_once() {
 #[test]
 fn code_cache_stays_within_its_size() {
     let directory = tempfile::tempdir().unwrap();
-    let is_code = |file: &PathBuf| file.file_name().unwrap().len() == 43;
-    let code = || files(directory.path()).into_iter().filter(is_code).collect::<Vec<_>>();
+    let code = || code(directory.path());
     let unlimited = engine(directory.path()).unwrap();
     load(&unlimited, 1);
-    wait_until_noted(directory.path(), 1);
     let first = code().pop().unwrap();
-    let (mine, abandoned) = (fill(first.parent().unwrap()), first.with_extension("wip-atomic-write-mod"));
+    let (mine, abandoned) = (fill(first.parent().unwrap()), first.with_extension("0a1b2c3d"));
     fs::File::create(&abandoned).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    let of_earlier_release = directory.path().join(FOLDER).join("modules/wasmtime-48.0.8").join("A".repeat(43));
+    fs::create_dir(of_earlier_release.parent().unwrap()).unwrap();
+    fs::File::create(&of_earlier_release).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
 
     let room_for_one = CompileLimits::default().cache_size(first.metadata().unwrap().len() * 3 / 2 + 4096);
     let limited = unlimited.with_compile_limits(room_for_one);
     load(&limited, 2);
-    assert!(code().len() == 1 && !first.exists() && !abandoned.exists(), "{:?}", files(directory.path()));
+    assert!(
+        code().len() == 1 && !first.exists() && !abandoned.exists() && !of_earlier_release.exists(),
+        "{:?}",
+        files(directory.path())
+    );
     assert_kept(&mine);
     load(&limited, 2);
     assert_eq!(limited.code_cache_hits(), 1);
+}
+
+#[test]
+fn code_cache_compiles_damaged_code_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let is_found = |number| {
+        let engine = engine(directory.path()).unwrap();
+        load(&engine, number);
+        engine.code_cache_hits() == 1
+    };
+    assert!(!is_found(1) && !is_found(2));
+    let [one, other] = &code(directory.path())[..] else { panic!("{:?}", files(directory.path())) };
+    let whole = fs::read(one).unwrap();
+    let flipped = [0, whole.len() / 2, whole.len() - 1].map(|at| {
+        let mut bytes = whole.clone();
+        bytes[at] ^= 8;
+        bytes
+    });
+    for damaged in flipped.into_iter().chain([Vec::new(), whole[..100].to_vec(), fs::read(other).unwrap()]) {
+        fs::write(one, damaged).unwrap();
+        assert_ne!(is_found(1), is_found(2), "the damage is not noticed");
+        assert!(is_found(1) && is_found(2), "the file is not repaired");
+    }
+}
+
+#[test]
+fn code_cache_reports_a_failed_write_and_tries_again() {
+    let (directory, log) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let engine = engine(directory.path()).unwrap();
+    load(&engine, 1);
+    let file = code(directory.path()).pop().unwrap();
+    fs::remove_file(&file).unwrap();
+    fs::create_dir(&file).unwrap();
+    tracing::subscriber::with_default(tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish(), || load(&engine, 1));
+    assert!(fs::read_to_string(log).unwrap().contains("compiled code is not cached"));
+    assert!(code(directory.path()).is_empty(), "a draft is left");
+    fs::remove_dir(&file).unwrap();
+    (0..2).for_each(|_| load(&engine, 1));
+    assert_eq!(engine.code_cache_hits(), 1);
+}
+
+fn code(directory: &Path) -> Vec<PathBuf> {
+    files(directory).into_iter().filter(|file| file.file_name().unwrap().to_string_lossy().starts_with("code-")).collect()
 }

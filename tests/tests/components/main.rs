@@ -11,6 +11,7 @@ mod hostile;
 mod http;
 mod loads;
 mod plugins;
+mod process_budget;
 mod registries;
 mod shared_interpreters;
 mod stage_component;

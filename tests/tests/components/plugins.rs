@@ -68,7 +68,7 @@ type Rule = Plugin<wit::Rule>;
 
 async fn runtime(store: &str) -> (Runtime, Plugins) {
     let runtime = Runtime::builder().store(store).code_cache(code_cache()).build().await.unwrap();
-    let plugins = runtime.plugins(|linker| wit::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own)).unwrap();
+    let plugins = runtime.platform_functions(|linker| wit::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own)).unwrap();
     (runtime, plugins)
 }
 
@@ -254,7 +254,8 @@ impl meeting_wit::MeetingImports for Place {
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_calls_of_plugins_are_in_progress_at_once() {
     let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
-    let plugins = runtime.plugins(|linker| meeting_wit::Meeting::add_to_linker::<_, HasSelf<Place>>(linker, Host::own)).unwrap();
+    let plugins =
+        runtime.platform_functions(|linker| meeting_wit::Meeting::add_to_linker::<_, HasSelf<Place>>(linker, Host::own)).unwrap();
     let tenant = unlisted(&runtime, granted());
     let plugin = tenant.load_plugin_with::<meeting_wit::Meeting>(&plugins, wat::parse_str(MEETING).unwrap()).await.unwrap();
     let calls = (0..10_000).map(|_| {

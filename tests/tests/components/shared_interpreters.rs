@@ -167,7 +167,7 @@ fn assert_same_both_ways(wasm: &[u8], fresh: bool) {
 /// The number of pieces of code in a code cache.
 fn pieces(folder: &Path) -> usize {
     let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let is_code = |file: &Path| file.file_name().unwrap().len() == 43;
+    let is_code = |file: &Path| file.file_name().unwrap().to_string_lossy().starts_with("code-");
     paths.map(|path| if path.is_dir() { pieces(&path) } else { is_code(&path).into() }).sum()
 }
 

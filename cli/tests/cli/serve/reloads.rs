@@ -226,7 +226,7 @@ fn reload_names_the_settings_that_need_a_restart() {
     let edited = format!("{fixed}concurrency = 5000\n{}", guest("b", ""));
     for _ in 0..2 {
         let notes = server.reload(&edited);
-        assert!(notes.contains("need a restart: caches.pages.expire, http.listen, store.url, http.concurrency\n"), "{notes}");
+        assert!(notes.contains("need a restart: caches.pages.expire, http.listen, store.url\n"), "{notes}");
         assert!(!notes.contains("secret") && metric(server.metrics, "bellwether_config_restart_needed") == 4);
     }
     assert_eq!(server.get("b", "/count/a"), "1");

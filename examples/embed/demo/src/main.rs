@@ -1,6 +1,7 @@
 //! Runs many guests at once, with and without protection, and prints what they did. `cargo xtask demo` builds and starts it.
 
 use std::fmt::Display;
+use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -13,7 +14,10 @@ use futures_util::future::try_join_all;
 const GUESTS: usize = 32;
 
 #[tokio::main]
-async fn main() -> Result<()> {
+async fn main() -> Result<ExitCode> {
+    if let Some(done) = bellwether::runtime::compiler_process() {
+        return Ok(done); // this process has compiled a component for the service, within limits
+    }
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [store, guest, compressor] = &arguments[..] else { bail!("usage: example-demo STORE GUEST.wasm COMPRESSOR.wasm") };
     // On a shared server, the demo must not touch what others have stored.
@@ -29,7 +33,7 @@ async fn main() -> Result<()> {
     turns(&guest, &cache).await?;
     stored_sizes(&runtime).await?;
     runtime.shutdown_within(Duration::ZERO).await;
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn stampede(guest: &Guest, cache: &Cache) -> Result<()> {

@@ -53,7 +53,7 @@ pub(crate) struct Engine {
 
 impl Engine {
     pub(crate) fn new(runtime: &Runtime) -> Result<Self, Error> {
-        let plugins = runtime.plugins(|linker| world::Rule::add_to_linker::<_, HasSelf<Shop>>(linker, Host::own))?;
+        let plugins = runtime.platform_functions(|linker| world::Rule::add_to_linker::<_, HasSelf<Shop>>(linker, Host::own))?;
         Ok(Self { runtime: runtime.clone(), plugins, rules: Mutex::default() })
     }
 

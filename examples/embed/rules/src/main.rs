@@ -13,6 +13,7 @@
 //! With `REGISTRY=localhost:5000`, rules and serializers can be references into that registry, such as
 //! `oci://localhost:5000/ada/rule:1`. `UPDATES` lists further builds for the first author's rule, with spaces between them.
 
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -34,7 +35,10 @@ const PAUSE: Duration = Duration::from_millis(300);
 const MORE_CALLS: usize = 24;
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn main() -> anyhow::Result<ExitCode> {
+    if let Some(done) = bellwether::runtime::compiler_process() {
+        return Ok(done); // this process has compiled a component for the service, within limits
+    }
     let args: Vec<String> = std::env::args().skip(1).collect();
     let (authors @ [[first, ..], ..], []) = args.as_chunks::<3>() else {
         bail!("give three arguments for each author: NAME RULE.wasm SERIALIZER.wasm");
@@ -55,7 +59,8 @@ async fn main() -> anyhow::Result<()> {
     for tenant in runtime.tenants() {
         print_usage(tenant.id(), tenant.usage());
     }
-    Ok(outcome?)
+    outcome?;
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn serve(engine: &Engine) {

@@ -14,6 +14,7 @@
 //! curl --include http://127.0.0.1:8080/primes/5000000
 //! ```
 
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -31,7 +32,10 @@ mod telemetry;
 mod tests;
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn main() -> anyhow::Result<ExitCode> {
+    if let Some(done) = bellwether::runtime::compiler_process() {
+        return Ok(done); // this process has compiled a component for the service, within limits
+    }
     let store = setting("BELLWETHER_STORE", "memory:");
     let listen = setting("LISTEN", "127.0.0.1:8080");
 
@@ -52,7 +56,8 @@ async fn main() -> anyhow::Result<()> {
 
     // All requests have ended, so no guest needs a grace period. The locks of aborted ones may still have to be released.
     runtime.shutdown_within(Duration::ZERO).await;
-    telemetry.map_or(Ok(()), Telemetry::finish)
+    telemetry.map_or(Ok(()), Telemetry::finish)?;
+    Ok(ExitCode::SUCCESS)
 }
 
 fn setting(name: &str, default: &str) -> String {

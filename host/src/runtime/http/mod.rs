@@ -43,7 +43,6 @@ use wasmtime_wasi_http::{p2, p3};
 
 use super::builds::{Builds, Exports};
 use super::call::Call;
-use super::code::{Build, Code};
 use super::error::GuestError;
 use super::loaded::Loaded;
 use super::policy::GuestPolicy;
@@ -51,11 +50,14 @@ use super::pool::Pool;
 use super::run::GuestRun;
 use super::source::Wasm;
 use super::state::Host;
-use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant, accepted, check};
+use super::tenant::calls::Turn;
+use super::unknown_imports::UnknownImports;
+use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant, accepted, check, linker};
 use crate::account::turns::{Permit, Rank, Turns};
 use crate::clock::after;
 use crate::component_info::ComponentInfo;
-use crate::error::{Error, Invalid};
+use crate::engine::CompiledComponent;
+use crate::error::Error;
 
 mod body;
 mod handler;
@@ -98,7 +100,7 @@ impl Tenant {
         Builds::load(self, None, wasm.into()).await.map(HttpGuest::new)
     }
 
-    /// [`Tenant::load_http`] for a handler that can import the functions of [`Runtime::plugins`](super::Runtime::plugins).
+    /// [`Tenant::load_http`] for a handler that can import the functions of [`Runtime::platform_functions`](super::Runtime::platform_functions).
     ///
     /// # Errors
     /// As [`Tenant::load_http`].
@@ -110,11 +112,12 @@ impl Tenant {
 impl Exports for ProxyPre<Host> {
     const KIND: &'static str = "http";
 
-    fn compile(code: &Code, imports: Option<&Linker<Host>>, wasm: &Wasm) -> Result<Arc<Build<Self>>, Error> {
-        let wasm = Wasm::named(wasm.name(), wasm.read()?);
-        let refusal = accepted::unknown_imports(&ComponentInfo::read(wasm.clone())?, code.unknown_imports_with(imports));
-        refusal.map_or(Ok(()), |why| Err(Invalid::Component { name: wasm.name(), why }))?;
-        code.compile(&wasm, |component| handler(component, || code.link(component, imports)))
+    fn examine(wasm: &[u8], unknown: UnknownImports) -> Result<(), String> {
+        accepted::unknown_imports(&ComponentInfo::parse(wasm)?, unknown).map_or(Ok(()), Err)
+    }
+
+    fn link(component: &CompiledComponent, linker: &Linker<Host>, unknown: UnknownImports) -> Result<Self, String> {
+        handler(component, || linker::link(component, linker, unknown))
     }
 
     fn try_start<'a>(&'a self, store: &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<()>> {
@@ -299,7 +302,7 @@ impl HttpGuest {
         let tenant_turn = loaded.admit(settings).await?;
         let (instance, ticket) = match pool.begin_call(loaded, tenant_turn.reuse) {
             (Some(instance), ticket) => (instance, ticket),
-            (None, ticket) => (Box::pin(self.new_instance()).await?, ticket),
+            (None, ticket) => (Box::pin(self.new_instance(&tenant_turn)).await?, ticket),
         };
         let shared = Arc::clone(&self.0);
         let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
@@ -315,10 +318,10 @@ impl HttpGuest {
         Ok(handler)
     }
 
-    async fn new_instance(&self) -> Result<Box<Instance>, GuestError> {
+    async fn new_instance(&self, turn: &Turn) -> Result<Box<Instance>, GuestError> {
         let Shared { loaded, builds, settings, .. } = &*self.0;
-        let build = builds.present(loaded)?;
-        Ok(Instance::new(loaded.prepare(settings.clone(), build.code()).await?, build))
+        let (build, prepared) = builds.prepare(loaded, turn, settings.clone(), false).await?;
+        Ok(Instance::new(prepared, build))
     }
 }
 
@@ -379,7 +382,7 @@ fn failed(why: &GuestError) -> Refusal {
     let status = match why {
         GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => StatusCode::GATEWAY_TIMEOUT,
         GuestError::Quota { .. } => StatusCode::TOO_MANY_REQUESTS,
-        GuestError::Closed { .. } | GuestError::Start { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        GuestError::Closed { .. } | GuestError::Start { .. } | GuestError::NoRoom { .. } => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
     Refusal { error: Some(why.clone()), ..Refusal::new(status, why.to_string()) }

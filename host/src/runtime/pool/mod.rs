@@ -9,6 +9,7 @@ use self::waiting::{Place, Waiting};
 pub(super) use self::wear::{Room, Wear};
 use super::loaded::{Loaded, Prepared};
 use crate::engine::Revision;
+use crate::engine::budget::BUDGET;
 
 mod changes;
 mod waiting;
@@ -34,7 +35,7 @@ pub(super) struct Ticket<I> {
 impl<I: AsMut<Prepared> + Send + 'static> Pool<I> {
     /// `replacements` are those of the guest's build.
     pub(super) fn new(loaded: &Loaded, replacements: &Arc<Changes>, warm: usize) -> Arc<Self> {
-        let waiting = Waiting::new([Arc::clone(replacements), Arc::clone(&loaded.tenant.state.changes)]);
+        let waiting = Waiting::new(loaded.account().number, [Arc::clone(replacements), Arc::clone(&loaded.tenant.state.changes)]);
         Arc::new(Self { waiting, warm, registration: Once::new() })
     }
 
@@ -67,7 +68,8 @@ impl<I: AsMut<Prepared> + Send + 'static> Pool<I> {
         self.registration.call_once(|| {
             self.waiting.follow_changes();
             loaded.account().hold(&self.waiting);
-            loaded.code().slots.add_spare(&self.waiting);
+            loaded.tenant.runtime.slots.add_spare(&self.waiting);
+            BUDGET.add_spare(&self.waiting);
         });
         &self.waiting
     }

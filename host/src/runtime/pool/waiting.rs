@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::changes::{Changes, Follower};
 use crate::account::Holding;
+use crate::engine::budget::{Purpose, SpareInstances};
 use crate::engine::{IdleInstances, Reusable, Revision};
-use crate::runtime::slots::SpareInstances;
 
 /// How long an instance waits that has served a call.
 const IDLE_TIME: Duration = Duration::from_secs(10);
@@ -25,6 +25,8 @@ const RECENT: usize = 16;
 ///
 /// Instances end under the lock, so that a call which finds none here finds their slots and their memory free.
 pub(super) struct Waiting<I> {
+    /// The number of their account.
+    tenant: u64,
     sources: [Arc<Changes>; 2],
     state: Mutex<State<I>>,
 }
@@ -61,9 +63,9 @@ impl<I> Reusable for Waiter<I> {
 
 impl<I> Waiting<I> {
     /// Its instances are out of date after a change of one of `sources`.
-    pub(super) fn new(sources: [Arc<Changes>; 2]) -> Arc<Self> {
+    pub(super) fn new(tenant: u64, sources: [Arc<Changes>; 2]) -> Arc<Self> {
         let (used, warm) = Default::default();
-        Arc::new(Self { sources, state: Mutex::new(State { used, warm, starting: 0, unwanted: None, has_timer: false }) })
+        Arc::new(Self { tenant, sources, state: Mutex::new(State { used, warm, starting: 0, unwanted: None, has_timer: false }) })
     }
 
     /// From now on a change ends its instances at once, and not only when a call comes.
@@ -163,6 +165,10 @@ impl<I: Send> SpareInstances for Waiting<I> {
         let mut state = self.lock();
         state.used.take_earliest().is_some() || state.end_warm()
     }
+
+    fn purpose(&self) -> Purpose {
+        Purpose::Warm { tenant: self.tenant }
+    }
 }
 
 impl<I: Send> Holding for Waiting<I> {
@@ -242,7 +248,7 @@ mod tests {
     const FIRST: Revision = Revision(0);
 
     fn waiting<I: Send + 'static>() -> Arc<Waiting<I>> {
-        let waiting = Waiting::new(Default::default());
+        let waiting = Waiting::new(0, Default::default());
         waiting.follow_changes();
         waiting
     }

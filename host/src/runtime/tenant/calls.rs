@@ -16,6 +16,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::Tenant;
 use crate::account::turns::{Permit, Rank, Turns};
 use crate::account::{Account, Holding};
+use crate::engine::MemoryPool;
 use crate::runtime::call::{Call, OccupiedTurn};
 use crate::runtime::call_meter::Meters;
 use crate::runtime::compute_threads::at_home;
@@ -34,6 +35,9 @@ pub(in crate::runtime) struct Turn {
     pub(in crate::runtime) call: Arc<Call>,
     pub(in crate::runtime) deadline: Option<Deadline>,
     pub(in crate::runtime) reuse: u32,
+    pub(in crate::runtime) fits_pool: bool,
+    /// Each takes a descriptor in each instance.
+    pub(in crate::runtime) directories: u64,
     _occupied: Option<Arc<OccupiedTurn>>,
     /// Lets a removal wait for code that may have no turn of its own.
     _token: Option<TaskTrackerToken>,
@@ -91,14 +95,16 @@ impl Loaded {
 
     fn turn(&self, run: &GuestRun, outer: Option<Arc<Call>>, permit: Option<Permit>, meters: Meters) -> Turn {
         let policy = self.tenant.current_policy();
-        let limits = policy.get_call_limits();
+        let limits = run.former_limits_over(&policy);
         let own = limits.processor_time.map(CallMeter::with_processor_time);
         let meters = meters.and(outer.iter().flat_map(|outer| outer.meters.all())).and(&own);
         let (call, occupied) = Call::begin(self, outer, permit, meters);
         Turn {
             call,
-            deadline: run.former_deadline_or(limits.deadline).map(Deadline::after),
+            deadline: limits.deadline.map(Deadline::after),
             reuse: policy.reuse,
+            fits_pool: MemoryPool::allows(limits.memory, limits.table),
+            directories: policy.grant.directories.len() as u64,
             _occupied: occupied,
             _token: None,
         }

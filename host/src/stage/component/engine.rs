@@ -4,8 +4,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
-
 use super::code::Code;
 use super::instance::Blueprint;
 use super::kept::Kept;
@@ -14,15 +12,17 @@ use super::{LoadedSettings, StageComponent, StageLimits, StageSettings, accepted
 use crate::account::Account;
 use crate::clock::MAX_TIME;
 use crate::component_info::{ComponentDigest, ComponentInfo};
-use crate::engine::{CodeCache, CompileLimits, EpochTicker, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within};
+use crate::engine::budget::BUDGET;
+use crate::engine::{
+    CodeCache, CompileLimits, EpochTicker, MemoryPool, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within,
+};
 use crate::error::{Error, Invalid, StageFault};
-
-/// The most table elements in a reserved slot. Instances of a component with larger tables use no reserved slots.
-const TABLE: usize = 20_000;
 
 /// The number of copy-on-write images from which the stages of tenants get none, because each takes a file descriptor. Their data is
 /// copied into each instance instead.
 const MAX_IMAGES: usize = 128;
+
+const MAPPING: Target = Target::Stage { has_images: true };
 
 /// The settings of a [`StageEngine`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +30,8 @@ pub struct StageEngineOptions {
     /// Where compiled code is kept between starts. In the user's cache directory by default.
     pub code_cache: CodeCache,
     /// The number of instances, of all [fresh](StageLimits::fresh) stages together, for which address space is reserved. They start
-    /// several times as fast as further ones. Each reservation takes some 4 GiB of addresses, and no memory. 256 by default, 0 for none.
+    /// several times as fast as further ones. Each reservation takes some 4 GiB of addresses, and keeps up to 1 MiB of memory
+    /// after its use. 256 by default, 0 for none.
     pub reserved: u32,
 }
 
@@ -55,12 +56,13 @@ impl StageEngine {
     /// [`Invalid::Config`] if the code cache's directory cannot be used, or this machine cannot run WebAssembly.
     pub fn new(options: &StageEngineOptions) -> Result<Self, Error> {
         let cache = options.code_cache.open()?;
-        let (mapping, copying) = (on_demand(cache.as_ref(), true)?, on_demand(cache.as_ref(), false)?);
-        let ticker = EpochTicker::start("bellwether-epoch", vec![mapping.clone(), copying.clone()])
-            .map_err(|error| unusable(&format!("no thread could be started: {error}")))?;
+        let (mapping, copying) =
+            (PartCompiler::new(MAPPING, cache.clone())?, PartCompiler::new(Target::Stage { has_images: false }, cache)?);
+        let ticker = EpochTicker::start("bellwether-epoch", vec![mapping.engine().clone(), copying.engine().clone()])
+            .map_err(|error| MAPPING.unusable(format!("no thread could be started: {error}")))?;
         let shared = Arc::new(Shared {
-            mapping: PartCompiler::new(mapping),
-            copying: PartCompiler::new(copying),
+            mapping,
+            copying,
             pooling: OnceLock::new(),
             code: SharedCode::default(),
             pooled_code: SharedCode::default(),
@@ -68,9 +70,9 @@ impl StageEngine {
             kept: Arc::default(),
             threads: Threads::new(),
             ticker,
-            cache,
             options: options.clone(),
         });
+        BUDGET.add_spare(&shared.kept);
         Ok(Self { shared, compile_limits: CompileLimits::default() })
     }
 
@@ -112,7 +114,7 @@ impl StageEngine {
     /// The number of components whose code was found in the code cache since this engine was created.
     #[must_use]
     pub fn code_cache_hits(&self) -> usize {
-        self.shared.cache.as_ref().map_or(0, OpenCodeCache::hits)
+        self.shared.mapping.cache().map_or(0, OpenCodeCache::hits)
     }
 
     /// The first half of [`StageEngine::load`], for a stage that can belong to one tenant. It runs no code of the stage.
@@ -128,9 +130,13 @@ impl StageEngine {
         let shared = &self.shared;
         let compiler =
             if owner.is_none() || shared.images.load(Relaxed) < MAX_IMAGES { &shared.mapping } else { &shared.copying };
-        let code = shared.code.get_or_compile(wasm, |digest| self.compile(compiler, name, wasm, digest));
-        let code = code.map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
-        let pooled = self.wants_slots(&code, limits).then(|| self.pooled_code(name, wasm)).flatten();
+        let code = shared.code.get_or_compile(wasm, |digest| {
+            let unusable = |why| Error::from(Invalid::Component { name: name.to_owned(), why });
+            ComponentInfo::parse(wasm).and_then(|info| accepted::refusal(&info).map_or(Ok(()), Err)).map_err(unusable)?;
+            let component = compile_within(&self.compile_limits, name, wasm, digest, compiler, owner.map(|owner| owner.number))?;
+            Code::link(component, digest, &shared.images).map_err(unusable)
+        })?;
+        let pooled = self.wants_slots(&code, limits).then(|| self.pooled_code(name, &code)).flatten();
         Ok(StageCode { code, pooled })
     }
 
@@ -142,7 +148,10 @@ impl StageEngine {
     }
 
     fn wants_slots(&self, code: &Code, limits: &StageLimits) -> bool {
-        limits.fresh && code.has_images() && !matches!(self.shared.pooling.get(), Some(None))
+        limits.fresh
+            && MemoryPool::allows(limits.memory, limits.table as u64)
+            && code.has_images()
+            && !matches!(self.shared.pooling.get(), Some(None))
     }
 
     /// The second half, which compiles nothing. Without `settings`, its instances are not configured, and must not be called.
@@ -164,28 +173,20 @@ impl StageEngine {
         blueprint.start(owner, false).map(drop).map_err(|fault| match fault {
             StageFault::Quota(quota) => quota.into(),
             StageFault::Closed(why) => why.into(),
+            StageFault::NoRoom(why) => why.into(),
             StageFault::Start(why) => unusable(format!("does not start: {why}")),
             fault => unusable(format!("does not start: {fault}")),
         })?;
         Ok(StageComponent::new(blueprint, wasm, owner))
     }
 
-    /// The code for reserved slots, if there are any and the component fits them. The code cache has it by now, because the way
-    /// in which instances are allocated does not change it.
-    fn pooled_code(&self, name: &str, wasm: &[u8]) -> Option<Arc<Code>> {
-        let Shared { cache, options, ticker, .. } = &*self.shared;
-        let reserve =
-            || pooling(&mut config(cache.as_ref()), options.reserved).inspect(|engine| ticker.add(engine)).map(PartCompiler::new);
-        let compiler = self.shared.pooling.get_or_init(reserve).as_ref()?;
-        let code = self.shared.pooled_code.get_or_compile(wasm, |digest| self.compile(compiler, name, wasm, digest));
-        code.inspect_err(|why| tracing::debug!(stage = name, "a stage has no reserved address space, where it {why}")).ok()
-    }
-
-    fn compile(&self, compiler: &PartCompiler, name: &str, wasm: &[u8], digest: ComponentDigest) -> Result<Code, String> {
-        accepted::refusal(&ComponentInfo::parse(wasm)?).map_or(Ok(()), Err)?;
-        let target = Target::Stage { has_images: compiler.engine().get_memory_init_cow() };
-        let component = compile_within(&self.compile_limits, name, wasm, target, self.shared.cache.as_ref(), compiler)?;
-        Code::link(component, digest, &self.shared.images)
+    /// The code for reserved slots, if there are any and the component fits them.
+    fn pooled_code(&self, name: &str, code: &Code) -> Option<Arc<Code>> {
+        let Shared { options, ticker, pooling, pooled_code, images, .. } = &*self.shared;
+        let reserve = || MemoryPool::reserve(MAPPING, options.reserved).inspect(|pool| ticker.add(pool.engine()));
+        let pool = pooling.get_or_init(reserve).as_ref()?;
+        let copy = pooled_code.get_or_make(code.digest, || Code::link(pool.copy(&code.component)?, code.digest, images));
+        copy.inspect_err(|why| tracing::debug!(stage = name, "a stage starts on demand: {why}")).ok()
     }
 }
 
@@ -204,61 +205,14 @@ pub(super) struct Shared {
     /// Copies it: see [`MAX_IMAGES`].
     copying: PartCompiler,
     /// Has the reserved slots, from the first fresh stage on. Other stages would fill them with idle instances.
-    pooling: OnceLock<Option<PartCompiler>>,
+    pub(super) pooling: OnceLock<Option<Arc<MemoryPool>>>,
     code: SharedCode<Code>,
     pooled_code: SharedCode<Code>,
     images: Arc<AtomicUsize>,
     pub(super) kept: Arc<Kept>,
     pub(super) threads: Threads,
     pub(super) ticker: EpochTicker,
-    cache: Option<OpenCodeCache>,
     options: StageEngineOptions,
-}
-
-fn unusable(why: &str) -> Error {
-    Invalid::Config { what: "the stage engine".to_owned(), why: why.to_owned() }.into()
-}
-
-/// The common settings of all engines. Floating-point results are deterministic, so that an entry has the same name on all machines.
-fn config(cache: Option<&OpenCodeCache>) -> Config {
-    let mut config = Config::new();
-    config
-        .cache(cache.map(OpenCodeCache::for_engine))
-        .concurrency_support(false)
-        .epoch_interruption(true)
-        .cranelift_nan_canonicalization(true)
-        .relaxed_simd_deterministic(true);
-    config
-}
-
-/// An engine whose instances get their address space when they start.
-pub(crate) fn on_demand(cache: Option<&OpenCodeCache>, has_images: bool) -> Result<Engine, Error> {
-    Engine::new(config(cache).memory_init_cow(has_images)).map_err(|error| unusable(&format!("{error:#}")))
-}
-
-/// The engine whose instances use reserved slots.
-fn pooling(config: &mut Config, reserved: u32) -> Option<Engine> {
-    if reserved == 0 {
-        return None;
-    }
-    let mut slots = PoolingAllocationConfig::new();
-    slots
-        .total_memories(reserved)
-        .total_tables(reserved)
-        .total_component_instances(reserved)
-        // This is only counted, not reserved. A component has one core instance for each module that it was linked from.
-        .total_core_instances(reserved.saturating_mul(64))
-        .total_stacks(1)
-        .table_elements(TABLE)
-        // Tables are small: clearing one is cheaper than a system call.
-        .table_keep_resident(TABLE * size_of::<usize>())
-        .max_unused_warm_slots(reserved);
-    config.allocation_strategy(InstanceAllocationStrategy::Pooling(slots));
-    Engine::new(config)
-        .inspect_err(|error| {
-            tracing::debug!("no address space could be reserved, so stages start more slowly: {error:#}");
-        })
-        .ok()
 }
 
 fn check(name: &str, limits: &StageLimits) -> Result<(), Invalid> {

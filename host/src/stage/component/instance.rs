@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use wasmtime::{Engine, PoolConcurrencyLimitError, Store, Trap, UpdateDeadline, WasmBacktrace};
+use wasmtime::{Engine, Store, Trap, UpdateDeadline, WasmBacktrace};
 
 use super::StageLimits;
 use super::code::Code;
@@ -16,7 +16,8 @@ use super::settings::LoadedSettings;
 use super::state::InstanceState;
 use super::threads::SLOW_TICKS;
 use crate::account::Account;
-use crate::engine::{EpochTicker, KeepTicking, Reusable, Revision, out_of_hostcall_fuel};
+use crate::engine::budget::{BUDGET, Purpose, Share};
+use crate::engine::{EpochTicker, KeepTicking, Places, Reusable, Revision, out_of_hostcall_fuel};
 use crate::error::StageFault;
 
 /// How much an instance's memory may grow before the instance is replaced, in bytes. Large enough to reuse a stage that works on megabytes,
@@ -65,6 +66,8 @@ pub(super) struct Instance {
     replace_at: usize,
     /// `None` until it is kept for another call.
     pub(super) ticket: Option<Ticket>,
+    /// One of the two, which is dropped after the store.
+    _admission: (Option<Places>, Option<Share>),
 }
 
 /// Decides at each epoch whether a call goes on.
@@ -123,12 +126,15 @@ impl Blueprint {
 
     /// Starts an instance, in a reserved slot if it can have one. It is boxed, because it moves between the pool and calls.
     pub(super) fn start(&self, owner: Option<&Arc<Account>>, may_move: bool) -> Result<Box<Instance>, StageFault> {
-        let (mut store, mut started) = self.instantiate(self.pooled.as_ref().unwrap_or(&self.code), owner, may_move);
-        if started.as_ref().is_err_and(wasmtime::Error::is::<PoolConcurrencyLimitError>) {
-            // It may hold some of the tenant's memory.
-            drop(store);
-            (store, started) = self.instantiate(&self.code, owner, may_move);
-        }
+        let pooled =
+            self.pooled.as_ref().and_then(|code| Some((code, self.shared.pooling.get()?.as_ref()?.take(&code.component)?)));
+        let (code, admission) = if let Some((code, places)) = pooled {
+            (code, (Some(places), None))
+        } else {
+            let share = BUDGET.draw(Purpose::Stage, self.code.component.instance_need()).map_err(StageFault::NoRoom)?;
+            (&self.code, (None, Some(share)))
+        };
+        let (mut store, started) = self.instantiate(code, owner, may_move);
         let functions = started.map_err(|error| match self.fault(&error, &mut store, self.limits.output) {
             StageFault::Trapped(text) => StageFault::Start(text),
             fault => fault,
@@ -137,7 +143,7 @@ impl Blueprint {
         // An instance with a low memory limit is replaced before it reaches the limit.
         let room = usize::try_from(self.limits.memory).unwrap_or(usize::MAX).saturating_sub(start);
         let replace_at = start.saturating_add(MAX_GROWTH.min(room / 2));
-        Ok(Box::new(Instance { revision: self.revision, store, functions, replace_at, ticket: None }))
+        Ok(Box::new(Instance { revision: self.revision, store, functions, replace_at, ticket: None, _admission: admission }))
     }
 
     fn instantiate(

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use super::instance::Blueprint;
 use super::pool::Pool;
 use crate::engine::Revision;
+use crate::engine::budget::{Purpose, SpareInstances};
 use crate::weak_set::WeakSet;
 
 /// The most memories. Most instances have one, and each takes some 4 GiB of addresses.
@@ -56,11 +57,26 @@ impl Kept {
 
     fn trim(&self) {
         if self.exceeds(MAX_MEMORIES, MAX_BYTES) {
-            let mut entries = self.entries.members();
-            entries.sort_by_cached_key(|entry| entry.last_use.load(Relaxed));
-            let (memories, bytes) = (MAX_MEMORIES - MAX_MEMORIES / usize::from(BATCH), MAX_BYTES - MAX_BYTES / u64::from(BATCH));
-            entries.iter().take_while(|_| self.exceeds(memories, bytes)).for_each(Entry::release);
+            self.trim_to(MAX_MEMORIES - MAX_MEMORIES / usize::from(BATCH), MAX_BYTES - MAX_BYTES / u64::from(BATCH));
         }
+    }
+
+    fn trim_to(&self, memories: usize, bytes: u64) {
+        let mut entries = self.entries.members();
+        entries.sort_by_cached_key(|entry| entry.last_use.load(Relaxed));
+        entries.iter().take_while(|_| self.exceeds(memories, bytes)).for_each(Entry::release);
+    }
+}
+
+impl SpareInstances for Kept {
+    fn give_way(&self) -> bool {
+        let before = self.memories.load(Relaxed);
+        self.trim_to(before - before.div_ceil(BATCH.into()), u64::MAX);
+        self.memories.load(Relaxed) < before
+    }
+
+    fn purpose(&self) -> Purpose {
+        Purpose::Stage
     }
 }
 

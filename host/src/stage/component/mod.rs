@@ -54,7 +54,6 @@ pub use crate::engine::{CodeCache, CompileLimits};
 pub(crate) use accepted::refusal;
 pub(crate) use builds::{in_operation, one_build, use_present_builds};
 pub use caller::INLINE;
-pub(crate) use engine::on_demand;
 pub use engine::{StageEngine, StageEngineOptions};
 pub(crate) use settings::LoadedSettings;
 pub use settings::StageSettings;

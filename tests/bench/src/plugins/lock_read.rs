@@ -37,9 +37,6 @@ const CALLERS: usize = 64;
 /// How many calls an instance serves, as in the cases of HTTP.
 const REUSE: u32 = 128;
 
-/// The places that are reserved where a case has any.
-const RESERVED: u32 = 128;
-
 const SERIALIZER: &str = "msgpack";
 
 /// A way to call the plugin.
@@ -50,15 +47,13 @@ struct Case {
     /// The calls of each caller in a round.
     calls: usize,
     reuse: u32,
-    reserved: u32,
 }
 
-const CASES: [Case; 5] = [
-    Case { suffix: "", callers: 1, calls: 512, reuse: REUSE, reserved: 0 },
-    Case { suffix: "-no-reuse", callers: 1, calls: 256, reuse: 1, reserved: 0 },
-    Case { suffix: "-64", callers: CALLERS, calls: 128, reuse: REUSE, reserved: 0 },
-    Case { suffix: "-64-no-reuse", callers: CALLERS, calls: 32, reuse: 1, reserved: 0 },
-    Case { suffix: "-64-no-reuse-reserved", callers: CALLERS, calls: 32, reuse: 1, reserved: RESERVED },
+const CASES: [Case; 4] = [
+    Case { suffix: "", callers: 1, calls: 512, reuse: REUSE },
+    Case { suffix: "-no-reuse", callers: 1, calls: 256, reuse: 1 },
+    Case { suffix: "-64", callers: CALLERS, calls: 128, reuse: REUSE },
+    Case { suffix: "-64-no-reuse", callers: CALLERS, calls: 32, reuse: 1 },
 ];
 
 /// Measures the selected cases. `plugin` is the component `bench-plugin`, and `example-msgpack` is beside it.
@@ -100,7 +95,7 @@ async fn measure(prefix: &str, url: &str, plugin: &Path, rounds: usize, report: 
 
 impl Case {
     async fn load(&self, url: &str, plugin: &Path) -> Result<(Runtime, Arc<Plugin<wit::Shop>>)> {
-        let builder = Runtime::builder().store(url).reserve_instances(self.reserved);
+        let builder = Runtime::builder().store(url);
         let runtime = builder.cache_defaults(CacheSettings::default().compressor(StageChoice::None)).build().await?;
         let tenant = runtime.tenant("shop", GuestPolicy::default().grant(Grant::all()).reuse(self.reuse))?;
         let serializer = plugin.with_file_name("example_msgpack.wasm");

@@ -23,7 +23,7 @@ impl world::RuleImports for Shop {
 }
 
 pub(super) fn loader(runtime: &Runtime) -> Result<Plugins> {
-    Ok(runtime.plugins(|linker| world::Rule::add_to_linker::<_, HasSelf<Shop>>(linker, Host::own))?)
+    Ok(runtime.platform_functions(|linker| world::Rule::add_to_linker::<_, HasSelf<Shop>>(linker, Host::own))?)
 }
 
 pub(super) async fn load_and_call(tenant: &Tenant, loader: &Plugins, file: &Path) -> Result<Plugin<world::Rule>> {

@@ -39,7 +39,8 @@ async fn relay<F>(runtime: &Runtime, tenant: &Tenant, ask: impl Fn(u32) -> F + S
 where
     F: Future<Output = Result<u32, GuestError>> + Send + 'static,
 {
-    let plugins = runtime.plugins(|linker| {
+    let ask = Arc::new(ask);
+    let plugins = runtime.platform_functions(|linker| {
         linker.root().func_wrap_concurrent("ask", move |_, (n,): (u32,)| {
             let answer = ask(n);
             Box::pin(async { Ok((answer.await?,)) })

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bellwether::error::Limit;
 use bellwether::guest::{Directory, Grant};
 use bellwether::runtime::{GuestPolicy, Tenant, TenantQuotas, Wasm};
 use bellwether::{CallLimits, Error, Guest, GuestError, GuestRun, Runtime};
@@ -157,13 +156,13 @@ async fn memories_of_a_guest_are_counted_even_if_they_are_empty() {
 }
 
 #[tokio::test]
-async fn reserved_places_beyond_the_first_count_against_the_tenant() {
+async fn reserved_instances_refuse_no_shape_of_a_guest() {
     let runtime = Runtime::builder().code_cache(code_cache()).reserve_instances(16).build().await.unwrap();
     let tenant = runtime.tenant("a", policy().tenant_quotas(TenantQuotas::default().memory(24 << 20))).unwrap();
     passes(&composed(&tenant, 300, &module("")).await.unwrap(), "").await;
     for part in [module("(memory 0)"), module("(table 0 funcref)") + &"(core instance (instantiate $m))".repeat(3)] {
         passes(&composed(&tenant, 12, &part).await.unwrap(), "").await;
-        assert!(matches!(is_not_loaded(&tenant, 16, &part, "`memory`").await, Error::Limit(Limit::Quota(_))));
+        passes(&composed(&tenant, 32, &part).await.unwrap(), "").await;
     }
 }
 

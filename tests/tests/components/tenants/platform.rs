@@ -65,7 +65,7 @@ pub(crate) struct Platform {
 pub(crate) fn platform(runtime: &Runtime) -> (Arc<Platform>, Plugins) {
     let platform = Arc::<Platform>::default();
     let theirs = Arc::clone(&platform);
-    let plugins = runtime.plugins(|linker| {
+    let plugins = runtime.platform_functions(|linker| {
         linker.root().resource("account", ResourceType::host::<u8>(), |_, _| Ok(()))?;
         linker.root().func_wrap("begin", move |_, (): ()| {
             theirs.callers.lock().unwrap().push(Caller::current().unwrap());

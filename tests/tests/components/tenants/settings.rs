@@ -71,7 +71,7 @@ async fn tenant_settings_that_cannot_work_are_refused() {
     ] {
         assert_invalid(runtime.tenant("shop", granted().tenant_quotas(quotas)), "shop", setting);
     }
-    let (tenant, plugins) = (runtime.tenant("shop", granted()).unwrap(), another.plugins(|_| Ok(())).unwrap());
+    let (tenant, plugins) = (runtime.tenant("shop", granted()).unwrap(), another.platform_functions(|_| Ok(())).unwrap());
     assert_invalid(tenant.load_plugin_with::<Script>(&plugins, wasm()).await, "shop", "plugins");
 }
 

@@ -1,0 +1,204 @@
+//! Counts what is drawn from the budget, and decides who may draw more.
+//!
+//! A tenant may have a multiple of what is still free. That is the *dynamic threshold* of Choudhury and Hahne, by which switches
+//! share their buffers. A single tenant gets most of the budget, several busy ones get equal parts, and some always stays free.
+
+use std::collections::BTreeMap;
+use std::ops::{Add, Mul, Sub};
+
+use crate::error::{NoRoom, SystemResource};
+
+/// What the parts of an [`Amount`] count.
+const RESOURCES: [SystemResource; 3] = [SystemResource::Mappings, SystemResource::AddressSpace, SystemResource::Descriptors];
+
+/// How many times the free part a tenant's instances may have, and its code.
+const INSTANCE_THRESHOLD: u64 = 4;
+const CODE_THRESHOLD: u64 = 8;
+
+/// Mappings, bytes of address space, and file descriptors. Its arithmetic saturates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) struct Amount(pub(super) [u64; 3]);
+
+impl Amount {
+    /// A memory of an instance: its two guards, its image, and the parts before and after that.
+    pub(crate) const MEMORY: Self = Self([5, (4 << 30) + (64 << 20), 0]);
+    /// A stack with its guard page.
+    pub(crate) const STACK: Self = Self([2, 2 << 20, 0]);
+    /// Compiled code, which is executable between two parts that are not.
+    pub(crate) const CODE: Self = Self([3, 0, 0]);
+    pub(crate) const BYTE: Self = Self([0, 1, 0]);
+    pub(crate) const DESCRIPTOR: Self = Self([0, 0, 1]);
+
+    pub(super) fn combine(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
+        Self(std::array::from_fn(|at| combine(self.0[at], other.0[at])))
+    }
+}
+
+impl Add for Amount {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        self.combine(other, u64::saturating_add)
+    }
+}
+
+impl Sub for Amount {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        self.combine(other, u64::saturating_sub)
+    }
+}
+
+impl Mul<u64> for Amount {
+    type Output = Self;
+
+    fn mul(self, times: u64) -> Self {
+        Self(self.0.map(|part| part.saturating_mul(times)))
+    }
+}
+
+/// What something is drawn for. A tenant is the number of its account.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Purpose {
+    /// An instance of a stage. Running guests need these to finish, so they can have the very last part.
+    Stage,
+    /// An instance for a call inside `depth` others, which wait for it.
+    Call { tenant: u64, depth: u64 },
+    /// An instance that is started in advance.
+    Warm { tenant: u64 },
+    /// Code counts for the tenant that loaded it first. `None` is the platform.
+    Code { tenant: Option<u64> },
+    /// The places of a pool.
+    Pool,
+    /// The copy of code for a pool.
+    PooledCode,
+}
+
+impl Purpose {
+    /// The purpose under which it is counted.
+    fn holder(self) -> Self {
+        match self {
+            Self::Call { tenant, .. } | Self::Warm { tenant } => Self::Call { tenant, depth: 0 },
+            other => other,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    pub(super) capacity: Amount,
+    pub(super) used: Amount,
+    /// What code and pools have.
+    lasting: Amount,
+    held: BTreeMap<Purpose, Amount>,
+}
+
+impl Ledger {
+    pub(super) fn held(&self, purpose: Purpose) -> Amount {
+        self.held.get(&purpose.holder()).copied().unwrap_or_default()
+    }
+
+    pub(super) fn check(&self, purpose: Purpose, need: Amount) -> Result<(), NoRoom> {
+        let held = self.held(purpose);
+        for (at, resource) in RESOURCES.into_iter().enumerate().filter(|(at, _)| need.0[*at] > 0) {
+            let (capacity, need, is_first) = (self.capacity.0[at], need.0[at], held.0[at] == 0);
+            let (full, held) = (NoRoom { resource, is_share: false }, held.0[at].saturating_add(need));
+            let free = capacity.checked_sub(self.used.0[at].saturating_add(need)).ok_or(full)?;
+            let free_beyond = |part: u64| free.checked_sub(capacity / part).ok_or(full);
+            let most = match purpose {
+                Purpose::Stage => u64::MAX,
+                Purpose::Call { .. } if is_first => free_beyond(32).map(|_| u64::MAX)?,
+                Purpose::Call { depth, .. } => free_beyond(16)?.saturating_mul(INSTANCE_THRESHOLD * (depth + 1)),
+                Purpose::Warm { .. } => free_beyond(4)?,
+                Purpose::Code { .. } => {
+                    free_beyond(32)?;
+                    // Code and pools do not end by themselves, so they have to leave room for calls.
+                    let left = (capacity - capacity / 8).checked_sub(self.lasting.0[at].saturating_add(need));
+                    left.ok_or(full)?.saturating_mul(CODE_THRESHOLD)
+                }
+                Purpose::Pool => free_beyond(4).map(|_| capacity / 4)?,
+                Purpose::PooledCode => free_beyond(8).map(|_| capacity / 16)?,
+            };
+            if held > most {
+                return Err(NoRoom { resource, is_share: true });
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds or subtracts an amount.
+    pub(super) fn book(&mut self, purpose: Purpose, change: impl Fn(Amount) -> Amount) {
+        self.used = change(self.used);
+        if matches!(purpose, Purpose::Code { .. } | Purpose::Pool | Purpose::PooledCode) {
+            self.lasting = change(self.lasting);
+        }
+        match change(self.held(purpose)) {
+            Amount([0, 0, 0]) => self.held.remove(&purpose.holder()),
+            held => self.held.insert(purpose.holder(), held),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INSTANCE: Amount = Amount([10, 0, 0]);
+
+    fn ledger() -> Ledger {
+        Ledger { capacity: Amount([64_000, 0, 0]), ..Ledger::default() }
+    }
+
+    /// Draws as long as that is allowed, and returns how often.
+    fn fill(ledger: &mut Ledger, purpose: Purpose) -> usize {
+        std::iter::from_fn(|| ledger.check(purpose, INSTANCE).ok().map(|()| ledger.book(purpose, |had| had + INSTANCE))).count()
+    }
+
+    fn call(tenant: u64) -> Purpose {
+        Purpose::Call { tenant, depth: 0 }
+    }
+
+    #[test]
+    fn budget_gives_a_tenant_most_and_keeps_room_for_its_inner_calls_and_for_others() {
+        let mut ledger = ledger();
+        assert_eq!(fill(&mut ledger, call(0)), 4_800);
+        assert_eq!(ledger.check(call(0), INSTANCE), Err(NoRoom { resource: SystemResource::Mappings, is_share: true }));
+        assert!(fill(&mut ledger, Purpose::Call { tenant: 0, depth: 1 }) > 500);
+        assert!(fill(&mut ledger, call(1)) > 500);
+    }
+
+    #[test]
+    fn budget_has_room_for_a_first_call_after_many_greedy_tenants_and_for_stages_after_all() {
+        let mut ledger = ledger();
+        assert!((0..200).all(|tenant| fill(&mut ledger, call(tenant)) > 0));
+        assert!((200..300).any(|tenant| fill(&mut ledger, call(tenant)) == 0));
+        assert_eq!(fill(&mut ledger, Purpose::Stage), 200);
+        assert_eq!(ledger.used, ledger.capacity);
+    }
+
+    #[test]
+    fn budget_has_room_for_calls_beside_all_code() {
+        let mut ledger = ledger();
+        let loads = [0, 1, 2, 3].map(|tenant| fill(&mut ledger, Purpose::Code { tenant: Some(tenant) }));
+        assert!(loads[0] > 4_000 && loads[1] > 400, "{loads:?}");
+        assert!(fill(&mut ledger, call(0)) > 300);
+    }
+
+    #[test]
+    fn budget_has_room_for_calls_beside_all_pools_and_code() {
+        let mut ledger = ledger();
+        assert_eq!([Purpose::Pool, Purpose::PooledCode].map(|purpose| fill(&mut ledger, purpose)), [1_600, 400]);
+        (0..10).for_each(|tenant| _ = fill(&mut ledger, Purpose::Code { tenant: Some(tenant) }));
+        assert!(fill(&mut ledger, call(0)) > 200);
+    }
+
+    #[test]
+    fn budget_forgets_a_tenant_that_holds_nothing() {
+        let mut ledger = ledger();
+        ledger.book(Purpose::Warm { tenant: 7 }, |had| had + INSTANCE);
+        assert_eq!(ledger.held(call(7)), INSTANCE);
+        ledger.book(Purpose::Warm { tenant: 7 }, |had| had - INSTANCE);
+        assert!(ledger.held.is_empty() && ledger.used == Amount::default());
+    }
+}

@@ -1,0 +1,343 @@
+//! The budget of the process: the memory mappings, the address space and the file descriptors that instances and code may take.
+//!
+//! A process without a free mapping can neither start a thread nor allocate, so it aborts. All runtimes therefore draw on one budget
+//! before they map anything. What they draw is an estimate, which readings of the system correct.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
+use std::time::{Duration, Instant};
+
+use tokio::sync::oneshot;
+
+use self::ledger::Ledger;
+pub(crate) use self::ledger::{Amount, Purpose};
+use self::system::Reading;
+pub(super) use self::system::counts_unused_memory;
+use super::lock;
+use crate::error::NoRoom;
+use crate::weak_set::WeakSet;
+
+mod ledger;
+pub(crate) mod metrics;
+mod system;
+
+/// The one budget of this process.
+pub(crate) static BUDGET: LazyLock<ProcessBudget> = LazyLock::new(|| ProcessBudget::new(Reading::take));
+
+/// The most calls that wait: of one tenant, and of all. The first one of a tenant can always wait.
+const QUEUE: usize = 1_024;
+const ALL_QUEUES: usize = 16 * QUEUE;
+
+/// The system is read again when this part of the budget has been drawn since the last reading. That is well within the reserve.
+const STEP: u64 = 32;
+
+/// How long a reading is recent enough for a load or a refusal.
+const RECENT: Duration = Duration::from_secs(1);
+
+/// How often one owner of idle instances is asked to give way. An instance that is still starting ends a little later.
+const ASKED: usize = 256;
+
+pub(crate) struct ProcessBudget {
+    read_system: fn() -> Reading,
+    state: Mutex<State>,
+    has_waiters: AtomicBool,
+    spare: WeakSet<dyn SpareInstances>,
+}
+
+struct State {
+    ledger: Ledger,
+    read_at: Instant,
+    /// The use at the last reading. Once that is old, the lowest use since.
+    used_at_reading: Amount,
+    /// None is empty.
+    queues: BTreeMap<Purpose, VecDeque<Waiter>>,
+}
+
+struct Waiter {
+    need: Amount,
+    answer: oneshot::Sender<Share>,
+}
+
+/// Instances that no caller has yet.
+pub(crate) trait SpareInstances: Send + Sync {
+    /// Ends at least one of them. False if there is none.
+    fn give_way(&self) -> bool;
+
+    /// What they were drawn for.
+    fn purpose(&self) -> Purpose;
+}
+
+/// A part of the budget, until this is dropped. Drop it after what it stands for.
+pub(crate) struct Share {
+    budget: &'static ProcessBudget,
+    purpose: Purpose,
+    amount: Amount,
+}
+
+impl ProcessBudget {
+    fn new(read_system: fn() -> Reading) -> Self {
+        let mut ledger = Ledger::default();
+        ledger.capacity = read_system().capacity(Amount::default());
+        let state = State { ledger, read_at: Instant::now(), used_at_reading: Amount::default(), queues: BTreeMap::new() };
+        Self { read_system, state: Mutex::new(state), has_waiters: AtomicBool::new(false), spare: WeakSet::default() }
+    }
+
+    pub(crate) fn add_spare<S: SpareInstances + 'static>(&self, spare: &Arc<S>) {
+        self.spare.insert(Arc::downgrade(spare) as Weak<dyn SpareInstances>);
+    }
+
+    /// A share, if it is free now.
+    pub(crate) fn try_draw(&'static self, purpose: Purpose, need: Amount) -> Result<Share, NoRoom> {
+        if need == Amount::default() {
+            return Ok(Share { budget: self, purpose, amount: need });
+        }
+        let mut state = lock(&self.state);
+        if state.needs_reading(purpose, need) {
+            self.read_again(state);
+            state = lock(&self.state);
+        }
+        state.ledger.check(purpose, need)?;
+        let share = self.grant(&mut state, purpose, need);
+        metrics::report_use(state.ledger.used);
+        Ok(share)
+    }
+
+    /// The same, but idle instances give way. So the caller must hold no lock of their pools.
+    pub(crate) fn draw(&'static self, purpose: Purpose, need: Amount) -> Result<Share, NoRoom> {
+        self.try_draw(purpose, need).or_else(|why| self.make_room(purpose, need, why)).inspect_err(|_| metrics::count_refusal())
+    }
+
+    /// The same for a call, which waits until `end`.
+    pub(crate) async fn wait(&'static self, purpose: Purpose, need: Amount, end: tokio::time::Instant) -> Result<Share, NoRoom> {
+        let why = match self.try_draw(purpose, need).or_else(|why| self.make_room(purpose, need, why)) {
+            Ok(share) => return Ok(share),
+            Err(why) => why,
+        };
+        // Dropped after the place in the queue.
+        let _leaving = SettleOnDrop(self);
+        let share = match self.enqueue(purpose, need) {
+            Some(place) => tokio::time::timeout_at(end, place).await.ok().and_then(Result::ok),
+            None => None,
+        };
+        share.ok_or(why).inspect_err(|_| metrics::count_refusal())
+    }
+
+    /// Reports all its gauges.
+    pub(crate) fn report(&self) {
+        let state = lock(&self.state);
+        metrics::report_capacity(state.ledger.capacity);
+        metrics::report_use(state.ledger.used);
+        metrics::report_waiting(state.waiting());
+    }
+
+    fn enqueue(&'static self, purpose: Purpose, need: Amount) -> Option<oneshot::Receiver<Share>> {
+        let mut state = lock(&self.state);
+        if state.queues.get(&purpose).is_some_and(|queue| queue.len() >= QUEUE || state.waiting() >= ALL_QUEUES) {
+            return None;
+        }
+        let (answer, place) = oneshot::channel();
+        state.queues.entry(purpose).or_default().push_back(Waiter { need, answer });
+        // Something may have been returned since the refusal.
+        self.settle(state);
+        Some(place)
+    }
+
+    fn make_room(&'static self, purpose: Purpose, need: Amount, why: NoRoom) -> Result<Share, NoRoom> {
+        // Instances do not count against a tenant's share of code. And the first call in a queue has searched already.
+        if matches!(purpose, Purpose::Code { .. }) && why.is_share || lock(&self.state).queues.contains_key(&purpose) {
+            return Err(why);
+        }
+        for spare in self.spare.members() {
+            let must_give_way = || lock(&self.state).gives_way(spare.purpose(), purpose);
+            for _ in (0..ASKED).take_while(|_| must_give_way() && spare.give_way()) {
+                if let Ok(share) = self.try_draw(purpose, need) {
+                    return Ok(share);
+                }
+            }
+        }
+        Err(why)
+    }
+
+    fn read_again(&'static self, mut state: MutexGuard<'_, State>) {
+        let before = state.ledger.used;
+        (state.read_at, state.used_at_reading) = (Instant::now(), before);
+        drop(state);
+        let reading = (self.read_system)();
+        let mut state = lock(&self.state);
+        state.ledger.capacity = reading.capacity(before.combine(state.ledger.used, u64::min));
+        metrics::report_capacity(state.ledger.capacity);
+        self.settle(state);
+    }
+
+    fn grant(&'static self, state: &mut State, purpose: Purpose, amount: Amount) -> Share {
+        state.ledger.book(purpose, |held| held + amount);
+        Share { budget: self, purpose, amount }
+    }
+
+    /// Gives shares to all waiters that can have one.
+    fn settle(&'static self, mut state: MutexGuard<'_, State>) {
+        let mut granted = Vec::new();
+        if !state.queues.is_empty() {
+            while let Some((purpose, Waiter { need, answer })) = state.next_waiter() {
+                granted.push((answer, self.grant(&mut state, purpose, need)));
+            }
+            self.has_waiters.store(!state.queues.is_empty(), Relaxed);
+            metrics::report_waiting(state.waiting());
+        }
+        metrics::report_use(state.ledger.used);
+        // The share of a call that leaves just now is dropped, which needs the lock.
+        drop(state);
+        for (answer, share) in granted {
+            let _ = answer.send(share);
+        }
+    }
+}
+
+impl State {
+    fn waiting(&self) -> usize {
+        self.queues.values().map(VecDeque::len).sum()
+    }
+
+    fn needs_reading(&mut self, purpose: Purpose, need: Amount) -> bool {
+        if self.read_at.elapsed() > RECENT {
+            if matches!(purpose, Purpose::Code { .. } | Purpose::Pool) || self.ledger.check(purpose, need).is_err() {
+                return true;
+            }
+            self.used_at_reading = self.used_at_reading.combine(self.ledger.used, u64::min);
+        }
+        (self.ledger.used - self.used_at_reading) * STEP - self.ledger.capacity != Amount::default()
+    }
+
+    /// A tenant's burst does not end the idle instances of those that have less.
+    fn gives_way(&self, idle: Purpose, wanted: Purpose) -> bool {
+        !matches!(wanted, Purpose::Call { .. }) || self.ledger.held(idle) >= self.ledger.held(wanted)
+    }
+
+    /// The tenant that has the least comes first, and of its calls the innermost.
+    fn next_waiter(&mut self) -> Option<(Purpose, Waiter)> {
+        let Self { queues, ledger, .. } = self;
+        queues.retain(|_, queue| {
+            while queue.pop_front_if(|waiter| waiter.answer.is_closed()).is_some() {}
+            !queue.is_empty()
+        });
+        let fitting = queues
+            .iter_mut()
+            .filter(|(purpose, queue)| queue.front().is_some_and(|first| ledger.check(**purpose, first.need).is_ok()));
+        let (purpose, queue) = fitting.min_by_key(|(purpose, _)| (ledger.held(**purpose), Reverse(**purpose)))?;
+        Some((*purpose, queue.pop_front()?))
+    }
+}
+
+/// Removes a call that has left from its queue.
+struct SettleOnDrop(&'static ProcessBudget);
+
+impl Drop for SettleOnDrop {
+    fn drop(&mut self) {
+        self.0.settle(lock(&self.0.state));
+    }
+}
+
+impl Share {
+    /// Whether a call waits to which an idle instance with this share would have to give way.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.budget.has_waiters.load(Relaxed) && self.amount != Amount::default() && {
+            let state = lock(&self.budget.state);
+            state.queues.keys().any(|wanted| state.gives_way(self.purpose, *wanted))
+        }
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        if self.amount != Amount::default() {
+            let mut state = lock(&self.budget.state);
+            state.ledger.book(self.purpose, |held| held - self.amount);
+            self.budget.settle(state);
+        }
+    }
+}
+
+impl std::fmt::Debug for Share {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Share").field(&self.purpose).field(&self.amount).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::sync::atomic::AtomicU64;
+
+    use futures_util::poll;
+
+    use super::*;
+
+    const INSTANCE: Amount = Amount([10, 0, 0]);
+    const LIMIT: Amount = Amount([8_000, 0, 0]);
+    const CALL: Purpose = Purpose::Call { tenant: 1, depth: 0 };
+
+    fn budget() -> &'static ProcessBudget {
+        Box::leak(Box::new(ProcessBudget::new(|| Reading { limit: LIMIT, used: Amount::default() })))
+    }
+
+    fn fill(budget: &'static ProcessBudget, purpose: Purpose) -> Vec<Share> {
+        std::iter::from_fn(|| budget.draw(purpose, INSTANCE).ok()).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn budget_lets_a_bounded_number_of_calls_wait_in_order_for_a_limited_time() {
+        let (budget, end) = (budget(), tokio::time::Instant::now() + Duration::from_secs(1));
+        let (mut running, mut waiting) = (fill(budget, CALL), VecDeque::new());
+        assert!(!running[0].is_wanted());
+        for _ in 0..QUEUE {
+            let mut call = Box::pin(budget.wait(CALL, INSTANCE, end));
+            assert!(poll!(&mut call).is_pending());
+            waiting.push_back(call);
+        }
+        assert!(budget.wait(CALL, INSTANCE, end).await.is_err() && tokio::time::Instant::now() < end);
+        assert!(running[0].is_wanted());
+        drop((waiting.pop_front(), running.pop()));
+        running.push(waiting.pop_front().unwrap().await.unwrap());
+        for call in waiting {
+            assert!(call.await.unwrap_err().is_share);
+        }
+        assert!(!running[0].is_wanted());
+        drop(running);
+        assert_eq!(lock(&budget.state).ledger.used, Amount::default());
+    }
+
+    struct Idle(Mutex<Vec<Share>>);
+
+    impl SpareInstances for Idle {
+        fn give_way(&self) -> bool {
+            lock(&self.0).pop().is_some()
+        }
+
+        fn purpose(&self) -> Purpose {
+            CALL
+        }
+    }
+
+    #[test]
+    fn budget_ends_idle_instances_of_a_tenant_that_has_more() {
+        let budget = budget();
+        let idle = Arc::new(Idle(Mutex::new(fill(budget, CALL))));
+        budget.add_spare(&idle);
+        let running = fill(budget, Purpose::Call { tenant: 2, depth: 0 });
+        assert!(running.len().abs_diff(lock(&idle.0).len()) <= 2, "{}", running.len());
+    }
+
+    #[test]
+    fn budget_leaves_the_reserve_also_if_the_service_has_grown() {
+        static MAPPED: AtomicU64 = AtomicU64::new(0);
+        let budget: &ProcessBudget =
+            Box::leak(Box::new(ProcessBudget::new(|| Reading { limit: LIMIT, used: Amount([MAPPED.load(Relaxed), 0, 0]) })));
+        MAPPED.store(5_000, Relaxed);
+        let draw = || budget.draw(Purpose::Stage, INSTANCE).ok().inspect(|_| _ = MAPPED.fetch_add(10, Relaxed));
+        let _running: Vec<_> = std::iter::from_fn(draw).collect();
+        assert_eq!(MAPPED.load(Relaxed), 7_000);
+    }
+}

@@ -1,0 +1,111 @@
+//! Memories, tables and stacks that stay mapped, and are cleared for the next instance. That saves most of the time of a start.
+//!
+//! In wasmtime, a pool belongs to an engine, and so does code. A pool therefore has an engine of its own, and copies of the code.
+//! An instance that does not get a place starts on demand, with the original.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use wasmtime::{Enabled, Engine, PoolingAllocationConfig};
+
+use super::budget::{Amount, BUDGET, Purpose, Share, counts_unused_memory};
+use super::{CompiledComponent, PartCompiler, Target};
+
+/// The tables of a place, and for guests its stacks. A place has one memory.
+const PER_PLACE: u32 = 4;
+
+/// The most places of one instance. A larger one would keep many others out.
+const MAX_PLACES: u64 = 8;
+
+/// The most elements of a table, and the most bytes of a memory.
+const TABLE: usize = 1_000_000;
+const MEMORY: u64 = 4 << 30;
+
+/// How much memory a free place keeps, in bytes.
+const KEPT: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(crate) struct MemoryPool {
+    compiler: PartCompiler,
+    /// Wasmtime only says that its pool is full when a start fails, and a guest may have acted by then.
+    free: AtomicU64,
+    _share: Share,
+}
+
+/// The places of one instance. Drop them after it.
+pub(crate) struct Places {
+    pool: Arc<MemoryPool>,
+    count: u64,
+}
+
+impl MemoryPool {
+    /// A pool with up to this many places, as far as the budget and the system have room.
+    pub(crate) fn reserve(target: Target, wanted: u32) -> Option<Arc<Self>> {
+        if counts_unused_memory() {
+            return None;
+        }
+        let stacks = if target == Target::Guest { PER_PLACE } else { 0 };
+        let tables = Amount::BYTE * (TABLE * size_of::<usize>()) as u64 * PER_PLACE.into();
+        let place = Amount::MEMORY + tables + Amount::STACK * stacks.into();
+        let mut sizes = std::iter::successors(Some(wanted), |size| Some(size / 2)).take_while(|size| *size > 0);
+        let (size, share) = sizes.find_map(|size| Some((size, BUDGET.try_draw(Purpose::Pool, place * size.into()).ok()?)))?;
+        let mut pool = PoolingAllocationConfig::new();
+        pool.total_memories(size)
+            .total_tables(size.saturating_mul(PER_PLACE))
+            .total_stacks(size.saturating_mul(stacks).max(1))
+            .max_tables_per_module(PER_PLACE)
+            .table_elements(TABLE)
+            // These are only counted, and each instance has its own limit.
+            .total_component_instances(u32::MAX)
+            .total_core_instances(u32::MAX)
+            // What a small instance has used is cleared, which takes less time than to return it to the system and get it again.
+            .linear_memory_keep_resident(KEPT)
+            .table_keep_resident(KEPT / 16)
+            .pagemap_scan(Enabled::Auto)
+            .max_unused_warm_slots(size);
+        let engine = Engine::new(target.config().allocation_strategy(pool));
+        let engine =
+            engine.inspect_err(|why| tracing::info!("instances have no pool, so they start more slowly: {why:#}")).ok()?;
+        Some(Arc::new(Self {
+            compiler: PartCompiler::of_engine(target, engine, None),
+            free: AtomicU64::new(size.into()),
+            _share: share,
+        }))
+    }
+
+    pub(crate) fn engine(&self) -> &Engine {
+        self.compiler.engine()
+    }
+
+    /// Whether an instance with these limits could grow in a pool as it can on demand.
+    pub(crate) fn allows(memory: u64, table: u64) -> bool {
+        memory <= MEMORY && table <= TABLE as u64
+    }
+
+    /// The same code for this pool. This blocks the thread.
+    pub(crate) fn copy(&self, component: &CompiledComponent) -> Result<CompiledComponent, String> {
+        places(component).ok_or("it has too many memories, tables or parts")?;
+        let copy = self.compiler.copy(component).map_err(|why| format!("{why:#}"))?;
+        copy.admit(|need| BUDGET.try_draw(Purpose::PooledCode, need)).map_err(|why| why.to_string())
+    }
+
+    /// The places for an instance of such a copy, if they are free.
+    pub(crate) fn take(self: &Arc<Self>, component: &CompiledComponent) -> Option<Places> {
+        let count = places(component)?;
+        self.free.fetch_update(SeqCst, SeqCst, |free| free.checked_sub(count)).ok()?;
+        Some(Places { pool: Arc::clone(self), count })
+    }
+}
+
+fn places(component: &CompiledComponent) -> Option<u64> {
+    // Wasmtime needs a stack or two of its own for a moment, and a guest would trap without them.
+    let (needs, stacks) = (component.needs()?, component.stacks() + 3);
+    Some(stacks.max(needs.tables.into()).div_ceil(PER_PLACE.into()).max(needs.memories.into()))
+        .filter(|count| *count <= MAX_PLACES)
+}
+
+impl Drop for Places {
+    fn drop(&mut self) {
+        self.pool.free.fetch_add(self.count, SeqCst);
+    }
+}

@@ -1,0 +1,106 @@
+//! The machine code of one module or component, and the two ways to get it without the compiler.
+
+use std::sync::OnceLock;
+
+use wasmparser::{Parser, Payload, WasmFeatures};
+use wasmtime::component::Component;
+use wasmtime::{Engine, Module, Result};
+
+use super::budget::{Amount, Share};
+use super::code_cache::OpenCodeCache;
+use super::threads::on_compiler_threads;
+use crate::component_info::ComponentDigest;
+use crate::error::NoRoom;
+
+/// What [`Module`] and [`Component`] have in common.
+pub(super) trait MachineCode: Sized + Send {
+    fn compile(engine: &Engine, wasm: &[u8]) -> Result<Self>;
+
+    fn to_bytes(&self) -> Result<Vec<u8>>;
+
+    /// # Safety
+    /// The bytes have to be an unchanged result of `to_bytes`. Wasmtime checks that they suit the engine.
+    unsafe fn from_bytes(engine: &Engine, bytes: &[u8]) -> Result<Self>;
+
+    fn size(&self) -> usize;
+}
+
+macro_rules! machine_code {
+    ($code:ty) => {
+        impl MachineCode for $code {
+            fn compile(engine: &Engine, wasm: &[u8]) -> Result<Self> {
+                on_compiler_threads(|| Self::from_binary(engine, wasm))?
+            }
+
+            fn to_bytes(&self) -> Result<Vec<u8>> {
+                self.serialize()
+            }
+
+            unsafe fn from_bytes(engine: &Engine, bytes: &[u8]) -> Result<Self> {
+                // SAFETY: the caller guarantees that `serialize` has made these bytes, which is all that wasmtime asks for.
+                unsafe { Self::deserialize(engine, bytes) }
+            }
+
+            fn size(&self) -> usize {
+                self.image_range().end.addr() - self.image_range().start.addr()
+            }
+        }
+    };
+}
+machine_code!(Module);
+machine_code!(Component);
+
+/// A whole component, or one part of a component that was split.
+pub(super) struct Part<T> {
+    pub(super) code: T,
+    pub(super) digest: ComponentDigest,
+    need: Amount,
+    share: OnceLock<Share>,
+}
+
+impl<T: MachineCode> Part<T> {
+    /// Takes the code from the cache, or compiles it and puts it there.
+    pub(super) fn load(engine: &Engine, cache: Option<&OpenCodeCache>, wasm: &[u8], digest: ComponentDigest) -> Result<Self> {
+        let file = cache.map(|cache| cache.file_for(engine, digest));
+        // SAFETY: `read` passes only bytes whose SHA-256 is the one that `write` below has recorded for this source and these settings.
+        // They are in memory by then, so a later change of the file has no effect. Whoever can write to the directory is trusted, as
+        // `CodeCache` documents.
+        let cached = file.as_ref().and_then(|file| file.read(|bytes| unsafe { T::from_bytes(engine, bytes) }));
+        let compile = || T::compile(engine, wasm).inspect(|code| file.iter().for_each(|file| file.write(code.to_bytes())));
+        let code = cached.map_or_else(compile, Ok)?;
+        let images = if engine.get_memory_init_cow() { images(wasm) } else { 0 };
+        let need = Amount::CODE + Amount::BYTE * code.size() as u64 + Amount::DESCRIPTOR * images;
+        Ok(Self { code, digest, need, share: OnceLock::new() })
+    }
+
+    /// The same code for an engine that only allocates its instances in another way.
+    pub(super) fn copy(&self, engine: &Engine) -> Result<Self> {
+        // SAFETY: the bytes come straight from `to_bytes`.
+        let code = unsafe { T::from_bytes(engine, &self.code.to_bytes()?) }?;
+        Ok(Self { code, digest: self.digest, need: self.need, share: OnceLock::new() })
+    }
+
+    /// Draws its share of the budget, unless another component has done that.
+    pub(super) fn admit(&self, draw: impl Fn(Amount) -> Result<Share, NoRoom>) -> Result<(), NoRoom> {
+        if self.share.get().is_none() {
+            // If another load was faster, this share is returned.
+            let _ = self.share.set(draw(self.need)?);
+        }
+        Ok(())
+    }
+}
+
+/// How many of its memories have data. The image of each takes a file descriptor.
+fn images(wasm: &[u8]) -> u64 {
+    let (mut parser, mut memories, mut images) = (Parser::new(0), 0, 0);
+    parser.set_features(WasmFeatures::all());
+    for payload in parser.parse_all(wasm).map_while(Result::ok) {
+        match payload {
+            Payload::Version { .. } => memories = 0,
+            Payload::MemorySection(section) => memories = section.count(),
+            Payload::DataSection(section) => images += u64::from(memories.min(section.count())),
+            _ => {}
+        }
+    }
+    images
+}

@@ -1,0 +1,218 @@
+//! The budget of the process, and the pool. Each test has a process of its own, because all runtimes share the budget.
+
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use bellwether::error::{Limit, NoRoom, SystemResource};
+use bellwether::runtime::{CallLimits, CodeCache, Plugin, Plugins, Tenant};
+use bellwether::{Error, GuestError, GuestPolicy, Runtime, RuntimeBuilder, call};
+use futures_util::future::join_all;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use tokio::sync::RwLock;
+use tokio::task::JoinHandle;
+
+use crate::fixtures::granted;
+use crate::tenants::harness::{DAY, KINDS, runtime, until, with_quotas};
+
+#[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
+mod wit {
+    bellwether::wasmtime::component::bindgen!({
+        inline: "package test:burst; world asker { export run: func(asks: bool) -> u32; }",
+        exports: { default: async },
+    });
+}
+bellwether::plugin_world!(wit::Asker, wit::AskerPre);
+
+const POOLED: &str = r#"bellwether_guest_starts_total{memory="pooled"}"#;
+const WAITING: &str = "bellwether_budget_waiting_calls";
+const MAPPINGS: &str = r#"bellwether_budget_used{resource="mappings"}"#;
+
+/// Runs the present test again in another process, under these options of `ulimit`.
+fn alone(limits: &str, test: impl AsyncFnOnce(Metrics)) {
+    const IS_ALONE: &str = "BELLWETHER_TEST_IS_ALONE";
+    if std::env::var_os(IS_ALONE).is_some() {
+        let metrics = Metrics(PrometheusBuilder::new().install_recorder().unwrap());
+        return tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()
+            .unwrap()
+            .block_on(test(metrics));
+    }
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!(r#"ulimit {limits} && exec "$0" "$@""#)]).arg(std::env::current_exe().unwrap());
+    let end = command.args(["--exact", std::thread::current().name().unwrap()]).env(IS_ALONE, "1").output().unwrap();
+    let text = String::from_utf8_lossy(&end.stdout) + String::from_utf8_lossy(&end.stderr);
+    assert!(end.status.success() && text.contains(" 1 passed"), "{text}");
+}
+
+struct Metrics(PrometheusHandle);
+
+impl Metrics {
+    fn get(&self, name: &str) -> usize {
+        self.0.render().lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or(0)
+    }
+}
+
+/// A platform whose function `ask` waits while its database is locked.
+struct Platform {
+    runtime: Runtime,
+    functions: Plugins,
+    database: Arc<RwLock<()>>,
+    asked: Arc<AtomicUsize>,
+}
+
+impl Platform {
+    async fn new(builder: RuntimeBuilder) -> Self {
+        let runtime = builder.code_cache(CodeCache::Off).build().await.unwrap();
+        let (database, asked): (Arc<RwLock<()>>, Arc<AtomicUsize>) = Default::default();
+        let shared = (Arc::clone(&database), Arc::clone(&asked));
+        let functions = runtime.platform_functions(|linker| {
+            linker.root().func_wrap_async("ask", move |_, (): ()| {
+                let (database, asked) = shared.clone();
+                Box::new(async move {
+                    asked.fetch_add(1, SeqCst);
+                    drop(database.read().await);
+                    Ok(())
+                })
+            })
+        });
+        Self { functions: functions.unwrap(), runtime, database, asked }
+    }
+
+    /// A plugin that returns 1 if its memory was fresh. `more` is a part of its module.
+    async fn load(&self, tenant: &Tenant, more: &str) -> Result<Plugin<wit::Asker>, Error> {
+        let text = format!(
+            r#"(component
+                (import "ask" (func $ask))
+                (core func $lowered (canon lower (func $ask)))
+                (core module $m
+                    (import "" "ask" (func $ask))
+                    (memory 3) (data (i32.const 70000) "\01") {more}
+                    (func (export "run") (param i32) (result i32)
+                        (i32.add (i32.load (i32.const 0)) (i32.load (i32.const 70000)))
+                        (i32.store (i32.const 0) (i32.const 9)) (i32.store (i32.const 70000) (i32.const 9))
+                        (if (local.get 0) (then (call $ask)))))
+                (core instance $i (instantiate $m (with "" (instance (export "ask" (func $lowered))))))
+                (func (export "run") (param "asks" bool) (result u32) (canon lift (core func $i "run"))))"#
+        );
+        tenant.load_plugin_with(&self.functions, wat::parse_str(text).unwrap()).await
+    }
+
+    async fn add(&self, id: &str, policy: GuestPolicy) -> Plugin<wit::Asker> {
+        self.load(&self.runtime.tenant(id, policy).unwrap(), "").await.unwrap()
+    }
+}
+
+fn ask(plugin: &Plugin<wit::Asker>) -> JoinHandle<Result<u32, GuestError>> {
+    let plugin = plugin.clone();
+    tokio::spawn(async move { call!(plugin, call_run(true)).await })
+}
+
+#[test]
+fn burst_of_calls_leaves_room_for_the_service_and_for_other_tenants() {
+    // The address space is the limit on a system that allows more mappings than Linux does by default.
+    alone("-v 40000000000", async |metrics| {
+        let platform = Platform::new(Runtime::builder()).await;
+        let (busy, quiet) = (platform.add("busy", granted()).await, platform.add("quiet", granted()).await);
+        let (before, stalled) = (metrics.get(MAPPINGS), platform.database.write().await);
+        let calls: Vec<_> = (0..12_000).map(|_| ask(&busy)).collect();
+        let refused = || calls.iter().filter(|call| call.is_finished()).count();
+        until("the burst", async || refused() + platform.asked.load(SeqCst) == calls.len()).await;
+        assert!((1..8_000).contains(&refused()) && metrics.get("bellwether_budget_refusals_total") == refused(), "{}", refused());
+        assert_eq!(call!(quiet, call_run(false)).await, Ok(1));
+        std::thread::scope(|scope| (0..200).for_each(|_| drop(scope.spawn(|| std::thread::sleep(Duration::from_millis(100))))));
+        drop(stalled);
+        for end in join_all(calls).await {
+            assert!(matches!(end, Ok(Ok(1) | Err(GuestError::NoRoom { .. }))), "{end:?}");
+        }
+        assert!(metrics.get(MAPPINGS) < before + 20);
+    });
+}
+
+#[test]
+fn call_waits_for_room_within_its_deadline_and_idle_instances_give_way() {
+    alone("-v 100000000", async |metrics| {
+        let platform = Platform::new(Runtime::builder().pooled_instances(0)).await;
+        let patient = with_quotas(|quotas| quotas.wait(DAY)).reuse(100);
+        let plugin = platform.add("shop", patient.clone()).await;
+        let hasty = patient.call_limits(CallLimits::default().deadline(Duration::from_millis(300)));
+        let hasty = platform.load(&platform.runtime.find_tenant("shop").unwrap().with_policy(hasty).unwrap(), "").await.unwrap();
+        let stalled = platform.database.write().await;
+        let calls: Vec<_> = (0..100).map(|_| ask(&plugin)).collect();
+        until("the queue", async || metrics.get(WAITING) + platform.asked.load(SeqCst) == calls.len()).await;
+        let why = call!(hasty, call_run(false)).await.unwrap_err();
+        assert!(matches!(why, GuestError::NoRoom { .. }) && why.to_string().contains("`ulimit -v`"), "{why}");
+        drop(stalled);
+        assert!(join_all(calls).await.into_iter().all(|end| end.unwrap().is_ok()));
+        // The tenant's share is full of idle instances now, which would stay for longer than this deadline.
+        let started = join_all((0..8).map(|_| hasty.start())).await;
+        assert!(started.iter().all(Result::is_ok) && metrics.get(WAITING) == 0);
+    });
+}
+
+#[test]
+fn loads_leave_descriptors_for_the_service_and_for_other_tenants() {
+    alone("-n 100", async |_| {
+        let platform = Platform::new(Runtime::builder()).await;
+        let (tenant, mut plugins) = (platform.runtime.tenant("many", granted()).unwrap(), Vec::new());
+        let next = async |number: usize| platform.load(&tenant, &format!("(global i32 (i32.const {number}))")).await;
+        let why = loop {
+            match next(plugins.len()).await {
+                Ok(plugin) => plugins.push(plugin),
+                Err(why) => break why,
+            }
+        };
+        assert!(matches!(why, Error::Limit(Limit::NoRoom(NoRoom { resource: SystemResource::Descriptors, .. }))), "{why}");
+        assert!(plugins.len() > 40, "{}", plugins.len());
+        plugins.push(platform.add("other", granted()).await);
+        assert!([(); 10].map(|()| tempfile::tempfile()).iter().all(Result::is_ok));
+        for plugin in plugins {
+            assert_eq!(call!(plugin, call_run(false)).await, Ok(1));
+        }
+        next(1_000).await.unwrap();
+    });
+}
+
+#[test]
+fn pool_gives_fresh_memory_to_any_guest_by_default() {
+    alone("-c 0", async |metrics| {
+        let runtime = runtime().await;
+        for kind in KINDS {
+            let ((_, guest), before) = (kind.add(&runtime, "shop", granted()).await, metrics.get(POOLED));
+            until("the pool", async || {
+                guest.answers("allocate 3; pass job; count", "1").await;
+                metrics.get(POOLED) > before + 100
+            })
+            .await;
+        }
+    });
+}
+
+#[test]
+fn pool_restricts_neither_the_number_of_calls_nor_their_shape_nor_their_limits() {
+    alone("-c 0", async |metrics| {
+        let platform = Platform::new(Runtime::builder().pooled_instances(4)).await;
+        let plugin = platform.add("shop", granted()).await;
+        until("the pool", async || call!(plugin, call_run(false)).await.unwrap() == 1 && metrics.get(POOLED) > 0).await;
+        let (before, stalled) = (metrics.get(POOLED), platform.database.write().await);
+        let calls: Vec<_> = (0..50).map(|_| ask(&plugin)).collect();
+        until("the calls", async || platform.asked.load(SeqCst) == calls.len()).await;
+        drop(stalled);
+        assert!(join_all(calls).await.into_iter().all(|end| end.unwrap() == Ok(1)));
+        assert_eq!(metrics.get(POOLED), before + 4);
+
+        let grows = "(table 1 funcref) (start $grow)
+            (func $grow (if (i32.lt_s (table.grow (ref.null func) (i32.const 1000000)) (i32.const 0)) (then unreachable)))";
+        let usual = CallLimits::default();
+        for (more, limits) in [("(memory 1)", usual), (&"(table 1 funcref)".repeat(9), usual), (grows, usual.table(2_000_000))] {
+            let tenant = platform.runtime.unlisted_tenant("shapes", granted().call_limits(limits)).unwrap();
+            let plugin = platform.load(&tenant, more).await.unwrap();
+            for _ in 0..100 {
+                assert_eq!(call!(plugin, call_run(false)).await, Ok(1), "{more}");
+            }
+        }
+    });
+}
