@@ -39,8 +39,8 @@ pub(super) struct Apps<'a> {
     retired: Vec<(String, Guest)>,
 }
 
-/// The size of the pool, which all guests share. It has room for the default concurrency of one.
-const POOLED_INSTANCES: u32 = 1000;
+/// The size of the pool, which all guests share. It takes a seventh of the mappings that Linux gives a process.
+const POOLED_INSTANCES: u32 = 512;
 
 /// A reload that only has to be applied.
 struct Prepared {

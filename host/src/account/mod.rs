@@ -56,6 +56,8 @@ pub(crate) struct Account {
     peak_memory: AtomicU64,
     max_memory: AtomicU64,
     pace: Rule<Pace>,
+    /// False if no pause was due when the pace last changed. That spares most polls a lock and the clock.
+    may_owe_pause: AtomicBool,
     /// Paused work continues in the order of its arrival. Otherwise a loop could take all the time of the tenant's other calls.
     paused: tokio::sync::Mutex<()>,
     /// For the cache requests of its guests.
@@ -138,6 +140,7 @@ impl Account {
             peak_memory: AtomicU64::new(0),
             max_memory: AtomicU64::new(0),
             pace: Rule::default(),
+            may_owe_pause: AtomicBool::new(false),
             paused: tokio::sync::Mutex::default(),
             request_turns: Turns::new(Some(0)),
             stage_threads: Turns::new(Some(0)),
@@ -265,7 +268,11 @@ impl Account {
         let before = self.processor_nanos.total.fetch_add(nanos(time), Relaxed);
         self.report(|metrics| &metrics.processor, (before % 1_000 + nanos(time)) / 1_000);
         self.processor_nanos.spending.with(|spending| spending.add(nanos(time), Instant::now()));
-        self.pace.with(|pace| pace.add(time, Instant::now()));
+        self.pace.with(|pace| {
+            let now = Instant::now();
+            pace.add(time, now);
+            self.may_owe_pause.store(pace.pause(now).is_some(), Relaxed);
+        });
     }
 
     /// Refuses further computing if the processor time is spent.
@@ -284,7 +291,7 @@ impl Account {
 
     /// Whether the tenant has used more than its cores, so that computing has to await [`Account::pause`] first.
     pub(crate) fn must_pause(&self) -> bool {
-        self.pause_left().is_some()
+        self.may_owe_pause.load(Relaxed) && self.pause_left().is_some()
     }
 
     /// Waits until the tenant is within its cores.

@@ -6,11 +6,15 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// The longest work that the wall clock measures. It is also the most that can be counted too much.
+/// The longest work that the wall clock measures.
 const SHORT: Duration = Duration::from_micros(100);
 
+/// How long a reading of the thread's clock is used. Work that has waited for a processor can be charged for what else the thread
+/// did in that time, except for other measured work.
+const RECENT: Duration = Duration::from_millis(1);
+
 thread_local! {
-    /// The last reading of the thread's clock, and when it was taken.
+    /// When the thread's clock was last read, and that reading plus what was measured since.
     static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
     /// The sum of all calls of [`sleep`] on this thread.
     static SLEPT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
@@ -29,7 +33,7 @@ pub(super) struct Stopwatch {
 impl Stopwatch {
     pub(super) fn start() -> Self {
         let began = Instant::now();
-        let recent = READING.get().filter(|(at, _)| began.saturating_duration_since(*at) < SHORT);
+        let recent = READING.get().filter(|(at, _)| began.saturating_duration_since(*at) < RECENT);
         Self {
             began,
             thread_before: recent.map(|(_, time)| time).or_else(|| read(began)),
@@ -48,6 +52,7 @@ impl Stopwatch {
             time = time.min(after.saturating_sub(before));
         }
         let own = time.saturating_sub(MEASURED.get().saturating_sub(self.measured_before));
+        READING.set(READING.get().map(|(at, time)| (at, if at <= self.began { time + own } else { time })));
         MEASURED.set(MEASURED.get() + own);
         own
     }

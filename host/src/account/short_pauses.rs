@@ -28,8 +28,7 @@ pub(crate) fn allow_on_this_thread() {
 impl Account {
     /// Sleeps for a moment, if that is due.
     pub(crate) fn pause_shortly(&self) {
-        if self.has_cores()
-            && RESUMED.get().is_some_and(|resumed| resumed.elapsed() > STRETCH)
+        if RESUMED.get().is_some_and(|resumed| self.has_cores() && resumed.elapsed() > STRETCH)
             && self.pace.with(|pace| pace.is_behind(tokio::time::Instant::now())) == Some(true)
         {
             processor_clock::sleep(PAUSE);

@@ -39,7 +39,8 @@ impl CompiledComponent {
     /// What one instance takes of the budget if it starts on demand.
     pub(crate) fn instance_need(&self) -> Amount {
         let memories = self.needs.map_or(UNKNOWN_MEMORIES, |needs| needs.memories.min(MEMORIES));
-        Amount::MEMORY * memories.into() + Amount::STACK * self.stacks()
+        let has_images = self.component.images > 0 || self.modules.iter().any(|module| module.images > 0);
+        (Amount::MEMORY + Amount::IMAGE * has_images.into()) * memories.into() + Amount::STACK * self.stacks()
     }
 
     /// Each component instance can wait on a stack of its own. Stages run on the stack of their caller.

@@ -46,12 +46,14 @@ impl MemoryPool {
         }
         let stacks = if target == Target::Guest { PER_PLACE } else { 0 };
         let tables = Amount::BYTE * (TABLE * size_of::<usize>()) as u64 * PER_PLACE.into();
-        let place = Amount::MEMORY + tables + Amount::STACK * stacks.into();
+        let need = |size: u32| {
+            (Amount::MEMORY + Amount::IMAGE + tables) * with_spare(size).into() + Amount::STACK * stacks.into() * size.into()
+        };
         let mut sizes = std::iter::successors(Some(wanted), |size| Some(size / 2)).take_while(|size| *size > 0);
-        let (size, share) = sizes.find_map(|size| Some((size, BUDGET.try_draw(Purpose::Pool, place * size.into()).ok()?)))?;
+        let (size, share) = sizes.find_map(|size| Some((size, BUDGET.try_draw(Purpose::Pool, need(size)).ok()?)))?;
         let mut pool = PoolingAllocationConfig::new();
-        pool.total_memories(size)
-            .total_tables(size.saturating_mul(PER_PLACE))
+        pool.total_memories(with_spare(size))
+            .total_tables(with_spare(size).saturating_mul(PER_PLACE))
             .total_stacks(size.saturating_mul(stacks).max(1))
             .max_tables_per_module(PER_PLACE)
             .table_elements(TABLE)
@@ -95,6 +97,12 @@ impl MemoryPool {
         self.free.fetch_update(SeqCst, SeqCst, |free| free.checked_sub(count)).ok()?;
         Some(Places { pool: Arc::clone(self), count })
     }
+}
+
+/// Wasmtime searches the shards of its pool one after the other, so it can miss a slot that is freed meanwhile. A guest cannot be
+/// started again then. So less than half of the memories and tables are ever in use.
+fn with_spare(places: u32) -> u32 {
+    places.saturating_add(2).saturating_mul(2)
 }
 
 fn places(component: &CompiledComponent) -> Option<u64> {

@@ -54,7 +54,7 @@ machine_code!(Component);
 pub(super) struct Part<T> {
     pub(super) code: T,
     pub(super) digest: ComponentDigest,
-    need: Amount,
+    pub(super) images: u64,
     share: OnceLock<Share>,
 }
 
@@ -69,22 +69,22 @@ impl<T: MachineCode> Part<T> {
         let compile = || T::compile(engine, wasm).inspect(|code| file.iter().for_each(|file| file.write(code.to_bytes())));
         let code = cached.map_or_else(compile, Ok)?;
         let images = if engine.get_memory_init_cow() { images(wasm) } else { 0 };
-        let need = Amount::CODE + Amount::BYTE * code.size() as u64 + Amount::DESCRIPTOR * images;
-        Ok(Self { code, digest, need, share: OnceLock::new() })
+        Ok(Self { code, digest, images, share: OnceLock::new() })
     }
 
     /// The same code for an engine that only allocates its instances in another way.
     pub(super) fn copy(&self, engine: &Engine) -> Result<Self> {
         // SAFETY: the bytes come straight from `to_bytes`.
         let code = unsafe { T::from_bytes(engine, &self.code.to_bytes()?) }?;
-        Ok(Self { code, digest: self.digest, need: self.need, share: OnceLock::new() })
+        Ok(Self { code, digest: self.digest, images: self.images, share: OnceLock::new() })
     }
 
     /// Draws its share of the budget, unless another component has done that.
     pub(super) fn admit(&self, draw: impl Fn(Amount) -> Result<Share, NoRoom>) -> Result<(), NoRoom> {
         if self.share.get().is_none() {
             // If another load was faster, this share is returned.
-            let _ = self.share.set(draw(self.need)?);
+            let _ =
+                self.share.set(draw(Amount::CODE + Amount::BYTE * self.code.size() as u64 + Amount::DESCRIPTOR * self.images)?);
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use super::bindings::bellwether::core::types::{self, Cbor, Milliseconds};
 use super::call::{Call, Entry, Extension};
 use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call};
-use super::view::{BellwetherCtxView, BellwetherView};
+use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
 use crate::cache::contract::{self, Answer, JOINED_GETS, WriteOptions};
 use crate::cache::{Cache, Found, Vacancy};
 use crate::error::{Error, Invalid, Limit};
@@ -87,9 +87,26 @@ pub(super) fn open(
     (name, options): (String, Options),
 ) -> Result<Resource<CacheEntry>, Failure> {
     guest.ctx.check_grant(|grant| grant.cache(&name))?;
-    let cache = options.apply(guest.ctx.caches.cache(&name)).open()?;
+    let cache = open_or_reuse(guest.ctx, &name, options)?;
     let reserved = guest.reserve(1)?;
-    guest.insert(cache, reserved)
+    guest.insert_shared(cache, reserved)
+}
+
+/// Most guests open the same few caches in each call. The settings and stages of an instance never change, so it keeps these.
+fn open_or_reuse(ctx: &mut BellwetherCtx, name: &str, options: Options) -> Result<Arc<Cache>, Error> {
+    const KEPT: usize = 8;
+    let is_default = options.is_default();
+    // Each handle has claims of its own.
+    let is_free = |cache: &&Arc<Cache>| is_default && cache.name() == name && Arc::strong_count(cache) == 1;
+    if let Some(cache) = ctx.opened_caches.iter().find(is_free) {
+        cache.forget_claims();
+        return Ok(Arc::clone(cache));
+    }
+    let cache = Arc::new(ctx.caches.open_with(name, &options.into_settings(), None)?);
+    if is_default && ctx.opened_caches.len() < KEPT {
+        ctx.opened_caches.push(Arc::clone(&cache));
+    }
+    Ok(cache)
 }
 
 fn value_form(guest: &BellwetherCtxView<'_>, (this,): (Resource<CacheEntry>,)) -> wasmtime::Result<(ValueForm,)> {

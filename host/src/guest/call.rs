@@ -106,7 +106,7 @@ impl<N: Granted> Call<N> {
 
     /// Charges renewals that the guest asks for to its tenant. Those of the host are free, but a guest could send these in a loop.
     pub(super) fn charge_renewals(&self, locks: usize) -> Result<(), Error> {
-        self.executor.account.as_ref().map_or(Ok(()), |account| account.charge_requests(locks as u64))
+        self.executor.account().map_or(Ok(()), |account| account.charge_requests(locks as u64))
     }
 
     /// Runs the call, which continues while the guest computes. The future is boxed at once, because every async function on the way would
@@ -133,7 +133,15 @@ impl BellwetherCtxView<'_> {
         native: N,
         reserved: Reservation,
     ) -> Result<Resource<Entry<N>>, Failure> {
-        let entry = Entry { native: Arc::new(native), share: reserved.0 };
+        self.insert_shared(Arc::new(native), reserved)
+    }
+
+    pub(super) fn insert_shared<N: Send + Sync + 'static>(
+        &mut self,
+        native: Arc<N>,
+        reserved: Reservation,
+    ) -> Result<Resource<Entry<N>>, Failure> {
+        let entry = Entry { native, share: reserved.0 };
         self.table.push(entry).map_err(|why| Failure::Trap(why.into()))
     }
 

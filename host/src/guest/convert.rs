@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::bindings::bellwether::core::types::ErrorKind;
 use super::bindings::bellwether::core::{cache, lock, types};
 use crate::cache::contract::{Filling, ValueForm};
-use crate::cache::{CacheBuilder, Herd, StageChoice};
+use crate::cache::{CacheSettings, Herd, StageChoice};
 use crate::clock::{Wait, millis};
 use crate::error::Error;
 use crate::lock::LockOptions;
@@ -85,32 +85,39 @@ impl lock::Options {
 }
 
 impl cache::Options {
-    /// Sets the options that the guest does not leave to the platform.
-    pub(super) fn apply(self, mut builder: CacheBuilder) -> CacheBuilder {
+    pub(super) fn is_default(&self) -> bool {
+        let Self { version, expire, herd, identity, serializer, compressor, extension } = self;
+        matches!((version, expiry(*expire), herd, extension), (None, None, cache::Herd::Default, None))
+            && [identity, serializer, compressor].iter().all(|stage| matches!(stage, cache::Stage::Default))
+    }
+
+    /// The options that the guest does not leave to the platform.
+    pub(super) fn into_settings(self) -> CacheSettings {
+        let mut settings = CacheSettings::default();
         if let Some(version) = self.version {
-            builder = builder.version(version);
+            settings = settings.version(version);
         }
         if let Some(expire) = expiry(self.expire) {
-            builder = builder.expire(expire);
+            settings = settings.expire(expire);
         }
-        builder = match self.herd {
-            cache::Herd::Default => builder,
-            cache::Herd::Off => builder.herd(None),
-            cache::Herd::On(herd) => builder.herd(Herd {
+        settings = match self.herd {
+            cache::Herd::Default => settings,
+            cache::Herd::Off => settings.herd(None),
+            cache::Herd::On(herd) => settings.herd(Herd {
                 herd_timeout: Duration::from_millis(herd.herd_timeout),
                 extend_timeout: Duration::from_millis(herd.extend_timeout),
             }),
         };
         if let Some(stage) = stage(self.identity) {
-            builder = builder.identity(stage);
+            settings = settings.identity(stage);
         }
         if let Some(stage) = stage(self.serializer) {
-            builder = builder.serializer(stage);
+            settings = settings.serializer(stage);
         }
         if let Some(stage) = stage(self.compressor) {
-            builder = builder.compressor(stage);
+            settings = settings.compressor(stage);
         }
-        builder
+        settings
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) async fn perform_boxed<A: Send + 'static>(
     share: Option<CallShare>,
     work: BoxFuture<'static, Result<A, Error>>,
 ) -> Result<A, Failure> {
-    let pause = || executor.account.iter().for_each(|account| account.pause_shortly());
+    let pause = || executor.account().iter().for_each(|account| account.pause_shortly());
     pause();
     // The share is returned together with the answer, because the answer uses memory of the host until the guest takes it.
     let work = work.map(|answer| (answer, share));
@@ -67,22 +67,19 @@ where
     // A call that sends nothing to a server completes in one poll, and a task would be most of its cost.
     let first = std::future::poll_fn(|cx| {
         // Whatever the call starts, such as the renewal of a lock, belongs to that runtime.
-        let _home = executor.home.as_ref().map(Handle::enter);
+        let _home = executor.distant_home().map(Handle::enter);
         Poll::Ready(Pin::new(&mut work).poll(cx))
     });
     if let Poll::Ready(answer) = first.await {
         return Ok(answer);
     }
-    let Some(home) = executor.runtime() else { return Ok(work.await) };
+    let mut executor = executor.clone();
+    if executor.0.home.is_none() {
+        executor.move_here();
+    }
     let state = Mutex::new(CallState::Running { work: work.in_current_span(), caller: None, executor: None });
-    let call = Arc::new(SharedCall {
-        state,
-        is_detached: AtomicBool::new(false),
-        task: Arc::clone(&executor.task),
-        account: executor.account.clone(),
-        home,
-    });
-    match &executor.ticker {
+    let call = Arc::new(SharedCall { state, is_detached: AtomicBool::new(false), executor });
+    match &call.executor.0.ticker {
         Some(ticker) => ticker.watch(Arc::downgrade(&call) as Weak<dyn ShortWork>),
         None => call.detach(),
     }
@@ -94,15 +91,16 @@ where
 struct SharedCall<F: Future> {
     state: Mutex<CallState<F>>,
     is_detached: AtomicBool,
-    task: Arc<TaskPlace>,
-    account: Option<Arc<Account>>,
-    home: Handle,
+    executor: CallExecutor,
 }
 
 impl<F: Future<Output: Send> + Send + Unpin + 'static> SharedCall<F> {
     fn detach(self: &Arc<Self>) {
-        if !self.is_detached.swap(true, SeqCst) {
-            self.task.spawn(Box::pin(CallWork(Arc::clone(self))), &self.home, self.account.as_ref());
+        let ExecutorParts { task, home, account, .. } = &*self.executor.0;
+        if let Some(home) = home
+            && !self.is_detached.swap(true, SeqCst)
+        {
+            task.spawn(Box::pin(CallWork(Arc::clone(self))), home, account.as_ref());
         }
     }
 }
@@ -129,8 +127,7 @@ impl<F: Future<Output: Send> + Send + Unpin + 'static> Future for CallResult<F> 
     type Output = Result<F::Output, CallAborted>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // A guest that computes has moved to threads with a low priority.
-        if !Handle::try_current().is_ok_and(|here| here.id() == self.0.home.id()) {
+        if self.0.executor.distant_home().is_some() {
             self.0.detach();
         }
         let mut state = lock(&self.0.state);
@@ -206,7 +203,11 @@ fn set_waker(waker: &mut Option<Waker>, cx: &Context<'_>) {
 
 /// Runs futures on one task, which ends when there are none left. Clones share the task.
 #[derive(Debug, Clone, Default)]
-pub(super) struct CallExecutor {
+pub(super) struct CallExecutor(Arc<ExecutorParts>);
+
+/// Behind one pointer of the instance, so that a call writes to no count that other threads use.
+#[derive(Debug, Clone, Default)]
+pub(super) struct ExecutorParts {
     task: Arc<TaskPlace>,
     /// Detaches the calls that last. Without it, all calls that wait are detached.
     pub(super) ticker: Option<Arc<EpochTicker>>,
@@ -247,16 +248,26 @@ impl CallExecutor {
 
     /// Runs everything in the current tokio runtime, wherever the guest is polled. Without one, as [`CallExecutor::default`].
     pub(super) fn here() -> Self {
-        Self { home: Handle::try_current().ok(), ..Self::default() }
+        Self(Arc::new(ExecutorParts { home: Handle::try_current().ok(), ..ExecutorParts::default() }))
     }
 
     /// Runs everything from now on in the current tokio runtime.
     pub(super) fn move_here(&mut self) {
-        self.home = Handle::try_current().ok();
+        self.parts().home = Handle::try_current().ok();
     }
 
-    fn runtime(&self) -> Option<Handle> {
-        self.home.clone().or_else(|| Handle::try_current().ok())
+    /// For changes, which apply to later calls.
+    pub(super) fn parts(&mut self) -> &mut ExecutorParts {
+        Arc::make_mut(&mut self.0)
+    }
+
+    pub(super) fn account(&self) -> Option<&Arc<Account>> {
+        self.0.account.as_ref()
+    }
+
+    /// Its tokio runtime, if this thread is in another one. A guest that computes has moved to threads with a low priority.
+    fn distant_home(&self) -> Option<&Handle> {
+        self.0.home.as_ref().filter(|home| !Handle::try_current().is_ok_and(|here| here.id() == home.id()))
     }
 }
 
@@ -352,7 +363,7 @@ mod tests {
 
     impl CallExecutor {
         fn spawn(&self, work: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
-            self.task.spawn(Box::pin(work), runtime, None);
+            self.0.task.spawn(Box::pin(work), runtime, None);
         }
     }
 
@@ -384,8 +395,8 @@ mod tests {
 
     #[tokio::test]
     async fn call_is_awaited_in_place_until_it_has_lasted() {
-        let executor =
-            CallExecutor { ticker: Some(Arc::new(EpochTicker::start("ticker", Vec::new()).unwrap())), ..CallExecutor::here() };
+        let mut executor = CallExecutor::here();
+        executor.parts().ticker = Some(Arc::new(EpochTicker::start("ticker", Vec::new()).unwrap()));
         let task = || Box::pin(tokio::task::yield_now().map(|()| tokio::task::try_id()));
         let mut in_place = 0;
         for _ in 0..100 {

@@ -12,7 +12,7 @@ use super::quota::{LockRules, LockUse, Quota};
 use super::rights::Rights;
 use super::{Caller, cache, keyvalue, lock, v0};
 use crate::account::Account;
-use crate::cache::Caches;
+use crate::cache::{Cache, Caches};
 use crate::engine::EpochTicker;
 use crate::error::Error;
 use crate::lock::Locks;
@@ -107,6 +107,8 @@ impl HasData for HasBellwether {
 pub struct BellwetherCtx {
     pub(super) locks: Locks,
     pub(super) caches: Caches,
+    /// Some that the guest has opened with default options.
+    pub(super) opened_caches: Vec<Arc<Cache>>,
     pub(super) rights: Rights,
     pub(super) quota: Quota,
     pub(super) lock_use: LockUse,
@@ -136,6 +138,7 @@ impl BellwetherCtx {
         Self {
             locks,
             caches,
+            opened_caches: Vec::new(),
             rights: Rights::Fixed(grant),
             quota: Quota::new(limits),
             lock_use: LockUse::new(LockRules::of(limits)),
@@ -157,19 +160,19 @@ impl BellwetherCtx {
     }
 
     pub(crate) fn limit_writes(self, bytes: Option<u64>) -> Self {
-        Self { caches: self.caches.with_write_quota(bytes), ..self }
+        Self { caches: self.caches.with_write_quota(bytes), opened_caches: Vec::new(), ..self }
     }
 
     /// Charges the work and the arguments of the guest's calls to a tenant.
     pub(crate) fn account(mut self, account: &Arc<Account>) -> Self {
-        self.executor.account = account.is_metered().then(|| Arc::clone(account));
-        self.quota.account.clone_from(&self.executor.account);
+        self.quota.account = account.is_metered().then(|| Arc::clone(account));
+        self.executor.parts().account.clone_from(&self.quota.account);
         self
     }
 
     /// Lets short calls do without a task.
     pub(crate) fn with_ticker(mut self, ticker: &Arc<EpochTicker>) -> Self {
-        self.executor.ticker = Some(Arc::clone(ticker));
+        self.executor.parts().ticker = Some(Arc::clone(ticker));
         self
     }
 

@@ -155,7 +155,7 @@ pub(super) struct ConfirmTime {
     latest: Instant,
 }
 
-/// Who waits for the confirmation of a renewal.
+/// The party that waits for the confirmation of a renewal.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum RenewalWaiter {
     Caller,
@@ -177,7 +177,7 @@ impl ConfirmTime {
     }
 
     /// The time for a renewal of a lease that ends at `ends`, and that the replicas last confirmed after `lag`. Each new request has
-    /// to reach them anew, so a time below their lag would never be enough.
+    /// to reach them again, so a time below their lag would never be enough.
     pub(super) fn of_renewal(waiter: RenewalWaiter, lag: Duration, ends: Option<Instant>, now: Instant) -> Self {
         let patience = match (waiter, ends) {
             // The other half is for another connection.

@@ -19,7 +19,7 @@ use crate::oci::Registries;
 use crate::stage::Stages;
 use crate::store::{Store, StoreBuilder};
 
-/// The size of the pool by default. It takes 3 % of the mappings that Linux gives a process.
+/// The size of the pool by default. It takes 4 % of the mappings that Linux gives a process.
 const POOLED_INSTANCES: u32 = 128;
 
 /// The settings of a [`Runtime`]. [`RuntimeBuilder::build`] checks all of them.

@@ -108,7 +108,7 @@ impl<E: Exports> Builds<E> {
     pub(super) async fn prepare(
         &self,
         loaded: &Loaded,
-        turn: &Turn,
+        turn: &mut Turn,
         run: GuestRun,
         is_lasting: bool,
     ) -> Result<(Arc<Build<E>>, Prepared), GuestError> {
@@ -175,7 +175,7 @@ async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build
     let deadline = run.former_limits_over(&loaded.tenant.current_policy()).deadline;
     let mut turn = loaded.trial_turn(&run, deadline.map(CallMeter::with_processor_time).as_ref()).map_err(Failure::Tried)?;
     turn.deadline = Some(Deadline::after(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE))));
-    let mut prepared = loaded.prepare(&turn, run, &build.code, None).await.map_err(|why| match why {
+    let mut prepared = loaded.prepare(&mut turn, run, &build.code, None).await.map_err(|why| match why {
         // There is no room for an instance, or the grant is wrong.
         GuestError::Start { .. } | GuestError::NoRoom { .. } | GuestError::Directory { .. } => Failure::Untried(why),
         why => Failure::Tried(why),

@@ -4,9 +4,10 @@
 //! them. A guest that computes moves to threads of its own, which have a lower priority, and stays there until it ends. Otherwise as many
 //! looping guests as tokio has workers would delay every other task of the process by an epoch for each of them.
 
+use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -37,8 +38,21 @@ const PART_OF_SHORT: u32 = 8;
 #[cfg(target_os = "linux")]
 const NICENESS: i32 = 10;
 
-/// The threads, which all runtimes of the process share. `None` if the system has none left: guests stay where they are.
-static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
+/// The threads, which all runtimes of the process share. `None` while the system has none left: guests stay where they are.
+fn threads() -> Option<&'static Runtime> {
+    static THREADS: OnceLock<Runtime> = OnceLock::new();
+    static TRIED: Mutex<Option<Instant>> = Mutex::new(None);
+    THREADS.get().or_else(|| {
+        let mut tried = TRIED.lock().unwrap_or_else(PoisonError::into_inner);
+        if THREADS.get().is_none() && tried.is_none_or(|tried| tried.elapsed() > PERIOD) {
+            *tried = Some(Instant::now());
+            let _ = THREADS.set(start_threads()?);
+        }
+        THREADS.get()
+    })
+}
+
+fn start_threads() -> Option<Runtime> {
     let mut threads = Builder::new_multi_thread();
     // Guests that compute yield only at their epochs. By default, timers and sockets would wait for 61 of them.
     threads.thread_name("bellwether-guest").enable_all().event_interval(2).on_thread_start(|| {
@@ -48,10 +62,20 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     // tokio panics if its first thread does not start, and another process may take the last one after the check.
     let built = check_for_thread().ok().and_then(|()| catch_unwind(AssertUnwindSafe(|| threads.build())).ok()?.ok());
     if built.is_none() {
-        tracing::warn!("guests that compute have no threads of their own: raise `ulimit -u` and `ulimit -n`, and restart");
+        tracing::warn!("guests that compute have no threads of their own: raise `ulimit -u` and `ulimit -n`");
     }
     built
-});
+}
+
+thread_local! {
+    /// When the poll of a guest on its caller's task began.
+    static RESUMED: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Whether the guest on this thread has only just been resumed. An epoch that has passed while it waited is no reason to yield.
+pub(super) fn has_just_resumed() -> bool {
+    RESUMED.get().is_some_and(|resumed| resumed.elapsed() < SHORT)
+}
 
 tokio::task_local! {
     /// The tokio runtime from which a guest has moved to the threads.
@@ -174,7 +198,7 @@ impl<T: Send + 'static> Run<T> {
 
 impl<T: Send + 'static> Place<T> {
     fn on_threads(run: BoxFuture<'static, T>) -> Self {
-        match &*THREADS {
+        match threads() {
             Some(threads) => Self::on_task(threads.handle(), Box::pin(HOME.scope(home(), run))),
             None => Self::Here(run),
         }
@@ -209,8 +233,9 @@ impl<T: Send + 'static> Future for Run<T> {
         }
         if let Place::Here(run) = &mut this.place {
             let clock = this.computed.clock();
+            RESUMED.set(if let Clock::Wall(began) = clock { Some(began) } else { None });
             let polled = run.as_mut().poll(cx);
-            if polled.is_ready() || !this.computed.add(clock.elapsed(), Instant::now()) {
+            if polled.is_ready() || !this.computed.end_poll(clock) {
                 return polled;
             }
             this.moves.record();
@@ -298,6 +323,11 @@ impl Clock {
 impl Computed {
     fn clock(&self) -> Clock {
         if self.is_exact { Clock::of_thread() } else { Clock::Wall(Instant::now()) }
+    }
+
+    fn end_poll(&mut self, clock: Clock) -> bool {
+        let now = Instant::now();
+        self.add(if let Clock::Wall(began) = clock { now - began } else { clock.elapsed() }, now)
     }
 
     /// Adds the time of a poll that ended at `now`. True if the guest computes too much.

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::compute_threads::{Run, at_home};
 use super::error::GuestError;
@@ -33,6 +35,10 @@ impl Deadline {
         Self { limit, at: after(Instant::now(), limit) }
     }
 
+    pub(super) fn error(self, guest: &str) -> GuestError {
+        GuestError::Deadline { guest: guest.to_owned(), deadline: self.limit }
+    }
+
     fn has_passed(self) -> bool {
         Instant::now() >= self.at
     }
@@ -51,7 +57,27 @@ pub(super) async fn until<R: Send + 'static>(
         return end;
     }
     let end = Box::pin(with_timer(run, deadline, is_measured)).await;
-    end.unwrap_or_else(|| Err(GuestError::Deadline { guest: guest.to_owned(), deadline: deadline.limit }))
+    end.unwrap_or_else(|| Err(deadline.error(guest)))
+}
+
+/// Waits in a queue for a caller that may stop polling. The caller would keep what it gets there, such as a turn.
+///
+/// `None` if the caller has not collected that by the time that `kept_until` gives at the end of the wait.
+pub(super) async fn wait_on_task<T: Send + 'static>(
+    wait: impl Future<Output = Result<T, GuestError>> + Send + 'static,
+    kept_until: impl FnOnce() -> Instant + Send + 'static,
+) -> Option<Result<T, GuestError>> {
+    let (answer, (answered, is_answered)) = (Arc::new(Mutex::new(None)), oneshot::channel());
+    let theirs = Arc::clone(&answer);
+    let waiting = async move {
+        *lock(&theirs) = Some(wait.await);
+        let _ = answered.send(());
+        sleep_until(kept_until()).await;
+        lock(&theirs).take_if(|answer| answer.is_ok());
+    };
+    let _task = AbortOnDropHandle::new(at_home(|| tokio::spawn(waiting)));
+    let _ = is_answered.await;
+    lock(&answer).take()
 }
 
 /// Goes on with a run that has just been polled.

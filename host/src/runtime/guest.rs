@@ -130,8 +130,8 @@ impl Guest {
     /// # Errors
     /// [`GuestError`] if the guest trapped, exceeded a limit, or could not be started.
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
-        let turn = self.loaded.admit(&run).await?;
-        let (build, mut prepared) = self.builds.prepare(&self.loaded, &turn, run, false).await?;
+        let mut turn = self.loaded.admit(&run).await?;
+        let (build, mut prepared) = self.builds.prepare(&self.loaded, &mut turn, run, false).await?;
         let (loaded, outputs) = (self.loaded.clone(), prepared.outputs.clone());
         let running = async move {
             let scope = prepared.begin_call(&loaded);

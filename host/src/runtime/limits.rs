@@ -4,9 +4,10 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use wasmtime::component::ResourceTableError;
-use wasmtime::{ResourceLimiter, Store};
+use wasmtime::{ResourceLimiter, Store, UpdateDeadline};
 
 use super::call_meter::Meters;
+use super::compute_threads::has_just_resumed;
 use super::error::MemoryRefusal;
 use super::former_rights::GuestLimits;
 use super::pool::Room;
@@ -114,7 +115,9 @@ impl GuestMeter {
         store.set_hostcall_fuel(usize::try_from(call_bytes).unwrap_or(usize::MAX));
         // At each epoch, a guest that computes yields to other tasks, including the timer of its deadline.
         store.set_epoch_deadline(1);
-        store.epoch_deadline_async_yield_and_update(1);
+        store.epoch_deadline_callback(|_| {
+            Ok(if has_just_resumed() { UpdateDeadline::Continue(1) } else { UpdateDeadline::Yield(1) })
+        });
     }
 
     /// Counts what wasmtime will allocate for a component without asking, and limits its handles.

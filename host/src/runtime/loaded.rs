@@ -11,7 +11,7 @@ use wasmtime_wasi::I32Exit;
 use super::call::Call;
 use super::code::{Code, GuestCode};
 use super::compute_threads::{RecentMoves, Run, at_home};
-use super::deadline::until;
+use super::deadline::{until, wait_on_task};
 use super::error::{GuestError, PlatformError};
 use super::limits::GuestMeter;
 use super::pool::Wear;
@@ -139,7 +139,7 @@ impl Loaded {
     /// guest's locks and caches work there, even if the guest moves to other threads. `places` are for code of the pool.
     pub(super) async fn prepare(
         &self,
-        turn: &Turn,
+        turn: &mut Turn,
         run: GuestRun,
         code: &Arc<GuestCode>,
         places: Option<Places>,
@@ -151,19 +151,34 @@ impl Loaded {
         })?;
         let purpose = Purpose::Call { tenant: self.account().number, depth: turn.call.depth() as u64 - 1 };
         let need = need(turn, places.is_none().then_some(code));
-        let share = match BUDGET.try_draw(purpose, need) {
-            Ok(share) => share,
+        let (share, (slot, places)) = match BUDGET.try_draw(purpose, need) {
+            Ok(share) => (share, (slot, places)),
             // Boxed, so that calls that need not wait stay small.
-            Err(_) => Box::pin(self.wait_for_room(turn, purpose, need)).await?,
+            Err(_) => Box::pin(self.wait_for_room(turn, purpose, need, (slot, places))).await?,
         };
         self.prepare_in(Admission { places, share, _slot: slot }, run, code)
     }
 
-    async fn wait_for_room(&self, turn: &Turn, purpose: Purpose, need: Amount) -> Result<Share, GuestError> {
-        let end = after(Instant::now(), self.account().quotas().wait);
-        let waiting = BUDGET.wait(purpose, need, turn.deadline.map_or(end, |deadline| deadline.at.min(end)));
-        let share = self.account().while_open(waiting).await.map_err(|why| self.closed(why))?;
-        share.map_err(|why| GuestError::NoRoom { guest: self.name.to_string(), why })
+    /// The deadline frees the turn and what else is `held`, also if nobody polls the call.
+    async fn wait_for_room<H: Send + 'static>(
+        &self,
+        turn: &mut Turn,
+        purpose: Purpose,
+        need: Amount,
+        held: H,
+    ) -> Result<(Share, H), GuestError> {
+        let (this, occupied, end) = (self.clone(), turn.occupied.take(), after(Instant::now(), self.account().quotas().wait));
+        let end = turn.deadline.map_or(end, |deadline| deadline.at.min(end));
+        let wait = async move {
+            let share = this.account().while_open(BUDGET.wait(purpose, need, end)).await.map_err(|why| this.closed(why))?;
+            Ok((share.map_err(|why| GuestError::NoRoom { guest: this.name.to_string(), why })?, held, occupied))
+        };
+        let (share, held, occupied) = match turn.deadline {
+            Some(deadline) => wait_on_task(wait, move || deadline.at).await.ok_or_else(|| deadline.error(&self.name))??,
+            None => wait.await?,
+        };
+        turn.occupied = occupied;
+        Ok((share, held))
     }
 
     /// Room for a start in advance, if there is plenty.

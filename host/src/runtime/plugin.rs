@@ -229,8 +229,8 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let turn = self.loaded.admit(&self.settings).await?;
-        let (start, ticket) = self.for_one_call(&turn).await?;
+        let mut turn = self.loaded.admit(&self.settings).await?;
+        let (start, ticket) = self.for_one_call(&mut turn).await?;
         let work = async move { start.await?.perform(call).await.map(|(live, answer)| live.end_call(ticket, answer)) };
         self.loaded.run(turn, Box::pin(work)).await
     }
@@ -244,8 +244,8 @@ impl<W: PluginWorld> Plugin<W> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let turn = self.loaded.admit(&self.settings).await?;
-        let (start, ticket) = self.for_one_call(&turn).await?;
+        let mut turn = self.loaded.admit(&self.settings).await?;
+        let (start, ticket) = self.for_one_call(&mut turn).await?;
         let work = async move { start.await?.perform_concurrent(call).await.map(|(live, answer)| live.end_call(ticket, answer)) };
         self.loaded.run(turn, Box::pin(work)).await
     }
@@ -255,8 +255,8 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Plugin::call`].
     pub async fn start(&self) -> Result<PluginInstance<W>, GuestError> {
-        let turn = self.loaded.admit(&self.settings).await?;
-        let start = self.starting(&turn, true).await?;
+        let mut turn = self.loaded.admit(&self.settings).await?;
+        let start = self.starting(&mut turn, true).await?;
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
         let live = self.loaded.run(turn, Box::pin(work)).await?;
@@ -266,7 +266,7 @@ impl<W: PluginWorld> Plugin<W> {
     }
 
     /// An instance that may have served other calls, once it is awaited.
-    async fn for_one_call(&self, turn: &Turn) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
+    async fn for_one_call(&self, turn: &mut Turn) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
         let (used, ticket) = self.pool.begin_call(&self.loaded, turn.reuse);
         let start: Starting<W> = match used {
             Some(live) => Box::pin(std::future::ready(Ok(live))),
@@ -276,7 +276,7 @@ impl<W: PluginWorld> Plugin<W> {
     }
 
     /// A new instance for one caller, once it is awaited.
-    async fn starting(&self, turn: &Turn, is_lasting: bool) -> Result<Starting<W>, GuestError> {
+    async fn starting(&self, turn: &mut Turn, is_lasting: bool) -> Result<Starting<W>, GuestError> {
         let start: Starting<W> = if let Some(live) = self.pool.take_warm() {
             Box::pin(std::future::ready(Ok(live)))
         } else {

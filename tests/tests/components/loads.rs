@@ -106,3 +106,25 @@ async fn stages_that_never_start_keep_no_turn_of_the_compiler() {
     runtime.shutdown_within(Duration::ZERO).await;
     loaded.unwrap().unwrap();
 }
+
+#[test]
+fn proposals_are_accepted_and_refused_as_the_manual_says() {
+    let mut compiler = Runtime::builder().code_cache(crate::compiled::code_cache()).compiler().unwrap();
+    for (part, is_accepted) in [
+        ("(memory 1) (memory i64 1)", true),
+        ("(func $f (return_call $f))", true),
+        ("(type $t (func)) (func (param (ref $t)))", true),
+        ("(func (param v128) (result v128) (i32x4.relaxed_trunc_f32x4_s (local.get 0)))", true),
+        ("(tag)", false),
+        ("(type (struct))", false),
+        ("(func (param externref))", false),
+        ("(memory 1 1 shared)", false),
+    ] {
+        let text = format!(
+            r#"(component (core module $m {part} (func (export "f"))) (core instance $i (instantiate $m))
+                (func (export "f") (canon lift (core func $i "f"))))"#
+        );
+        let end = compiler.compile(wat::parse_str(text).unwrap());
+        assert_eq!(end.is_ok(), is_accepted, "{part}: {end:?}");
+    }
+}

@@ -251,20 +251,22 @@ impl meeting_wit::MeetingImports for Place {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_calls_of_plugins_are_in_progress_at_once() {
-    let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
-    let plugins =
-        runtime.platform_functions(|linker| meeting_wit::Meeting::add_to_linker::<_, HasSelf<Place>>(linker, Host::own)).unwrap();
-    let tenant = unlisted(&runtime, granted());
-    let plugin = tenant.load_plugin_with::<meeting_wit::Meeting>(&plugins, wat::parse_str(MEETING).unwrap()).await.unwrap();
-    let calls = (0..10_000).map(|_| {
-        let plugin = plugin.clone();
-        tokio::spawn(async move { plugin.call(|meeting, store| Box::pin(meeting.call_come(store))).await })
+#[test]
+fn ten_thousand_calls_of_plugins_are_in_progress_at_once() {
+    // They need three quarters of the mappings of a process.
+    crate::process_budget::alone("-c 0", async |_| {
+        let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
+        let plugins = runtime
+            .platform_functions(|linker| meeting_wit::Meeting::add_to_linker::<_, HasSelf<Place>>(linker, Host::own))
+            .unwrap();
+        let tenant = unlisted(&runtime, granted());
+        let plugin = tenant.load_plugin_with::<meeting_wit::Meeting>(&plugins, wat::parse_str(MEETING).unwrap()).await.unwrap();
+        let calls = (0..10_000).map(|_| {
+            let plugin = plugin.clone();
+            tokio::spawn(async move { plugin.call(|meeting, store| Box::pin(meeting.call_come(store))).await })
+        });
+        futures_util::future::try_join_all(calls.map(async |call| call.await.unwrap())).await.unwrap();
     });
-    for call in calls.collect::<Vec<_>>() {
-        call.await.unwrap().unwrap();
-    }
 }
 
 #[tokio::test]

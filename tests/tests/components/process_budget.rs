@@ -30,7 +30,7 @@ const WAITING: &str = "bellwether_budget_waiting_calls";
 const MAPPINGS: &str = r#"bellwether_budget_used{resource="mappings"}"#;
 
 /// Runs the present test again in another process, under these options of `ulimit`.
-fn alone(limits: &str, test: impl AsyncFnOnce(Metrics)) {
+pub(crate) fn alone(limits: &str, test: impl AsyncFnOnce(Metrics)) {
     const IS_ALONE: &str = "BELLWETHER_TEST_IS_ALONE";
     if std::env::var_os(IS_ALONE).is_some() {
         let metrics = Metrics(PrometheusBuilder::new().install_recorder().unwrap());
@@ -44,11 +44,11 @@ fn alone(limits: &str, test: impl AsyncFnOnce(Metrics)) {
     let mut command = Command::new("sh");
     command.args(["-c", &format!(r#"ulimit {limits} && exec "$0" "$@""#)]).arg(std::env::current_exe().unwrap());
     let end = command.args(["--exact", std::thread::current().name().unwrap()]).env(IS_ALONE, "1").output().unwrap();
-    let text = String::from_utf8_lossy(&end.stdout) + String::from_utf8_lossy(&end.stderr);
-    assert!(end.status.success() && text.contains(" 1 passed"), "{text}");
+    let output = String::from_utf8_lossy(&end.stdout) + String::from_utf8_lossy(&end.stderr);
+    assert!(end.status.success() && output.contains(" 1 passed"), "{output}");
 }
 
-struct Metrics(PrometheusHandle);
+pub(crate) struct Metrics(PrometheusHandle);
 
 impl Metrics {
     fn get(&self, name: &str) -> usize {

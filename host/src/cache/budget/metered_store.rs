@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
-use crate::account::turns::Permit;
+use crate::account::turns::{Permit, Rank};
 use crate::account::{Account, charged};
 use crate::clock::Millis;
 use crate::envelope::Tag;
@@ -156,14 +156,20 @@ impl MeteredStore {
 impl Meter {
     /// Waits for a turn, and charges a request that writes this many bytes. One that is given up before costs nothing.
     async fn admit(&self, takes_turns: bool, is_prepaid: bool, written: usize) -> Result<Option<Permit>, Error> {
-        let turn = async {
-            tokio::select! {
-                biased;
-                turn = self.account.request_turns.wait() => turn,
-                () = self.outage.notified() => None,
+        let turn = match takes_turns.then(|| self.account.request_turns.take(Rank::Outer)).transpose() {
+            Ok(turn) => turn,
+            Err(place) => {
+                let turn = async {
+                    tokio::select! {
+                        biased;
+                        turn = place => turn.ok(),
+                        () = self.outage.notified() => None,
+                    }
+                };
+                // Boxed, so that requests that need not wait stay small.
+                Box::pin(self.account.while_open(turn)).await?
             }
         };
-        let turn = if takes_turns { self.account.while_open(turn).await? } else { None };
         if is_prepaid {
             self.account.check_open()?;
         } else {

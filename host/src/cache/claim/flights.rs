@@ -150,8 +150,8 @@ impl Flights {
                     return Ok((FlightOutcome::TooLarge, None));
                 }
                 Err(error) if second_request.is_none() && release.gives_way_after(&error).await => {
-                    let anew = ClaimRequest { claim: Claim::random()?, ..request.clone() };
-                    release = ReleaseOnDrop::new(store, &self.background, key, second_request.insert(anew))?;
+                    let again = ClaimRequest { claim: Claim::random()?, ..request.clone() };
+                    release = ReleaseOnDrop::new(store, &self.background, key, second_request.insert(again))?;
                     continue;
                 }
                 Err(error) => Err(error),
@@ -215,7 +215,7 @@ impl Flights {
         let mut releases = releases.collect::<Result<Vec<_>, Error>>()?;
         let mut outcomes = store.claim_missing(keys, request, Some(0)).await;
         if outcomes.iter().any(Result::is_err) {
-            Box::pin(self.claim_anew(store, request, &mut releases, &mut outcomes)).await?;
+            Box::pin(self.claim_again(store, request, &mut releases, &mut outcomes)).await?;
         }
         let lease = |(mut release, outcome): (ReleaseOnDrop, Result<_, Error>)| match outcome {
             Ok(Ok(ClaimOutcome::Yours { stale: None })) => Ok(Some(release.into_lease(None))),
@@ -234,7 +234,7 @@ impl Flights {
     }
 
     /// Asks with a new claim for the missing entries whose replies were lost.
-    async fn claim_anew(
+    async fn claim_again(
         &self,
         store: &MeteredStore,
         request: &ClaimRequest,

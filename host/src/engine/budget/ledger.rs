@@ -12,22 +12,31 @@ use crate::error::{NoRoom, SystemResource};
 const RESOURCES: [SystemResource; 3] = [SystemResource::Mappings, SystemResource::AddressSpace, SystemResource::Descriptors];
 
 /// How many times the free part a tenant's instances may have, and its code.
-const INSTANCE_THRESHOLD: u64 = 4;
+const INSTANCE_THRESHOLD: u64 = 16;
 const CODE_THRESHOLD: u64 = 8;
 
+/// The most mappings or descriptors of an ordinary component.
+const SMALL_CODE: u64 = 4;
+
 /// Mappings, bytes of address space, and file descriptors. Its arithmetic saturates.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Amount(pub(super) [u64; 3]);
 
 impl Amount {
-    /// A memory of an instance: its two guards, its image, and the parts before and after that.
-    pub(crate) const MEMORY: Self = Self([5, (4 << 30) + (64 << 20), 0]);
+    /// A memory of an instance, with its two guards.
+    pub(crate) const MEMORY: Self = Self([3, (4 << 30) + (64 << 20), 0]);
+    /// The image of its data, which cuts that memory into three.
+    pub(crate) const IMAGE: Self = Self([2, 0, 0]);
     /// A stack with its guard page.
     pub(crate) const STACK: Self = Self([2, 2 << 20, 0]);
     /// Compiled code, which is executable between two parts that are not.
     pub(crate) const CODE: Self = Self([3, 0, 0]);
     pub(crate) const BYTE: Self = Self([0, 1, 0]);
     pub(crate) const DESCRIPTOR: Self = Self([0, 0, 1]);
+
+    pub(super) fn of(self, resource: SystemResource) -> u64 {
+        RESOURCES.into_iter().zip(self.0).find(|(counted, _)| *counted == resource).map_or(0, |(_, part)| part)
+    }
 
     pub(super) fn combine(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         Self(std::array::from_fn(|at| combine(self.0[at], other.0[at])))
@@ -105,16 +114,20 @@ impl Ledger {
             let (capacity, need, is_first) = (self.capacity.0[at], need.0[at], held.0[at] == 0);
             let (full, held) = (NoRoom { resource, is_share: false }, held.0[at].saturating_add(need));
             let free = capacity.checked_sub(self.used.0[at].saturating_add(need)).ok_or(full)?;
+            // The less urgent a purpose is, the larger is the part of the budget that it has to leave.
             let free_beyond = |part: u64| free.checked_sub(capacity / part).ok_or(full);
             let most = match purpose {
                 Purpose::Stage => u64::MAX,
-                Purpose::Call { .. } if is_first => free_beyond(32).map(|_| u64::MAX)?,
+                Purpose::Call { .. } if is_first => free_beyond(64).map(|_| u64::MAX)?,
+                Purpose::Call { .. } if held <= capacity / 512 => free_beyond(32).map(|_| u64::MAX)?,
                 Purpose::Call { depth, .. } => free_beyond(16)?.saturating_mul(INSTANCE_THRESHOLD * (depth + 1)),
                 Purpose::Warm { .. } => free_beyond(4)?,
                 Purpose::Code { .. } => {
                     free_beyond(32)?;
                     // Code and pools do not end by themselves, so they have to leave room for calls.
-                    let left = (capacity - capacity / 8).checked_sub(self.lasting.0[at].saturating_add(need));
+                    let for_calls = capacity / if resource == SystemResource::Descriptors { 32 } else { 8 };
+                    let for_first_loads = if is_first && need <= SMALL_CODE { 0 } else { capacity / 32 };
+                    let left = (capacity - for_calls - for_first_loads).checked_sub(self.lasting.0[at].saturating_add(need));
                     left.ok_or(full)?.saturating_mul(CODE_THRESHOLD)
                 }
                 Purpose::Pool => free_beyond(4).map(|_| capacity / 4)?,
@@ -125,6 +138,18 @@ impl Ledger {
             }
         }
         Ok(())
+    }
+
+    /// Whether it would fit if there were no instances.
+    pub(super) fn could_fit(&self, purpose: Purpose, need: Amount) -> bool {
+        let code = matches!(purpose, Purpose::Code { .. }).then(|| (purpose, self.held(purpose)));
+        Self { used: self.lasting, held: code.into_iter().collect(), ..*self }.check(purpose, need).is_ok()
+    }
+
+    /// Whether idle instances have to end for something that was refused. A tenant's burst does not end those of a tenant with less.
+    pub(super) fn gives_way(&self, idle: Purpose, wanted: Purpose, why: NoRoom) -> bool {
+        let [of_idle, of_wanted] = [idle, wanted].map(|purpose| self.held(purpose).of(why.resource));
+        of_idle > 0 && (of_idle >= of_wanted || !matches!(wanted, Purpose::Call { .. }))
     }
 
     /// Adds or subtracts an amount.
@@ -162,18 +187,18 @@ mod tests {
     #[test]
     fn budget_gives_a_tenant_most_and_keeps_room_for_its_inner_calls_and_for_others() {
         let mut ledger = ledger();
-        assert_eq!(fill(&mut ledger, call(0)), 4_800);
+        assert_eq!(fill(&mut ledger, call(0)), 5_647);
         assert_eq!(ledger.check(call(0), INSTANCE), Err(NoRoom { resource: SystemResource::Mappings, is_share: true }));
-        assert!(fill(&mut ledger, Purpose::Call { tenant: 0, depth: 1 }) > 500);
-        assert!(fill(&mut ledger, call(1)) > 500);
+        assert!(fill(&mut ledger, Purpose::Call { tenant: 0, depth: 1 }) > 150);
+        assert!(fill(&mut ledger, call(1)) > 150);
     }
 
     #[test]
     fn budget_has_room_for_a_first_call_after_many_greedy_tenants_and_for_stages_after_all() {
         let mut ledger = ledger();
-        assert!((0..200).all(|tenant| fill(&mut ledger, call(tenant)) > 0));
-        assert!((200..300).any(|tenant| fill(&mut ledger, call(tenant)) == 0));
-        assert_eq!(fill(&mut ledger, Purpose::Stage), 200);
+        assert!((0..100).all(|tenant| fill(&mut ledger, call(tenant)) > 0));
+        assert!((100..200).any(|tenant| fill(&mut ledger, call(tenant)) == 0));
+        assert_eq!(fill(&mut ledger, Purpose::Stage), 100);
         assert_eq!(ledger.used, ledger.capacity);
     }
 
@@ -190,6 +215,7 @@ mod tests {
         let mut ledger = ledger();
         assert_eq!([Purpose::Pool, Purpose::PooledCode].map(|purpose| fill(&mut ledger, purpose)), [1_600, 400]);
         (0..10).for_each(|tenant| _ = fill(&mut ledger, Purpose::Code { tenant: Some(tenant) }));
+        assert_eq!(ledger.check(Purpose::Code { tenant: Some(10) }, Amount::CODE), Ok(()));
         assert!(fill(&mut ledger, call(0)) > 200);
     }
 

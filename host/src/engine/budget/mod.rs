@@ -40,7 +40,7 @@ const RECENT: Duration = Duration::from_secs(1);
 const ASKED: usize = 256;
 
 pub(crate) struct ProcessBudget {
-    read_system: fn() -> Reading,
+    read_system: fn() -> Option<Reading>,
     state: Mutex<State>,
     has_waiters: AtomicBool,
     spare: WeakSet<dyn SpareInstances>,
@@ -77,9 +77,9 @@ pub(crate) struct Share {
 }
 
 impl ProcessBudget {
-    fn new(read_system: fn() -> Reading) -> Self {
+    fn new(read_system: fn() -> Option<Reading>) -> Self {
         let mut ledger = Ledger::default();
-        ledger.capacity = read_system().capacity(Amount::default());
+        ledger.capacity = read_system().unwrap_or_else(Reading::assumed).capacity(Amount::default());
         let state = State { ledger, read_at: Instant::now(), used_at_reading: Amount::default(), queues: BTreeMap::new() };
         Self { read_system, state: Mutex::new(state), has_waiters: AtomicBool::new(false), spare: WeakSet::default() }
     }
@@ -145,12 +145,14 @@ impl ProcessBudget {
     }
 
     fn make_room(&'static self, purpose: Purpose, need: Amount, why: NoRoom) -> Result<Share, NoRoom> {
-        // Instances do not count against a tenant's share of code. And the first call in a queue has searched already.
-        if matches!(purpose, Purpose::Code { .. }) && why.is_share || lock(&self.state).queues.contains_key(&purpose) {
+        let state = lock(&self.state);
+        // The first call in a queue has searched already.
+        if state.queues.contains_key(&purpose) || !state.ledger.could_fit(purpose, need) {
             return Err(why);
         }
+        drop(state);
         for spare in self.spare.members() {
-            let must_give_way = || lock(&self.state).gives_way(spare.purpose(), purpose);
+            let must_give_way = || lock(&self.state).ledger.gives_way(spare.purpose(), purpose, why);
             for _ in (0..ASKED).take_while(|_| must_give_way() && spare.give_way()) {
                 if let Ok(share) = self.try_draw(purpose, need) {
                     return Ok(share);
@@ -164,7 +166,7 @@ impl ProcessBudget {
         let before = state.ledger.used;
         (state.read_at, state.used_at_reading) = (Instant::now(), before);
         drop(state);
-        let reading = (self.read_system)();
+        let Some(reading) = (self.read_system)() else { return };
         let mut state = lock(&self.state);
         state.ledger.capacity = reading.capacity(before.combine(state.ledger.used, u64::min));
         metrics::report_capacity(state.ledger.capacity);
@@ -210,11 +212,6 @@ impl State {
         (self.ledger.used - self.used_at_reading) * STEP - self.ledger.capacity != Amount::default()
     }
 
-    /// A tenant's burst does not end the idle instances of those that have less.
-    fn gives_way(&self, idle: Purpose, wanted: Purpose) -> bool {
-        !matches!(wanted, Purpose::Call { .. }) || self.ledger.held(idle) >= self.ledger.held(wanted)
-    }
-
     /// The tenant that has the least comes first, and of its calls the innermost.
     fn next_waiter(&mut self) -> Option<(Purpose, Waiter)> {
         let Self { queues, ledger, .. } = self;
@@ -225,7 +222,7 @@ impl State {
         let fitting = queues
             .iter_mut()
             .filter(|(purpose, queue)| queue.front().is_some_and(|first| ledger.check(**purpose, first.need).is_ok()));
-        let (purpose, queue) = fitting.min_by_key(|(purpose, _)| (ledger.held(**purpose), Reverse(**purpose)))?;
+        let (purpose, queue) = fitting.min_by_key(|(purpose, _)| (ledger.held(**purpose).0, Reverse(**purpose)))?;
         Some((*purpose, queue.pop_front()?))
     }
 }
@@ -243,8 +240,10 @@ impl Share {
     /// Whether a call waits to which an idle instance with this share would have to give way.
     pub(crate) fn is_wanted(&self) -> bool {
         self.budget.has_waiters.load(Relaxed) && self.amount != Amount::default() && {
-            let state = lock(&self.budget.state);
-            state.queues.keys().any(|wanted| state.gives_way(self.purpose, *wanted))
+            let State { ledger, queues, .. } = &*lock(&self.budget.state);
+            let mut refusals =
+                queues.iter().filter_map(|(wanted, queue)| Some((*wanted, ledger.check(*wanted, queue.front()?.need).err()?)));
+            refusals.any(|(wanted, why)| ledger.gives_way(self.purpose, wanted, why))
         }
     }
 }
@@ -276,11 +275,11 @@ mod tests {
     use super::*;
 
     const INSTANCE: Amount = Amount([10, 0, 0]);
-    const LIMIT: Amount = Amount([8_000, 0, 0]);
+    const LIMIT: Amount = Amount([7_200, 0, 0]);
     const CALL: Purpose = Purpose::Call { tenant: 1, depth: 0 };
 
     fn budget() -> &'static ProcessBudget {
-        Box::leak(Box::new(ProcessBudget::new(|| Reading { limit: LIMIT, used: Amount::default() })))
+        Box::leak(Box::new(ProcessBudget::new(|| Some(Reading { limit: LIMIT, used: Amount::default() }))))
     }
 
     fn fill(budget: &'static ProcessBudget, purpose: Purpose) -> Vec<Share> {
@@ -326,6 +325,9 @@ mod tests {
         let budget = budget();
         let idle = Arc::new(Idle(Mutex::new(fill(budget, CALL))));
         budget.add_spare(&idle);
+        let before = lock(&idle.0).len();
+        assert!(budget.draw(Purpose::Code { tenant: Some(2) }, LIMIT).is_err());
+        assert_eq!(lock(&idle.0).len(), before, "they have ended for something that can never fit");
         let running = fill(budget, Purpose::Call { tenant: 2, depth: 0 });
         assert!(running.len().abs_diff(lock(&idle.0).len()) <= 2, "{}", running.len());
     }
@@ -333,11 +335,12 @@ mod tests {
     #[test]
     fn budget_leaves_the_reserve_also_if_the_service_has_grown() {
         static MAPPED: AtomicU64 = AtomicU64::new(0);
-        let budget: &ProcessBudget =
-            Box::leak(Box::new(ProcessBudget::new(|| Reading { limit: LIMIT, used: Amount([MAPPED.load(Relaxed), 0, 0]) })));
+        let budget: &ProcessBudget = Box::leak(Box::new(ProcessBudget::new(|| {
+            Some(Reading { limit: LIMIT, used: Amount([MAPPED.load(Relaxed), 0, 0]) })
+        })));
         MAPPED.store(5_000, Relaxed);
         let draw = || budget.draw(Purpose::Stage, INSTANCE).ok().inspect(|_| _ = MAPPED.fetch_add(10, Relaxed));
         let _running: Vec<_> = std::iter::from_fn(draw).collect();
-        assert_eq!(MAPPED.load(Relaxed), 7_000);
+        assert_eq!(MAPPED.load(Relaxed), 6_600);
     }
 }

@@ -1,12 +1,18 @@
 //! Reads what the system allows this process, and what the process uses.
 
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+
 use super::ledger::Amount;
 
 /// Linux's default.
 const MAPPINGS: u64 = 65_530;
 
+/// The usual size of an address space.
+const ADDRESSES: u64 = 1 << 47;
+
 /// The part of each limit that stays free for the service around the library: one in this many.
-const RESERVE: u64 = 8;
+const RESERVE: u64 = 12;
 
 /// The largest reserve of a small address space. A larger one would cost whole instances, and a service's heap is counted as it grows.
 const SMALL_ADDRESS_RESERVE: u64 = 256 << 20;
@@ -26,55 +32,48 @@ impl Reading {
         self.limit - Amount([mappings, addresses, descriptors]) - (self.used - drawn)
     }
 
-    #[cfg(target_os = "linux")]
-    pub(super) fn take() -> Self {
-        use std::fs;
-        use std::io::{BufRead as _, BufReader};
-
-        use rustix::process::{Resource, getrlimit};
-
+    /// `None` without `/proc`, and while the process has no free descriptor.
+    pub(super) fn take() -> Option<Self> {
         let number = |file: &str, label: &str| {
             fs::read_to_string(file).ok()?.split_once(label)?.1.split_whitespace().next()?.parse::<u64>().ok()
         };
-        let lines = |file| {
-            let mut file = BufReader::new(file);
-            std::iter::from_fn(|| file.skip_until(b'\n').ok().filter(|bytes| *bytes > 0)).count() as u64
-        };
-        let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
-        // Stacks are near the end of the addresses that a process can have.
-        let on_stack = 0_u8;
-        let addresses = ((&raw const on_stack).addr() as u64).checked_next_power_of_two().unwrap_or(u64::MAX);
-        // The stack of a new thread is lower if many addresses are in use.
-        let addresses = HIGHEST.fetch_max(addresses, std::sync::atomic::Ordering::Relaxed).max(addresses);
-        Self {
-            limit: Amount([
-                number("/proc/sys/vm/max_map_count", "").unwrap_or(MAPPINGS),
-                addresses.min(limit(Resource::As)),
-                limit(Resource::Nofile),
-            ]),
-            used: Amount([
-                fs::File::open("/proc/self/maps").map_or(0, lines),
-                number("/proc/self/status", "VmSize:").unwrap_or(0).saturating_mul(1 << 10),
-                fs::read_dir("/proc/self/fd").map_or(0, |open| open.count() as u64),
-            ]),
-        }
+        let mut maps = BufReader::new(fs::File::open("/proc/self/maps").ok()?);
+        let mappings = std::iter::from_fn(move || maps.skip_until(b'\n').ok().filter(|bytes| *bytes > 0)).count() as u64;
+        let addresses = number("/proc/self/status", "VmSize:")?.saturating_mul(1 << 10);
+        let descriptors = fs::read_dir("/proc/self/fd").ok()?.count() as u64;
+        // A sandbox can hide this file.
+        let limit = limits(number("/proc/sys/vm/max_map_count", "").unwrap_or(MAPPINGS));
+        Some(Self { limit, used: Amount([mappings, addresses, descriptors]) })
     }
 
-    #[cfg(not(target_os = "linux"))]
-    pub(super) fn take() -> Self {
-        Self { limit: Amount([MAPPINGS, 1 << 47, u64::MAX]), used: Amount::default() }
+    /// Stands in for a first reading that has failed.
+    pub(super) fn assumed() -> Self {
+        Self { limit: limits(MAPPINGS), used: Amount::default() }
     }
 }
 
-/// The size of the address space, as far as it was seen.
 #[cfg(target_os = "linux")]
-static HIGHEST: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+fn limits(mappings: u64) -> Amount {
+    use rustix::process::{Resource, getrlimit};
+
+    // The program's name is on the first stack, which is at the end of the addresses that a process can have.
+    // SAFETY: `getauxval` has no preconditions, and its result is used only as a number.
+    let name: u64 = unsafe { libc::getauxval(libc::AT_EXECFN) } as _;
+    let addresses = name.checked_next_power_of_two().filter(|end| *end >= 1 << 38);
+    let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
+    Amount([mappings, limit(Resource::As).min(addresses.unwrap_or(ADDRESSES)), limit(Resource::Nofile)])
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limits(mappings: u64) -> Amount {
+    Amount([mappings, ADDRESSES, u64::MAX])
+}
 
 /// Whether writable memory counts against a limit before it is used. The tables of a pool would then take gigabytes from the service.
 #[cfg(target_os = "linux")]
 pub(crate) fn counts_unused_memory() -> bool {
     rustix::process::getrlimit(rustix::process::Resource::Data).current.is_some()
-        || std::fs::read_to_string("/proc/sys/vm/overcommit_memory").is_ok_and(|mode| mode.trim() == "2")
+        || fs::read_to_string("/proc/sys/vm/overcommit_memory").is_ok_and(|mode| mode.trim() == "2")
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -119,10 +119,10 @@ impl Instance {
     }
 }
 
-/// Whether the system has refused address space or a file.
+/// Whether the system has refused address space or a file, or the pool a slot.
 fn is_shortage(why: &wasmtime::Error) -> bool {
     // The crates that make the system calls have different types of errors, which all print their number so.
-    why.root_cause().to_string().contains("(os error ")
+    why.is::<wasmtime::PoolConcurrencyLimitError>() || why.root_cause().to_string().contains("(os error ")
 }
 
 /// Has handlers of WASI 0.2 see the scheme of their request, which wasmtime always gives as `http`.

@@ -299,10 +299,10 @@ impl HttpGuest {
     /// `rest` is how long the handler can go on after its response.
     async fn start(&self, exchange: Exchange, turn: Permit, rest: Duration) -> Result<Handler, GuestError> {
         let Shared { loaded, settings, pool, is_inline, .. } = &*self.0;
-        let tenant_turn = loaded.admit(settings).await?;
+        let mut tenant_turn = loaded.admit(settings).await?;
         let (instance, ticket) = match pool.begin_call(loaded, tenant_turn.reuse) {
             (Some(instance), ticket) => (instance, ticket),
-            (None, ticket) => (Box::pin(self.new_instance(&tenant_turn)).await?, ticket),
+            (None, ticket) => (Box::pin(self.new_instance(&mut tenant_turn)).await?, ticket),
         };
         let shared = Arc::clone(&self.0);
         let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
@@ -318,7 +318,7 @@ impl HttpGuest {
         Ok(handler)
     }
 
-    async fn new_instance(&self, turn: &Turn) -> Result<Box<Instance>, GuestError> {
+    async fn new_instance(&self, turn: &mut Turn) -> Result<Box<Instance>, GuestError> {
         let Shared { loaded, builds, settings, .. } = &*self.0;
         let (build, prepared) = builds.prepare(loaded, turn, settings.clone(), false).await?;
         Ok(Instance::new(prepared, build))
@@ -328,6 +328,10 @@ impl HttpGuest {
 /// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for this time.
 async fn in_time<T>(time: Duration, progress: &Progress, head: impl Future<Output = T>) -> Result<T, Elapsed> {
     let (mut head, mut since) = (pin!(head), Instant::now());
+    // A handler that waits for nothing needs no timer.
+    if let Poll::Ready(head) = std::future::poll_fn(|cx| Poll::Ready(head.as_mut().poll(cx))).await {
+        return Ok(head);
+    }
     loop {
         match (timeout_at(after(since, time), &mut head).await, progress.read_at()) {
             (Err(_), Some(read)) if read > since => since = read,

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select_all};
 use futures_util::task::AtomicWaker;
-use tokio::sync::oneshot::{self, Receiver};
-use tokio::time::{sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::sync::oneshot::Receiver;
+use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Tenant;
@@ -19,8 +18,7 @@ use crate::account::{Account, Holding};
 use crate::engine::MemoryPool;
 use crate::runtime::call::{Call, OccupiedTurn};
 use crate::runtime::call_meter::Meters;
-use crate::runtime::compute_threads::at_home;
-use crate::runtime::deadline::Deadline;
+use crate::runtime::deadline::{Deadline, wait_on_task};
 use crate::runtime::loaded::Loaded;
 use crate::runtime::{CallMeter, GuestError, GuestRun};
 
@@ -38,7 +36,7 @@ pub(in crate::runtime) struct Turn {
     pub(in crate::runtime) fits_pool: bool,
     /// Each takes a descriptor in each instance.
     pub(in crate::runtime) directories: u64,
-    _occupied: Option<Arc<OccupiedTurn>>,
+    pub(in crate::runtime) occupied: Option<Arc<OccupiedTurn>>,
     /// Lets a removal wait for code that may have no turn of its own.
     _token: Option<TaskTrackerToken>,
 }
@@ -57,11 +55,10 @@ impl Loaded {
     ) -> Result<Turn, GuestError> {
         let (account, turns, guest, outer) = (self.account(), &self.tenant.state.calls, &*self.name, Call::current());
         self.check_depth(outer.as_deref())?;
-        let permit = match (take_turn(turns, outer.as_deref(), is_holder), &outer) {
-            (Ok(permit), _) => permit,
+        let permit = match take_turn(turns, outer.as_deref(), is_holder) {
+            Ok(permit) => permit,
             // Boxed, so that calls that need not wait stay small.
-            (Err(places), None) => Box::pin(self.wait_for_turn(places, None)).await?,
-            (Err(places), Some(outer)) => Box::pin(self.wait_on_task(places, outer)).await?,
+            Err(places) => Box::pin(self.queue_for_turn(run, places, outer.clone())).await?,
         };
         let token = outer.as_ref().map(|_| turns.token());
         // A shutdown lets running calls finish, and they need their inner calls for that.
@@ -105,26 +102,27 @@ impl Loaded {
             reuse: policy.reuse,
             fits_pool: MemoryPool::allows(limits.memory, limits.table),
             directories: policy.grant.directories.len() as u64,
-            _occupied: occupied,
+            occupied,
             _token: None,
         }
     }
 
-    /// A guest's imports are not polled while it computes or pauses. Their places in the queue would then keep the turns that they get.
-    async fn wait_on_task(&self, places: Vec<Receiver<Permit>>, outer: &Arc<Call>) -> Result<Permit, GuestError> {
-        let (answer, (answered, is_answered)) = (Arc::new(Mutex::new(None)), oneshot::channel());
-        let (this, outer, theirs) = (self.clone(), Arc::clone(outer), Arc::clone(&answer));
-        let waiting = async move {
-            let turn = this.wait_for_turn(places, Some(&outer)).await;
-            *theirs.lock().unwrap_or_else(PoisonError::into_inner) = Some(turn);
-            let _ = answered.send(());
-            sleep(COLLECTING).await;
-            theirs.lock().unwrap_or_else(PoisonError::into_inner).take_if(|turn| turn.is_ok());
-        };
-        let _task = AbortOnDropHandle::new(at_home(|| tokio::spawn(waiting)));
-        let _ = is_answered.await;
-        let answer = answer.lock().unwrap_or_else(PoisonError::into_inner).take();
-        answer.unwrap_or_else(|| Err(self.without_turn()))
+    /// A call that is not polled keeps its turn only until its deadline. A guest's imports are not polled while it computes or pauses,
+    /// so an inner call has less time.
+    async fn queue_for_turn(
+        &self,
+        run: &GuestRun,
+        places: Vec<Receiver<Permit>>,
+        outer: Option<Arc<Call>>,
+    ) -> Result<Permit, GuestError> {
+        let deadline = run.former_limits_over(&self.tenant.current_policy()).deadline.filter(|_| outer.is_none());
+        let Some(kept) = deadline.or(outer.as_ref().map(|_| COLLECTING)) else { return self.wait_for_turn(places, None).await };
+        let this = self.clone();
+        let turn =
+            wait_on_task(async move { this.wait_for_turn(places, outer.as_deref()).await }, move || Deadline::after(kept).at);
+        turn.await.unwrap_or_else(|| {
+            Err(deadline.map_or_else(|| self.without_turn(), |limit| Deadline::after(limit).error(&self.name)))
+        })
     }
 
     fn without_turn(&self) -> GuestError {

@@ -30,7 +30,7 @@ pub struct StageEngineOptions {
     /// Where compiled code is kept between starts. In the user's cache directory by default.
     pub code_cache: CodeCache,
     /// The number of instances, of all [fresh](StageLimits::fresh) stages together, for which address space is reserved. They start
-    /// several times as fast as further ones. Each reservation takes some 4 GiB of addresses, and keeps up to 1 MiB of memory
+    /// several times as fast as further ones. Each reservation takes some 8 GiB of addresses, and keeps up to 1 MiB of memory
     /// after its use. 256 by default, 0 for none.
     pub reserved: u32,
 }

@@ -4,12 +4,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bellwether::guest::Grant;
-use bellwether::runtime::{CallLimits, CallMeter};
+use bellwether::runtime::{CallLimits, CallMeter, TenantQuotas};
 use bellwether::{GuestError, GuestPolicy, GuestRun, Runtime};
 use bellwether_tests::Server;
 use tokio::time::timeout;
 
-use super::harness::{KINDS, Kind, Script, build, call_instance, is_held, runtime, until, until_held, wasm};
+use super::harness::{DAY, KINDS, Kind, Script, build, call_instance, is_held, runtime, until, until_held, wasm};
 use crate::fixtures::granted;
 
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -36,6 +36,18 @@ async fn deadline_ends_a_call_that_nobody_polls() {
         until(tenant.id(), async || !is_held(&runtime, &tenant, "job").await && tenant.usage().memory == 0).await;
         assert!(matches!(call.await, Err(GuestError::Deadline { deadline: DEADLINE, .. })));
     }
+}
+
+#[tokio::test]
+async fn deadline_frees_the_turn_of_a_waiting_call_that_nobody_polls() {
+    let (runtime, quotas) = (runtime().await, TenantQuotas::default().calls(1).wait(DAY));
+    let (tenant, guest) = Kind::Plugin.add(&runtime, "shop", with_deadline().tenant_quotas(quotas)).await;
+    let (first, mut unpolled) = (guest.spawn("hold job; sleep"), pin!(guest.call("nothing")));
+    until_held(&runtime, &tenant, "job").await;
+    assert!(futures_util::poll!(&mut unpolled).is_pending());
+    first.abort();
+    guest.answers("nothing", "ok").await;
+    assert!(matches!(unpolled.await, Err(GuestError::Deadline { .. })));
 }
 
 #[tokio::test]
