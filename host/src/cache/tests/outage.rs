@@ -78,9 +78,14 @@ async fn computation_from_before_an_outage_stays_the_only_one() {
         store.go(true);
         compute(&cache, &computed, 8).await
     };
-    // One of these callers is waiting for the other when the store goes away.
+    // The second caller waits in the store. It learns of the outage within a second, and the computation has to outlast that.
+    let first = cache.get_or_try_insert_with("a", || async {
+        computed.fetch_add(1, Ordering::Relaxed);
+        sleep(SECOND * 3 / 2).await;
+        Ok::<u8, Infallible>(7)
+    });
     let began = Instant::now();
-    let values = tokio::join!(compute(&cache, &computed, 7), compute(&cache, &computed, 7), late);
+    let values = tokio::join!(first, compute(&cache, &computed, 7), late);
     assert_eq!(values, (Ok(7), Ok(7), Ok(7)));
     assert_eq!(computed.load(Ordering::Relaxed), 1);
     assert!(began.elapsed() < 2 * SECOND, "{:?}", began.elapsed());
