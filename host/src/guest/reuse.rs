@@ -32,7 +32,8 @@ impl BellwetherCtxView<'_> {
     /// Resets what is counted for each call.
     pub(crate) fn reset_counts(&mut self) {
         let open_names = self.table.iter_mut().flat_map(|resource| {
-            let of_lock = resource.downcast_ref::<Entry<AnyLock>>().map(|lock| lock.native().names());
+            let of_pair = resource.downcast_ref::<Entry<ReadWriteLock>>().map(|pair| &*pair.native().read);
+            let of_lock = resource.downcast_ref::<Entry<AnyLock>>().map(Entry::native).or(of_pair).map(AnyLock::names);
             let of_guard = resource.downcast_ref::<Entry<AnyGuard>>().map(|guard| guard.native().names());
             of_lock.into_iter().flatten().chain(of_guard.into_iter().flatten())
         });

@@ -172,7 +172,7 @@ async fn try_start<E: Exports>(loaded: &Loaded, run: GuestRun, build: &Arc<Build
     // One at a time, so that a tenant's uploads cannot take all room for instances. A load inside a call may be inside such a start.
     let _one = if Call::is_running_here() { None } else { Some(loaded.tenant.state.loading.trial_start.lock().await) };
     loaded.account().check_processor_time().map_err(|quota| Failure::Untried(GuestError::quota(&loaded.name, quota)))?;
-    let deadline = run.former_limits_over(&loaded.tenant.current_policy()).deadline;
+    let deadline = loaded.deadline(&run);
     let mut turn = loaded.trial_turn(&run, deadline.map(CallMeter::with_processor_time).as_ref()).map_err(Failure::Tried)?;
     turn.deadline = Some(Deadline::after(deadline.map_or(LONGEST_START, |deadline| deadline.max(PATIENCE))));
     let mut prepared = loaded.prepare(&mut turn, run, &build.code, None).await.map_err(|why| match why {

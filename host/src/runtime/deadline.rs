@@ -63,10 +63,10 @@ pub(super) async fn until<R: Send + 'static>(
 /// Waits in a queue for a caller that may stop polling. The caller would keep what it gets there, such as a turn.
 ///
 /// `None` if the caller has not collected that by the time that `kept_until` gives at the end of the wait.
-pub(super) async fn wait_on_task<T: Send + 'static>(
-    wait: impl Future<Output = Result<T, GuestError>> + Send + 'static,
+pub(super) async fn wait_on_task<T: Send + 'static, E: Send + 'static>(
+    wait: impl Future<Output = Result<T, E>> + Send + 'static,
     kept_until: impl FnOnce() -> Instant + Send + 'static,
-) -> Option<Result<T, GuestError>> {
+) -> Option<Result<T, E>> {
     let (answer, (answered, is_answered)) = (Arc::new(Mutex::new(None)), oneshot::channel());
     let theirs = Arc::clone(&answer);
     let waiting = async move {

@@ -144,41 +144,43 @@ impl Loaded {
         code: &Arc<GuestCode>,
         places: Option<Places>,
     ) -> Result<Prepared, GuestError> {
-        let slot = self.tenant.runtime.slots.take().await.ok_or_else(|| GuestError::Start {
-            guest: self.name.to_string(),
-            why: "all reserved instances are in use: raise `reserve_instances`, or limit the `calls` and `memory` of tenants"
-                .to_owned(),
-        })?;
         let purpose = Purpose::Call { tenant: self.account().number, depth: turn.call.depth() as u64 - 1 };
         let need = need(turn, places.is_none().then_some(code));
-        let (share, (slot, places)) = match BUDGET.try_draw(purpose, need) {
-            Ok(share) => (share, (slot, places)),
+        let free = self.tenant.runtime.slots.try_take().and_then(|slot| Some((slot, BUDGET.try_draw(purpose, need).ok()?)));
+        let admission = match free {
+            Some((slot, share)) => Admission { places, share, _slot: slot },
             // Boxed, so that calls that need not wait stay small.
-            Err(_) => Box::pin(self.wait_for_room(turn, purpose, need, (slot, places))).await?,
+            None => Box::pin(self.wait_for_room(turn, purpose, need, places)).await?,
         };
-        self.prepare_in(Admission { places, share, _slot: slot }, run, code)
+        self.prepare_in(admission, run, code)
     }
 
-    /// The deadline frees the turn and what else is `held`, also if nobody polls the call.
-    async fn wait_for_room<H: Send + 'static>(
+    /// The deadline frees the turn and the room, also if nobody polls the call.
+    async fn wait_for_room(
         &self,
         turn: &mut Turn,
         purpose: Purpose,
         need: Amount,
-        held: H,
-    ) -> Result<(Share, H), GuestError> {
+        places: Option<Places>,
+    ) -> Result<Admission, GuestError> {
         let (this, occupied, end) = (self.clone(), turn.occupied.take(), after(Instant::now(), self.account().quotas().wait));
         let end = turn.deadline.map_or(end, |deadline| deadline.at.min(end));
         let wait = async move {
+            let slot = this.tenant.runtime.slots.take().await.ok_or_else(|| GuestError::Start {
+                guest: this.name.to_string(),
+                why: "all reserved instances are in use: raise `reserve_instances`, or limit the `calls` and `memory` of tenants"
+                    .to_owned(),
+            })?;
             let share = this.account().while_open(BUDGET.wait(purpose, need, end)).await.map_err(|why| this.closed(why))?;
-            Ok((share.map_err(|why| GuestError::NoRoom { guest: this.name.to_string(), why })?, held, occupied))
+            let share = share.map_err(|why| GuestError::NoRoom { guest: this.name.to_string(), why })?;
+            Ok::<_, GuestError>((Admission { places, share, _slot: slot }, occupied))
         };
-        let (share, held, occupied) = match turn.deadline {
+        let (admission, occupied) = match turn.deadline {
             Some(deadline) => wait_on_task(wait, move || deadline.at).await.ok_or_else(|| deadline.error(&self.name))??,
             None => wait.await?,
         };
         turn.occupied = occupied;
-        Ok((share, held))
+        Ok(admission)
     }
 
     /// Room for a start in advance, if there is plenty.

@@ -117,7 +117,7 @@ impl GuestState {
         Ok(())
     }
 
-    /// Gives a started instance the whole of its present limits for its next call. It keeps its locks and its data.
+    /// Begins the counts of a started instance again, for its next call. It keeps its locks and its data.
     pub(super) fn renew_limits(store: &mut Store<Host>) {
         let state = Self::of(store.data());
         let CallLimits { output, call_bytes, .. } = state.meter.current_limits();

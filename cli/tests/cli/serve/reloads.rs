@@ -227,7 +227,7 @@ fn reload_names_the_settings_that_need_a_restart() {
     for _ in 0..2 {
         let notes = server.reload(&edited);
         assert!(notes.contains("need a restart: caches.pages.expire, http.listen, store.url\n"), "{notes}");
-        assert!(!notes.contains("secret") && metric(server.metrics, "bellwether_config_restart_needed") == 4);
+        assert!(!notes.contains("secret") && metric(server.metrics, "bellwether_config_restart_needed") == 3);
     }
     assert_eq!(server.get("b", "/count/a"), "1");
     assert!(!server.reload(&guest("b", "")).contains("restart"));

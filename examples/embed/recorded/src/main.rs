@@ -17,6 +17,7 @@ mod recorded;
 #[cfg(test)]
 mod tests;
 
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,15 +32,19 @@ use recorded::{Holder, Record, Recorded};
 const PREFIX: &str = "example-recorded:";
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn main() -> anyhow::Result<ExitCode> {
+    if let Some(done) = bellwether::runtime::compiler_process() {
+        return Ok(done); // this process has compiled a component for the service, within limits
+    }
     let address = std::env::var("BELLWETHER_STORE").unwrap_or_else(|_| "memory:".to_owned());
     let store = StoreBuilder::new(&address).open().await?;
     let args: Vec<String> = std::env::args().skip(1).collect();
     match args.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
-        ["run", guest, args @ ..] => run(store, guest, args).await,
-        ["who", lock] => who(store, lock).await,
+        ["run", guest, args @ ..] => run(store, guest, args).await?,
+        ["who", lock] => who(store, lock).await?,
         _ => bail!("usage: `run GUEST.wasm ARGS` or `who LOCK`"),
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Runs a guest whose locks can be recorded.

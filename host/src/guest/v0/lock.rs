@@ -18,7 +18,7 @@ use crate::lock::contract::{AnyGuard, AnyLock};
 /// Both targets of a read-write lock. They count as one resource.
 #[derive(Debug)]
 pub(in crate::guest) struct ReadWriteLock {
-    read: Arc<AnyLock>,
+    pub(in crate::guest) read: Arc<AnyLock>,
     write: Arc<AnyLock>,
 }
 

@@ -43,6 +43,7 @@ use wasmtime_wasi_http::{p2, p3};
 
 use super::builds::{Builds, Exports};
 use super::call::Call;
+use super::deadline::{Deadline, wait_on_task};
 use super::error::GuestError;
 use super::loaded::Loaded;
 use super::policy::GuestPolicy;
@@ -288,9 +289,12 @@ impl HttpGuest {
         let turn = match self.0.turns.take_within(concurrency, if Call::is_running_here() { Rank::Needed } else { Rank::Outer }) {
             Ok(turn) => return Ok(turn),
             // Boxed, so that requests that need not wait stay small.
-            Err(place) => Box::pin(timeout(wait, place)).await,
+            Err(place) => match self.0.loaded.deadline(&self.0.settings) {
+                Some(limit) => Box::pin(wait_on_task(timeout(wait, place), move || Deadline::after(limit).at)).await,
+                None => Some(Box::pin(timeout(wait, place)).await),
+            },
         };
-        turn.ok().and_then(Result::ok).ok_or_else(|| {
+        turn.and_then(Result::ok).and_then(Result::ok).ok_or_else(|| {
             let why = format!("{concurrency} requests are being handled, which is the limit");
             Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)
         })
@@ -305,12 +309,12 @@ impl HttpGuest {
             (None, ticket) => (Box::pin(self.new_instance(&mut tenant_turn)).await?, ticket),
         };
         let shared = Arc::clone(&self.0);
-        let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
-        let shared = Arc::clone(&self.0);
-        let work = async move {
+        let serving = Box::pin(async move {
             let _turn = turn;
-            shared.loaded.run(tenant_turn, serving).await
-        };
+            instance.serve(exchange, ticket, &shared.loaded).await
+        });
+        let shared = Arc::clone(&self.0);
+        let work = async move { shared.loaded.run(tenant_turn, serving).await };
         let mut handler = Handler::inline(work, rest);
         if !is_inline {
             handler.detach();

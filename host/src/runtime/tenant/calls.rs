@@ -83,6 +83,11 @@ impl Loaded {
         Ok(Turn { _token: Some(self.account().cleanup_token()), ..self.turn(run, outer, None, Meters::default().and(meter)) })
     }
 
+    /// The time limit that a call would get now.
+    pub(in crate::runtime) fn deadline(&self, run: &GuestRun) -> Option<Duration> {
+        run.former_limits_over(&self.tenant.current_policy()).deadline
+    }
+
     fn check_depth(&self, outer: Option<&Call>) -> Result<(), GuestError> {
         if outer.is_some_and(|outer| outer.depth() > MAX_DEPTH) {
             return Err(GuestError::TooDeep { guest: self.name.to_string(), max: MAX_DEPTH });
@@ -115,7 +120,7 @@ impl Loaded {
         places: Vec<Receiver<Permit>>,
         outer: Option<Arc<Call>>,
     ) -> Result<Permit, GuestError> {
-        let deadline = run.former_limits_over(&self.tenant.current_policy()).deadline.filter(|_| outer.is_none());
+        let deadline = self.deadline(run).filter(|_| outer.is_none());
         let Some(kept) = deadline.or(outer.as_ref().map(|_| COLLECTING)) else { return self.wait_for_turn(places, None).await };
         let this = self.clone();
         let turn =

@@ -15,7 +15,7 @@ use crate::fixtures::granted;
 const DEADLINE: Duration = Duration::from_secs(2);
 
 fn with_deadline() -> GuestPolicy {
-    granted().call_limits(CallLimits::default().deadline(DEADLINE))
+    granted().call_limits(CallLimits::default().deadline(DEADLINE).http_concurrency(1))
 }
 
 #[tokio::test]
@@ -26,14 +26,16 @@ async fn deadline_ends_a_call_that_nobody_polls() {
         KINDS.into_iter().flat_map(|kind| [("waits", "sleep"), ("computes", "repeat nothing")].map(|it| (kind, it)))
     {
         let (tenant, guest) = kind.add(&runtime, name, with_deadline()).await;
-        let mut call = Box::pin(async move { guest.call(&format!("hold job; {rest}")).await });
+        let theirs = guest.clone();
+        let mut call = Box::pin(async move { theirs.call(&format!("hold job; {rest}")).await });
         while !is_held(&runtime, &tenant, "job").await {
             assert!(timeout(DEADLINE / 20, &mut call).await.is_err());
         }
-        calls.push((tenant, call));
+        calls.push((tenant, guest, call));
     }
-    for (tenant, call) in calls {
+    for (tenant, guest, call) in calls {
         until(tenant.id(), async || !is_held(&runtime, &tenant, "job").await && tenant.usage().memory == 0).await;
+        guest.answers("nothing", "ok").await;
         assert!(matches!(call.await, Err(GuestError::Deadline { deadline: DEADLINE, .. })));
     }
 }
