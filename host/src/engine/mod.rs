@@ -35,7 +35,7 @@ pub(crate) use threads::check_for_thread;
 pub use trial::{CompileLimits, compiler_process};
 pub(crate) use trial::{compile_within, needs_trial};
 
-/// Whether wasmtime refused to copy so many bytes out of an instance. It has no public type for this error.
+/// Whether wasmtime refused a copy out of an instance as too large. It has no public type for this error.
 pub(crate) fn out_of_hostcall_fuel(error: &wasmtime::Error) -> bool {
     error.root_cause().to_string().contains("fuel allocated for hostcalls has been exhausted")
 }

@@ -63,7 +63,7 @@ impl<T: MachineCode> Part<T> {
     pub(super) fn load(engine: &Engine, cache: Option<&OpenCodeCache>, wasm: &[u8], digest: ComponentDigest) -> Result<Self> {
         let file = cache.map(|cache| cache.file_for(engine, digest));
         // SAFETY: `read` passes only bytes whose SHA-256 is the one that `write` below has recorded for this source and these settings.
-        // They are in memory by then, so a later change of the file has no effect. Whoever can write to the directory is trusted, as
+        // They are in memory by then, so a later change of the file has no effect. The writers of the directory are trusted, as
         // `CodeCache` documents.
         let cached = file.as_ref().and_then(|file| file.read(|bytes| unsafe { T::from_bytes(engine, bytes) }));
         let compile = || T::compile(engine, wasm).inspect(|code| file.iter().for_each(|file| file.write(code.to_bytes())));

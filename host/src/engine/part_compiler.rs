@@ -7,7 +7,7 @@ use wasmtime::{Engine, Module};
 
 use super::compiled::CompiledComponent;
 use super::part::{MachineCode, Part};
-use super::shared_code::{CodeDigest, SharedCode, digest};
+use super::shared_code::{CodeDigest, SharedCode};
 use super::split::{ImportedModule, Needs, Split, Splitting, split};
 use super::{Footprint, OpenCodeCache, Target};
 use crate::component_info::ComponentDigest;
@@ -101,15 +101,18 @@ pub(super) fn try_out<T>(
     in_use: &[CodeDigest],
     turn: impl Fn(&CodeDigest) -> T,
 ) -> wasmtime::Result<()> {
-    let turn_if_new = |part: &[u8]| Some(digest(part)).filter(|digest| !in_use.contains(digest)).map(|digest| turn(&digest));
+    let turn_if_new = |part: &[u8]| {
+        let digest = ComponentDigest::of(part);
+        (!in_use.contains(digest.as_bytes())).then(|| (digest, turn(digest.as_bytes())))
+    };
     let in_parts = in_parts(&compiler.engine, wasm, splitting, |split| {
-        if let Some(_turn) = turn_if_new(&split.rest) {
-            compiler.load::<Component>(&split.rest, ComponentDigest::of(&split.rest))?;
+        if let Some((digest, _turn)) = turn_if_new(&split.rest) {
+            compiler.load::<Component>(&split.rest, digest)?;
         }
         for module in &split.modules {
             match module {
                 ImportedModule::Code(code) => {
-                    turn_if_new(code).map(|_turn| compiler.load::<Module>(code, ComponentDigest::of(code))).transpose()?
+                    turn_if_new(code).map(|(digest, _turn)| compiler.load::<Module>(code, digest)).transpose()?
                 }
                 ImportedModule::Data(data) => Some(compiler.load::<Module>(data, ComponentDigest::of(data))?),
             };

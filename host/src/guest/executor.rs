@@ -44,7 +44,7 @@ pub(super) async fn perform_boxed<A: Send + 'static>(
     Ok(answer?)
 }
 
-/// Why a detached call has no answer.
+/// Why a call has no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 enum CallAborted {
     /// The call panicked.
@@ -59,7 +59,7 @@ enum CallAborted {
 /// result also drops the work. Box a large future before: it is moved several times.
 ///
 /// # Errors
-/// If the work panicked on that task, or its tokio runtime has ended.
+/// If the work panicked after its first poll, or the task's tokio runtime has ended.
 async fn run_call<F>(executor: &CallExecutor, mut work: F) -> Result<F::Output, CallAborted>
 where
     F: Future<Output: Send> + Send + Unpin + 'static,

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use futures_util::future::poll_immediate;
 use futures_util::task::AtomicWaker;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -53,7 +54,7 @@ pub(super) async fn until<R: Send + 'static>(
 ) -> Result<R, GuestError> {
     let Some(deadline) = deadline else { return run.await };
     // Most short calls never wait, and need no timer.
-    if let Poll::Ready(end) = poll_fn(|cx| Poll::Ready(Pin::new(&mut run).poll(cx))).await {
+    if let Some(end) = poll_immediate(&mut run).await {
         return end;
     }
     let end = Box::pin(with_timer(run, deadline, is_measured)).await;

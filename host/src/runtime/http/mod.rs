@@ -332,10 +332,6 @@ impl HttpGuest {
 /// Waits for the beginning of a response, until the handler has neither given it nor read a part of its request for this time.
 async fn in_time<T>(time: Duration, progress: &Progress, head: impl Future<Output = T>) -> Result<T, Elapsed> {
     let (mut head, mut since) = (pin!(head), Instant::now());
-    // A handler that waits for nothing needs no timer.
-    if let Poll::Ready(head) = std::future::poll_fn(|cx| Poll::Ready(head.as_mut().poll(cx))).await {
-        return Ok(head);
-    }
     loop {
         match (timeout_at(after(since, time), &mut head).await, progress.read_at()) {
             (Err(_), Some(read)) if read > since => since = read,

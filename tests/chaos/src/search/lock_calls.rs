@@ -24,7 +24,7 @@ const LONG: Duration = Duration::from_mins(2);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LockCall {
     Try,
-    /// Tries so many locks at once that their requests share a script.
+    /// Tries many locks at once, so that their requests share a script.
     TryMany,
     Wait,
     /// Waits for long enough to get a place in the queue.
