@@ -9,7 +9,7 @@ import pytest
 
 from bellwether_guest import testing
 
-pytest.register_assert_rewrite("cases")
+pytest.register_assert_rewrite("cases", "update_cases")
 
 # The same examples in each run, and no time limit on a busy machine.
 hypothesis.settings.register_profile("seeded", derandomize=True, database=None, deadline=None, suppress_health_check=list(hypothesis.HealthCheck))

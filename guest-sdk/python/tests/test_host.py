@@ -15,13 +15,14 @@ from urllib.parse import quote
 
 import pytest
 from cases import CASES
+from update_cases import UPDATE_CASES
 
 BELLWETHER = os.environ.get("BELLWETHER", "")
 GUEST = Path(__file__).with_name("guest")
 SDK = Path(__file__).parents[1]
 ROOT = SDK.parents[1]
 # The versions that a world can include, and their files.
-CONTRACTS = {"1.0.0": "wit/sync", "0.2.1": "wit/previous/0.2.1/sync"}
+CONTRACTS = {"1.1.0": "wit/sync", "1.0.0": "wit/previous/1.0.0/sync", "0.2.1": "wit/previous/0.2.1/sync"}
 
 pytestmark = pytest.mark.skipif(not BELLWETHER, reason="set BELLWETHER to the path of the program")
 
@@ -82,13 +83,13 @@ def redis(tmp_path_factory):
 
 def create_project(folder, contract):
     def read(world):
-        return world.read_text().replace("imports@1.0.0", f"imports@{contract}").replace("{{wasi}}", "0.2.0")
+        return world.read_text().replace("imports@1.1.0", f"imports@{contract}").replace("{{wasi}}", "0.2.0")
 
     shutil.copytree(GUEST, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.wit", "__pycache__"))
     shutil.copytree(ROOT / CONTRACTS[contract], folder / "wit/deps/sync")
     world = read(GUEST / "world.wit")
     # The worlds of released programs have neither settings nor outgoing requests.
-    (folder / "wit/world.wit").write_text(world if contract == "1.0.0" else re.sub(r" *import wasi:.*\n", "", world))
+    (folder / "wit/world.wit").write_text(world if contract != "0.2.1" else re.sub(r" *import wasi:.*\n", "", world))
     for template in ("config.wit", "http.wit"):
         (folder / "wit" / template).write_text(read(ROOT / "cli/templates/wit/http" / template))
     # Its packages of WASI become a part of this one.
@@ -104,7 +105,7 @@ def build(folder):
 @pytest.fixture(scope="module")
 def new_component(tmp_path_factory):
     folder = tmp_path_factory.mktemp("new")
-    create_project(folder, "1.0.0")
+    create_project(folder, "1.1.0")
     files = {
         ".env": "",
         ".gitignore": "*.css\n*.csv\n",
@@ -162,6 +163,33 @@ def test_case(component, redis, case):
 def test_case_with_a_setting_of_the_platform(component, redis, tmp_path, case, setting):
     (tmp_path / "config.toml").write_text(f'version = 1\n[guest]\ncaches = ["*"]\n[cache]\n{setting}\n')
     status, errors = run(component, redis, case, ["--config", tmp_path / "config.toml"])
+    assert status == 0, errors
+
+
+@pytest.mark.parametrize("case", [*UPDATE_CASES, "damaged_entry_is_not_updated"])
+def test_update_case(new_component, redis, case):
+    status, errors = run(new_component, redis, case)
+    assert status == 0, errors
+
+
+def test_updates_of_several_processes_all_count(new_component, redis):
+    guests = [start(new_component, redis, "racing_updates") for _ in range(3)]
+    assert [guest.stdout.readline() for guest in guests] == ["ready\n"] * 3
+    for guest in guests:
+        print(file=guest.stdin, flush=True)
+    assert sorted(int(count) for guest in guests for count in guest.communicate()[0].split()) == list(range(1, 301))
+
+
+def test_world_of_0_2_refuses_only_the_calls_of_1_1(released_component, redis):
+    status, errors = run(released_component, redis, "earlier_world_refuses_only_the_calls_of_1_1")
+    assert status == 0, errors
+
+
+def test_world_of_1_0_refuses_only_the_calls_of_1_1(redis, tmp_path):
+    create_project(tmp_path, "1.0.0")
+    built = build(tmp_path)
+    assert built.returncode == 0, built.stderr
+    status, errors = run(tmp_path / "tests.wasm", redis, "earlier_world_refuses_only_the_calls_of_1_1")
     assert status == 0, errors
 
 

@@ -5,13 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 from cases import CASES, cache, door
+from update_cases import UPDATE_CASES
 
-from bellwether_guest import InvalidError, NotHeldError, lock, testing
+from bellwether_guest import Decision, Guard, InvalidError, NotHeldError, Rate, RateLimiter, UnavailableError, lock, testing
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize("name", CASES | UPDATE_CASES)
 def test_case(name):
-    CASES[name](SimpleNamespace(pause=testing.advance, outage=testing.outage))
+    (CASES | UPDATE_CASES)[name](SimpleNamespace(pause=testing.advance, outage=testing.outage))
 
 
 def test_reset_removes_entries_and_locks():
@@ -100,3 +101,35 @@ def test_computed_value_never_changes_its_class():
         assert cache.get_or_compute("a", lambda: [Premium("a", 3)], type=list[Basic | Premium]) == [Premium("a", 3)]
     with pytest.raises(InvalidError, match="Premium"):
         cache.get_or_compute("b", lambda: Premium("b", 3), type=Basic)
+
+
+def test_update_that_always_conflicts_ends():
+    with pytest.raises(UnavailableError) as caught:
+        cache.update("a", lambda _: cache.set("a", 1) or 2)
+    assert not caught.value.may_have_happened and cache.get("a") == 1
+
+
+def test_update_has_not_happened_if_the_reply_to_its_guard_is_lost(monkeypatch):
+    def lost(_):
+        raise UnavailableError("no reply")
+
+    monkeypatch.setattr(Guard, "remaining", lost)
+    with lock("door") as guard, pytest.raises(UnavailableError) as caught:
+        cache.update("a", str, guard=guard)
+    assert not caught.value.may_have_happened and not cache.exists("a")
+
+
+def test_limiter_rounds_waits_up_without_drift():
+    limiter = RateLimiter("api", Rate(3, period=1))
+    assert limiter.take("a", 3)
+    for wait in [0.334, 0.333, 0.333] * 100:
+        assert limiter.take("a") == Decision(False, 0, wait)
+        testing.advance(wait)
+        assert limiter.take("a")
+    testing.advance(60)
+    assert limiter.take("a").remaining == 2
+
+
+def test_limiter_without_a_rate_has_that_of_the_platform():
+    testing.set_rate("api", Rate(1, period=60))
+    assert [RateLimiter("api").take("a").retry_after for _ in range(2)] == [0, 60]

@@ -1,6 +1,6 @@
 """What mypy has to accept. It has to refuse each line with `type: ignore`, or else it reports that comment as unused."""
 
-from bellwether_guest import Cache, CachedFunction, setting
+from bellwether_guest import KEEP, Cache, CachedFunction, Marker, setting
 
 cache = Cache("shop")
 
@@ -37,7 +37,10 @@ results: tuple[str, str, int, int, float] = (
 deleted: bool = Catalogue().title.delete(7) and Catalogue.count.delete(id=7)
 batches: tuple[list[int], list[int]] = (cache.get_or_compute_many(["a"], lengths), cache.get_or_compute_many(["a"], lambda keys: [1]))
 currency: str = setting("CURRENCY", "EUR")
+sold: int = cache.update("sold", lambda count: count + 1, 0, type=int)
+left: int | Marker = cache.update("left", lambda count: count - 1 if count else KEEP, type=int)
 
 Catalogue().title("7")  # type: ignore[arg-type]
 Catalogue().title.delete()  # type: ignore[call-arg]
 currency = setting("CURRENCY", None)  # type: ignore[arg-type]
+currency = cache.update("sold", len, "", type=str)  # type: ignore[assignment]

@@ -21,6 +21,16 @@ def test_bad_body_is_refused(body: str) -> None:
     assert client.post("/counters/visits", data=body).status_code == 400
 
 
+def test_user_over_the_limit_is_told_when_to_return() -> None:
+    assert [client.get("/limited/ann").json for _ in range(10)] == [{"remaining": left} for left in reversed(range(10))]
+    testing.advance(0.7)
+    response = client.get("/limited/ann")
+    assert (response.status_code, response.headers["retry-after"]) == (429, "6")
+    assert client.get("/limited/bob").status_code == 200
+    testing.advance(6)
+    assert client.get("/limited/ann").status_code == 200
+
+
 def test_large_page_can_be_cached() -> None:
     response = client.get("/large")
     assert (len(response.data), response.headers["cache-control"]) == (1_000_000, "max-age=60")

@@ -1,17 +1,14 @@
 """A plugin that greets visitors, and gives each a number that stays the same for a day."""
 
-from bellwether_guest import Cache, exports, lock
+from bellwether_guest import Cache, exports
 
 greetings = Cache("greetings")
 counters = Cache("counters")
 
 
 def next_number() -> int:
-    """Two visitors can come at the same time, so this needs a lock."""
-    with lock("visitors", wait=10):
-        number = counters.get("visitors", 0, type=int) + 1
-        counters.set("visitors", number)
-    return number
+    """Two visitors can come at the same time, so `get` and then `set` could give both the same number."""
+    return counters.increment("visitors")
 
 
 class WitWorld:

@@ -21,16 +21,20 @@ from ._errors import (
     UnavailableError,
 )
 from ._lock import Guard, Lock, LockOptions, MultiGuard, MultiLock, RwLock, Semaphore, lock
+from ._rate_limiter import Decision, Rate, RateLimiter
 from ._settings import setting
-from ._values import MISSING, Missing
+from ._values import DELETE, KEEP, MISSING, Marker, Missing
 
 __all__ = [
+    "DELETE",
+    "KEEP",
     "MISSING",
     "Cache",
     "CachedFunction",
     "CachedMethod",
     "ComputeFailedError",
     "CorruptError",
+    "Decision",
     "DecodeError",
     "DeniedError",
     "Duration",
@@ -42,11 +46,14 @@ __all__ = [
     "LimitError",
     "Lock",
     "LockOptions",
+    "Marker",
     "Missing",
     "MultiGuard",
     "MultiLock",
     "NotAcquiredError",
     "NotHeldError",
+    "Rate",
+    "RateLimiter",
     "RwLock",
     "Semaphore",
     "StageError",

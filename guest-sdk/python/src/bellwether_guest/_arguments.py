@@ -26,6 +26,12 @@ def optional_millis(time: Duration | None) -> int | None:
     return None if time is None else millis(time)
 
 
+def integer(value: object, what: str, least: int, most: int) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not least <= value <= most:
+        raise InvalidError(f"the {what} cannot be {value!r}: give a whole number from {least} to {most}")
+    return value
+
+
 def text(value: object, what: str) -> str:
     if not isinstance(value, str):
         raise InvalidError(f"the {what} has the type {type(value).__name__}: give a str")

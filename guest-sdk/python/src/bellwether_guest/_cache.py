@@ -9,16 +9,19 @@ from dataclasses import dataclass
 from typing import Any, TypeVar, cast, overload
 
 from . import _host
-from ._arguments import Duration, millis, optional_millis, text, texts
+from ._arguments import Duration, integer, millis, optional_millis, text, texts
 from ._cached import Decorator, Options, decorate
 from ._compute import Lookup
 from ._errors import InvalidError
 from ._host import call, unwrap
+from ._lock import Guard, MultiGuard
 from ._types import item_type, return_type
+from ._update import Update
 from ._values import MISSING, decode, encode_content, encode_given
 
 T = TypeVar("T")
 D = TypeVar("D")
+R = TypeVar("R")
 
 
 @dataclass(frozen=True)
@@ -177,6 +180,85 @@ class Cache:
         options = _host.cache.SetOptions(content=encode_content(content), expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
         call(self._handle.set, [(text(key, "key"), encode_given(value)) for key, value in entries.items()], options)
 
+    @overload
+    def update(
+        self,
+        key: str,
+        function: Callable[[T | None], R],
+        *,
+        type: type[T],
+        guard: Guard | MultiGuard | None = ...,
+        expire: Duration | None = ...,
+        tags: Iterable[str] = ...,
+        content: object = ...,
+        allow_none: bool = ...,
+    ) -> R: ...
+    @overload
+    def update(
+        self,
+        key: str,
+        function: Callable[[T | D], R],
+        default: D,
+        *,
+        type: type[T],
+        guard: Guard | MultiGuard | None = ...,
+        expire: Duration | None = ...,
+        tags: Iterable[str] = ...,
+        content: object = ...,
+        allow_none: bool = ...,
+    ) -> R: ...
+    @overload
+    def update(
+        self,
+        key: str,
+        function: Callable[[Any], R],
+        default: object = ...,
+        *,
+        type: object = ...,
+        guard: Guard | MultiGuard | None = ...,
+        expire: Duration | None = ...,
+        tags: Iterable[str] = ...,
+        content: object = ...,
+        allow_none: bool = ...,
+    ) -> R: ...
+    def update(
+        self,
+        key: str,
+        function: Callable[[Any], R],
+        default: object = None,
+        *,
+        type: object = Any,
+        guard: Guard | MultiGuard | None = None,
+        expire: Duration | None = None,
+        tags: Iterable[str] = (),
+        content: object = MISSING,
+        allow_none: bool = False,
+    ) -> R:
+        """Changes an entry without losing the update of another caller. Returns what `function` returned last.
+
+        `function` gets the value, or else `default`, and returns the new value, `KEEP` or `DELETE`. It runs again if the entry has changed
+        meanwhile, so it should have no other effects. If it raises an exception, nothing is written. `None` counts as a forgotten `return`,
+        unless `allow_none` is true.
+
+        With `guard`, a holder that has lost its lock gets `NotHeldError`. The entry keeps its expiry and tags, unless the call has its own.
+        """
+        return cast(R, self._update("update", key, expire, tags, content).apply(function, default, type, guard, allow_none))
+
+    def increment(self, key: str, by: int = 1, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> int:
+        """Adds to a counter, and returns the sum. A missing counter begins at 0, and only then gets `expire`.
+
+        Raises `InvalidError` if the value or the sum is no signed integer of 64 bits.
+        """
+        return self._update("increment", key, expire, tags, content).increment(integer(by, "increment", -(2**63), 2**63 - 1))
+
+    def touch(self, key: str, *, expire: Duration | None = None, content: object = MISSING) -> bool:
+        """Restarts the expiry of an entry, with `expire` or else the cache's own. Returns false if there is no entry."""
+        return self._update("touch", key, expire, (), content).touch()
+
+    def set_if_absent(self, key: str, value: object, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> bool:
+        """Stores a value unless the entry exists. Returns whether the value was stored."""
+        return self._update("set_if_absent", key, expire, tags, content).set_if_absent(encode_given(value))
+
     def exists(self, key: str, *, content: object = MISSING) -> bool:
         """Whether the entry exists."""
         return self.ttl(key, content=content) is not None
@@ -220,6 +302,11 @@ class Cache:
 
     def _delete(self, keys: list[str], content: bytes | None) -> int:
         return int(call(self._handle.delete, keys, _entry_options(content)))
+
+    def _update(self, function: str, key: str, expire: Duration | None, tags: Iterable[str], content: object) -> Update:
+        _host.require_1_1(function)
+        options = _host.cache.CommitOptions(expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
+        return Update(self._handle, text(key, "key"), _entry_options(encode_content(content)), options)
 
     def _lookup(
         self, content: bytes | None, tags: Iterable[str], wanted: object, expire: Duration | Callable[[Any], Duration | None] | None

@@ -1,4 +1,4 @@
-"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.0.0`."""
+"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.1.0`. An earlier world lacks some functions."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def _interfaces() -> tuple[Any, Any, Any]:
         from ._memory import caches, locks
 
         return _stand_ins(caches, locks)
-    package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.0.0;` to it"
+    package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.1.0;` to it"
     types = find(package, "types", "ErrorKind.INVALID", remedy)
     if isinstance(types, Absent) and _v0.IS_IMPORTED:
         return _stand_ins(_v0, _v0)
@@ -42,6 +42,15 @@ def _stand_ins(caches: Any, locks: Any) -> tuple[Any, Any, Any]:
 
 
 types, cache, lock = _interfaces()
+
+
+def require_1_1(function: str) -> None:
+    """Call it before using a type of 1.1, which the bindings of an earlier world lack."""
+    if not hasattr(cache.Cache, "revise"):
+        raise InvalidError(
+            f"`{function}` needs contract 1.1.0, and the component's world has an earlier one: run `bellwether wit DIR` with a new folder, "
+            "replace wit/deps/sync with DIR/sync, and change the world's line to `include bellwether:sync/imports@1.1.0;`"
+        )
 
 
 def call(function: Callable[..., Any], *arguments: object) -> Any:

@@ -1,10 +1,11 @@
-"""The records and variants of `bellwether:sync@1.0.0` that the SDK uses, for a host without generated bindings: `_memory` or `_v0`.
+"""The records and variants of `bellwether:sync@1.1.0` that the SDK uses, for a host without generated bindings: `_memory` or `_v0`.
 
 They have the names that componentize-py gives them.
 """
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import NamedTuple
 
 
@@ -133,6 +134,59 @@ class Outcome_Failed(NamedTuple):
 
 class Failure(NamedTuple):
     value: bytes | None
+
+
+class Change_Keep: ...
+
+
+class Change_Set(NamedTuple):
+    value: bytes
+
+
+class Change_Delete: ...
+
+
+class Change_Touch: ...
+
+
+class Change_Increment(NamedTuple):
+    value: int
+
+
+class CommitOptions(NamedTuple):
+    expire: int | None
+    tags: list[str]
+    extension: None
+
+
+class CommitOutcome_Done: ...
+
+
+class CommitOutcome_Sum(NamedTuple):
+    value: int
+
+
+class CommitOutcome_Conflict(NamedTuple):
+    value: bytes | None
+
+
+# A tuple has a method `count`.
+@dataclass(frozen=True)
+class Rate:
+    count: int
+    period: int
+    capacity: int
+
+
+class TakeOptions(NamedTuple):
+    rate: Rate | None
+    extension: None
+
+
+class Decision(NamedTuple):
+    allowed: bool
+    remaining: int
+    retry_after: int
 
 
 class Target_One(NamedTuple):

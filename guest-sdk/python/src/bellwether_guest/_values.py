@@ -35,6 +35,23 @@ MISSING: Final = Missing.MISSING
 """No value, where `None` is one: `cache.get(key, MISSING)` tells a stored `None` from a missing entry."""
 
 
+class Marker(enum.Enum):
+    """The type of `KEEP` and `DELETE`."""
+
+    KEEP = enum.auto()
+    DELETE = enum.auto()
+
+    def __repr__(self) -> str:
+        return self.name
+
+
+KEEP: Final = Marker.KEEP
+"""The function of `Cache.update` returns it to leave the entry as it is."""
+
+DELETE: Final = Marker.DELETE
+"""The function of `Cache.update` returns it to delete the entry."""
+
+
 def encode(value: object, *, canonical: bool = False) -> bytes:
     """The plain form. A dictionary keeps its order unless `canonical`, which is for contents."""
 
@@ -42,7 +59,7 @@ def encode(value: object, *, canonical: bool = False) -> bytes:
         if dataclasses.is_dataclass(type(other)):
             fields = {field.name: getattr(other, field.name) for field in dataclasses.fields(other)}
             encoder.encode(fields | hidden_attributes(other) if canonical else fields)
-        elif isinstance(other, enum.Enum) and other is not MISSING:
+        elif isinstance(other, enum.Enum) and not isinstance(other, (Missing, Marker)):
             encoder.encode(other.value)
         else:
             raise TypeError(_no_form(type(other)))
@@ -135,7 +152,7 @@ def _tagged(value: Any, depth: int) -> Any:
         return [_tagged(item, depth + 1) for item in value]
     if kind is dict and all(type(key) is str for key in value):
         return {key: _tagged(item, depth + 1) for key, item in value.items()}
-    if value is MISSING or not can_build(kind):
+    if kind in (Missing, Marker) or not can_build(kind):
         raise TypeError(_no_form(kind))
     return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(split(value), depth + 1)])
 

@@ -9,15 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from . import _keys, _settings, http
+from . import _keys, _records, _settings, http
 from ._arguments import Duration, millis, text
 from ._memory import store
+from ._rate_limiter import Rate, rate_numbers
 
-__all__ = ["advance", "answer_requests", "break_lock", "outage", "reset", "set_setting"]
+__all__ = ["advance", "answer_requests", "break_lock", "outage", "reset", "set_rate", "set_setting"]
 
 
 def reset() -> None:
-    """Removes all entries, locks, settings and answers. Call it before each test. Objects such as a global `Cache` stay usable."""
+    """Removes all entries, locks, rate limits, settings and answers. Call it before each test. Objects such as a global `Cache` stay usable."""
     store.reset()
     _keys.forget_functions()
     _settings.in_memory.clear()
@@ -42,6 +43,11 @@ def outage() -> Iterator[None]:
 def break_lock(name: str) -> None:
     """Takes the locks and permits of this name from their holders, as an operator or a failover can."""
     store.holds = [hold for hold in store.holds if name not in hold.names]
+
+
+def set_rate(name: str, rate: Rate) -> None:
+    """Gives the platform a rate, for each `RateLimiter` of this name that has none of its own."""
+    store.rates[text(name, "name")] = _records.Rate(*rate_numbers(rate))
 
 
 def set_setting(name: str, value: str) -> None:

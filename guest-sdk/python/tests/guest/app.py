@@ -9,9 +9,10 @@ from contextlib import contextmanager
 
 import shop
 from cases import CASES, broken, cache, fails, never, stale
+from update_cases import UPDATE_CASES, limiter
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
-from bellwether_guest import Cache, CorruptError, UnavailableError, exports, lock, setting, wsgi
+from bellwether_guest import Cache, CorruptError, InvalidError, UnavailableError, exports, lock, setting, wsgi
 
 os.environ.setdefault("CURRENCY", "EUR")
 os.environ.setdefault("REGION", "north")
@@ -60,6 +61,27 @@ def stale_value_replaces_an_error(world):
     fails(OSError, stale.get_or_compute_many, ["d", "new"], broken)
 
 
+def damaged_entry_is_not_updated(_):
+    cache.set("a", 1)
+    ask("damage")
+    fails(CorruptError, cache.update, "a", never)
+    fails(CorruptError, cache.get, "a")
+
+
+def earlier_world_refuses_only_the_calls_of_1_1(_):
+    with lock("door"):
+        assert cache.get_or_compute("a", lambda: 1) == 1
+    for function, *arguments in ((cache.update, never), (cache.increment,), (cache.touch,), (cache.set_if_absent, 2), (limiter.take,)):
+        assert "imports@1.1.0" in fails(InvalidError, function, "a", *arguments)
+    assert cache.get("a") == 1
+
+
+def racing_updates(_):
+    ask("ready")
+    for _ in range(50):
+        print(cache.increment("a"), cache.update("a", lambda count: count + 1))
+
+
 def overlapping_batch(_):
     def compute(keys):
         print(*keys)
@@ -106,7 +128,7 @@ def uncaught_error(_):
 
 
 def main():
-    (CASES.get(sys.argv[1]) or globals()[sys.argv[1]])(World())
+    (globals() | CASES | UPDATE_CASES)[sys.argv[1]](World())
 
 
 requests = 0

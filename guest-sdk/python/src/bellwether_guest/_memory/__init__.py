@@ -6,9 +6,11 @@ The resources have the functions of the bindings, raise this package's errors, a
 from __future__ import annotations
 
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import NamedTuple
 
 from .._errors import InvalidError, UnavailableError
+from .._records import Rate
 
 
 class Address(NamedTuple):
@@ -16,6 +18,14 @@ class Address(NamedTuple):
     version: str
     key: str
     content: bytes | None
+
+
+class Bucket(NamedTuple):
+    """A key of a rate limiter."""
+
+    cache: str
+    key: str
+    rate: Rate
 
 
 @dataclass
@@ -26,6 +36,8 @@ class Entry:
     tags: list[str]
     # Until then, a `get` has asked its caller to recompute the stale value.
     claimed_until: float = 0
+    # Tells an update that has read the entry why it is gone.
+    is_invalidated: bool = False
 
 
 @dataclass(eq=False)
@@ -63,6 +75,10 @@ class Store:
         # The text of each failed computation, and until when it counts.
         self.failures: dict[Address, tuple[str, float, list[str]]] = {}
         self.holds: list[Hold] = []
+        # The platform's rate for each cache.
+        self.rates: dict[str, Rate] = {}
+        # When each bucket has its whole capacity again. No time is in the past.
+        self.full_at: dict[Bucket, Fraction] = {}
 
     def advance(self, time: int) -> None:
         self.now += time
@@ -72,12 +88,11 @@ class Store:
         self.holds = [hold for hold in self.holds if hold.ends_at > self.now]
         self.entries = {address: entry for address, entry in self.entries.items() if entry.gone_at > self.now}
         self.failures = {address: failure for address, failure in self.failures.items() if failure[1] > self.now}
+        self.full_at = {bucket: at for bucket, at in self.full_at.items() if at > self.now}
 
     def reach(self) -> None:
         if not self.is_available:
-            error = UnavailableError("the store does not answer: the test simulates an outage")
-            error.may_have_happened = False
-            raise error
+            raise unavailable("the store does not answer: the test simulates an outage")
 
 
 store = Store()
@@ -86,6 +101,13 @@ store = Store()
 class Resource:
     def __exit__(self, *exception: object) -> None:
         """Drops the handle."""
+
+
+def unavailable(text: str) -> UnavailableError:
+    """No reply is lost in memory, so a call that fails has changed nothing."""
+    error = UnavailableError(text)
+    error.may_have_happened = False
+    return error
 
 
 def check_not_empty(text: str, what: str) -> None:

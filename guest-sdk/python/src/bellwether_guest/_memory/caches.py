@@ -12,11 +12,14 @@ from dataclasses import dataclass
 
 from .. import _records as wit
 from .._errors import Error, InvalidError, LimitError, StageError
-from .._values import decode_plain
-from . import Address, Claim, Entry, Resource, check_not_empty, check_time, store
+from .._values import decode_plain, encode
+from . import Address, Claim, Entry, Resource, check_not_empty, check_time, rates, store, unavailable
 
 MAX_TAGS = 16
 MAX_TAG_BYTES = 128
+
+# In place of a host's deadline for an update, because time stands still.
+MAX_CONFLICTS = 100
 
 
 class Cache(Resource):
@@ -65,17 +68,28 @@ class Cache(Resource):
         return sum(_remove(address) for address in addresses if address.cache == self.name and matcher.fullmatch(address.key))
 
     def clear(self) -> int:
-        return self.delete_pattern("*")
+        count = self.delete_pattern("*")
+        store.full_at = {bucket: at for bucket, at in store.full_at.items() if bucket.cache != self.name}
+        return count
 
     def invalidate_tag(self, tag: str) -> bool:
         _check_tags([tag])
         store.reach()
         tagged = [address for address, entry in store.entries.items() if address.cache == self.name and tag in entry.tags]
+        for address in tagged:
+            store.entries[address].is_invalidated = True
         tagged += [address for address, claim in store.claims.items() if address.cache == self.name and tag in claim.tags]
         tagged += [address for address, (_, _, tags) in store.failures.items() if address.cache == self.name and tag in tags]
         for address in tagged:
             _remove(address)
         return bool(tagged)
+
+    def revise(self, key: str, options: wit.EntryOptions) -> tuple[bytes | None, Revision]:
+        revision = Revision(self, self._reach(key, options.content))
+        return revision.read(), revision
+
+    def take(self, key: str, cost: int, options: wit.TakeOptions) -> wit.Decision:
+        return rates.take(self.name, key, cost, options.rate)
 
     def write(self, address: Address, value: bytes, expire: int | None, tags: Sequence[str]) -> None:
         check_not_empty(value.hex(), "value")
@@ -154,6 +168,75 @@ class Vacancy(Resource):
         if is_valid:
             del store.claims[self.address]
         return is_valid
+
+
+@dataclass
+class Revision(Resource):
+    cache: Cache
+    address: Address
+    entry: Entry | None = None
+    conflicts: int = 0
+
+    def read(self) -> bytes | None:
+        self.entry = store.entries.get(self.address)
+        return None if self.entry is None else self.entry.value
+
+    def commit(self, change: object, options: wit.CommitOptions) -> object:
+        check_time(options.expire, "expiry")
+        _check_tags(options.tags)
+        if isinstance(change, wit.Change_Keep):
+            return wit.CommitOutcome_Done()
+        store.reach()
+        if self._has_conflict(change, options):
+            self.conflicts += 1
+            if self.conflicts >= MAX_CONFLICTS:
+                raise unavailable(f"the entry {self.address.key!r} has changed during each attempt: do not write it within its own update")
+            return wit.CommitOutcome_Conflict(self.read())
+        if isinstance(change, wit.Change_Increment):
+            return wit.CommitOutcome_Sum(self._increment(change.value, options))
+        if isinstance(change, wit.Change_Set):
+            self._write(change.value, options, keeps_expiry=options.expire is None)
+        elif isinstance(change, wit.Change_Delete):
+            _remove(self.address)
+        elif self.entry is not None:
+            self._write(self.entry.value, options, keeps_expiry=False)
+        return wit.CommitOutcome_Done()
+
+    def _has_conflict(self, change: object, options: wit.CommitOptions) -> bool:
+        old, present = self.entry, store.entries.get(self.address)
+        if present is None and old is not None and old.is_invalidated:
+            # A host looks at the tags only for a new expiry or new tags. Otherwise the invalidation also ends the new value.
+            return (isinstance(change, wit.Change_Set) and options.expire is not None) or options.tags not in ([], old.tags)
+        # Each write makes a new object, also one of an equal value.
+        return present is not old
+
+    def _increment(self, by: int, options: wit.CommitOptions) -> int:
+        is_ascii = isinstance(self.cache.options.serializer, wit.Stage_None_)
+        count = 0 if self.entry is None else _counter(self.entry.value, is_ascii)
+        if count is None or not all(-(2**63) <= number < 2**63 for number in (count, count + by)):
+            raise InvalidError(f"the value or the sum of {self.address.key!r} is no signed integer of 64 bits: delete the entry, or use `update`")
+        count += by
+        self._write(encode(str(count).encode() if is_ascii else count), options, keeps_expiry=True)
+        return count
+
+    def _write(self, value: bytes, options: wit.CommitOptions, *, keeps_expiry: bool) -> None:
+        old = self.entry
+        self.cache.write(self.address, value, options.expire, options.tags or (old.tags if old else []))
+        if old is not None and old.is_invalidated:
+            _remove(self.address)
+        elif old is not None and keeps_expiry:
+            new = store.entries[self.address]
+            new.stale_at, new.gone_at = old.stale_at, old.gone_at
+
+
+def _counter(data: bytes, is_ascii: bool) -> int | None:
+    try:
+        value = decode_plain(data)
+    except Error:
+        return None
+    if is_ascii:
+        return int(value) if isinstance(value, bytes) and re.fullmatch(rb"0|-?[1-9][0-9]{0,18}", value) else None
+    return value if type(value) is int else None
 
 
 def _is_json(data: bytes) -> bool:
