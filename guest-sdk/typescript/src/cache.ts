@@ -3,10 +3,13 @@
 import { host } from "#host";
 
 import { cacheHandle } from "./cache-handles";
-import { call, checkText, checkTexts, milliseconds, optionalMilliseconds, unwrap } from "./calls";
+import { call, checkText, checkTexts, milliseconds, optionalMilliseconds, refuseOldWorld, unwrap } from "./calls";
 import { encodeContent } from "./cbor";
+import { increment } from "./counter";
+import type { Guard } from "./guard";
 import type * as wit from "./host";
 import { type ComputedEntry, type Request, getOrCompute } from "./lookup";
+import { type Change, type Target, commit, update } from "./update";
 import { Values } from "./values";
 
 /** Herd protection: when an entry expires, only one reader recomputes it, and the others get the stale value. */
@@ -52,6 +55,11 @@ export interface WriteOptions extends EntryOptions {
 export interface ComputeOptions extends WriteOptions {
   /** For how long nobody tries again after a failed computation. Replaces the platform's settings for failures. */
   failures?: number;
+}
+
+export interface UpdateOptions extends WriteOptions {
+  /** A lock that is asked between the read and the write. If it is lost, the call throws `NotHeldError` and writes nothing. */
+  guard?: Guard;
 }
 
 /** The remaining lifetime of an entry in milliseconds: `Infinity` without an expiry, `undefined` without an entry. */
@@ -123,6 +131,40 @@ export class Cache<T = unknown> {
     this.#set(entries, options);
   }
 
+  /**
+   * Changes a value without losing the update of another caller, and returns what `compute` returned last. `compute` gets the value or
+   * `undefined`, and returns the new value, `KEEP` or `DELETE`. It runs again if the entry has changed meanwhile, and cannot be async.
+   * The entry keeps its expiry and tags, unless the options have others.
+   */
+  async update<R extends Change<T>>(key: string, compute: (value: T | undefined) => R, options: UpdateOptions = {}): Promise<R> {
+    return update(this.#target(key, options), this.#values, compute, options.guard);
+  }
+
+  /**
+   * Adds to a counter, and returns the sum. A missing counter begins at 0, and only then gets the expiry. A sum that is no safe integer
+   * is an `InvalidError` that changes nothing.
+   */
+  increment(key: string, by?: number, options?: WriteOptions): Promise<number>;
+  /** The same for sums of up to 64 bits with sign. */
+  increment(key: string, by: bigint, options?: WriteOptions): Promise<bigint>;
+  async increment(key: string, by: number | bigint = 1, options: WriteOptions = {}): Promise<number | bigint> {
+    return increment(this.#target(key, options), by, () => this.#call((cache) => cache.valueForm()));
+  }
+
+  /** Restarts the expiry of an entry. Returns false if there is no entry. */
+  async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
+    return commit(this.#target(key, options), (stored) => ({ change: { tag: "touch" } as const, exists: stored !== undefined })).exists;
+  }
+
+  /** Stores a value if the entry is missing, and returns whether it did. */
+  async setIfAbsent(key: string, value: T, options: WriteOptions = {}): Promise<boolean> {
+    const encoded = this.#values.writeGiven(value);
+    const set: wit.Change = { tag: "set", val: encoded.cbor };
+    const { change } = commit(this.#target(key, options), (stored) => ({ change: stored ? ({ tag: "keep" } as const) : set }));
+    if (change === set) this.#values.warnOf(encoded);
+    return change === set;
+  }
+
   async exists(key: string, options?: EntryOptions): Promise<boolean> {
     return this.#ttl(key, options) !== undefined;
   }
@@ -180,6 +222,13 @@ export class Cache<T = unknown> {
 
   #call<R>(perform: (cache: wit.Cache) => R): R {
     return call(() => perform(cacheHandle(this.#id, this.#open)));
+  }
+
+  #target(key: string, options: WriteOptions): Target {
+    return {
+      revise: () => this.#call((cache) => cache.revise?.(checkText(key, "key"), { content: contentOf(options) }) ?? refuseOldWorld()),
+      options: { expire: expireOf(options), tags: checkTexts(options.tags, "tag") },
+    };
   }
 
   #request<V>(options: ComputeOptions): Request<V> {

@@ -67,6 +67,14 @@ export function invalid(text: string): InvalidError {
   return new InvalidError(`invalid: ${text}`);
 }
 
+/** For the calls that came with 1.1.0. */
+export function refuseOldWorld(): never {
+  throw invalid(
+    "updates and rate limiters need version 1.1.0 of the contract: change the world to `include bellwether:sync/imports@1.1.0;`, " +
+      "run `bellwether wit DIR`, replace `wit/deps/sync` with `DIR/sync`, and use the `bundle.mjs` of a new project",
+  );
+}
+
 /** A key or a name for the host. Other values and halves of surrogate pairs have no bytes of their own, so two could be the same key. */
 export function checkText(text: string, what: string): string {
   if (typeof text !== "string") throw invalid(`the ${what} has the type ${typeof text}: give a string`);

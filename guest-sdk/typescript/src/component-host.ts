@@ -1,6 +1,6 @@
 // The host of a component.
 
-// The engine cannot find out which imports a world has, so the bundler chooses the version, by the condition `bellwether-1`.
+// The engine cannot find out which imports a world has, so the bundler chooses the version, by the conditions in `package.json`.
 import { contract } from "#contract";
 
 import { howToSet, readSetting } from "./engine/settings";

@@ -45,7 +45,7 @@ export class Guard {
 
   /** The remaining time by the store's clock; `undefined` without a lease. */
   async remaining(): Promise<number | undefined> {
-    const remaining = call(() => this.#open().remaining());
+    const remaining = Guard.remainingNow(this);
     return remaining === undefined ? undefined : Number(remaining);
   }
 
@@ -68,6 +68,11 @@ export class Guard {
   /** Gives up the guard of a `Lock` without releasing it. Another guest takes the lock over by passing the token to `adopt`. */
   async handOver(): Promise<string> {
     return this.#end((handle) => handle.handOver());
+  }
+
+  /** For `update`, which must not await. It is static because the package exports only the type of an instance. */
+  static remainingNow(guard: Guard): bigint | undefined {
+    return call(() => guard.#open().remaining());
   }
 
   #open(): wit.Guard {

@@ -1,4 +1,4 @@
-// What the SDK uses of a host: a part of `bellwether:sync@1.0.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
+// What the SDK uses of a host: a part of `bellwether:sync@1.1.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
 
 type Bytes = Uint8Array;
 
@@ -83,6 +83,29 @@ export interface Cache extends Disposable {
   deletePattern(pattern: string): bigint;
   clear(): bigint;
   invalidateTag(tag: string): boolean;
+  // Worlds before 1.1.0 lack these two.
+  revise?(key: string, options: EntryOptions): [Bytes | undefined, Revision];
+  take?(key: string, cost: number, options: { rate?: Rate }): Decision;
+}
+
+export type Change = { tag: "keep" | "delete" | "touch" } | { tag: "set"; val: Bytes } | { tag: "increment"; val: bigint };
+
+export type CommitOutcome = { tag: "done" } | { tag: "sum"; val: bigint } | { tag: "conflict"; val: Bytes | undefined };
+
+export interface Revision extends Disposable {
+  commit(change: Change, options: FillOptions): CommitOutcome;
+}
+
+export interface Rate {
+  count: number;
+  period: bigint;
+  capacity: number;
+}
+
+export interface Decision {
+  allowed: boolean;
+  remaining: number;
+  retryAfter: bigint;
 }
 
 export interface Vacancy extends Disposable {

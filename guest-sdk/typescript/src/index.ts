@@ -1,7 +1,7 @@
 // Locks and caches for a guest of bellwether. README.md is the manual.
 
 export { Cache } from "./cache";
-export type { CacheOptions, ComputeOptions, EntryOptions, Herd, Ttl, WriteOptions } from "./cache";
+export type { CacheOptions, ComputeOptions, EntryOptions, Herd, Ttl, UpdateOptions, WriteOptions } from "./cache";
 export { Float, Tagged } from "./cbor";
 export * from "./errors";
 export { main, withErrorText } from "./exports";
@@ -9,4 +9,8 @@ export type { Guard } from "./guard";
 export { Lock, MultiLock, RwLock, Semaphore, withLock, withPermit, withReadLock, withWriteLock } from "./lock";
 export type { LockOptions, NamedLockOptions, WaitOptions } from "./lock";
 export type { ComputedEntry } from "./lookup";
+export { RateLimiter } from "./rate-limiter";
+export type { Decision, Rate } from "./rate-limiter";
 export { setting } from "./settings";
+export { DELETE, KEEP } from "./update";
+export type { Change } from "./update";

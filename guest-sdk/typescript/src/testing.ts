@@ -2,14 +2,15 @@
 
 import { instance } from "./instance";
 import { store } from "./memory/store";
+import { type Rate, convertRate } from "./rate-limiter";
 
-/** Empties all locks, caches and settings, and ends an outage. Call it before each test. */
+/** Empties all locks, caches, rate limiters and settings, and ends an outage. Call it before each test. */
 export function reset(): void {
   store.reset();
   for (const held of [instance.flights, instance.claims, instance.holdings, instance.queues]) held.clear();
 }
 
-/** Moves the clock of expiries and leases forward. That clock does not move otherwise, so a slow test has the same result. */
+/** Moves the clock of expiries, leases and rates forward. That clock does not move otherwise, so a slow test has the same result. */
 export function advance(milliseconds: number): void {
   store.now += milliseconds;
 }
@@ -22,6 +23,11 @@ export function setOutage(isDown: boolean): void {
 /** Gives `setting` a value, which has priority over the environment of the process. */
 export function setSetting(name: string, value: string): void {
   store.settings.set(name, value);
+}
+
+/** Gives a rate to the limiters of this name that have none, as a platform would. */
+export function setRate(name: string, rate: Rate): void {
+  store.rates.set(name, convertRate(rate));
 }
 
 /** Takes the locks of this name from their holders, as the end of a lease would. */

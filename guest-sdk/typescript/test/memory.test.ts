@@ -1,17 +1,20 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { Cache, InvalidError, Lock, NotHeldError, setting, withLock } from "../src/index";
-import { advance, breakLock, reset, setOutage, setSetting } from "../src/testing";
+import { fail, failure } from "../src/calls";
+import { Guard } from "../src/guard";
+import { Cache, InvalidError, Lock, NotHeldError, RateLimiter, setting, withLock } from "../src/index";
+import { advance, breakLock, reset, setOutage, setRate, setSetting } from "../src/testing";
 import { CASES, OUTAGE_CASES, sleep } from "./cases";
+import { UPDATE_CASES, UPDATE_OUTAGE_CASES } from "./update-cases";
 
 const pass = async (time: number) => advance(time);
 
 beforeEach(reset);
 
-for (const [name, run] of Object.entries(CASES)) test(name, () => run(name, pass));
+for (const [name, run] of Object.entries({ ...CASES, ...UPDATE_CASES })) test(name, () => run(name, pass));
 
-for (const [name, run] of Object.entries(OUTAGE_CASES)) {
+for (const [name, run] of Object.entries({ ...OUTAGE_CASES, ...UPDATE_OUTAGE_CASES })) {
   test(name, () => {
     setOutage(true);
     return run(name, pass);
@@ -32,6 +35,33 @@ test("outage under a lock computes the value, and fails the release", async () =
   };
   await assert.rejects(withLock("job", work), { name: "UnavailableError", isTransient: true });
   assert.equal(value, 1);
+});
+
+test("update has not happened if the reply about its guard is lost", async () => {
+  const remaining = () => fail({ ...failure("unavailable", "no reply"), mayHaveHappened: true });
+  const [cache, guard] = [new Cache("pages"), new Guard({ fence: () => 1n, remaining } as never, [])];
+  await assert.rejects(cache.update("key", () => 1, { guard }), { name: "UnavailableError", transient: true, mayHaveHappened: false });
+  assert.equal(await cache.exists("key"), false);
+});
+
+test("update that always conflicts ends", async () => {
+  const cache = new Cache("pages");
+  const update = cache.update("key", () => (cache.set("key", 1), cache.delete("key"), 2));
+  await assert.rejects(update, { name: "UnavailableError", mayHaveHappened: false });
+});
+
+test("limiter with the platform's rate rounds waits up, and does not drift", async () => {
+  setRate("calls", { count: 3, period: 1000 });
+  const limiter = new RateLimiter("calls");
+  await limiter.take("key", 3);
+  for (let at = 0; at < 300; at++) {
+    const retryAfter = at % 3 === 0 ? 334 : 333;
+    assert.deepEqual(await limiter.take("key"), { allowed: false, remaining: 0, retryAfter });
+    advance(retryAfter);
+    assert.equal((await limiter.take("key")).allowed, true);
+  }
+  advance(60_000);
+  assert.equal((await limiter.take("key")).remaining, 2);
 });
 
 test("testing breaks a lock", () => assert.rejects(withLock("job", () => breakLock("job")), NotHeldError));

@@ -4,6 +4,8 @@ import { attempt, fail, failure, timeOf, valueFormOf } from "../calls";
 import { Float, Tagged, decodeItem } from "../cbor";
 import { crc32 } from "../crc32";
 import type * as wit from "../host";
+import { take } from "./rate-limits";
+import { revise } from "./revisions";
 import { type Entry, checkAvailable, checkName, checkSize, checkTime, refuse, store } from "./store";
 
 const MAX_TAGS = 16;
@@ -81,6 +83,8 @@ class Cache implements wit.Cache {
   }
 
   clear(): bigint {
+    checkAvailable();
+    store.buckets.delete(this.#name);
     return this.deletePattern("*");
   }
 
@@ -91,6 +95,21 @@ class Cache implements wit.Cache {
     for (const { claim } of entries) claim?.invalidated.add(tag);
     tagged.forEach(remove);
     return tagged.length > 0;
+  }
+
+  revise(key: string, { content }: wit.EntryOptions): [Uint8Array | undefined, wit.Revision] {
+    const read = () => this.#entry(key, content);
+    return revise({
+      form: this.#form,
+      read,
+      check: checkOptions,
+      write: (cbor, { expire, tags }, old) => this.#write(read(), cbor, expire, tags, old),
+      remove: () => remove(read()),
+    });
+  }
+
+  take(key: string, cost: number, { rate }: { rate?: wit.Rate }): wit.Decision {
+    return take(this.#name, key, cost, rate);
   }
 
   [Symbol.dispose](): void {
@@ -119,14 +138,14 @@ class Cache implements wit.Cache {
     return { tag: "miss" };
   }
 
-  #write(entry: Entry, cbor: Uint8Array, expire: bigint | undefined, tags: string[]): void {
-    checkTags(tags);
-    checkTime("expiry", expire);
+  #write(entry: Entry, cbor: Uint8Array, expire: bigint | undefined, tags: string[], old?: Entry["value"]): void {
+    checkOptions({ expire, tags });
     if (cbor.length === 0) refuse("the value is not CBOR");
     checkFormat(this.#form, cbor);
-    const expires = store.now + Number(expire ?? this.#expire ?? Infinity);
+    const expires = old?.expires ?? store.now + Number(expire ?? this.#expire ?? Infinity);
     remove(entry);
-    entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: expires + Number(this.#herd?.herdTimeout ?? 0) };
+    entry.writes = (entry.writes ?? 0) + 1;
+    entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: old?.staleUntil ?? expires + Number(this.#herd?.herdTimeout ?? 0) };
   }
 
   #claim(entry: Entry, tags: string[]): Entry["claim"] {
@@ -191,6 +210,11 @@ function isJson(item: unknown): boolean {
   if (item === undefined || item instanceof Uint8Array || item instanceof Map || item instanceof Tagged) return false;
   if (typeof item === "number" || item instanceof Float) return Number.isFinite(Number(item));
   return typeof item !== "object" || item === null || Object.values(item).every(isJson);
+}
+
+function checkOptions({ expire, tags }: wit.FillOptions): void {
+  checkTags(tags);
+  checkTime("expiry", expire);
 }
 
 function checkTags(tags: string[]): void {

@@ -1,7 +1,7 @@
 // The state of locks and caches in memory, and the checks that both share.
 
 import { fail, failure } from "../calls";
-import type { Target } from "../host";
+import type { Rate, Target } from "../host";
 
 const MAX_NAME = 512;
 
@@ -9,6 +9,8 @@ export interface Entry {
   readonly cache: string;
   readonly key: string;
   value?: { cbor: Uint8Array; tags: string[]; expires: number; staleUntil: number };
+  /** Lets a revision notice a value that has come and gone. */
+  writes?: number;
   failure?: { why: string; until: number; tags: string[] };
   /** The caller that is computing it. `invalidated` has the tags that were invalidated since it began. */
   claim?: { until: number; tags: string[]; invalidated: Set<string> };
@@ -29,12 +31,17 @@ export const store = {
   lastFence: 0n,
   entries: new Map<string, Entry>(),
   holders: new Set<Holder>(),
+  /** For each cache, the ticks at which the keys of its limiters are full again. */
+  buckets: new Map<string, Map<string, bigint>>(),
+  rates: new Map<string, Rate>(),
   settings: new Map<string, string>(),
 
   reset(): void {
     this.isDown = false;
     this.entries.clear();
     this.holders.clear();
+    this.buckets.clear();
+    this.rates.clear();
     this.settings.clear();
   },
 };

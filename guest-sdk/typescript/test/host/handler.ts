@@ -3,8 +3,10 @@
 import type { ExecutionContext, Handler, Settings } from "../../src/http";
 import { Cache, setting, withLock } from "../../src/index";
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 
+const ALL_CASES = { ...CASES, ...OUTAGE_CASES, ...UPDATE_CASES, ...UPDATE_OUTAGE_CASES, ...OLD_WORLD_CASES };
 const counters = new Cache<number>("counters");
 let requests = 0;
 
@@ -69,7 +71,7 @@ const ROUTES: Record<string, (name: string, request: Request, settings: Settings
   },
   noted: async (name) => new Response((await new Cache<string>("later").get(name)) ?? ""),
   async case(name) {
-    const outcome = await (CASES[name] ?? OUTAGE_CASES[name])(name, sleep).then(() => "passed", String);
+    const outcome = await ALL_CASES[name](name, sleep).then(() => "passed", String);
     return new Response(outcome);
   },
   async echo(_, request) {

@@ -11,13 +11,15 @@ import { text } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 import { startServer } from "../web-server";
 
-const PROJECT = `build/${process.env.CONTRACT ?? "1.0.0"}`;
+const CONTRACT = process.env.CONTRACT ?? "1.1.0";
+const PROJECT = `build/${CONTRACT}`;
 const COMPONENT = `${PROJECT}/handler.wasm`;
-/** That project has the `bundle.mjs` of a released program. */
-const IS_RELEASED = process.env.CONTRACT === "0.2.1";
+/** The projects of older worlds have the `bundle.mjs` of a released program. */
+const IS_RELEASED = CONTRACT !== "1.1.0";
 const web = await startServer();
 const children: ChildProcess[] = [];
 let [primary, url, built, log] = ["", "", "", ""];
@@ -95,6 +97,14 @@ after(() => children.forEach((child) => child.kill("SIGKILL")));
 after(web.stop);
 
 for (const name of Object.keys(CASES)) test(name, () => runCase(name));
+
+for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : UPDATE_CASES)) test(name, () => runCase(name));
+
+test("bundle options choose the contract of the world", () => {
+  const script = 'import("../../../src/bundler/index.mjs").then((sdk) => console.log(sdk.bundleOptions().resolve.conditionNames.join()))';
+  const conditions = execFileSync(process.execPath, ["--eval", script], { cwd: PROJECT, encoding: "utf8" });
+  assert.equal(/bellwether-([\d.]+)/.exec(conditions)?.[1], { "1.1.0": "1.1", "1.0.0": "1" }[CONTRACT]);
+});
 
 for (const name of Object.keys(WEB_CASES)) test(name, async () => assert.equal(await post(`/web/${encodeURIComponent(name)}`, web.url), "passed"));
 
@@ -204,6 +214,7 @@ test("without the store", async (t) => {
   await stopPrimary();
   await sleep(100);
   for (const name of Object.keys(OUTAGE_CASES)) await t.test(name, () => runCase(name));
+  if (!IS_RELEASED) for (const name of Object.keys(UPDATE_OUTAGE_CASES)) await t.test(name, () => runCase(name));
   await t.test("instances that wait for each other's keys do not deadlock", () => pairs("c", "d"));
   await t.test("wait for a lock outlasts the outage, although it is cut into slices", async () => {
     const report = get("/report/after");

@@ -26,6 +26,15 @@ test("a counter loses no increment", async () => {
   assert.deepEqual(await (await post('{"by": 1}')).json(), { count: 6 });
 });
 
+test("a user above the rate gets 429, and the seconds to wait", async () => {
+  for (let count = 0; count < 5; count++) assert.equal((await app.request("/limited/ann")).status, 200);
+  advance(900);
+  const response = await app.request("/limited/ann");
+  assert.deepEqual([response.status, response.headers.get("retry-after")], [429, "12"]);
+  advance(12_000);
+  assert.equal((await app.request("/limited/ann")).status, 200);
+});
+
 test("a status of Hono is kept, and a bug is logged and gives 500", async (t) => {
   const log = t.mock.method(console, "error", () => undefined);
   assert.deepEqual([(await app.request("/missing")).status, (await app.request("/bug")).status], [404, 500]);

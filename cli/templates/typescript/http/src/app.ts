@@ -1,26 +1,25 @@
-import { BellwetherError, Cache, withLock } from "bellwether-guest";
+import { BellwetherError, Cache, RateLimiter } from "bellwether-guest";
 import { Hono } from "hono";
 
 const reports = new Cache("reports");
 const counters = new Cache<number>("counters");
-
-function increment(name: string, by: number): Promise<number> {
-  return withLock(name, async () => {
-    const count = ((await counters.get(name)) ?? 0) + by;
-    await counters.set(name, count);
-    return count;
-  }, { wait: 10_000 });
-}
+const limiter = new RateLimiter("limits", { count: 5, period: 60_000 });
 
 export const app = new Hono()
   .get("/reports/:id", async (c) => {
     const id = c.req.param("id");
-    return c.json(await reports.getOrCompute(id, async () => ({ id, computation: await increment("computations", 1) }), { expire: 60_000 }));
+    const compute = async () => ({ id, computation: await counters.increment("computations") });
+    return c.json(await reports.getOrCompute(id, compute, { expire: 60_000 }));
   })
   .post("/counters/:name", async (c) => {
     const body = await c.req.json().catch(() => null);
     if (!Number.isInteger(body?.by) || Math.abs(body.by) >= 2 ** 31) return c.text('send an integer as JSON, such as {"by": 1}', 400);
-    return c.json({ count: await increment(c.req.param("name"), body.by) });
+    // A `get` and then a `set` could lose the update of another request. `increment` and `update` do not.
+    return c.json({ count: await counters.increment(c.req.param("name"), body.by) });
+  })
+  .get("/limited/:user", async (c) => {
+    const { allowed, remaining, retryAfter } = await limiter.take(c.req.param("user"));
+    return allowed ? c.json({ remaining }) : c.text("Too Many Requests", 429, { "retry-after": String(Math.ceil(retryAfter / 1000)) });
   })
   .get("/large", (c) => c.body("x".repeat(1_000_000), 200, { "cache-control": "max-age=60" }))
   .onError((error, c) => {

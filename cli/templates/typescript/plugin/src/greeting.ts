@@ -1,6 +1,6 @@
 // What the plugin does.
 
-import { Cache, withLock } from "bellwether-guest";
+import { Cache } from "bellwether-guest";
 
 const greetings = new Cache<string>("greetings");
 const counters = new Cache<number>("counters");
@@ -11,11 +11,7 @@ export async function greet(name: string): Promise<string> {
   return greetings.getOrCompute(name, async () => `Hello ${name}, you are visitor ${await nextVisitor()}`, { expire: 3_600_000 });
 }
 
-// Two visitors can come at the same time, so reading and writing need a lock. Without `wait`, a call would wait for the end of an outage.
+// Two visitors can come at the same time, so a `get` and then a `set` could lose one. `increment` and `update` do not.
 function nextVisitor(): Promise<number> {
-  return withLock("visitors", async () => {
-    const count = ((await counters.get("visitors")) ?? 0) + 1;
-    await counters.set("visitors", count);
-    return count;
-  }, { wait: 10_000 });
+  return counters.increment("visitors");
 }

@@ -1,0 +1,27 @@
+// Rate limiters in memory.
+
+import type * as wit from "../host";
+import { checkAvailable, refuse, store } from "./store";
+
+/** 100 years in milliseconds, as the host counts them. */
+const MAX_REFILL = 100n * 366n * 86_400_000n;
+
+export function take(cache: string, key: string, cost: number, rate = store.rates.get(cache)): wit.Decision {
+  if (key === "") refuse("the key is empty");
+  if (rate === undefined) refuse(`the limiter ${JSON.stringify(cache)} has no rate: give it one, or call \`setRate\` in place of the platform`);
+  const [count, period, capacity] = [BigInt(rate.count), rate.period, BigInt(rate.capacity)];
+  if ([count, period, capacity].includes(0n)) refuse("the count, period or capacity of the rate is 0: give at least 1");
+  if (capacity * period > MAX_REFILL * count) refuse("the capacity takes over 100 years to refill: give a smaller one, or a higher rate");
+  if (cost > capacity) refuse(`the cost ${cost} is above the capacity ${capacity}: give a smaller cost, or a larger capacity`);
+  checkAvailable();
+  const buckets = store.buckets.get(cache) ?? new Map<string, bigint>();
+  const id = `${count} ${period} ${capacity} ${key}`;
+  // A millisecond has `count` ticks, so a unit takes `period` ticks, and nothing is rounded.
+  const now = BigInt(Math.floor(store.now)) * count;
+  const fullAt = buckets.get(id) ?? now;
+  const saved = capacity * period - (fullAt > now ? fullAt - now : 0n);
+  const left = saved - BigInt(cost) * period;
+  if (left < 0n) return { allowed: false, remaining: Number(saved / period), retryAfter: (count - 1n - left) / count };
+  store.buckets.set(cache, buckets.set(id, now + capacity * period - left));
+  return { allowed: true, remaining: Number(left / period), retryAfter: 0n };
+}

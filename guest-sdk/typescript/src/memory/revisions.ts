@@ -1,0 +1,51 @@
+// Revisions of entries in memory.
+
+import { fail, failure } from "../calls";
+import { add } from "../counter";
+import type * as wit from "../host";
+import { type Entry, refuse } from "./store";
+
+/** Takes the place of the host's deadline, because the clock does not move by itself. */
+const MAX_CONFLICTS = 100;
+
+/** What a revision needs of its cache. */
+export interface Access {
+  readonly form: wit.ValueForm;
+  read(): Entry;
+  check(options: wit.FillOptions): void;
+  /** The entry keeps the expiry of `old`, if that is given. */
+  write(cbor: Uint8Array, options: wit.FillOptions, old: Entry["value"]): void;
+  remove(): void;
+}
+
+export function revise(access: Access): [Uint8Array | undefined, wit.Revision] {
+  let [seen, conflicts, isOpen] = [{ ...access.read() }, 0, true];
+  const revision: wit.Revision = {
+    commit(change, options) {
+      if (!isOpen) refuse("the revision has ended");
+      isOpen = false;
+      access.check(options);
+      if (change.tag === "keep") return { tag: "done" };
+      const entry = access.read();
+      if (entry.value === seen.value && entry.writes === seen.writes) return apply(access, entry.value, change, options);
+      if (++conflicts >= MAX_CONFLICTS) fail(failure("unavailable", "the entry keeps changing: do not write it in the function of `update`"));
+      [seen, isOpen] = [{ ...entry }, true];
+      return { tag: "conflict", val: entry.value?.cbor };
+    },
+    [Symbol.dispose]() {
+      isOpen = false;
+    },
+  };
+  return [seen.value?.cbor, revision];
+}
+
+function apply(access: Access, old: Entry["value"], change: wit.Change, { expire, tags }: wit.FillOptions): wit.CommitOutcome {
+  const options = { expire, tags: tags.length > 0 ? tags : (old?.tags ?? []) };
+  if (change.tag === "delete") access.remove();
+  if (change.tag === "set") access.write(change.val, options, expire === undefined ? old : undefined);
+  if (change.tag === "touch" && old !== undefined) access.write(old.cbor, options, undefined);
+  if (change.tag !== "increment") return { tag: "done" };
+  const { sum, cbor } = add(old?.cbor, change.val, access.form);
+  access.write(cbor, options, old);
+  return { tag: "sum", val: sum };
+}
