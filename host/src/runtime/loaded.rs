@@ -163,7 +163,8 @@ impl Loaded {
         need: Amount,
         places: Option<Places>,
     ) -> Result<Admission, GuestError> {
-        let (this, occupied, end) = (self.clone(), turn.occupied.take(), after(Instant::now(), self.account().quotas().wait));
+        let occupied = (turn.occupied.take(), turn.http_place.take());
+        let (this, end) = (self.clone(), after(Instant::now(), self.account().quotas().wait));
         let end = turn.deadline.map_or(end, |deadline| deadline.at.min(end));
         let wait = async move {
             let slot = this.tenant.runtime.slots.take().await.ok_or_else(|| GuestError::Start {
@@ -179,7 +180,7 @@ impl Loaded {
             Some(deadline) => wait_on_task(wait, move || deadline.at).await.ok_or_else(|| deadline.error(&self.name))??,
             None => wait.await?,
         };
-        turn.occupied = occupied;
+        (turn.occupied, turn.http_place) = occupied;
         Ok(admission)
     }
 

@@ -392,7 +392,7 @@ impl<W: PluginWorld> PluginInstance<W> {
     {
         let live = &self.live;
         let is_holder = || live.as_ref().and_then(|held| held.with(|live| live.0.prepared.holds_locks())).unwrap_or(false);
-        let turn = match self.loaded.admit_instance(&self.settings, is_holder).await {
+        let turn = match self.loaded.admit_instance(&self.settings, None, is_holder).await {
             Ok(turn) => turn,
             Err(why) => {
                 if is_holder() {

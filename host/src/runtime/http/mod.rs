@@ -303,16 +303,13 @@ impl HttpGuest {
     /// `rest` is how long the handler can go on after its response.
     async fn start(&self, exchange: Exchange, turn: Permit, rest: Duration) -> Result<Handler, GuestError> {
         let Shared { loaded, settings, pool, is_inline, .. } = &*self.0;
-        let mut tenant_turn = loaded.admit(settings).await?;
+        let mut tenant_turn = loaded.admit_instance(settings, Some(turn), || false).await?;
         let (instance, ticket) = match pool.begin_call(loaded, tenant_turn.reuse) {
             (Some(instance), ticket) => (instance, ticket),
             (None, ticket) => (Box::pin(self.new_instance(&mut tenant_turn)).await?, ticket),
         };
         let shared = Arc::clone(&self.0);
-        let serving = Box::pin(async move {
-            let _turn = turn;
-            instance.serve(exchange, ticket, &shared.loaded).await
-        });
+        let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
         let shared = Arc::clone(&self.0);
         let work = async move { shared.loaded.run(tenant_turn, serving).await };
         let mut handler = Handler::inline(work, rest);

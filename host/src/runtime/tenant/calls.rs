@@ -37,6 +37,8 @@ pub(in crate::runtime) struct Turn {
     /// Each takes a descriptor in each instance.
     pub(in crate::runtime) directories: u64,
     pub(in crate::runtime) occupied: Option<Arc<OccupiedTurn>>,
+    /// A request's place in `http_concurrency`. It goes along through each wait, so that the deadline frees it too.
+    pub(in crate::runtime) http_place: Option<Permit>,
     /// Lets a removal wait for code that may have no turn of its own.
     _token: Option<TaskTrackerToken>,
 }
@@ -44,21 +46,22 @@ pub(in crate::runtime) struct Turn {
 impl Loaded {
     /// Waits until a call may begin.
     pub(in crate::runtime) fn admit(&self, run: &GuestRun) -> impl Future<Output = Result<Turn, GuestError>> {
-        self.admit_instance(run, || false)
+        self.admit_instance(run, None, || false)
     }
 
-    /// The same for an instance that may hold a lock. `is_holder` is asked only if no turn is free.
+    /// The same for a request, or for an instance that may hold a lock. `is_holder` is asked only if no turn is free.
     pub(in crate::runtime) async fn admit_instance(
         &self,
         run: &GuestRun,
+        http_place: Option<Permit>,
         is_holder: impl FnOnce() -> bool,
     ) -> Result<Turn, GuestError> {
         let (account, turns, guest, outer) = (self.account(), &self.tenant.state.calls, &*self.name, Call::current());
         self.check_depth(outer.as_deref())?;
-        let permit = match take_turn(turns, outer.as_deref(), is_holder) {
-            Ok(permit) => permit,
+        let (permit, http_place) = match take_turn(turns, outer.as_deref(), is_holder) {
+            Ok(permit) => (permit, http_place),
             // Boxed, so that calls that need not wait stay small.
-            Err(places) => Box::pin(self.queue_for_turn(run, places, outer.clone())).await?,
+            Err(places) => Box::pin(self.queue_for_turn(run, places, outer.clone(), http_place)).await?,
         };
         let token = outer.as_ref().map(|_| turns.token());
         // A shutdown lets running calls finish, and they need their inner calls for that.
@@ -66,7 +69,7 @@ impl Loaded {
         account.check_open().and_then(|()| running()).map_err(|why| GuestError::closed(guest, why))?;
         account.check_processor_time().map_err(|quota| GuestError::quota(guest, quota))?;
         account.count_call();
-        let turn = Turn { _token: token, ..self.turn(run, outer, Some(permit), Meters::current()) };
+        let turn = Turn { http_place, _token: token, ..self.turn(run, outer, Some(permit), Meters::current()) };
         turn.call.meters.count_call();
         Ok(turn)
     }
@@ -108,6 +111,7 @@ impl Loaded {
             fits_pool: MemoryPool::allows(limits.memory, limits.table),
             directories: policy.grant.directories.len() as u64,
             occupied,
+            http_place: None,
             _token: None,
         }
     }
@@ -119,12 +123,13 @@ impl Loaded {
         run: &GuestRun,
         places: Vec<Receiver<Permit>>,
         outer: Option<Arc<Call>>,
-    ) -> Result<Permit, GuestError> {
+        http_place: Option<Permit>,
+    ) -> Result<(Permit, Option<Permit>), GuestError> {
         let deadline = self.deadline(run).filter(|_| outer.is_none());
-        let Some(kept) = deadline.or(outer.as_ref().map(|_| COLLECTING)) else { return self.wait_for_turn(places, None).await };
-        let this = self.clone();
-        let turn =
-            wait_on_task(async move { this.wait_for_turn(places, outer.as_deref()).await }, move || Deadline::after(kept).at);
+        let (this, kept) = (self.clone(), deadline.or(outer.as_ref().map(|_| COLLECTING)));
+        let wait = async move { Ok((this.wait_for_turn(places, outer.as_deref()).await?, http_place)) };
+        let Some(kept) = kept else { return wait.await };
+        let turn = wait_on_task(wait, move || Deadline::after(kept).at);
         turn.await.unwrap_or_else(|| {
             Err(deadline.map_or_else(|| self.without_turn(), |limit| Deadline::after(limit).error(&self.name)))
         })

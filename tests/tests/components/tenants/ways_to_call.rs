@@ -53,6 +53,19 @@ async fn deadline_frees_the_turn_of_a_waiting_call_that_nobody_polls() {
 }
 
 #[tokio::test]
+async fn deadline_frees_the_http_place_of_a_waiting_request_that_nobody_polls() {
+    let (runtime, quotas) = (runtime().await, TenantQuotas::default().calls(1).wait(DAY));
+    let (tenant, handler) = Kind::Http.add(&runtime, "shop", with_deadline().tenant_quotas(quotas)).await;
+    let (first, mut unpolled) =
+        (Kind::Plugin.load(&tenant).await.unwrap().spawn("hold job; sleep"), pin!(handler.call("nothing")));
+    until_held(&runtime, &tenant, "job").await;
+    assert!(futures_util::poll!(&mut unpolled).is_pending());
+    first.abort();
+    tokio::time::sleep(2 * DEADLINE).await;
+    handler.answers("nothing", "ok").await;
+}
+
+#[tokio::test]
 async fn acquire_goes_on_while_nobody_polls_its_guest() {
     let server = Server::start().unwrap();
     let runtime = build(Runtime::builder().store(server.url())).await;
