@@ -143,8 +143,13 @@ pub(crate) async fn stale() -> Result<()> {
     assert!(matches!(cache.get_many::<u32>(["key", "foreign"]).await, Err(Error::Corrupt(_))));
 
     let get = async |at| if is_joined(at) { cache.get::<u32>("key").await } else { Ok(Some(1)) };
-    let values = join_all((0..200).map(get)).await.into_iter().collect::<Result<Vec<_>>>()?;
-    assert_eq!(values.iter().filter(|value| value.is_none()).count(), 1);
+    // That claim is given back in the background. One that stayed would last for an hour.
+    let (began, mut misses) = (std::time::Instant::now(), 0);
+    while misses == 0 && began.elapsed() < Duration::from_secs(10) {
+        let values = join_all((0..200).map(&get)).await.into_iter().collect::<Result<Vec<_>>>()?;
+        misses = values.iter().filter(|value| value.is_none()).count();
+    }
+    assert_eq!(misses, 1);
     cache.set("key", &2).await?;
     assert_eq!(cache.get("key").await?, Some(2));
     Ok(())
