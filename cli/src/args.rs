@@ -5,8 +5,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::settings::{Settings, VARIABLES};
 use crate::{
-    bench, cache, call, check, compile, config, dev, entry, held_locks, inspect, install, lock, new, push, run, serve, tokens,
-    top, wit,
+    bench, cache, call, check, compile, config, dev, entry, held_locks, inspect, install, lock, new, push, run, serve, take,
+    tokens, top, wit,
 };
 
 /// Distributed locks and caches for the shell, and a runner for WebAssembly guests that use them.
@@ -46,6 +46,9 @@ pub(crate) enum Command {
     Set(entry::Set),
     Delete(entry::Delete),
     Ttl(entry::Ttl),
+    Increment(entry::Increment),
+    Touch(entry::Touch),
+    Take(take::Options),
     Cache(cache::Options),
     Lock(lock::Options),
     Locks(held_locks::Options),
@@ -114,7 +117,7 @@ Exit statuses:
   0    success; `run` and `lock` end with the status of the guest or command,
        which is 128 + N if signal N ended it
   1    no such entry; nobody holds the lock to break; the answer was no;
-       the plugin returned `err`
+       the plugin returned `err`; `set --if-absent` found an entry
   2    invalid command line, name or value
   65   stored bytes cannot be decoded
   66   a file cannot be read
@@ -124,7 +127,7 @@ Exit statuses:
   71   the operating system refused a request
   73   a value or key exceeds its limit, a quota is spent, or the store is full
   75   the lock was still held by another when the wait was over, or changed
-       hands before it could be broken
+       hands before it could be broken; `take` was refused
   77   the configuration forbids it
   78   invalid configuration
   79   the lock was lost while the command ran

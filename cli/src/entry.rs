@@ -1,4 +1,4 @@
-//! `bellwether get`, `set`, `delete` and `ttl`: one entry of a cache.
+//! `bellwether get`, `set`, `increment`, `touch`, `delete` and `ttl`: one entry of a cache.
 
 use std::io::{IsTerminal, stdin, stdout};
 use std::time::Duration;
@@ -88,7 +88,56 @@ pub(crate) struct Set {
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
 
-    /// Prints an object with `stored`, which is true.
+    /// Stores the value only if there is no entry. Otherwise the exit status is 1.
+    #[arg(long)]
+    if_absent: bool,
+
+    /// Prints an object with `stored`.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Adds to a counter, and prints the sum.
+///
+/// A counter is an entry whose value is a whole number of 64 bits. A missing one begins at 0. Concurrent increments all count. After the
+/// exit status 69, the message says if the increment may have been carried out.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  bellwether increment builds main\n  bellwether increment stock apple -3")]
+pub(crate) struct Increment {
+    #[command(flatten)]
+    entry: Entry,
+
+    /// What to add.
+    #[arg(allow_negative_numbers = true, default_value_t = 1)]
+    by: i64,
+
+    /// How long until a new counter expires. One that exists keeps its expiry. The default is that of the configuration.
+    #[arg(long, value_name = "TIME", value_parser = time::parse_with_unit, allow_hyphen_values = true)]
+    expire: Option<Duration>,
+
+    /// A tag for the counter. Can be given up to 16 times. Without any, the counter keeps its tags.
+    #[arg(long = "tag", value_name = "TAG")]
+    tags: Vec<String>,
+
+    /// Prints an object with `sum`.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Restarts the expiry of an entry.
+///
+/// The value and the tags stay, and a stale value becomes fresh. If there is no such entry, the exit status is 1.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  bellwether touch sessions user:42 --expire 30m")]
+pub(crate) struct Touch {
+    #[command(flatten)]
+    entry: Entry,
+
+    /// How long until the entry expires. It can be left out if the configuration gives the cache an expiry.
+    #[arg(long, value_name = "TIME", value_parser = time::parse_with_unit, allow_hyphen_values = true)]
+    expire: Option<Duration>,
+
+    /// Prints an object with `found`.
     #[arg(long)]
     json: bool,
 }
@@ -198,11 +247,38 @@ pub(crate) async fn set(settings: &Settings, command: &Set) -> Result<u8, Failur
     let value = encode(&command.form, input(command).await?)?;
     let cache = open(settings, &command.entry.cache, &command.entry.stages).await?;
     let cache = cache.with_tags(&command.tags)?;
-    cache.set_cbor(&command.entry.key, value.into(), content.as_deref(), command.expire).await?;
+    let stored = if command.if_absent {
+        cache.set_cbor_if_absent(&named(&command.entry.key, content.as_deref())?, value.into(), command.expire).await?
+    } else {
+        cache.set_cbor(&command.entry.key, value.into(), content.as_deref(), command.expire).await.map(|()| true)?
+    };
     if command.json {
-        output::json(&json!({ "stored": true }))?;
+        output::json(&json!({ "stored": stored }))?;
     }
-    Ok(0)
+    Ok(u8::from(!stored))
+}
+
+/// Performs [`Increment`].
+pub(crate) async fn increment(settings: &Settings, command: &Increment) -> Result<u8, Failure> {
+    let key = named(&command.entry.key, content(command.entry.content.as_deref())?.as_deref())?;
+    let cache = open(settings, &command.entry.cache, &command.entry.stages).await?.with_tags(&command.tags)?;
+    let sum = cache.increment(key, command.by, command.expire).await?;
+    output::json(&if command.json { json!({ "sum": sum }) } else { sum.into() }).map(|()| 0)
+}
+
+/// Performs [`Touch`].
+pub(crate) async fn touch(settings: &Settings, command: &Touch) -> Result<u8, Failure> {
+    let key = named(&command.entry.key, content(command.entry.content.as_deref())?.as_deref())?;
+    let cache = open(settings, &command.entry.cache, &command.entry.stages).await?;
+    // A shell seldom has the settings of the service that wrote the entry.
+    if command.expire.or(cache.expire()).is_none() {
+        return Err(Failure::usage("the cache has no expiry, so the entry would stay for ever: give --expire"));
+    }
+    let found = cache.touch(key, command.expire).await?;
+    if command.json {
+        output::json(&json!({ "found": found }))?;
+    }
+    Ok(if found { 0 } else { status::ABSENT })
 }
 
 /// Performs [`Delete`].
@@ -261,7 +337,7 @@ fn describe(lifetime: &Lifetime) -> String {
 }
 
 pub(crate) async fn open(settings: &Settings, name: &str, stages: &Stages) -> Result<Cache, Failure> {
-    open_in(&settings.shared_store(stages).await?, name, stages)
+    open_in(&settings.shared_caches(stages).await?, name, stages)
 }
 
 /// The same in a runtime that has these stages.

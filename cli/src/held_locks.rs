@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
-use crate::stages::Stages;
 use crate::{output, prompt, time};
 
 /// Lists the locks that are held, or breaks one.
@@ -107,10 +106,10 @@ pub(crate) async fn locks(settings: &Settings, options: &Options) -> Result<u8, 
 }
 
 async fn list(settings: &Settings, as_json: bool) -> Result<u8, Failure> {
-    let runtime = settings.shared_store(&Stages::default()).await?;
+    let runtime = settings.shared_locks().await?;
     let held = runtime.locks().held_locks().await?;
     // A store that cannot answer this has answered the request for the locks, so they are listed anyway.
-    if let Ok(Some(policy)) = runtime.store().eviction().await {
+    if let Ok(Some(policy)) = runtime.lock_store().eviction().await {
         output::note(&format!(
             "the server may delete locks that are held when its memory is full (maxmemory-policy is {policy}): set it to noeviction, or give locks \
              a server of their own"
@@ -188,7 +187,7 @@ fn label(holder: &HolderInfo) -> Option<&str> {
 
 async fn break_lock(settings: &Settings, options: &Break, as_json: bool) -> Result<u8, Failure> {
     prompt::check_terminal(options.yes, "it breaks a lock")?;
-    let locks = settings.shared_store(&Stages::default()).await?.locks();
+    let locks = settings.shared_locks().await?.locks();
     let lock = find(&locks, options).await?;
     let chosen: Vec<_> = lock.holders().iter().filter(|holder| is_chosen(holder, options.fingerprint.as_deref())).collect();
     if chosen.is_empty() {

@@ -90,7 +90,7 @@ pub(crate) struct Purge {
 /// Performs [`Purge`].
 pub(crate) async fn purge(settings: &Settings, command: &Purge) -> Result<u8, Failure> {
     let options = CacheOptions { ignored: command.ignored.clone(), ..CacheOptions::default() };
-    let cache = options.open(&settings.shared_store(&command.stages).await?, &settings.http()?, &command.cache)?;
+    let cache = options.open(&settings.shared_caches(&command.stages).await?, &settings.http()?, &command.cache)?;
     for url in &command.urls {
         cache.purge(url).await?;
     }

@@ -40,6 +40,7 @@ mod signals;
 mod stage_settings;
 mod stage_times;
 mod stages;
+mod take;
 mod time;
 mod tokens;
 mod top;
@@ -87,6 +88,9 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Set(command) => entry::set(settings, command).await,
         Command::Delete(command) => entry::delete(settings, command).await,
         Command::Ttl(command) => entry::ttl(settings, command).await,
+        Command::Increment(command) => entry::increment(settings, command).await,
+        Command::Touch(command) => entry::touch(settings, command).await,
+        Command::Take(command) => take::take(settings, command).await,
         Command::Cache(command) => cache::cache(settings, command).await,
         Command::Lock(command) => lock::lock(settings, command).await,
         Command::Locks(command) => held_locks::locks(settings, command).await,

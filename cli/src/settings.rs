@@ -24,7 +24,9 @@ pub(crate) const PROBE: &str = "probe";
 const EVERYWHERE: &str = "Options of every command";
 
 /// The options of [`Settings`] that can come from the environment, with their variables.
-pub(crate) const VARIABLES: [(&str, &str); 5] = [
+pub(crate) const VARIABLES: [(&str, &str); 7] = [
+    ("lock_store", "BELLWETHER_LOCK_STORE"),
+    ("lock_password_file", "BELLWETHER_LOCK_PASSWORD_FILE"),
     ("store", "BELLWETHER_STORE"),
     ("password_file", "BELLWETHER_PASSWORD_FILE"),
     ("prefix", "BELLWETHER_PREFIX"),
@@ -34,6 +36,7 @@ pub(crate) const VARIABLES: [(&str, &str); 5] = [
 
 /// The variable with the store's password. There is no option for it, as all users of a machine can read the arguments of its programs.
 const PASSWORD: &str = "BELLWETHER_PASSWORD";
+const LOCK_PASSWORD: &str = "BELLWETHER_LOCK_PASSWORD";
 
 /// The options of every command.
 #[derive(Debug, Default, Args)]
@@ -45,6 +48,16 @@ pub(crate) struct Settings {
     /// The file with the store's password, if the URL has none. `BELLWETHER_PASSWORD` can have the password itself.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE", env = "BELLWETHER_PASSWORD_FILE")]
     password_file: Option<PathBuf>,
+
+    /// A store for locks alone. All programs that share locks need the same one. --store does not replace that of the configuration.
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "URL", env = "BELLWETHER_LOCK_STORE")]
+    #[arg(hide_env_values = true, hide_short_help = true)]
+    lock_store: Option<String>,
+
+    /// As --password-file, for the store for locks alone. `BELLWETHER_LOCK_PASSWORD` can have the password itself.
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE", env = "BELLWETHER_LOCK_PASSWORD_FILE")]
+    #[arg(hide_short_help = true)]
+    lock_password_file: Option<PathBuf>,
 
     /// The prefix of all names in the store. Overrides the configuration.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "TEXT", env = "BELLWETHER_PREFIX")]
@@ -75,7 +88,7 @@ impl Settings {
     /// # Errors
     /// For an invalid configuration, component or store.
     pub(crate) async fn runtime(&self, stages: &Stages) -> Result<Runtime, Failure> {
-        self.runtime_for(self.read_config()?, stages, 0).await
+        Box::pin(self.runtime_for(self.read_config()?, stages, 0)).await
     }
 
     /// The same for a configuration that has been read, and with a pool for this many instances.
@@ -83,26 +96,39 @@ impl Settings {
     /// # Errors
     /// As [`Settings::runtime`].
     pub(crate) async fn runtime_for(&self, config: Option<Config>, stages: &Stages, instances: u32) -> Result<Runtime, Failure> {
-        let (builder, store) = self.builder(config, stages)?;
-        self.build(builder.store(store.lazy(true)).pooled_instances(instances), stages).await
+        let config = config.map(|config| self.with_addresses(config));
+        let (store, lock_store) = (self.store(config.as_ref())?, self.lock_store(config.as_ref())?);
+        let mut builder = self.builder(config, stages)?.store(store.lazy(true));
+        if let Some(store) = lock_store {
+            builder = builder.lock_store(store.lazy(true));
+        }
+        self.build(builder.pooled_instances(instances), stages).await
     }
 
-    /// The runtime for a command that works on a shared store.
+    /// The runtime for a command that works only on caches.
     ///
     /// # Errors
     /// As [`Settings::runtime`], and for a store in memory, as that begins empty and ends with the command.
-    pub(crate) async fn shared_store(&self, stages: &Stages) -> Result<Runtime, Failure> {
-        let (builder, store) = self.shared_builder(stages)?;
-        self.build(builder.store(store).pooled_instances(0), stages).await
+    pub(crate) async fn shared_caches(&self, stages: &Stages) -> Result<Runtime, Failure> {
+        let config = self.read_config()?.map(|config| self.with_addresses(config));
+        let store = self.store(config.as_ref())?;
+        self.build(self.builder(config, stages)?.store(shared(store, GIVE_STORE)?).pooled_instances(0), stages).await
+    }
+
+    /// The runtime for a command that works only on locks.
+    ///
+    /// # Errors
+    /// As [`Settings::shared_caches`].
+    pub(crate) async fn shared_locks(&self) -> Result<Runtime, Failure> {
+        self.runtime_of_locks(|store| store).await
     }
 
     /// The same for a command that waits for a store that is not up yet.
     ///
     /// # Errors
-    /// As [`Settings::shared_store`], but not for a store that cannot be reached.
-    pub(crate) async fn lazy_store(&self, stages: &Stages) -> Result<Runtime, Failure> {
-        let (builder, store) = self.shared_builder(stages)?;
-        self.build(builder.store(store.lazy(true)).pooled_instances(0), stages).await
+    /// As [`Settings::shared_locks`], but not for a store that cannot be reached.
+    pub(crate) async fn lazy_locks(&self) -> Result<Runtime, Failure> {
+        self.runtime_of_locks(|store| store.lazy(true)).await
     }
 
     /// The file of the configuration.
@@ -172,7 +198,7 @@ impl Settings {
         let Some(file) = &self.config else { return Ok((self.with_options(Runtime::builder()), Vec::new())) };
         let config = load(file)?;
         let guests = config.guests().cloned().collect();
-        Ok((self.with_options(config.with_store("memory:").into_builder()?), guests))
+        Ok((self.with_options(config.into_builder_in_memory()), guests))
     }
 
     /// The component in a file or a registry.
@@ -194,11 +220,11 @@ impl Settings {
         let config = load(&file)?;
         let invalid = |why: Error| Failure::new(status::CONFIG, format!("{}: {why}", file.display()));
         // Users and parameters can depend on settings that are left out here.
-        if let Some(url) = config.store_url().filter(|url| !url.contains(['@', '?'])) {
+        for url in config.store_url().into_iter().chain(config.lock_store_url()).filter(|url| !url.contains(['@', '?'])) {
             Address::parse(url).map_err(invalid)?;
         }
         let guests: Vec<_> = config.guests().map(ConfiguredGuest::source).collect();
-        let builder = registries::for_user(config.with_store("memory:").into_builder()?);
+        let builder = registries::for_user(config.into_builder_in_memory());
         for guest in guests {
             builder
                 .fetch(guest)
@@ -209,14 +235,13 @@ impl Settings {
         settings.build(builder, &Stages::default()).await.map(drop)
     }
 
-    fn shared_builder(&self, stages: &Stages) -> Result<(RuntimeBuilder, StoreBuilder), Failure> {
-        let (builder, store) = self.builder(self.read_config()?, stages)?;
-        if store.url().trim_start().starts_with("memory:") {
-            return Err(Failure::usage(
-                "a memory store is empty when this command starts and gone when it ends: give --store redis://HOST or set BELLWETHER_STORE",
-            ));
-        }
-        Ok((builder, store))
+    async fn runtime_of_locks(&self, adjust: fn(StoreBuilder) -> StoreBuilder) -> Result<Runtime, Failure> {
+        let (config, stages) = (self.read_config()?.map(|config| self.with_addresses(config)), &Stages::default());
+        let store = match self.lock_store(config.as_ref())? {
+            Some(store) => shared(store, "give --lock-store redis://HOST")?,
+            None => shared(self.store(config.as_ref())?, GIVE_STORE)?,
+        };
+        self.build(self.builder(config, stages)?.lock_store(adjust(store)).pooled_instances(0), stages).await
     }
 
     async fn build(&self, builder: RuntimeBuilder, stages: &Stages) -> Result<Runtime, Failure> {
@@ -253,7 +278,7 @@ impl Settings {
                 stages.files().any(|(known, path)| known == *name || path.display().to_string() == *name)
             }
             Invalid::WrongDigest(wrong) => stages.files().any(|(_, path)| path.display().to_string() == wrong.name),
-            Invalid::StoreUrl { .. } => self.store.is_some(),
+            Invalid::StoreUrl { .. } => self.store.is_some() || self.lock_store.is_some(),
             Invalid::Config { .. } | Invalid::Registry(_) => true,
             Invalid::CacheSettings { .. } | Invalid::TooShort { .. } | Invalid::TooLong { .. } => false,
             _ => self.prefix.is_some(),
@@ -264,21 +289,30 @@ impl Settings {
         }
     }
 
-    /// The store is separate, because each command decides whether it has to be up.
-    fn builder(&self, config: Option<Config>, stages: &Stages) -> Result<(RuntimeBuilder, StoreBuilder), Failure> {
-        let of_config = |config: Config| Ok::<_, Error>((config.store()?, config.into_builder()?));
-        let (mut store, mut builder) = match (config, &self.store) {
-            (Some(config), Some(store)) => of_config(config.with_store(store))?,
-            (Some(config), None) => of_config(config)?,
-            (None, store) => (StoreBuilder::new(store.as_deref().unwrap_or("memory:")), Runtime::builder()),
-        };
-        if let Some(password) = self.password()? {
-            store = store.credentials(password);
-        }
+    /// Applies `--store` and `--lock-store`.
+    fn with_addresses(&self, config: Config) -> Config {
+        self.lock_store.iter().fold(self.store.iter().fold(config, Config::with_store), Config::with_lock_store)
+    }
+
+    fn store(&self, config: Option<&Config>) -> Result<StoreBuilder, Failure> {
+        let store = config.map_or_else(|| Ok(StoreBuilder::new(self.store.as_deref().unwrap_or("memory:"))), Config::store)?;
+        with_password(store, self.password_file.as_deref(), PASSWORD, "--password-file")
+    }
+
+    fn lock_store(&self, config: Option<&Config>) -> Result<Option<StoreBuilder>, Failure> {
+        let store = config.map_or_else(|| Ok(self.lock_store.as_deref().map(StoreBuilder::new)), Config::lock_store)?;
+        store
+            .map(|store| with_password(store, self.lock_password_file.as_deref(), LOCK_PASSWORD, "--lock-password-file"))
+            .transpose()
+    }
+
+    /// It has no stores, because each command decides which ones it needs, and whether they have to be up.
+    fn builder(&self, config: Option<Config>, stages: &Stages) -> Result<RuntimeBuilder, Failure> {
+        let mut builder = config.map_or_else(Runtime::builder, Config::into_builder_in_memory);
         if let Some(prefix) = &self.prefix {
             builder = builder.prefix(prefix);
         }
-        Ok((stages.choose(self.with_options(builder).proxies_from_env(true).trace_headers(traces::add_headers))?, store))
+        stages.choose(self.with_options(builder).proxies_from_env(true).trace_headers(traces::add_headers))
     }
 
     /// Why a component cannot be used; `None` if it can.
@@ -291,20 +325,26 @@ impl Settings {
         let builder = registries::for_user(builder);
         if self.trap_unknown_imports { builder.trap_unknown_imports(true) } else { builder }
     }
+}
 
-    /// The source of the store's password, if it is not in the URL.
-    fn password(&self) -> Result<Option<CredentialsProvider>, Failure> {
-        if let Some(file) = &self.password_file {
-            return Ok(Some(CredentialsProvider::password_file(file)));
-        }
-        match std::env::var(PASSWORD) {
-            Ok(password) if !password.is_empty() => Ok(Some(Credentials::new(password_of(&password)).into())),
-            Err(std::env::VarError::NotUnicode(_)) => {
-                Err(Failure::usage(format!("{PASSWORD} is not UTF-8: give --password-file")))
-            }
-            _ => Ok(None),
-        }
+/// Adds the password from a file or a variable, for a URL that has none. `option` names the file.
+fn with_password(store: StoreBuilder, file: Option<&Path>, variable: &str, option: &str) -> Result<StoreBuilder, Failure> {
+    match (file, std::env::var(variable)) {
+        (Some(file), _) => Ok(store.credentials(CredentialsProvider::password_file(file))),
+        (_, Ok(password)) if !password.is_empty() => Ok(store.credentials(Credentials::new(password_of(&password)))),
+        (_, Err(std::env::VarError::NotUnicode(_))) => Err(Failure::usage(format!("{variable} is not UTF-8: give {option}"))),
+        _ => Ok(store),
     }
+}
+
+const GIVE_STORE: &str = "give --store redis://HOST or set BELLWETHER_STORE";
+
+/// Refuses a store in memory.
+fn shared(store: StoreBuilder, remedy: &str) -> Result<StoreBuilder, Failure> {
+    if store.url().trim_start().starts_with("memory:") {
+        return Err(Failure::usage(format!("a memory store is empty when this command starts and gone when it ends: {remedy}")));
+    }
+    Ok(store)
 }
 
 /// The policy of a guest, before options extend it.

@@ -17,7 +17,6 @@ use crate::lock::target::{Mode, Target};
 use crate::lock::wait::{self, WaitOptions};
 use crate::settings::Settings;
 use crate::signals::{self, Signals};
-use crate::stages::Stages;
 use crate::{lock, output};
 
 /// The variable with the token, if no file is given.
@@ -163,7 +162,7 @@ fn lock_options(lease: Duration) -> LockOptions {
 }
 
 async fn open(settings: &Settings) -> Result<Locks, Failure> {
-    Ok(settings.shared_store(&Stages::default()).await?.locks())
+    Ok(settings.shared_locks().await?.locks())
 }
 
 async fn adopt(lock: &LockHandle, token: &str) -> Result<Guard, Failure> {

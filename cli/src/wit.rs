@@ -28,17 +28,19 @@ pub(crate) struct Options {
     #[arg(short, long)]
     force: bool,
 
-    /// The version of the packages. By default 0.2.1 if DIR has an earlier version than 1.0.0, and otherwise 1.0.0.
+    /// The version of the packages. By default DIR keeps its version, or gets 0.2.1 for an earlier one. A new DIR gets 1.1.0.
     #[arg(long, value_name = "VERSION")]
     contract: Option<Contract>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Contract {
-    #[value(name = "1.0.0")]
+    #[value(name = "1.1.0")]
     Present,
+    #[value(name = "1.0.0")]
+    V1_0,
     #[value(name = "0.2.1")]
-    Previous,
+    V0_2,
 }
 
 macro_rules! contents {
@@ -51,7 +53,12 @@ pub(crate) const FILES: &[(&str, &str)] = contents!["":
     "types.wit", "worlds.wit"
 ];
 
-const PREVIOUS_FILES: &[(&str, &str)] = contents!["previous/0.2.1/":
+const FILES_1_0: &[(&str, &str)] = contents!["previous/1.0.0/":
+    "cache.wit", "deps/wasi-cli.wit", "lock.wit", "stages.wit", "sync/cache.wit", "sync/lock.wit", "sync/types.wit", "sync/worlds.wit",
+    "types.wit", "worlds.wit"
+];
+
+const FILES_0_2: &[(&str, &str)] = contents!["previous/0.2.1/":
     "cache.wit", "deps/wasi-cli.wit", "lock.wit", "multi-lock.wit", "read-write-lock.wit", "semaphore.wit", "stages.wit",
     "sync/cache.wit", "sync/lock.wit", "sync/multi-lock.wit", "sync/read-write-lock.wit", "sync/semaphore.wit", "sync/types.wit",
     "sync/worlds.wit", "types.wit", "worlds.wit"
@@ -63,14 +70,18 @@ pub(crate) fn packages() -> Vec<Vec<(&'static str, &'static str)>> {
     let package = |files: &[(&'static str, &'static str)], folder| {
         files.iter().filter(|(path, _)| folder_of(path) == folder).copied().collect()
     };
-    ["sync", "", "deps"].into_iter().flat_map(|folder| [package(FILES, folder), package(PREVIOUS_FILES, folder)]).collect()
+    ["sync", "", "deps"]
+        .into_iter()
+        .flat_map(|folder| [FILES, FILES_1_0, FILES_0_2].map(|files| package(files, folder)))
+        .collect()
 }
 
 /// Performs [`Options`].
 pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
     let contract = match options.contract.unwrap_or_else(|| contract_of(&options.directory)) {
         Contract::Present => FILES,
-        Contract::Previous => PREVIOUS_FILES,
+        Contract::V1_0 => FILES_1_0,
+        Contract::V0_2 => FILES_0_2,
     };
     let replace = if options.force { Replace::Anything } else { Replace::Nothing };
     let files = || contract.iter().map(|(name, text)| (options.directory.join(name), text.as_bytes()));
@@ -85,7 +96,7 @@ pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
         folder.and_then(|()| own_files::write(&path, text, replace)).map_err(|why| failure(&why))?;
     }
     // Tools refuse a folder whose files name different versions.
-    for (name, text) in PREVIOUS_FILES.iter().filter(|(name, _)| contract.iter().all(|(other, _)| other != name)) {
+    for (name, text) in FILES_0_2.iter().filter(|(name, _)| contract.iter().all(|(other, _)| other != name)) {
         let is_ours = |found: &[u8]| found == text.as_bytes() || found == text.replace("@0.2.1;", "@0.2.0;").as_bytes();
         match own_files::remove(&options.directory.join(name), &is_ours) {
             Err(FileError::Foreign(path)) => {
@@ -97,12 +108,18 @@ pub(crate) fn write(options: &Options) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Code that was written for 0.x does not compile with 1.0, so a directory keeps its major version.
+/// A world names the exact version of a package, so a directory keeps its version.
 fn contract_of(directory: &Path) -> Contract {
     let file = directory.join("types.wit");
-    if file.is_file() && fs::read_to_string(file).is_ok_and(|text| text.contains("package bellwether:core@0.")) {
-        output::note(&format!("{} stays at version 0.2.1: give --contract 1.0.0 --force to change that", directory.display()));
-        return Contract::Previous;
+    let text = if file.is_file() { fs::read_to_string(file).unwrap_or_default() } else { String::new() };
+    for (start, version, contract) in [("0.", "0.2.1", Contract::V0_2), ("1.0.", "1.0.0", Contract::V1_0)] {
+        if text.contains(&format!("package bellwether:core@{start}")) {
+            output::note(&format!(
+                "{} stays at version {version}: give --contract 1.1.0 --force to change that",
+                directory.display()
+            ));
+            return contract;
+        }
     }
     Contract::Present
 }
@@ -119,7 +136,7 @@ mod tests {
 
     #[test]
     fn wit_files_are_all_included() {
-        for (version, files) in [("wit", FILES), ("wit/previous/0.2.1", PREVIOUS_FILES)] {
+        for (version, files) in [("wit", FILES), ("wit/previous/1.0.0", FILES_1_0), ("wit/previous/0.2.1", FILES_0_2)] {
             let names = |directory: &str| {
                 let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(version).join(directory)).unwrap();
                 let paths =

@@ -27,7 +27,9 @@
 #[rustfmt::skip]
 mod generated;
 
-pub use generated::cache::{Cache, Found, Vacancy};
-pub use generated::lock::{Guard, Lock, MultiGuard, MultiLock, RwLock, Semaphore};
+pub use generated::cache::{Cache, Found, RateLimiter, Vacancy};
+pub use generated::lock::{Guard, Lock, LockHolder, MultiGuard, MultiLock, RwLock, Semaphore};
 
-pub use crate::{CacheOptions, ComputeError, Error, Herd, Kind, LockOptions, Result, StageChoice, Token, Ttl};
+pub use crate::{
+    AsChange, CacheOptions, Change, ComputeError, Decision, Error, Herd, Kind, LockOptions, Rate, Result, StageChoice, Token, Ttl,
+};

@@ -1,5 +1,8 @@
 //! Errors of locks and caches.
 
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+
 use thiserror::Error as ThisError;
 
 use crate::bindings::guest::bellwether::core::types::{Error as WitError, ErrorKind};
@@ -20,7 +23,7 @@ pub enum Error {
     /// A quota or a size was exceeded.
     #[error("limit: {0}")]
     Limit(String),
-    /// The store did not answer in time. The request may or may not have taken effect, unless the text says which.
+    /// The store did not answer in time, or refused: see [`Error::is_transient`] and [`Error::may_have_happened`].
     #[error("unavailable: {0}")]
     Unavailable(String),
     /// The guard no longer holds its lock.
@@ -50,17 +53,55 @@ pub enum Error {
     },
 }
 
+/// The flags of an error of the host.
+#[derive(Clone, Copy, PartialEq)]
+struct Flags {
+    transient: bool,
+    may_have_happened: bool,
+}
+
+/// The latest errors whose flags differ from those of their variant. Programs build and match the variants, so these cannot get fields.
+/// A host gives equal errors the same flags.
+static FLAGS: Mutex<VecDeque<(Error, Flags)>> = Mutex::new(VecDeque::new());
+const KEPT_FLAGS: usize = 256;
+
 impl Error {
-    /// Whether the call is worth retrying after a pause, because the store was [unavailable](Error::Unavailable).
+    /// Whether the call is worth retrying after a pause. Ask [`Error::may_have_happened`] before you repeat an update.
     #[must_use]
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::Unavailable(_))
+        self.flags().transient
+    }
+
+    /// Whether the store may have carried out the request all the same. Repeating an increment can then count it twice.
+    ///
+    /// Both flags are the host's for the latest 256 different errors. For an older one, they are true if it is [`Error::Unavailable`].
+    #[must_use]
+    pub fn may_have_happened(&self) -> bool {
+        self.flags().may_have_happened
+    }
+
+    fn flags(&self) -> Flags {
+        let is_unavailable = matches!(self, Self::Unavailable(_));
+        let known = FLAGS.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = known.iter().rfind(|(error, _)| error == self).map(|(_, flags)| *flags);
+        known.unwrap_or(Flags { transient: is_unavailable, may_have_happened: is_unavailable })
+    }
+
+    fn with_flags(self, flags: Flags) -> Self {
+        if self.flags() != flags {
+            let mut known = FLAGS.lock().unwrap_or_else(PoisonError::into_inner);
+            if known.len() == KEPT_FLAGS {
+                known.pop_front();
+            }
+            known.push_back((self.clone(), flags));
+        }
+        self
     }
 }
 
 impl From<WitError> for Error {
-    fn from(WitError { kind, message, .. }: WitError) -> Self {
-        match kind {
+    fn from(WitError { kind, message, transient, may_have_happened }: WitError) -> Self {
+        let error = match kind {
             ErrorKind::Invalid => Self::Invalid(message),
             ErrorKind::Denied => Self::Denied(message),
             ErrorKind::Limit => Self::Limit(message),
@@ -68,8 +109,15 @@ impl From<WitError> for Error {
             ErrorKind::NotHeld => Self::NotHeld,
             ErrorKind::Stage => Self::Stage(message),
             ErrorKind::Corrupt => Self::Corrupt(message),
-        }
+        };
+        error.with_flags(Flags { transient, may_have_happened })
     }
+}
+
+/// The error of asking a lock before a write. Whatever became of that request, the caller can repeat its update.
+pub(crate) fn not_written(WitError { kind, message, transient, .. }: WitError) -> Error {
+    let message = format!("the entry was not changed, because its lock could not be asked: {message}");
+    WitError { kind, message, transient, may_have_happened: false }.into()
 }
 
 /// The error for an answer that the contract rules out. No host gives one, but a guest should not trap if it does.
@@ -100,6 +148,17 @@ pub enum ComputeError<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn errors_of_the_host_keep_their_flags() {
+        let flags = [(false, false), (true, false), (true, true)];
+        let of = |(transient, may_have_happened)| {
+            let message = format!("{transient} {may_have_happened}");
+            WitError { kind: ErrorKind::Unavailable, message, transient, may_have_happened }
+        };
+        assert!(!not_written(of((true, true))).may_have_happened());
+        assert_eq!(flags.map(of).map(Error::from).map(|error| (error.is_transient(), error.may_have_happened())), flags);
+    }
 
     #[test]
     fn errors_of_the_host_keep_their_variant_and_text() {

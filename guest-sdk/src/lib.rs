@@ -59,6 +59,10 @@
 //! content from which they are computed: the same key with different content is a different entry.
 //! [`Cache::get_or_try_insert_many_with`] reads many entries, and computes the missing ones in one batch.
 //!
+//! # Updates and rate limits
+//! A `get` and a `set` can lose the change of another caller, even under a lock. [`Cache::update`], [`Cache::update_under`] and
+//! [`Cache::increment`] do not. A [`RateLimiter`] limits a rate on all machines together.
+//!
 //! # Many calls at once
 //! Every call is an `async fn`, and a guest can have thousands of them in flight. [`join_all`] runs futures at the same time, and
 //! [`join_at_most`] limits their number. [`Guard::while_held`] stops the protected work as soon as the lock is lost.
@@ -84,6 +88,7 @@ pub mod blocking;
 mod cache;
 mod cache_options;
 pub mod cbor;
+mod change;
 mod cycles;
 mod error;
 mod imports;
@@ -92,6 +97,7 @@ mod lock;
 mod lock_options;
 #[cfg(not(target_family = "wasm"))]
 mod memory;
+mod rate;
 mod run;
 mod stage;
 mod stage_settings;
@@ -101,12 +107,14 @@ mod time;
 mod token;
 mod while_held;
 
-pub use cache::{Cache, Found, Vacancy};
+pub use cache::{Cache, Found, RateLimiter, Vacancy};
 pub use cache_options::{CacheOptions, Herd, StageChoice};
+pub use change::{AsChange, Change};
 pub use error::{ComputeError, Error, Result};
 pub use join::{join_all, join_at_most};
-pub use lock::{Guard, Lock, MultiGuard, MultiLock, RwLock, Semaphore};
+pub use lock::{Guard, Lock, LockHolder, MultiGuard, MultiLock, RwLock, Semaphore};
 pub use lock_options::{Kind, LockOptions};
+pub use rate::{Decision, Rate};
 pub use run::{Termination, report};
 pub use stage::{Compressor, Identity, Serializer};
 pub use stage_settings::{Configure, Settings};

@@ -12,6 +12,13 @@ pub(crate) fn back_off(failures: u32, random: u64) -> Duration {
     jittered((FIRST * (1 << doublings)).min(LONGEST_PAUSE), random)
 }
 
+/// The pause of an update after this many conflicts, of which the last attempt `took` this long. It stops growing early, because a
+/// caller that has lost often would otherwise lose to every new one.
+pub(crate) fn conflict_pause(conflicts: u32, took: Duration, random: u64) -> Duration {
+    const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+    jittered(took.max(Duration::from_millis(1)).saturating_mul(1 << conflicts.min(4)).min(LONGEST_PAUSE), random)
+}
+
 /// A random duration between half of `most` and `most`.
 pub(crate) fn jittered(most: Duration, random: u64) -> Duration {
     let half = most / 2;

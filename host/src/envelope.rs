@@ -10,7 +10,7 @@
 //! | 5 | 1 | flags: bit 0, the payload is compressed; the others 0 |
 //! | 6 | 4 | id of the serializer |
 //! | 10 | 4 | id of the compressor, even if it left the payload uncompressed |
-//! | 14 | 8 | created, in milliseconds since 1970 by the writer's clock |
+//! | 14 | 8 | created, in milliseconds since 1970 by the writer's clock. An update writes at least 1 more than it read, so this runs ahead on a busy entry. |
 //! | 22 | 8 | logical expiry, in the same format; 0: none |
 //! | 30 | 4 | length of the payload |
 //! | 34 | 4 | CRC-32 (ISO-HDLC) of bytes 0 to 21, bytes 30 to 33 and the payload |

@@ -87,8 +87,9 @@ impl Error {
         }
     }
 
-    /// Whether the failed request may have been carried out.
-    pub(crate) fn may_have_happened(&self) -> bool {
+    /// Whether the failed request may have been carried out. Repeating an increment after such an error can count it twice.
+    #[must_use]
+    pub fn may_have_happened(&self) -> bool {
         let Self::Unavailable(Unavailable { why, .. }) = self else { return false };
         // The request may have been sent twice: the first reply was lost, and the second one is a transient error.
         matches!(why, UnavailableReason::TimedOut(_) | UnavailableReason::Disconnected(_) | UnavailableReason::Passing(_))
@@ -273,6 +274,20 @@ pub enum UnavailableReason {
     #[cfg(feature = "component")]
     #[error(transparent)]
     Registry(Box<RegistryError>),
+    /// An update failed before its write, so the entry was not changed.
+    #[error("failed before the write ({0}), so the entry was not changed: try again")]
+    NotWritten(String),
+    /// Other callers kept an entry busy until the time for an update was over. The update has not changed it.
+    #[error(
+        "has the entry {key:?}, which other callers kept busy for {time:?}, so this update was not written: try again, raise \
+         `update_timeout`, or let all callers take a lock"
+    )]
+    Contended {
+        /// The entry's key in the store.
+        key: String,
+        /// The time for an update.
+        time: Duration,
+    },
 }
 
 impl UnavailableReason {
@@ -286,6 +301,8 @@ impl UnavailableReason {
             | Self::NoQuorum
             | Self::ReadOnly
             | Self::NoValue(_)
+            | Self::NotWritten(_)
+            | Self::Contended { .. }
             | Self::Passing(_) => true,
             Self::Unusable(_) | Self::Refused(_) | Self::Forbidden(_) | Self::Failed(_) => false,
             #[cfg(feature = "component")]

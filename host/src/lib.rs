@@ -87,6 +87,7 @@ pub mod names;
 pub mod oci;
 #[doc(hidden)]
 pub mod own_files;
+mod rate;
 mod recorders;
 #[cfg(feature = "component")]
 pub mod runtime;

@@ -9,6 +9,7 @@
 //!   under one prefix have the same key.
 //! - In version `v` of a cache, `:{}v:v` follows the identity.
 //! - The tag `t` of the cache `c` has the key `Pcache:c:{}tag:t`. No identity contains braces, so no entry has such a key.
+//! - The key `k` of a rate limiter in the cache `c` is `Pcache:c:{}rate:COUNT/PERIOD/CAPACITY:k`, with the period in milliseconds.
 //! - An entry of a cache with [`KeyPrefixes`] has the key `P` + its identity, which begins with one of them. No lock's name can.
 
 use std::hash::{Hash, Hasher};
@@ -20,6 +21,7 @@ mod escape;
 mod holder;
 mod key_prefixes;
 mod lock_type;
+mod rate_keys;
 mod tags;
 
 #[doc(hidden)]
@@ -28,6 +30,7 @@ pub use escape::{escape, escape_char, escape_last, escape_last_char, unescape};
 pub use holder::{Holder, MAX_HOLDER};
 pub use key_prefixes::KeyPrefixes;
 pub use lock_type::{LockMode, LockType};
+pub(crate) use rate_keys::{is_entry, is_rate_key, rate_key};
 pub use tags::{MAX_TAG, MAX_TAGS, check_tag, check_tags, is_tag, tag_key};
 
 /// The longest lock or cache name, in bytes.

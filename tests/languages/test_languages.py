@@ -75,7 +75,24 @@ def test_each_language_reads_what_the_others_wrote(store):
         assert run(reader, "read", writer) == f"{len(TABLE)} values read\n", f"{reader} reads {writer}"
 
 
-def test_handlers_share_computations_and_locks(handlers):
+def test_languages_share_a_lock_and_a_counter_through_a_serializer(store):
+    options = ["--store", store, "--serializer", os.environ["SERIALIZER"]]
+    commands = [[BELLWETHER, "run", os.environ[f"VALUES_{language.upper()}"], *options, "--", "count"] for language in LANGUAGES * 2]
+    with ThreadPoolExecutor(len(commands)) as guests:
+        list(guests.map(subprocess.check_call, commands))
+    # Only the lock protects `turns`.
+    assert [int(subprocess.check_output([BELLWETHER, "get", "values", key, *options])) for key in ["sum", "turns"]] == [600, 300]
+
+
+def test_handlers_share_a_rate_limit(handlers):
+    assert sorted(reply["remaining"] for reply in at_once(5, handlers, "/limited/a")) == list(range(5))
+    for handler in handlers:
+        with pytest.raises(HTTPError, match="429") as refusal:
+            send(handler + "/limited/a")
+        assert 1 <= int(refusal.value.headers["retry-after"]) <= 12
+
+
+def test_handlers_share_computations_and_counters(handlers):
     assert at_once(60, handlers, "/reports/7") == [{"id": "7", "computation": 1}] * 60
     assert json.load(send(handlers[0] + "/counters/computations", b'{"by": 0}')) == {"count": 1}
     assert sorted(reply["count"] for reply in at_once(90, handlers, "/counters/visits", b'{"by": 1}')) == list(range(1, 91))

@@ -18,6 +18,8 @@ pub(crate) fn check_together(steps: &Steps, program: &Path) -> Result<()> {
         let venv = install_python(steps)?;
         let _no_files = shell.push_env(NO_BYTECODE, "1");
         let mut test = cmd!(shell, "{venv}/bin/pytest --quiet -p no:cacheprovider tests/languages/test_languages.py");
+        RUST.build_and_check(steps, program, "serializer")?;
+        test = test.env("SERIALIZER", RUST.component(steps, "serializer"));
         for (language, source, place, prepare) in [
             (&RUST, "lib.rs", "src/lib.rs", RUST_VALUES),
             (&PYTHON, "app.py", "app.py", ""),

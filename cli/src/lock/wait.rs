@@ -12,7 +12,6 @@ use super::enclosing_locks::EnclosingLocks;
 use super::target::{Hold, Target};
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
-use crate::stages::Stages;
 use crate::{output, time};
 
 /// The options of commands that wait for a lock.
@@ -60,11 +59,10 @@ impl WaitOptions {
     /// # Errors
     /// As [`Settings::lazy_store`] and [`Settings::shared_store`].
     pub(crate) async fn store(&self, settings: &Settings) -> Result<Runtime, Failure> {
-        let stages = Stages::default();
         match self.wait {
-            Some(_) => settings.lazy_store(&stages).await,
+            Some(_) => settings.lazy_locks().await,
             // A wrong address has to be reported. A program that waits forever would never report it.
-            None => settings.shared_store(&stages).await,
+            None => settings.shared_locks().await,
         }
     }
 

@@ -103,7 +103,7 @@ impl<'a> Apps<'a> {
         let config = settings.read_config()?;
         let plan = Plan::new(settings, config.as_ref(), options)?;
         // Only its stages are used, so the variables that an edited file names for its store need not exist.
-        let builder = config.map_or_else(|| Ok(Runtime::builder()), |config| config.with_store("memory:").into_builder())?;
+        let builder = config.map_or_else(Runtime::builder, bellwether::config::Config::into_builder_in_memory);
         let stages = runtime.prepare_stages(&options.stages.choose(builder)?).await?;
         let mut guests = BTreeMap::new();
         for (name, planned) in plan.guests.clone() {

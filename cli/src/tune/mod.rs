@@ -81,7 +81,7 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
         return Err(Failure::usage(format!("{} is not a folder: create it, or give another --output", options.output.display())));
     }
     let given = options.stages.with_components(options.tried.iter().cloned());
-    let runtime = settings.shared_store(&given).await?;
+    let runtime = settings.shared_caches(&given).await?;
     let http = http_cache(settings, &runtime, &options.cache).await?;
     let is_http = http.is_some();
     let cache = http.map_or_else(|| entry::open_in(&runtime, &options.cache, &given), Ok)?;

@@ -109,6 +109,7 @@ fn wit_files_of_the_previous_version_are_written_and_upgraded() {
     assert_eq!(first_line("lock.wit"), "package bellwether:core@1.0.0;");
     assert!(!wit.join("semaphore.wit").exists() && !wit.join("sync/multi-lock.wit").exists());
     assert_eq!(first_line("multi-lock.wit"), "mine");
+    assert!(run(&["wit", wit.to_str().unwrap(), "--force"]).stderr.contains("stays at version 1.0.0"));
 }
 
 #[test]

@@ -29,6 +29,7 @@ pub(crate) fn bellwether(args: &[&str]) -> Command {
         "BELLWETHER_STORE",
         "BELLWETHER_PASSWORD",
         "BELLWETHER_PASSWORD_FILE",
+        "BELLWETHER_LOCK_STORE",
         "BELLWETHER_PREFIX",
         "BELLWETHER_CONFIG",
         "BELLWETHER_LOG",

@@ -271,7 +271,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]extension"]
                         fn drop(_: i32);
@@ -346,7 +346,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]lock"]
                         fn drop(_: i32);
@@ -386,7 +386,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]guard"]
                         fn drop(_: i32);
@@ -667,7 +667,7 @@ pub mod bellwether {
                         };
                         let ptr13 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                         unsafe extern "C" {
                             #[link_name = "[static]lock.open"]
                             fn wit_import14(_: *mut u8, _: *mut u8);
@@ -773,7 +773,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.acquire"]
                                     fn call(_: i32, _: i32, _: i64, _: *mut u8) -> i32;
@@ -945,7 +945,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.available"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1082,7 +1082,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.adopt"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -1208,7 +1208,7 @@ pub mod bellwether {
                 pub fn fence(&self) -> u64 {
                     unsafe {
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                         unsafe extern "C" {
                             #[link_name = "[method]guard.fence"]
                             fn wit_import0(_: i32) -> i64;
@@ -1260,7 +1260,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.extend"]
                                     fn call(_: i32, _: i64, _: *mut u8) -> i32;
@@ -1393,7 +1393,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.renew"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1528,7 +1528,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.remaining"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1666,7 +1666,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.lost"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1793,7 +1793,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.release"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1922,7 +1922,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.hand-over"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -2032,9 +2032,10 @@ pub mod bellwether {
         /// Caches, shared by all processes that open them by the same name.
         ///
         /// A caller that can compute a value calls `lookup`, and gets the value or a `vacancy` to fill. Only one caller among all processes has the
-        /// vacancy of an entry, and the others wait for it. `get` and `set` read and write without waiting.
+        /// vacancy of an entry, and the others wait for it. `get` and `set` read and write without waiting. `revise` changes a value without
+        /// losing the update of another caller, and `take` limits a rate.
         ///
-        /// Calls take a list of keys, and their results are in the same order. `content` is the data from which a value is computed: the same key
+        /// Most calls take a list of keys, and their results are in the same order. `content` is the data from which a value is computed: the same key
         /// with other content is another entry. The host converts content to the canonical form of RFC 8949, section 4.2, so the order of a map's
         /// keys does not matter. An entry can have up to 16 tags of 1 to 128 bytes each.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
@@ -2139,7 +2140,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]extension"]
                         fn drop(_: i32);
@@ -2270,7 +2271,7 @@ pub mod bellwether {
                         .finish()
                 }
             }
-            /// The options of `ttl` and `delete`.
+            /// The options of `ttl`, `delete` and `revise`.
             pub struct EntryOptions<'a> {
                 pub content: ::core::option::Option<Cbor>,
                 pub extension: ::core::option::Option<&'a Extension>,
@@ -2455,7 +2456,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]vacancy"]
                         fn drop(_: i32);
@@ -2498,6 +2499,183 @@ pub mod bellwether {
                     }
                 }
             }
+            /// What `revision.commit` does with an entry.
+            #[derive(Clone)]
+            pub enum Change {
+                /// Leaves the entry as it is. Does not access the store.
+                Keep,
+                /// Stores this value. An entry that exists keeps its expiry, unless the options have one.
+                Set(Cbor),
+                Delete,
+                /// Restarts the expiry, and keeps the value. Does nothing if the entry is missing.
+                Touch,
+                /// Adds to a counter. A missing one begins at 0, and only then gets the expiry. A value or a sum that is no `s64` is `invalid`.
+                /// In a cache without a serializer, a counter is a decimal number in ASCII.
+                Increment(i64),
+            }
+            impl ::core::fmt::Debug for Change {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Change::Keep => f.debug_tuple("Change::Keep").finish(),
+                        Change::Set(e) => f.debug_tuple("Change::Set").field(e).finish(),
+                        Change::Delete => f.debug_tuple("Change::Delete").finish(),
+                        Change::Touch => f.debug_tuple("Change::Touch").finish(),
+                        Change::Increment(e) => {
+                            f.debug_tuple("Change::Increment").field(e).finish()
+                        }
+                    }
+                }
+            }
+            /// The options of `revision.commit`.
+            pub struct CommitOptions<'a> {
+                /// None for the expiry of the cache, if the change needs one.
+                pub expire: ::core::option::Option<Milliseconds>,
+                /// They replace the tags of the entry. An empty list keeps these.
+                pub tags: _rt::Vec<_rt::String>,
+                pub extension: ::core::option::Option<&'a Extension>,
+            }
+            impl<'a> ::core::fmt::Debug for CommitOptions<'a> {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("CommitOptions")
+                        .field("expire", &self.expire)
+                        .field("tags", &self.tags)
+                        .field("extension", &self.extension)
+                        .finish()
+                }
+            }
+            /// The result of `revision.commit`.
+            #[derive(Clone)]
+            pub enum CommitOutcome {
+                Done,
+                /// The increment is done, and the counter has this value.
+                Sum(i64),
+                /// Nothing was written, because the entry has changed. It now has this value: compute the change again, and commit that.
+                Conflict(::core::option::Option<Cbor>),
+            }
+            impl ::core::fmt::Debug for CommitOutcome {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        CommitOutcome::Done => {
+                            f.debug_tuple("CommitOutcome::Done").finish()
+                        }
+                        CommitOutcome::Sum(e) => {
+                            f.debug_tuple("CommitOutcome::Sum").field(e).finish()
+                        }
+                        CommitOutcome::Conflict(e) => {
+                            f.debug_tuple("CommitOutcome::Conflict").field(e).finish()
+                        }
+                    }
+                }
+            }
+            /// An entry as `cache.revise` has read it. The callers of one host process take turns on an entry, so commit or drop it soon. The next
+            /// caller waits at most two seconds for that.
+            #[derive(Debug)]
+            #[repr(transparent)]
+            pub struct Revision {
+                handle: _rt::Resource<Revision>,
+            }
+            impl Revision {
+                #[doc(hidden)]
+                pub unsafe fn from_handle(handle: u32) -> Self {
+                    Self {
+                        handle: unsafe { _rt::Resource::from_handle(handle) },
+                    }
+                }
+                #[doc(hidden)]
+                pub fn take_handle(&self) -> u32 {
+                    _rt::Resource::take_handle(&self.handle)
+                }
+                #[doc(hidden)]
+                pub fn handle(&self) -> u32 {
+                    _rt::Resource::handle(&self.handle)
+                }
+            }
+            unsafe impl _rt::WasmResource for Revision {
+                #[inline]
+                unsafe fn drop(_handle: u32) {
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "[resource-drop]revision"]
+                        fn drop(_: i32);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn drop(_: i32) {
+                        unreachable!()
+                    }
+                    unsafe {
+                        drop(_handle as i32);
+                    }
+                }
+            }
+            /// A key gains `count` units in each `period`, evenly, and saves up to `capacity` of them. Each number is at least 1.
+            #[repr(C)]
+            #[derive(Clone, Copy)]
+            pub struct Rate {
+                pub count: u32,
+                pub period: Milliseconds,
+                pub capacity: u32,
+            }
+            impl ::core::fmt::Debug for Rate {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Rate")
+                        .field("count", &self.count)
+                        .field("period", &self.period)
+                        .field("capacity", &self.capacity)
+                        .finish()
+                }
+            }
+            /// The options of `take`.
+            pub struct TakeOptions<'a> {
+                /// None for the platform's rate, which is `invalid` if it has none. If the platform pins its rate, another one is `denied`.
+                pub rate: ::core::option::Option<Rate>,
+                pub extension: ::core::option::Option<&'a Extension>,
+            }
+            impl<'a> ::core::fmt::Debug for TakeOptions<'a> {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("TakeOptions")
+                        .field("rate", &self.rate)
+                        .field("extension", &self.extension)
+                        .finish()
+                }
+            }
+            /// The result of `take`.
+            #[repr(C)]
+            #[derive(Clone, Copy)]
+            pub struct Decision {
+                pub allowed: bool,
+                /// The whole units that the key has after the call.
+                pub remaining: u32,
+                /// How long it takes until the key has the units for this cost, rounded up. 0 if the call is allowed.
+                pub retry_after: Milliseconds,
+            }
+            impl ::core::fmt::Debug for Decision {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("Decision")
+                        .field("allowed", &self.allowed)
+                        .field("remaining", &self.remaining)
+                        .field("retry-after", &self.retry_after)
+                        .finish()
+                }
+            }
             /// A named cache with its options.
             #[derive(Debug)]
             #[repr(transparent)]
@@ -2524,7 +2702,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]cache"]
                         fn drop(_: i32);
@@ -2586,7 +2764,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][static]vacancy.fill"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3010,7 +3188,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]vacancy.fail"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3181,6 +3359,367 @@ pub mod bellwether {
                             _unused: core::marker::PhantomData,
                         }
                             .call((self, why, pause))
+                            .await
+                    }
+                }
+            }
+            impl Revision {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Performs the change if the entry is still as it was read. Otherwise the host pauses for a random time, and reads it again. When
+                /// the platform's time for an update is over, the call is `unavailable`. Every result except `conflict` ends the revision, and a
+                /// further call is `invalid`.
+                ///
+                /// A write is never sent twice. After an error without `may-have-happened`, the entry was not changed. The holder of a lock calls
+                /// `guard.remaining` before each commit, and then never replaces the value of a later holder.
+                #[allow(async_fn_in_trait)]
+                pub async fn commit(
+                    &self,
+                    change: Change,
+                    options: CommitOptions<'_>,
+                ) -> ::core::result::Result<CommitOutcome, Error> {
+                    unsafe {
+                        #[derive(Copy, Clone)]
+                        struct ParamsLower(*mut u8);
+                        unsafe impl Send for ParamsLower {}
+                        use ::wit_bindgen::rt::async_support::Subtask as _Subtask;
+                        struct _MySubtask<'a> {
+                            _unused: core::marker::PhantomData<&'a ()>,
+                        }
+                        #[allow(unused_parens)]
+                        unsafe impl<'a> _Subtask for _MySubtask<'a> {
+                            type Params = (&'a Revision, Change, CommitOptions<'a>);
+                            type Results = ::core::result::Result<CommitOutcome, Error>;
+                            type ParamsLower = ParamsLower;
+                            fn abi_layout(&mut self) -> ::core::alloc::Layout {
+                                unsafe {
+                                    ::core::alloc::Layout::from_size_align_unchecked(
+                                        (64 + 6 * ::core::mem::size_of::<*const u8>()),
+                                        8,
+                                    )
+                                }
+                            }
+                            fn results_offset(&mut self) -> usize {
+                                (40 + 4 * ::core::mem::size_of::<*const u8>())
+                            }
+                            unsafe fn call_import(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                                _results: *mut u8,
+                            ) -> u32 {
+                                #[cfg(target_arch = "wasm32")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                unsafe extern "C" {
+                                    #[link_name = "[async-lower][method]revision.commit"]
+                                    fn call(_: *mut u8, _: *mut u8) -> i32;
+                                }
+                                #[cfg(not(target_arch = "wasm32"))]
+                                unsafe extern "C" fn call(_: *mut u8, _: *mut u8) -> i32 {
+                                    unreachable!()
+                                }
+                                unsafe { call(_params.0, _results) as u32 }
+                            }
+                            unsafe fn params_dealloc_lists(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = i32::from(*_params.0.add(8).cast::<u8>());
+                                    match l0 {
+                                        0 => {}
+                                        1 => {
+                                            let l1 = *_params.0.add(16).cast::<*mut u8>();
+                                            let l2 = *_params
+                                                .0
+                                                .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base3 = l1;
+                                            let len3 = l2;
+                                            _rt::cabi_dealloc(base3, len3 * 1, 1);
+                                        }
+                                        2 => {}
+                                        3 => {}
+                                        _ => {}
+                                    }
+                                    let l4 = *_params
+                                        .0
+                                        .add(32 + 2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l5 = *_params
+                                        .0
+                                        .add(32 + 3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base8 = l4;
+                                    let len8 = l5;
+                                    for i in 0..len8 {
+                                        let base = base8
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l6 = *base.add(0).cast::<*mut u8>();
+                                            let l7 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            _rt::cabi_dealloc(l6, l7, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base8,
+                                        len8 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                }
+                            }
+                            unsafe fn params_dealloc_lists_and_own(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = i32::from(*_params.0.add(8).cast::<u8>());
+                                    match l0 {
+                                        0 => {}
+                                        1 => {
+                                            let l1 = *_params.0.add(16).cast::<*mut u8>();
+                                            let l2 = *_params
+                                                .0
+                                                .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base3 = l1;
+                                            let len3 = l2;
+                                            _rt::cabi_dealloc(base3, len3 * 1, 1);
+                                        }
+                                        2 => {}
+                                        3 => {}
+                                        _ => {}
+                                    }
+                                    let l4 = *_params
+                                        .0
+                                        .add(32 + 2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l5 = *_params
+                                        .0
+                                        .add(32 + 3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base8 = l4;
+                                    let len8 = l5;
+                                    for i in 0..len8 {
+                                        let base = base8
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l6 = *base.add(0).cast::<*mut u8>();
+                                            let l7 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            _rt::cabi_dealloc(l6, l7, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base8,
+                                        len8 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                }
+                            }
+                            unsafe fn params_lower(
+                                &mut self,
+                                (_lower0, _lower1, _lower2): Self::Params,
+                                _ptr: *mut u8,
+                            ) -> Self::ParamsLower {
+                                let _param_ptr = unsafe { _ptr.add(0) };
+                                unsafe {
+                                    *_param_ptr.add(0).cast::<i32>() = (_lower0).handle()
+                                        as i32;
+                                }
+                                let _param_ptr = unsafe { _ptr.add(8) };
+                                unsafe {
+                                    match _lower1 {
+                                        Change::Keep => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                        }
+                                        Change::Set(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            let vec0 = <_ as Into<_rt::Vec<_>>>::into(e)
+                                                .into_boxed_slice();
+                                            let ptr0 = vec0.as_ptr().cast::<u8>();
+                                            let len0 = vec0.len();
+                                            ::core::mem::forget(vec0);
+                                            *_param_ptr
+                                                .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len0;
+                                            *_param_ptr.add(8).cast::<*mut u8>() = ptr0.cast_mut();
+                                        }
+                                        Change::Delete => {
+                                            *_param_ptr.add(0).cast::<u8>() = (2i32) as u8;
+                                        }
+                                        Change::Touch => {
+                                            *_param_ptr.add(0).cast::<u8>() = (3i32) as u8;
+                                        }
+                                        Change::Increment(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (4i32) as u8;
+                                            *_param_ptr.add(8).cast::<i64>() = _rt::as_i64(e);
+                                        }
+                                    }
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((16 + 2 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    let CommitOptions {
+                                        expire: expire0,
+                                        tags: tags0,
+                                        extension: extension0,
+                                    } = _lower2;
+                                    match expire0 {
+                                        Some(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr.add(8).cast::<i64>() = _rt::as_i64(e);
+                                        }
+                                        None => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                    let vec2 = tags0;
+                                    let len2 = vec2.len();
+                                    let layout2 = _rt::alloc::Layout::from_size_align(
+                                            vec2.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                            ::core::mem::size_of::<*const u8>(),
+                                        )
+                                        .unwrap();
+                                    let (result2, _cleanup2) = ::wit_bindgen::rt::Cleanup::new(
+                                        layout2,
+                                    );
+                                    if let Some(cleanup) = _cleanup2 {
+                                        cleanup.forget();
+                                    }
+                                    for (i, e) in vec2.into_iter().enumerate() {
+                                        let base = result2
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let vec1 = (e.into_bytes()).into_boxed_slice();
+                                            let ptr1 = vec1.as_ptr().cast::<u8>();
+                                            let len1 = vec1.len();
+                                            ::core::mem::forget(vec1);
+                                            *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len1;
+                                            *base.add(0).cast::<*mut u8>() = ptr1.cast_mut();
+                                        }
+                                    }
+                                    *_param_ptr
+                                        .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len2;
+                                    *_param_ptr.add(16).cast::<*mut u8>() = result2;
+                                    match extension0 {
+                                        Some(e) => {
+                                            *_param_ptr
+                                                .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr
+                                                .add(20 + 2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<i32>() = (e).handle() as i32;
+                                        }
+                                        None => {
+                                            *_param_ptr
+                                                .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                }
+                                ParamsLower(_ptr)
+                            }
+                            unsafe fn results_lift(
+                                &mut self,
+                                _ptr: *mut u8,
+                            ) -> Self::Results {
+                                unsafe {
+                                    let l0 = i32::from(*_ptr.add(0).cast::<u8>());
+                                    match l0 {
+                                        0 => {
+                                            let e = {
+                                                let l1 = i32::from(*_ptr.add(8).cast::<u8>());
+                                                let v7 = match l1 {
+                                                    0 => CommitOutcome::Done,
+                                                    1 => {
+                                                        let e7 = {
+                                                            let l2 = *_ptr.add(16).cast::<i64>();
+                                                            l2
+                                                        };
+                                                        CommitOutcome::Sum(e7)
+                                                    }
+                                                    n => {
+                                                        debug_assert_eq!(n, 2, "invalid enum discriminant");
+                                                        let e7 = {
+                                                            let l3 = i32::from(*_ptr.add(16).cast::<u8>());
+                                                            match l3 {
+                                                                0 => None,
+                                                                1 => {
+                                                                    let e = {
+                                                                        let l4 = *_ptr
+                                                                            .add(16 + 1 * ::core::mem::size_of::<*const u8>())
+                                                                            .cast::<*mut u8>();
+                                                                        let l5 = *_ptr
+                                                                            .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                                                            .cast::<usize>();
+                                                                        let len6 = l5;
+                                                                        <_ as From<
+                                                                            _rt::Vec<_>,
+                                                                        >>::from(_rt::Vec::from_raw_parts(l4.cast(), len6, len6))
+                                                                    };
+                                                                    Some(e)
+                                                                }
+                                                                _ => _rt::invalid_enum_discriminant(),
+                                                            }
+                                                        };
+                                                        CommitOutcome::Conflict(e7)
+                                                    }
+                                                };
+                                                v7
+                                            };
+                                            Ok(e)
+                                        }
+                                        1 => {
+                                            let e = {
+                                                let l8 = i32::from(*_ptr.add(8).cast::<u8>());
+                                                let l9 = *_ptr
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l10 = *_ptr
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len11 = l10;
+                                                let bytes11 = _rt::Vec::from_raw_parts(
+                                                    l9.cast(),
+                                                    len11,
+                                                    len11,
+                                                );
+                                                let l12 = i32::from(
+                                                    *_ptr
+                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                let l13 = i32::from(
+                                                    *_ptr
+                                                        .add(9 + 3 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                super::super::super::bellwether::core::types::Error {
+                                                    kind: super::super::super::bellwether::core::types::ErrorKind::_lift(
+                                                        l8 as u8,
+                                                    ),
+                                                    message: _rt::string_lift(bytes11),
+                                                    transient: _rt::bool_lift(l12 as u8),
+                                                    may_have_happened: _rt::bool_lift(l13 as u8),
+                                                }
+                                            };
+                                            Err(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    }
+                                }
+                            }
+                        }
+                        _MySubtask {
+                            _unused: core::marker::PhantomData,
+                        }
+                            .call((self, change, options))
                             .await
                     }
                 }
@@ -3383,7 +3922,7 @@ pub mod bellwether {
                         };
                         let ptr9 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                         unsafe extern "C" {
                             #[link_name = "[static]cache.open"]
                             fn wit_import10(_: *mut u8, _: *mut u8);
@@ -3455,7 +3994,7 @@ pub mod bellwether {
                 pub fn value_form(&self) -> ValueForm {
                     unsafe {
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                         unsafe extern "C" {
                             #[link_name = "[method]cache.value-form"]
                             fn wit_import0(_: i32) -> i32;
@@ -3521,7 +4060,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.get"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3948,7 +4487,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.lookup"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -4481,7 +5020,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.set"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -4953,7 +5492,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.ttl"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -5302,7 +5841,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -5617,7 +6156,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete-pattern"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -5766,7 +6305,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.clear"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -5898,7 +6437,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.0.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.invalidate-tag"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -6012,6 +6551,515 @@ pub mod bellwether {
                             _unused: core::marker::PhantomData,
                         }
                             .call((self, tag))
+                            .await
+                    }
+                }
+            }
+            impl Cache {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Reads a value from the store itself, for a caller that wants to change it. A stale value counts as a value, and an entry that
+                /// cannot be read is an error. The call has one key, because two entries cannot change together.
+                #[allow(async_fn_in_trait)]
+                pub async fn revise(
+                    &self,
+                    key: _rt::String,
+                    options: EntryOptions<'_>,
+                ) -> ::core::result::Result<
+                    (::core::option::Option<Cbor>, Revision),
+                    Error,
+                > {
+                    unsafe {
+                        #[derive(Copy, Clone)]
+                        struct ParamsLower(*mut u8);
+                        unsafe impl Send for ParamsLower {}
+                        use ::wit_bindgen::rt::async_support::Subtask as _Subtask;
+                        struct _MySubtask<'a> {
+                            _unused: core::marker::PhantomData<&'a ()>,
+                        }
+                        #[allow(unused_parens)]
+                        unsafe impl<'a> _Subtask for _MySubtask<'a> {
+                            type Params = (&'a Cache, _rt::String, EntryOptions<'a>);
+                            type Results = ::core::result::Result<
+                                (::core::option::Option<Cbor>, Revision),
+                                Error,
+                            >;
+                            type ParamsLower = ParamsLower;
+                            fn abi_layout(&mut self) -> ::core::alloc::Layout {
+                                unsafe {
+                                    ::core::alloc::Layout::from_size_align_unchecked(
+                                        (8 + 11 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    )
+                                }
+                            }
+                            fn results_offset(&mut self) -> usize {
+                                (8 + 6 * ::core::mem::size_of::<*const u8>())
+                            }
+                            unsafe fn call_import(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                                _results: *mut u8,
+                            ) -> u32 {
+                                #[cfg(target_arch = "wasm32")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                unsafe extern "C" {
+                                    #[link_name = "[async-lower][method]cache.revise"]
+                                    fn call(_: *mut u8, _: *mut u8) -> i32;
+                                }
+                                #[cfg(not(target_arch = "wasm32"))]
+                                unsafe extern "C" fn call(_: *mut u8, _: *mut u8) -> i32 {
+                                    unreachable!()
+                                }
+                                unsafe { call(_params.0, _results) as u32 }
+                            }
+                            unsafe fn params_dealloc_lists(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    _rt::cabi_dealloc(l0, l1, 1);
+                                    let l2 = i32::from(
+                                        *_params
+                                            .0
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    match l2 {
+                                        0 => {}
+                                        _ => {
+                                            let l3 = *_params
+                                                .0
+                                                .add(4 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l4 = *_params
+                                                .0
+                                                .add(5 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base5 = l3;
+                                            let len5 = l4;
+                                            _rt::cabi_dealloc(base5, len5 * 1, 1);
+                                        }
+                                    }
+                                }
+                            }
+                            unsafe fn params_dealloc_lists_and_own(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    _rt::cabi_dealloc(l0, l1, 1);
+                                    let l2 = i32::from(
+                                        *_params
+                                            .0
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    match l2 {
+                                        0 => {}
+                                        _ => {
+                                            let l3 = *_params
+                                                .0
+                                                .add(4 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l4 = *_params
+                                                .0
+                                                .add(5 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base5 = l3;
+                                            let len5 = l4;
+                                            _rt::cabi_dealloc(base5, len5 * 1, 1);
+                                        }
+                                    }
+                                }
+                            }
+                            unsafe fn params_lower(
+                                &mut self,
+                                (_lower0, _lower1, _lower2): Self::Params,
+                                _ptr: *mut u8,
+                            ) -> Self::ParamsLower {
+                                let _param_ptr = unsafe { _ptr.add(0) };
+                                unsafe {
+                                    *_param_ptr.add(0).cast::<i32>() = (_lower0).handle()
+                                        as i32;
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add(::core::mem::size_of::<*const u8>())
+                                };
+                                unsafe {
+                                    let vec0 = (_lower1.into_bytes()).into_boxed_slice();
+                                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                                    let len0 = vec0.len();
+                                    ::core::mem::forget(vec0);
+                                    *_param_ptr
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len0;
+                                    *_param_ptr.add(0).cast::<*mut u8>() = ptr0.cast_mut();
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((3 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    let EntryOptions {
+                                        content: content0,
+                                        extension: extension0,
+                                    } = _lower2;
+                                    match content0 {
+                                        Some(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            let vec1 = <_ as Into<_rt::Vec<_>>>::into(e)
+                                                .into_boxed_slice();
+                                            let ptr1 = vec1.as_ptr().cast::<u8>();
+                                            let len1 = vec1.len();
+                                            ::core::mem::forget(vec1);
+                                            *_param_ptr
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len1;
+                                            *_param_ptr
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>() = ptr1.cast_mut();
+                                        }
+                                        None => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                    match extension0 {
+                                        Some(e) => {
+                                            *_param_ptr
+                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr
+                                                .add(4 + 3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<i32>() = (e).handle() as i32;
+                                        }
+                                        None => {
+                                            *_param_ptr
+                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                }
+                                ParamsLower(_ptr)
+                            }
+                            unsafe fn results_lift(
+                                &mut self,
+                                _ptr: *mut u8,
+                            ) -> Self::Results {
+                                unsafe {
+                                    let l0 = i32::from(*_ptr.add(0).cast::<u8>());
+                                    match l0 {
+                                        0 => {
+                                            let e = {
+                                                let l1 = i32::from(
+                                                    *_ptr.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                                );
+                                                let l5 = *_ptr
+                                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<i32>();
+                                                (
+                                                    match l1 {
+                                                        0 => None,
+                                                        1 => {
+                                                            let e = {
+                                                                let l2 = *_ptr
+                                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                                    .cast::<*mut u8>();
+                                                                let l3 = *_ptr
+                                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                                    .cast::<usize>();
+                                                                let len4 = l3;
+                                                                <_ as From<
+                                                                    _rt::Vec<_>,
+                                                                >>::from(_rt::Vec::from_raw_parts(l2.cast(), len4, len4))
+                                                            };
+                                                            Some(e)
+                                                        }
+                                                        _ => _rt::invalid_enum_discriminant(),
+                                                    },
+                                                    Revision::from_handle(l5 as u32),
+                                                )
+                                            };
+                                            Ok(e)
+                                        }
+                                        1 => {
+                                            let e = {
+                                                let l6 = i32::from(
+                                                    *_ptr.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                                );
+                                                let l7 = *_ptr
+                                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l8 = *_ptr
+                                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len9 = l8;
+                                                let bytes9 = _rt::Vec::from_raw_parts(
+                                                    l7.cast(),
+                                                    len9,
+                                                    len9,
+                                                );
+                                                let l10 = i32::from(
+                                                    *_ptr
+                                                        .add(4 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                let l11 = i32::from(
+                                                    *_ptr
+                                                        .add(1 + 4 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                super::super::super::bellwether::core::types::Error {
+                                                    kind: super::super::super::bellwether::core::types::ErrorKind::_lift(
+                                                        l6 as u8,
+                                                    ),
+                                                    message: _rt::string_lift(bytes9),
+                                                    transient: _rt::bool_lift(l10 as u8),
+                                                    may_have_happened: _rt::bool_lift(l11 as u8),
+                                                }
+                                            };
+                                            Err(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    }
+                                }
+                            }
+                        }
+                        _MySubtask {
+                            _unused: core::marker::PhantomData,
+                        }
+                            .call((self, key, options))
+                            .await
+                    }
+                }
+            }
+            impl Cache {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Takes `cost` units from a key of a rate limiter, if the key has them. A key begins with its full capacity. A refusal takes
+                /// nothing, a cost of 0 only asks, and a cost above the capacity is `invalid`.
+                ///
+                /// These keys are no entries. Each rate has its own, and all versions of the cache share them. `clear` resets them.
+                #[allow(async_fn_in_trait)]
+                pub async fn take(
+                    &self,
+                    key: _rt::String,
+                    cost: u32,
+                    options: TakeOptions<'_>,
+                ) -> ::core::result::Result<Decision, Error> {
+                    unsafe {
+                        #[derive(Copy, Clone)]
+                        struct ParamsLower(*mut u8);
+                        unsafe impl Send for ParamsLower {}
+                        use ::wit_bindgen::rt::async_support::Subtask as _Subtask;
+                        struct _MySubtask<'a> {
+                            _unused: core::marker::PhantomData<&'a ()>,
+                        }
+                        #[allow(unused_parens)]
+                        unsafe impl<'a> _Subtask for _MySubtask<'a> {
+                            type Params = (&'a Cache, _rt::String, u32, TakeOptions<'a>);
+                            type Results = ::core::result::Result<Decision, Error>;
+                            type ParamsLower = ParamsLower;
+                            fn abi_layout(&mut self) -> ::core::alloc::Layout {
+                                unsafe {
+                                    ::core::alloc::Layout::from_size_align_unchecked(
+                                        (48 + 8 * ::core::mem::size_of::<*const u8>()),
+                                        8,
+                                    )
+                                }
+                            }
+                            fn results_offset(&mut self) -> usize {
+                                (40 + 4 * ::core::mem::size_of::<*const u8>())
+                            }
+                            unsafe fn call_import(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                                _results: *mut u8,
+                            ) -> u32 {
+                                #[cfg(target_arch = "wasm32")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                unsafe extern "C" {
+                                    #[link_name = "[async-lower][method]cache.take"]
+                                    fn call(_: *mut u8, _: *mut u8) -> i32;
+                                }
+                                #[cfg(not(target_arch = "wasm32"))]
+                                unsafe extern "C" fn call(_: *mut u8, _: *mut u8) -> i32 {
+                                    unreachable!()
+                                }
+                                unsafe { call(_params.0, _results) as u32 }
+                            }
+                            unsafe fn params_dealloc_lists(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    _rt::cabi_dealloc(l0, l1, 1);
+                                }
+                            }
+                            unsafe fn params_dealloc_lists_and_own(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    _rt::cabi_dealloc(l0, l1, 1);
+                                }
+                            }
+                            unsafe fn params_lower(
+                                &mut self,
+                                (_lower0, _lower1, _lower2, _lower3): Self::Params,
+                                _ptr: *mut u8,
+                            ) -> Self::ParamsLower {
+                                let _param_ptr = unsafe { _ptr.add(0) };
+                                unsafe {
+                                    *_param_ptr.add(0).cast::<i32>() = (_lower0).handle()
+                                        as i32;
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add(::core::mem::size_of::<*const u8>())
+                                };
+                                unsafe {
+                                    let vec0 = (_lower1.into_bytes()).into_boxed_slice();
+                                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                                    let len0 = vec0.len();
+                                    ::core::mem::forget(vec0);
+                                    *_param_ptr
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len0;
+                                    *_param_ptr.add(0).cast::<*mut u8>() = ptr0.cast_mut();
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((3 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    *_param_ptr.add(0).cast::<i32>() = _rt::as_i32(_lower2);
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((4 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    let TakeOptions { rate: rate0, extension: extension0 } = _lower3;
+                                    match rate0 {
+                                        Some(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            let Rate {
+                                                count: count1,
+                                                period: period1,
+                                                capacity: capacity1,
+                                            } = e;
+                                            *_param_ptr.add(8).cast::<i32>() = _rt::as_i32(count1);
+                                            *_param_ptr.add(16).cast::<i64>() = _rt::as_i64(period1);
+                                            *_param_ptr.add(24).cast::<i32>() = _rt::as_i32(capacity1);
+                                        }
+                                        None => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                    match extension0 {
+                                        Some(e) => {
+                                            *_param_ptr.add(32).cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr.add(36).cast::<i32>() = (e).handle() as i32;
+                                        }
+                                        None => {
+                                            *_param_ptr.add(32).cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                }
+                                ParamsLower(_ptr)
+                            }
+                            unsafe fn results_lift(
+                                &mut self,
+                                _ptr: *mut u8,
+                            ) -> Self::Results {
+                                unsafe {
+                                    let l0 = i32::from(*_ptr.add(0).cast::<u8>());
+                                    match l0 {
+                                        0 => {
+                                            let e = {
+                                                let l1 = i32::from(*_ptr.add(8).cast::<u8>());
+                                                let l2 = *_ptr.add(12).cast::<i32>();
+                                                let l3 = *_ptr.add(16).cast::<i64>();
+                                                Decision {
+                                                    allowed: _rt::bool_lift(l1 as u8),
+                                                    remaining: l2 as u32,
+                                                    retry_after: l3 as u64,
+                                                }
+                                            };
+                                            Ok(e)
+                                        }
+                                        1 => {
+                                            let e = {
+                                                let l4 = i32::from(*_ptr.add(8).cast::<u8>());
+                                                let l5 = *_ptr
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l6 = *_ptr
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len7 = l6;
+                                                let bytes7 = _rt::Vec::from_raw_parts(
+                                                    l5.cast(),
+                                                    len7,
+                                                    len7,
+                                                );
+                                                let l8 = i32::from(
+                                                    *_ptr
+                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                let l9 = i32::from(
+                                                    *_ptr
+                                                        .add(9 + 3 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                super::super::super::bellwether::core::types::Error {
+                                                    kind: super::super::super::bellwether::core::types::ErrorKind::_lift(
+                                                        l4 as u8,
+                                                    ),
+                                                    message: _rt::string_lift(bytes7),
+                                                    transient: _rt::bool_lift(l8 as u8),
+                                                    may_have_happened: _rt::bool_lift(l9 as u8),
+                                                }
+                                            };
+                                            Err(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    }
+                                }
+                            }
+                        }
+                        _MySubtask {
+                            _unused: core::marker::PhantomData,
+                        }
+                            .call((self, key, cost, options))
                             .await
                     }
                 }
@@ -6327,18 +7375,18 @@ macro_rules! __export_guest_impl {
         exports::wasi::cli::run::__export_wasi_cli_run_0_3_0_cabi!($ty with_types_in
         $($path_to_types_root)*:: exports::wasi::cli::run); const _ : () = {
         #[rustfmt::skip] #[cfg(target_arch = "wasm32")] #[unsafe (link_section =
-        "component-type:wit-bindgen:0.61.1:bellwether:core@1.0.0:guest:imports and exports")]
+        "component-type:wit-bindgen:0.61.1:bellwether:core@1.1.0:guest:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 2949] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 3463] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x89\x16\x01A\x02\x01\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x8b\x1a\x01A\x02\x01\
 A\x0d\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:core/type\
-s@1.0.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.1.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -6358,7 +7406,7 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01C\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01C\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01C\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:core/lock@1.0.0\x05\x05\x02\x03\0\0\x04cbor\x01Bb\x02\x03\
+\x01.\x03\0\x1abellwether:core/lock@1.1.0\x05\x05\x02\x03\0\0\x04cbor\x01B|\x02\x03\
 \x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x06\x04\0\x04cbor\x03\
 \0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\x02\x03\x02\x01\x03\x04\0\x06\
 expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x08\x01q\x03\x07defaul\
@@ -6379,26 +7427,38 @@ ptions\x03\0\"\x01m\x03\x03any\x04json\x05bytes\x04\0\x0avalue-form\x03\0$\x01q\
 (\x01m\x03\x06stored\x08outdated\x0dwithout-store\x04\0\x07filling\x03\0*\x01r\x02\
 \x08recorded\x7f\x05value\x16\x04\0\x07failure\x03\0,\x04\0\x07vacancy\x03\x01\x01\
 i.\x01q\x04\x03hit\x01\x03\0\x06vacant\x01/\0\x04busy\0\0\x06failed\x01s\0\x04\0\
-\x07outcome\x03\00\x04\0\x05cache\x03\x01\x01h.\x01o\x023\x03\x01p4\x01j\x01+\x01\
-\x09\x01p6\x01j\x017\x01\x09\x01C\x02\x06values5\x07options!\08\x04\0\x14[static\
-]vacancy.fill\x019\x01j\x01-\x01\x09\x01C\x03\x04self3\x03whys\x05pause\x1d\0:\x04\
-\0\x14[method]vacancy.fail\x01;\x01i2\x01j\x01<\x01\x09\x01@\x02\x04names\x07opt\
-ions\x15\0=\x04\0\x12[static]cache.open\x01>\x01h2\x01@\x01\x04self?\0%\x04\0\x18\
-[method]cache.value-form\x01@\x01j\x01)\x01\x09\x01p\xc1\0\x01j\x01\xc2\0\x01\x09\
-\x01C\x03\x04self?\x04keys\x19\x07options\x18\0\xc3\0\x04\0\x11[method]cache.get\
-\x01D\x01p1\x01j\x01\xc5\0\x01\x09\x01C\x03\x04self?\x04keys\x19\x07options\x1c\0\
-\xc6\0\x04\0\x14[method]cache.lookup\x01G\x01o\x02s\x03\x01p\xc8\0\x01p\x7f\x01j\
-\x01\xca\0\x01\x09\x01C\x03\x04self?\x07entries\xc9\0\x07options\x1f\0\xcb\0\x04\
-\0\x11[method]cache.set\x01L\x01p'\x01j\x01\xcd\0\x01\x09\x01C\x03\x04self?\x04k\
-eys\x19\x07options#\0\xce\0\x04\0\x11[method]cache.ttl\x01O\x01j\x01w\x01\x09\x01\
-C\x03\x04self?\x04keys\x19\x07options#\0\xd0\0\x04\0\x14[method]cache.delete\x01\
-Q\x01C\x02\x04self?\x07patterns\0\xd0\0\x04\0\x1c[method]cache.delete-pattern\x01\
-R\x01C\x01\x04self?\0\xd0\0\x04\0\x13[method]cache.clear\x01S\x01j\x01\x7f\x01\x09\
-\x01C\x02\x04self?\x03tags\0\xd4\0\x04\0\x1c[method]cache.invalidate-tag\x01U\x03\
-\0\x1bbellwether:core/cache@1.0.0\x05\x07\x01B\x03\x01j\0\0\x01C\0\0\0\x04\0\x03\
-run\x01\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x08\x04\0\x1bbellwether:core/guest@1\
-.0.0\x04\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\
-\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+\x07outcome\x03\00\x01q\x05\x04keep\0\0\x03set\x01\x03\0\x06delete\0\0\x05touch\0\
+\0\x09increment\x01x\0\x04\0\x06change\x03\02\x01r\x03\x06expire\x1d\x04tags\x19\
+\x09extension\x13\x04\0\x0ecommit-options\x03\04\x01q\x03\x04done\0\0\x03sum\x01\
+x\0\x08conflict\x01\x16\0\x04\0\x0ecommit-outcome\x03\06\x04\0\x08revision\x03\x01\
+\x01r\x03\x05county\x06period\x01\x08capacityy\x04\0\x04rate\x03\09\x01k:\x01r\x02\
+\x04rate;\x09extension\x13\x04\0\x0ctake-options\x03\0<\x01r\x03\x07allowed\x7f\x09\
+remainingy\x0bretry-after\x01\x04\0\x08decision\x03\0>\x04\0\x05cache\x03\x01\x01\
+h.\x01o\x02\xc1\0\x03\x01p\xc2\0\x01j\x01+\x01\x09\x01p\xc4\0\x01j\x01\xc5\0\x01\
+\x09\x01C\x02\x06values\xc3\0\x07options!\0\xc6\0\x04\0\x14[static]vacancy.fill\x01\
+G\x01j\x01-\x01\x09\x01C\x03\x04self\xc1\0\x03whys\x05pause\x1d\0\xc8\0\x04\0\x14\
+[method]vacancy.fail\x01I\x01h8\x01j\x017\x01\x09\x01C\x03\x04self\xca\0\x06chan\
+ge3\x07options5\0\xcb\0\x04\0\x17[method]revision.commit\x01L\x01i@\x01j\x01\xcd\
+\0\x01\x09\x01@\x02\x04names\x07options\x15\0\xce\0\x04\0\x12[static]cache.open\x01\
+O\x01h@\x01@\x01\x04self\xd0\0\0%\x04\0\x18[method]cache.value-form\x01Q\x01j\x01\
+)\x01\x09\x01p\xd2\0\x01j\x01\xd3\0\x01\x09\x01C\x03\x04self\xd0\0\x04keys\x19\x07\
+options\x18\0\xd4\0\x04\0\x11[method]cache.get\x01U\x01p1\x01j\x01\xd6\0\x01\x09\
+\x01C\x03\x04self\xd0\0\x04keys\x19\x07options\x1c\0\xd7\0\x04\0\x14[method]cach\
+e.lookup\x01X\x01o\x02s\x03\x01p\xd9\0\x01p\x7f\x01j\x01\xdb\0\x01\x09\x01C\x03\x04\
+self\xd0\0\x07entries\xda\0\x07options\x1f\0\xdc\0\x04\0\x11[method]cache.set\x01\
+]\x01p'\x01j\x01\xde\0\x01\x09\x01C\x03\x04self\xd0\0\x04keys\x19\x07options#\0\xdf\
+\0\x04\0\x11[method]cache.ttl\x01`\x01j\x01w\x01\x09\x01C\x03\x04self\xd0\0\x04k\
+eys\x19\x07options#\0\xe1\0\x04\0\x14[method]cache.delete\x01b\x01C\x02\x04self\xd0\
+\0\x07patterns\0\xe1\0\x04\0\x1c[method]cache.delete-pattern\x01c\x01C\x01\x04se\
+lf\xd0\0\0\xe1\0\x04\0\x13[method]cache.clear\x01d\x01j\x01\x7f\x01\x09\x01C\x02\
+\x04self\xd0\0\x03tags\0\xe5\0\x04\0\x1c[method]cache.invalidate-tag\x01f\x01i8\x01\
+o\x02\x16\xe7\0\x01j\x01\xe8\0\x01\x09\x01C\x03\x04self\xd0\0\x03keys\x07options\
+#\0\xe9\0\x04\0\x14[method]cache.revise\x01j\x01j\x01?\x01\x09\x01C\x04\x04self\xd0\
+\0\x03keys\x04costy\x07options=\0\xeb\0\x04\0\x12[method]cache.take\x01l\x03\0\x1b\
+bellwether:core/cache@1.1.0\x05\x07\x01B\x03\x01j\0\0\x01C\0\0\0\x04\0\x03run\x01\
+\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x08\x04\0\x1bbellwether:core/guest@1.1.0\x04\
+\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit\
+-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
         };
     };
 }
@@ -6407,19 +7467,19 @@ pub use __export_guest_impl as export_guest;
 #[rustfmt::skip]
 #[cfg(target_arch = "wasm32")]
 #[unsafe(
-    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@1.0.0:guest-with-all-of-its-exports-removed:encoded world"
+    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@1.1.0:guest-with-all-of-its-exports-removed:encoded world"
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 2970] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xfe\x15\x01A\x02\x01\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3484] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x80\x1a\x01A\x02\x01\
 A\x0b\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:core/type\
-s@1.0.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.1.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -6439,7 +7499,7 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01C\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01C\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01C\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:core/lock@1.0.0\x05\x05\x02\x03\0\0\x04cbor\x01Bb\x02\x03\
+\x01.\x03\0\x1abellwether:core/lock@1.1.0\x05\x05\x02\x03\0\0\x04cbor\x01B|\x02\x03\
 \x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x06\x04\0\x04cbor\x03\
 \0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\x02\x03\x02\x01\x03\x04\0\x06\
 expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x08\x01q\x03\x07defaul\
@@ -6460,26 +7520,38 @@ ptions\x03\0\"\x01m\x03\x03any\x04json\x05bytes\x04\0\x0avalue-form\x03\0$\x01q\
 (\x01m\x03\x06stored\x08outdated\x0dwithout-store\x04\0\x07filling\x03\0*\x01r\x02\
 \x08recorded\x7f\x05value\x16\x04\0\x07failure\x03\0,\x04\0\x07vacancy\x03\x01\x01\
 i.\x01q\x04\x03hit\x01\x03\0\x06vacant\x01/\0\x04busy\0\0\x06failed\x01s\0\x04\0\
-\x07outcome\x03\00\x04\0\x05cache\x03\x01\x01h.\x01o\x023\x03\x01p4\x01j\x01+\x01\
-\x09\x01p6\x01j\x017\x01\x09\x01C\x02\x06values5\x07options!\08\x04\0\x14[static\
-]vacancy.fill\x019\x01j\x01-\x01\x09\x01C\x03\x04self3\x03whys\x05pause\x1d\0:\x04\
-\0\x14[method]vacancy.fail\x01;\x01i2\x01j\x01<\x01\x09\x01@\x02\x04names\x07opt\
-ions\x15\0=\x04\0\x12[static]cache.open\x01>\x01h2\x01@\x01\x04self?\0%\x04\0\x18\
-[method]cache.value-form\x01@\x01j\x01)\x01\x09\x01p\xc1\0\x01j\x01\xc2\0\x01\x09\
-\x01C\x03\x04self?\x04keys\x19\x07options\x18\0\xc3\0\x04\0\x11[method]cache.get\
-\x01D\x01p1\x01j\x01\xc5\0\x01\x09\x01C\x03\x04self?\x04keys\x19\x07options\x1c\0\
-\xc6\0\x04\0\x14[method]cache.lookup\x01G\x01o\x02s\x03\x01p\xc8\0\x01p\x7f\x01j\
-\x01\xca\0\x01\x09\x01C\x03\x04self?\x07entries\xc9\0\x07options\x1f\0\xcb\0\x04\
-\0\x11[method]cache.set\x01L\x01p'\x01j\x01\xcd\0\x01\x09\x01C\x03\x04self?\x04k\
-eys\x19\x07options#\0\xce\0\x04\0\x11[method]cache.ttl\x01O\x01j\x01w\x01\x09\x01\
-C\x03\x04self?\x04keys\x19\x07options#\0\xd0\0\x04\0\x14[method]cache.delete\x01\
-Q\x01C\x02\x04self?\x07patterns\0\xd0\0\x04\0\x1c[method]cache.delete-pattern\x01\
-R\x01C\x01\x04self?\0\xd0\0\x04\0\x13[method]cache.clear\x01S\x01j\x01\x7f\x01\x09\
-\x01C\x02\x04self?\x03tags\0\xd4\0\x04\0\x1c[method]cache.invalidate-tag\x01U\x03\
-\0\x1bbellwether:core/cache@1.0.0\x05\x07\x04\0;bellwether:core/guest-with-all-o\
-f-its-exports-removed@1.0.0\x04\0\x0b+\x01\0%guest-with-all-of-its-exports-remov\
-ed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10\
-wit-bindgen-rust\x060.61.1";
+\x07outcome\x03\00\x01q\x05\x04keep\0\0\x03set\x01\x03\0\x06delete\0\0\x05touch\0\
+\0\x09increment\x01x\0\x04\0\x06change\x03\02\x01r\x03\x06expire\x1d\x04tags\x19\
+\x09extension\x13\x04\0\x0ecommit-options\x03\04\x01q\x03\x04done\0\0\x03sum\x01\
+x\0\x08conflict\x01\x16\0\x04\0\x0ecommit-outcome\x03\06\x04\0\x08revision\x03\x01\
+\x01r\x03\x05county\x06period\x01\x08capacityy\x04\0\x04rate\x03\09\x01k:\x01r\x02\
+\x04rate;\x09extension\x13\x04\0\x0ctake-options\x03\0<\x01r\x03\x07allowed\x7f\x09\
+remainingy\x0bretry-after\x01\x04\0\x08decision\x03\0>\x04\0\x05cache\x03\x01\x01\
+h.\x01o\x02\xc1\0\x03\x01p\xc2\0\x01j\x01+\x01\x09\x01p\xc4\0\x01j\x01\xc5\0\x01\
+\x09\x01C\x02\x06values\xc3\0\x07options!\0\xc6\0\x04\0\x14[static]vacancy.fill\x01\
+G\x01j\x01-\x01\x09\x01C\x03\x04self\xc1\0\x03whys\x05pause\x1d\0\xc8\0\x04\0\x14\
+[method]vacancy.fail\x01I\x01h8\x01j\x017\x01\x09\x01C\x03\x04self\xca\0\x06chan\
+ge3\x07options5\0\xcb\0\x04\0\x17[method]revision.commit\x01L\x01i@\x01j\x01\xcd\
+\0\x01\x09\x01@\x02\x04names\x07options\x15\0\xce\0\x04\0\x12[static]cache.open\x01\
+O\x01h@\x01@\x01\x04self\xd0\0\0%\x04\0\x18[method]cache.value-form\x01Q\x01j\x01\
+)\x01\x09\x01p\xd2\0\x01j\x01\xd3\0\x01\x09\x01C\x03\x04self\xd0\0\x04keys\x19\x07\
+options\x18\0\xd4\0\x04\0\x11[method]cache.get\x01U\x01p1\x01j\x01\xd6\0\x01\x09\
+\x01C\x03\x04self\xd0\0\x04keys\x19\x07options\x1c\0\xd7\0\x04\0\x14[method]cach\
+e.lookup\x01X\x01o\x02s\x03\x01p\xd9\0\x01p\x7f\x01j\x01\xdb\0\x01\x09\x01C\x03\x04\
+self\xd0\0\x07entries\xda\0\x07options\x1f\0\xdc\0\x04\0\x11[method]cache.set\x01\
+]\x01p'\x01j\x01\xde\0\x01\x09\x01C\x03\x04self\xd0\0\x04keys\x19\x07options#\0\xdf\
+\0\x04\0\x11[method]cache.ttl\x01`\x01j\x01w\x01\x09\x01C\x03\x04self\xd0\0\x04k\
+eys\x19\x07options#\0\xe1\0\x04\0\x14[method]cache.delete\x01b\x01C\x02\x04self\xd0\
+\0\x07patterns\0\xe1\0\x04\0\x1c[method]cache.delete-pattern\x01c\x01C\x01\x04se\
+lf\xd0\0\0\xe1\0\x04\0\x13[method]cache.clear\x01d\x01j\x01\x7f\x01\x09\x01C\x02\
+\x04self\xd0\0\x03tags\0\xe5\0\x04\0\x1c[method]cache.invalidate-tag\x01f\x01i8\x01\
+o\x02\x16\xe7\0\x01j\x01\xe8\0\x01\x09\x01C\x03\x04self\xd0\0\x03keys\x07options\
+#\0\xe9\0\x04\0\x14[method]cache.revise\x01j\x01j\x01?\x01\x09\x01C\x04\x04self\xd0\
+\0\x03keys\x04costy\x07options=\0\xeb\0\x04\0\x12[method]cache.take\x01l\x03\0\x1b\
+bellwether:core/cache@1.1.0\x05\x07\x04\0;bellwether:core/guest-with-all-of-its-\
+exports-removed@1.1.0\x04\0\x0b+\x01\0%guest-with-all-of-its-exports-removed\x03\
+\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-\
+bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

@@ -20,8 +20,11 @@ use crate::{CacheOptions, Result, StageChoice, Ttl};
 mod compute;
 mod convert;
 mod lookup;
+mod rate_limiter;
+mod update;
 
 pub use lookup::{Found, Vacancy};
+pub use rate_limiter::RateLimiter;
 
 /// A named cache with its own entries. A clone is the same cache.
 ///

@@ -17,7 +17,7 @@ mod multi_lock;
 mod read_write_lock;
 mod semaphore;
 
-pub use guard::{Guard, MultiGuard};
+pub use guard::{Guard, LockHolder, MultiGuard};
 pub use multi_lock::MultiLock;
 pub use read_write_lock::RwLock;
 pub use semaphore::Semaphore;

@@ -1,17 +1,20 @@
 //! Caches.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use bellwether::cache::{self, Found, contract};
+use bellwether::cache::{self, Found, Rate, contract};
+use bellwether::clock::millis;
 
 use super::{Mode, Resource, convert, error};
 use crate::bindings::guest::bellwether::core::cache::{
-    Cbor, EntryOptions, Error, Failure, FillOptions, Filling, GetOptions, LookupOptions, Options, Reading, SetOptions,
-    TimeToLive, ValueForm,
+    Cbor, Change, CommitOptions, CommitOutcome, Decision, EntryOptions, Error, Failure, FillOptions, Filling, GetOptions,
+    LookupOptions, Options, Reading, SetOptions, TakeOptions, TimeToLive, ValueForm,
 };
 use crate::testing::Host;
 
 pub(crate) type Cache<M> = Resource<cache::Cache, M>;
+pub(crate) type Revision<M> = Resource<contract::Revision, M>;
 pub(crate) type Vacancy<M> = Resource<cache::Vacancy, M>;
 
 #[derive(Debug)]
@@ -92,6 +95,45 @@ impl<M: Mode> Cache<M> {
 
     pub(crate) fn invalidate_tag(&self, tag: String) -> M::Call<bool> {
         self.call(|cache| async move { cache.invalidate_tag(&tag).await })
+    }
+
+    pub(crate) fn revise(
+        &self,
+        key: String,
+        EntryOptions { content, .. }: EntryOptions<'_>,
+    ) -> M::Call<(Option<Cbor>, Revision<M>)> {
+        self.call(|cache| async move {
+            let (value, revision) = contract::revise(&cache, &key, content.as_deref()).await?;
+            Ok((value.map(Vec::from), Revision::new(revision)))
+        })
+    }
+
+    pub(crate) fn take(&self, key: String, cost: u32, TakeOptions { rate, .. }: TakeOptions<'_>) -> M::Call<Decision> {
+        let rate = rate.map(|rate| Rate::new(rate.count, Duration::from_millis(rate.period)).capacity(rate.capacity));
+        self.call(|cache| async move {
+            let cache::Decision { allowed, remaining, retry_after, .. } = contract::take(&cache, &key, cost, rate).await?;
+            Ok(Decision { allowed, remaining, retry_after: millis(retry_after) })
+        })
+    }
+}
+
+impl<M: Mode> Revision<M> {
+    pub(crate) fn commit(&self, change: Change, CommitOptions { expire, tags, .. }: CommitOptions<'_>) -> M::Call<CommitOutcome> {
+        let change = match change {
+            Change::Keep => contract::CborChange::Keep,
+            Change::Set(value) => contract::CborChange::Set(value.into()),
+            Change::Delete => contract::CborChange::Delete,
+            Change::Touch => contract::CborChange::Touch,
+            Change::Increment(by) => contract::CborChange::Increment(by),
+        };
+        self.call(|revision| async move {
+            let options = contract::WriteOptions { expire: convert::time(expire), tags: &tags };
+            Ok(match contract::commit(&revision, change, options).await? {
+                contract::Committed::Done => CommitOutcome::Done,
+                contract::Committed::Sum(sum) => CommitOutcome::Sum(sum),
+                contract::Committed::Conflict(value) => CommitOutcome::Conflict(value.map(Vec::from)),
+            })
+        })
     }
 }
 

@@ -23,8 +23,7 @@ pub(crate) fn error(error: &HostError) -> Error {
         HostError::Stage(why) => (ErrorKind::Stage, why.to_string()),
         HostError::Corrupt(why) => (ErrorKind::Corrupt, why.to_string()),
     };
-    // A store in memory never loses a reply.
-    Error { kind, message, transient: error.is_transient(), may_have_happened: false }
+    Error { kind, message, transient: error.is_transient(), may_have_happened: error.may_have_happened() }
 }
 
 /// The error of a call that the runtime for tests has not completed.

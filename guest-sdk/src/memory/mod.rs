@@ -37,6 +37,7 @@ macro_rules! bindings {
             pub(crate) use super::core::cache::*;
             pub(crate) type Cache = super::caches::Cache<super::$mode>;
             pub(crate) type Vacancy = super::caches::Vacancy<super::$mode>;
+            pub(crate) type Revision = super::caches::Revision<super::$mode>;
             pub(crate) type Outcome = super::caches::Outcome<super::$mode>;
         }
     };

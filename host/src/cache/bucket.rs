@@ -15,7 +15,7 @@ use super::version::split_version;
 use super::{Cache, Caches, EnvelopeChoice, StageChoice};
 use crate::error::{Error, limited};
 use crate::glob::Glob;
-use crate::store::Entry;
+use crate::store::Replacement;
 use crate::store::browse::{Browse, ScannedEntry};
 
 /// A part of a bucket's keys. They are in the order of their digests, so a number says where the next page begins, without anything that the
@@ -97,8 +97,8 @@ impl Cache {
     }
 
     /// Adds to an entry that is a decimal number. One that does not exist counts as 0, and lives for as long as the cache's default says from
-    /// then on.
-    pub(crate) async fn increment(&self, key: &str, by: i64) -> Result<i64, Error> {
+    /// then on. The store adds the number itself, so a busy counter has no conflicts.
+    pub(crate) async fn increment_in_store(&self, key: &str, by: i64) -> Result<i64, Error> {
         let increment = async {
             let kept = self.inner.expiry.lifetime(None)?.kept;
             let key = [self.stored_key((key, None)).await?];
@@ -127,11 +127,8 @@ impl Cache {
         let replace = async {
             check_size(limited::VALUE, value.len(), self.inner.pipeline.limits.value_bytes)?;
             let kept = self.inner.expiry.lifetime(None)?.kept;
-            let entry = [Entry { key: self.stored_key((key, None)).await?, bytes: value }];
-            self.count_entries(entry.iter())?;
-            let _invalidation = self.invalidate_local(&entry);
-            let [entry] = &entry;
-            self.inner.store.replace(entry, seen, kept).await
+            let key = self.stored_key((key, None)).await?;
+            self.swap(&key, seen, Replacement::NewExpiry { bytes: &value, due: None, kept }).await
         };
         self.timed(Operation::Set, replace).await
     }
@@ -228,7 +225,7 @@ mod tests {
         let key = bucket.entry_key("a:1").await.unwrap();
         assert_eq!(bucket.inner.store.get(&key).await.unwrap().unwrap(), "plain");
         assert!(matches!(bucket.ttl("a:1").await.unwrap(), Ttl::Remaining(left) if left <= minute));
-        bucket.increment("n", 5).await.unwrap();
+        bucket.increment_in_store("n", 5).await.unwrap();
         assert!(matches!(bucket.ttl("n").await.unwrap(), Ttl::Remaining(left) if left <= minute));
         assert!(bucket.replace("c", None, Bytes::from_static(b"1")).await.unwrap());
         assert!(matches!(bucket.ttl("c").await.unwrap(), Ttl::Remaining(left) if left <= minute));
@@ -252,13 +249,13 @@ mod tests {
     #[tokio::test]
     async fn bucket_counts_in_64_bits() {
         let bucket = caches().bucket("b").unwrap();
-        assert_eq!(bucket.increment("n", i64::MAX).await.unwrap(), i64::MAX);
+        assert_eq!(bucket.increment_in_store("n", i64::MAX).await.unwrap(), i64::MAX);
         let is_refused = |sum| matches!(sum, Err(Error::Invalid(Invalid::NotANumber { .. })));
-        assert!(is_refused(bucket.increment("n", 1).await));
-        assert_eq!(bucket.increment("n", -1).await.unwrap(), i64::MAX - 1);
+        assert!(is_refused(bucket.increment_in_store("n", 1).await));
+        assert_eq!(bucket.increment_in_store("n", -1).await.unwrap(), i64::MAX - 1);
         for text in ["", "+1", "01", "1.5", "one"] {
             bucket.set_bytes("text", text.as_bytes(), None).await.unwrap();
-            assert!(is_refused(bucket.increment("text", 1).await), "{text:?}");
+            assert!(is_refused(bucket.increment_in_store("text", 1).await), "{text:?}");
         }
     }
 }

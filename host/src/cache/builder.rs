@@ -47,6 +47,9 @@ impl CacheBuilder {
             let why = "have pins or a layout, which hold for every caller: give them to `Caches::with_settings`".to_owned();
             return Err(Invalid::Config { what: format!("the settings with which the cache {name:?} is opened"), why }.into());
         }
+        if settings.rate.is_some() {
+            return Err(Invalid::Rate { why: "has no use for an opened cache: give it to `Caches::rate_limiter`" }.into());
+        }
         match former.as_deref() {
             None => caches.open_with(&name, &settings, None),
             Some(former) => caches.open_with(&name, &settings.or(former.clone()), Some(former)),

@@ -4,6 +4,7 @@
 //! [`Caches::with_guest_memory`](super::Caches::with_guest_memory), and a value keeps its memory reserved until it is dropped.
 
 use std::borrow::Cow;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,12 +16,14 @@ use super::claim::pending::ClaimGuard;
 use super::pipeline::stage_id;
 use super::read::driver::{Outcome, Request};
 use super::read::rules::Purpose;
-use super::{CHUNK_CLAIMS, Cache, Found, Key, Ttl, Vacancy};
+use super::update::revision;
+use super::{CHUNK_CLAIMS, Cache, Decision, Found, Key, Rate, Ttl, Vacancy};
 use crate::clock::Wait;
 use crate::envelope::StageId;
-use crate::error::{Corrupt, Error};
+use crate::error::{Corrupt, Error, Invalid};
 
 pub use super::read::lookup::wait_of;
+pub use super::update::revision::{CborChange, Committed};
 
 /// The most gets that can be joined. Their values have at most 1 MiB together.
 pub const JOINED_GETS: usize = 64;
@@ -103,6 +106,14 @@ pub struct Failure {
     pub recorded: bool,
     /// The value to serve in place of the error, if the cache's tuning allows one. Never with a pause.
     pub value: Option<Bytes>,
+}
+
+/// An entry as [`revise`] has read it.
+#[derive(Debug)]
+pub struct Revision {
+    cache: Cache,
+    /// `None` during a commit, and after the end.
+    open: Mutex<Option<revision::Revision>>,
 }
 
 /// Reads entries, as [`Cache::get_many`] does. For one key, that is what [`Cache::get`] does. Only joined keys have errors of their own.
@@ -221,6 +232,36 @@ pub async fn delete(cache: &Cache, keys: &[String], content: Option<&[u8]>) -> R
     }
 }
 
+/// Begins an update, and returns the present value.
+///
+/// # Errors
+/// As [`Cache::update`].
+pub async fn revise(cache: &Cache, key: &str, content: Option<&[u8]>) -> Result<(Option<Bytes>, Revision), Error> {
+    let (value, open) = revision::Revision::read(cache, &Key::new(key, cache.parse_content(content)?)).await?;
+    Ok((value, Revision { cache: cache.clone(), open: Mutex::new(Some(open)) }))
+}
+
+/// Makes one attempt of an update. Only a conflict leaves the revision open.
+///
+/// # Errors
+/// As [`Cache::update`] and [`Cache::with_tags`].
+pub async fn commit(revision: &Revision, change: CborChange, options: WriteOptions<'_>) -> Result<Committed, Error> {
+    let mut open = revision.open().take().ok_or(Invalid::RevisionEnded)?;
+    let committed = open.commit(change, options.expire, tagged(&revision.cache, options.tags)?.tags()).await?;
+    if matches!(committed, Committed::Conflict(_)) {
+        *revision.open() = Some(open);
+    }
+    Ok(committed)
+}
+
+/// Takes units from a key of a rate limiter.
+///
+/// # Errors
+/// As [`Caches::rate_limiter`](super::Caches::rate_limiter) and [`RateLimiter::take`](super::RateLimiter::take).
+pub async fn take(cache: &Cache, key: &str, cost: u32, rate: Option<Rate>) -> Result<Decision, Error> {
+    cache.rate_limiter(rate)?.take(key, cost).await
+}
+
 /// Which values the cache can store.
 #[must_use]
 pub fn value_form(cache: &Cache) -> ValueForm {
@@ -228,6 +269,27 @@ pub fn value_form(cache: &Cache) -> ValueForm {
         StageId::NONE => ValueForm::Bytes,
         StageId::JSON => ValueForm::Json,
         _ => ValueForm::Any,
+    }
+}
+
+impl Revision {
+    /// The cache of its entry.
+    pub fn cache(&self) -> &Cache {
+        &self.cache
+    }
+
+    /// Whether it still has its turn on the entry.
+    pub fn is_open(&self) -> bool {
+        self.open().is_some()
+    }
+
+    /// Passes the turn on.
+    pub fn end(&self) {
+        *self.open() = None;
+    }
+
+    fn open(&self) -> MutexGuard<'_, Option<revision::Revision>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -16,7 +16,7 @@ use super::{Cache, Key, Ttl};
 use crate::envelope::{EntryHeader, EntryOrigin, has_no_value};
 use crate::error::{Error, StageKind};
 use crate::glob::Glob;
-use crate::names::is_tag;
+use crate::names::is_entry;
 use crate::store::browse::{Browse, ScannedDetails, ScannedEntry};
 
 /// An entry that was read by [`Cache::peek_cbor`].
@@ -157,7 +157,7 @@ impl Cache {
     /// As [`Cache::get_cbor`].
     pub async fn peek_entry(&self, entry: &FoundEntry) -> Result<Option<Peeked>, Error> {
         let pipeline = &self.inner.pipeline;
-        if !entry.stored.strip_prefix(&pipeline.key_prefix).is_some_and(|rest| !is_tag(rest) && pipeline.owns(rest)) {
+        if !entry.stored.strip_prefix(&pipeline.key_prefix).is_some_and(|rest| is_entry(rest) && pipeline.owns(rest)) {
             return Ok(None);
         }
         self.timed(Operation::Get, self.peek_stored(&entry.stored)).await
@@ -250,7 +250,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Unavailable`].
     pub async fn stats(&self, sample: u64) -> Result<Stats, Error> {
-        let matches = |rest: &str| !is_tag(rest) && self.inner.pipeline.owns(rest);
+        let matches = |rest: &str| is_entry(rest) && self.inner.pipeline.owns(rest);
         let which = Browse { prefix: &self.inner.pipeline.key_prefix, hint: &Glob::any(), chosen: &matches, closely: sample };
         let mut stats = Stats::default();
         let mut counted = HashSet::new();

@@ -9,6 +9,8 @@
 //! | `bellwether_cache_read_bytes_total` | counter | | bytes of entries that came from the store |
 //! | `bellwether_cache_written_bytes_total` | counter | | bytes of entries that went to the store |
 //! | `bellwether_cache_fills_total` | counter | `outcome` | values that were computed for an entry which this process had claimed |
+//! | `bellwether_cache_conflicts_total` | counter | | attempts of updates that found their entry changed |
+//! | `bellwether_cache_takes_total` | counter | `outcome` | decisions of rate limiters: `allowed` or `refused` |
 //! | `bellwether_cache_wait_seconds` | histogram | `outcome` | waits for a value that another caller computes |
 //! | `bellwether_cache_long_waits` | gauge | | lookups that have waited for over 10 s, and still do |
 //! | `bellwether_cache_errors_total` | counter | `stage` | calls that failed |
@@ -27,9 +29,9 @@
 //! - `outcome` of a wait: `filled`; `vacant`, because it became the caller's turn to compute the value; `busy`, because the wait
 //!   was over.
 //! - `stage`: `identity`, `serializer` or `compressor`, if that stage failed; `store`, if it was unavailable or full; `corrupt`,
-//!   if an entry could not be read; `caller`, if the request was invalid, denied or too large.
+//!   if an entry could not be read; `caller`, if the request was invalid, denied or too large, or an update ran out of time.
 //! - `operation`: `get`, `get_many`, `set`, `set_many`, `exists`, `ttl`, `delete`, `delete_many`, `delete_pattern`, `clear`,
-//!   `lookup`, `fill`, `invalidate_tag`.
+//!   `lookup`, `lookup_many`, `fill`, `fill_many`, `invalidate_tag`, `take`. An update is one `revise`, and one `commit` for each attempt.
 //!
 //! Bytes include the envelope. A call that is dropped is not counted. Every call looks its metrics up in the recorder again, as
 //! for locks ([`crate::lock::metrics`]), by keys that are created once.
@@ -43,7 +45,7 @@ use futures_util::FutureExt as _;
 use tokio::time::Instant;
 
 use crate::envelope::EntryHeader;
-use crate::error::{Error, Limit, StageKind};
+use crate::error::{Error, Limit, StageKind, UnavailableReason};
 use crate::recorders::{Metric, RaisedGauge, to_recorders};
 use crate::stage::one_build;
 
@@ -54,6 +56,8 @@ const INVALIDATIONS: &str = "bellwether_cache_tag_invalidations_total";
 const READ_BYTES: &str = "bellwether_cache_read_bytes_total";
 const WRITTEN_BYTES: &str = "bellwether_cache_written_bytes_total";
 const FILLS: &str = "bellwether_cache_fills_total";
+const CONFLICTS: &str = "bellwether_cache_conflicts_total";
+const TAKES: &str = "bellwether_cache_takes_total";
 const WAIT: &str = "bellwether_cache_wait_seconds";
 const LONG_WAITS: &str = "bellwether_cache_long_waits";
 const ERRORS: &str = "bellwether_cache_errors_total";
@@ -69,6 +73,8 @@ pub fn describe() {
         describe_counter!(READ_BYTES, Unit::Bytes, "bytes of entries that came from the store");
         describe_counter!(WRITTEN_BYTES, Unit::Bytes, "bytes of entries that went to the store");
         describe_counter!(FILLS, Unit::Count, "values that were computed for an entry which this process had claimed");
+        describe_counter!(CONFLICTS, Unit::Count, "attempts of updates that found their entry changed");
+        describe_counter!(TAKES, Unit::Count, "decisions of rate limiters");
         describe_histogram!(WAIT, Unit::Seconds, "waits for a value that another caller computes");
         describe_gauge!(LONG_WAITS, Unit::Count, "lookups that have waited for over 10 s, and still do");
         describe_counter!(ERRORS, Unit::Count, "calls that failed");
@@ -94,10 +100,13 @@ pub(super) enum Operation {
     InvalidateTag,
     LookupMany,
     FillMany,
+    Revise,
+    Commit,
+    Take,
 }
 
 /// In the order of [`Operation`].
-const OPERATIONS: [&str; 15] = [
+const OPERATIONS: [&str; 18] = [
     "get",
     "get_many",
     "set",
@@ -113,6 +122,9 @@ const OPERATIONS: [&str; 15] = [
     "invalidate_tag",
     "lookup_many",
     "fill_many",
+    "revise",
+    "commit",
+    "take",
 ];
 
 impl Operation {
@@ -147,6 +159,8 @@ pub(super) struct Metrics {
     read_bytes: Metric,
     written_bytes: Metric,
     fills: [Metric; 2],
+    conflicts: Metric,
+    takes: [Metric; 2],
     waits: [Metric; 3],
     long_waits: Metric,
     errors: [Metric; 6],
@@ -189,6 +203,8 @@ impl Metrics {
             read_bytes: alone(READ_BYTES),
             written_bytes: alone(WRITTEN_BYTES),
             fills: ["void", "stored"].map(|outcome| with(FILLS, "outcome", outcome)),
+            conflicts: alone(CONFLICTS),
+            takes: ["refused", "allowed"].map(|outcome| with(TAKES, "outcome", outcome)),
             waits: ["filled", "vacant", "busy"].map(|outcome| with(WAIT, "outcome", outcome)),
             long_waits: alone(LONG_WAITS),
             errors: ["identity", "serializer", "compressor", "store", "corrupt", "caller"]
@@ -270,6 +286,18 @@ impl Metrics {
         }
     }
 
+    /// Counts an attempt of an update that found its entry changed.
+    pub(super) fn conflict(&self) {
+        self.conflicts.count(1);
+    }
+
+    /// Counts a decision of a rate limiter.
+    pub(super) fn taken(&self, allowed: bool) {
+        if let Some(metric) = self.takes.get(usize::from(allowed)) {
+            metric.count(1);
+        }
+    }
+
     /// Records a wait for a value that another caller computes.
     pub(super) fn waited(&self, time: Duration, outcome: WaitOutcome) {
         if let Some(metric) = self.waits.get(outcome as usize) {
@@ -305,6 +333,7 @@ fn error_index(why: &Error) -> usize {
             StageKind::Serializer => 1,
             StageKind::Compressor => 2,
         },
+        Error::Unavailable(unavailable) if matches!(unavailable.why, UnavailableReason::Contended { .. }) => 5,
         Error::Unavailable(_) | Error::Limit(Limit::StoreFull { .. }) => 3,
         Error::Corrupt(_) => 4,
         Error::Invalid(_) | Error::Denied(_) | Error::Limit(_) | Error::NotHeld(_) => 5,

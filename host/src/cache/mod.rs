@@ -26,6 +26,8 @@
 //! | --- | --- |
 //! | compute a missing value once | [`Cache::get_or_try_insert_with`], [`Cache::get_or_insert_with`], [`Cache::lookup`] |
 //! | compute many missing values in one batch | [`Cache::get_or_try_insert_many_with`], [`Cache::lookup_many`] |
+//! | change a value that others change too | [`Cache::update`], [`Cache::update_under`], [`Cache::increment`], [`Cache::set_if_absent`] |
+//! | limit a rate on all machines together | [`Caches::rate_limiter`] |
 //! | give each value an expiry of its own | [`Cache::get_or_try_insert_with_expiry`], [`Cache::set`] |
 //! | serve a stale value during a refresh | [`CacheBuilder::herd`], [`Cache::get_or_refresh_with`] |
 //! | cache failures, refresh early, spread expiries | [`CacheSettings::cache_failures`], [`CacheSettings::refresh_ahead`], [`CacheSettings::expiry_jitter`] |
@@ -63,7 +65,9 @@ use self::pipeline::format::Formats;
 use self::pipeline::named_keys::NamedKeys;
 use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate};
 use self::policy::Expiry;
+use self::rate_limiter::RateSetting;
 use self::read::history::{MissStreak, ReadWindow};
+use self::update::turns::KeyTurns;
 use crate::account::Account;
 use crate::error::{Error, Limit, StageKind, limited};
 use crate::names::{Prefix, entry_prefix};
@@ -94,11 +98,13 @@ mod ordered_futures;
 pub(crate) mod outage;
 mod pipeline;
 mod policy;
+mod rate_limiter;
 mod read;
 mod settings;
 mod tags;
 #[cfg_attr(not(feature = "component"), allow(dead_code, reason = "only a runtime has tenants"))]
 mod tenant;
+mod update;
 mod version;
 mod write;
 
@@ -111,9 +117,11 @@ pub use foreign_layout::ForeignLayout;
 pub use inspect::{EntryDetails, EntryForm, FoundEntry, Lifetime, Listing, Peeked, Stats};
 pub use key::{Content, Key};
 pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};
+pub use rate_limiter::RateLimiter;
 pub use read::lookup::Found;
-pub(crate) use settings::Defaults;
 pub use settings::{CacheSettings, Pinned};
+pub(crate) use settings::{Defaults, UPDATE_TIMEOUT};
+pub use update::{AsChange, Change};
 
 #[doc(hidden)]
 pub use crate::compat::renamed::cache::*;
@@ -121,6 +129,7 @@ pub use crate::compat::renamed::cache::*;
 pub use crate::glob::Glob;
 #[doc(inline)]
 pub use crate::names::KeyPrefixes;
+pub use crate::rate::{Decision, Rate};
 pub use crate::stage::StageChoice;
 pub use crate::store::Ttl;
 
@@ -145,6 +154,7 @@ pub struct Caches {
     flights: Flights,
     near: NearCaches,
     in_process: InProcess,
+    key_turns: KeyTurns,
     warnings: Arc<Warnings>,
     read_memory: Option<Arc<ReadMemory>>,
     write_quota: Option<Arc<WriteQuota>>,
@@ -166,6 +176,8 @@ struct Inner {
     pipeline: Pipeline,
     metrics: Arc<Metrics>,
     expiry: Expiry,
+    rate: RateSetting,
+    update_timeout: Duration,
     pending_claims: PendingClaims,
     miss_streak: MissStreak,
     read_window: ReadWindow,
@@ -173,6 +185,7 @@ struct Inner {
     near: LazyNearCache,
     outage: outage::OutageRules,
     in_process: InProcess,
+    key_turns: KeyTurns,
     warnings: Arc<Warnings>,
     /// For the reads of a guest; `None`: without a limit.
     read_memory: Option<Arc<ReadMemory>>,
@@ -211,6 +224,7 @@ impl Caches {
             flights,
             near,
             in_process: InProcess::default(),
+            key_turns: KeyTurns::default(),
             warnings: Arc::default(),
             read_memory: None,
             write_quota: None,
@@ -315,6 +329,8 @@ impl Caches {
             pipeline,
             metrics: self.metrics.of(name),
             expiry: settings.expiry,
+            rate: settings.rate,
+            update_timeout: settings.update_timeout,
             pending_claims,
             miss_streak: MissStreak::default(),
             read_window: ReadWindow::default(),
@@ -322,6 +338,7 @@ impl Caches {
             near: LazyNearCache::new(self.near.clone(), settings.near, self.account.clone()),
             outage: settings.outage,
             in_process: self.in_process.clone(),
+            key_turns: self.key_turns.clone(),
             warnings: self.warnings.clone(),
             read_memory: self.read_memory.clone(),
             write_quota: self.write_quota.clone(),

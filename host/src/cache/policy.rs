@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::freshness::{EntryLifetime, FreshnessRules};
 use super::outage::OutageRules;
-use super::{CacheLimits, CacheSettings, Caches, EnvelopeChoice, Herd, Pinned};
+use super::rate_limiter::RateSetting;
+use super::{CacheLimits, CacheSettings, Caches, EnvelopeChoice, Herd, Pinned, Rate, UPDATE_TIMEOUT};
 use crate::backoff::random;
 use crate::clock::Millis;
 use crate::error::{Denied, Error, Invalid, StageKind};
@@ -22,6 +23,8 @@ pub(super) struct Policy<'a> {
 #[derive(Debug)]
 pub(super) struct ResolvedSettings<'a> {
     pub(super) expiry: Expiry,
+    pub(super) rate: RateSetting,
+    pub(super) update_timeout: Duration,
     pub(super) near: bool,
     pub(super) identity: StageChoice,
     pub(super) serializer: StageChoice,
@@ -74,11 +77,15 @@ impl<'a> Policy<'a> {
         let rules = self.freshness_rules(own, former, herd, bare)?;
         let default = to_millis(expire)?;
         rules.lifetime(default, 0)?;
+        let rate = self.get(|it| it.rate);
+        rate.map(Rate::check).transpose()?;
         let stage = |kind| {
             self.choose(Pinned::stage(kind), self.stage(kind).named(kind), own.chosen_stage(kind).cloned(), ToString::to_string)
         };
         Ok(ResolvedSettings {
             expiry: Expiry { default, pinned: self.pins(Pinned::Expire), rules },
+            rate: RateSetting { default: rate, is_pinned: self.pins(Pinned::Rate) },
+            update_timeout: self.complete(own, |it| it.update_timeout).unwrap_or(UPDATE_TIMEOUT),
             near,
             identity: stage(StageKind::Identity)?,
             serializer: stage(StageKind::Serializer)?,

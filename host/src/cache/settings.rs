@@ -7,9 +7,12 @@ use std::time::Duration;
 #[cfg(doc)]
 use super::Cache;
 use super::near::NearCaches;
-use super::{CacheLimits, Caches, EnvelopeChoice, ForeignLayout, Herd, NearLimits, StageChoice, metrics};
+use super::{CacheLimits, Caches, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Rate, StageChoice, metrics};
 use crate::compat::caches::FormerView;
 use crate::error::{Error, Invalid, StageKind};
+
+/// The default of [`CacheSettings::update_timeout`].
+pub(crate) const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a cache behaves. A setting that is left out comes from the row above:
 ///
@@ -57,6 +60,8 @@ pub struct CacheSettings {
     pub(crate) stale_copies: Option<Duration>,
     pub(crate) soft_timeout: Option<Duration>,
     pub(crate) refresh_timeout: Option<Duration>,
+    pub(crate) update_timeout: Option<Duration>,
+    pub(crate) rate: Option<Rate>,
     pub(crate) limits: Option<CacheLimits>,
     /// Sorted and without repetitions, so that the same pins are equal.
     pub(crate) pins: Option<Vec<Pinned>>,
@@ -85,6 +90,8 @@ pub enum Pinned {
     ReadsCompressors,
     /// [`CacheSettings::envelope`].
     Envelope,
+    /// [`CacheSettings::rate`].
+    Rate,
 }
 
 /// What a platform has decided for all caches.
@@ -223,6 +230,16 @@ impl CacheSettings {
         Self { refresh_timeout: Some(most), ..self }
     }
 
+    /// How long an [update](Cache::update) waits for its turn and begins new attempts. 10 seconds by default.
+    pub fn update_timeout(self, most: Duration) -> Self {
+        Self { update_timeout: Some(most), ..self }
+    }
+
+    /// The rate of [rate limiters](Caches::rate_limiter) that are opened without one. Only a platform can give it.
+    pub fn rate(self, rate: Rate) -> Self {
+        Self { rate: Some(rate), ..self }
+    }
+
     /// The largest sizes of keys, values and calls.
     pub fn limits(self, limits: CacheLimits) -> Self {
         Self { limits: Some(limits), ..self }
@@ -264,6 +281,8 @@ impl CacheSettings {
             stale_copies: self.stale_copies.or(earlier.stale_copies),
             soft_timeout: self.soft_timeout.or(earlier.soft_timeout),
             refresh_timeout: self.refresh_timeout.or(earlier.refresh_timeout),
+            update_timeout: self.update_timeout.or(earlier.update_timeout),
+            rate: self.rate.or(earlier.rate),
             limits: self.limits.or(earlier.limits),
             pins: self.pins.or(earlier.pins),
             layout: self.layout.or(earlier.layout),
@@ -327,6 +346,7 @@ impl Pinned {
             Self::ReadsSerializers => "reads-serializers",
             Self::ReadsCompressors => "reads-compressors",
             Self::Envelope => "envelope",
+            Self::Rate => "rate",
         }
     }
 }

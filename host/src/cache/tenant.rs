@@ -9,7 +9,7 @@ use super::{Caches, Pinned, StageChoice};
 use crate::account::Account;
 use crate::error::{Error, StageKind};
 use crate::glob::Glob;
-use crate::names::{CACHES, is_tag};
+use crate::names::{CACHES, is_entry};
 use crate::stage::Stages;
 
 impl Caches {
@@ -54,24 +54,24 @@ impl Caches {
         caches
     }
 
-    /// Deletes the entries and tags of all caches and buckets under the prefix, and returns how many entries there were.
+    /// Deletes the entries, tags and rate limiters of all caches and buckets under the prefix, and returns how many entries there were.
     pub(crate) async fn clear_all(&self) -> Result<u64, Error> {
         let (prefix, any) = (format!("{}{CACHES}", self.prefix.as_str()), Glob::any());
         let _invalidation = (self.near.invalidate_under(&prefix), self.in_process.invalidate_all(&prefix));
-        // A store recognises tags only under the prefix of one cache. Here it would count them, so they get a scan of their own.
-        let has_tags = AtomicBool::new(false);
-        let tags = |rest: &str| rest.split_once(':').is_some_and(|(_cache, rest)| is_tag(rest));
+        // The store would count the keys of tags and rate limiters as entries, so they get a scan of their own.
+        let has_others = AtomicBool::new(false);
+        let others = |rest: &str| rest.split_once(':').is_some_and(|(_cache, rest)| !is_entry(rest));
         let entries = |rest: &str| {
-            has_tags.fetch_or(tags(rest), Relaxed);
-            !tags(rest)
+            has_others.fetch_or(others(rest), Relaxed);
+            !others(rest)
         };
         let mut deleted = self.store.delete_matching(&prefix, &any, &entries).await?;
         let foreign = self.foreign_keys();
         if !foreign.is_empty() {
             deleted += self.store.delete_matching(self.prefix.as_str(), &any, &|rest: &str| foreign.contains(rest)).await?;
         }
-        if has_tags.load(Relaxed) {
-            self.store.delete_matching(&prefix, &any, &tags).await?;
+        if has_others.load(Relaxed) {
+            self.store.delete_matching(&prefix, &any, &others).await?;
         }
         Ok(deleted)
     }

@@ -36,6 +36,7 @@ mod settings;
 mod tags;
 mod tenants;
 mod tuning;
+mod update;
 mod version;
 
 fn caches() -> Caches {

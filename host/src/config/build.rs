@@ -10,7 +10,7 @@ use super::file;
 use super::guests::{ConfiguredGuest, mark_shared_prefixes};
 use super::http::{HttpCacheConfig, HttpConfig, HttpRoute, TrustedProxy};
 use super::registries::{locate, registries};
-use super::secret::{Secret, Secrets};
+use super::store::ConfiguredStore;
 use super::units::{Size, Time};
 use super::{Config, FixedSettings};
 use crate::error::{Error, Invalid};
@@ -22,7 +22,6 @@ use crate::runtime::{
     CallLimits, CodeCache, CompileLimits, ComponentDigest, ComponentSource, GuestPolicy, Runtime, StageLimits, StageOptions,
     StageSettings, TenantQuotas,
 };
-use crate::store::{StoreBuilder, StoreOptions};
 
 /// Why a well-formed configuration cannot be used.
 #[derive(Debug)]
@@ -49,11 +48,23 @@ impl From<Error> for Refused {
 
 /// `resolve` makes paths of the file relative to the working directory.
 pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Config, Refused> {
-    let file::File { _version, store, lock, cache, caches, stages, guest, guests, http, code, registries: tables, metrics } =
-        file;
+    let file::File {
+        _version,
+        store,
+        lock_store,
+        lock,
+        cache,
+        caches,
+        stages,
+        guest,
+        guests,
+        http,
+        code,
+        registries: tables,
+        metrics,
+    } = file;
     let mut registries = registries(tables, code.transfer_time, resolve)?;
     let mut runtime = Runtime::builder()
-        .store(StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(&store)).lazy(store.lazy))
         .quorum(quorum(&lock))
         .near_limits(near_limits(&cache))
         .caches_in_metrics(&cache.in_metrics)
@@ -64,11 +75,9 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
     runtime.configured_caches = settings_of_all(&cache)?;
     let guest_policy = default_policy(&guest, resolve)?;
     runtime.former_rights.set_policy(guest_policy.clone());
-    let names_store = store.url.is_some() || store.url_env.is_some();
-    let secrets = secrets(&store, names_store, resolve)?;
-    if store.url.is_some() && store.url_env.is_some() {
-        return Err(Refused::Field("store.url_env", "excludes `store.url`: keep one of them"));
-    }
+    let configured = ConfiguredStore::of(&store, resolve).map_err(|why| why.within("store"))?;
+    let lock_store = lock_store.map(|store| ConfiguredStore::of_locks(&store, resolve).map_err(|why| why.within("lock_store")));
+    let lock_store = lock_store.transpose()?.map(Box::new);
     if let Some(prefix) = store.prefix {
         Prefix::new(&prefix)?;
         runtime = runtime.prefix(prefix);
@@ -101,7 +110,7 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
     let mut guests = guests.collect::<Result<BTreeMap<_, _>, Refused>>()?;
     mark_shared_prefixes(guests.values_mut());
     let http = http_config(http, &guests)?;
-    Ok(Config { runtime: runtime.registries(registries), store_env: store.url_env, secrets, guest_policy, guests, http, fixed })
+    Ok(Config { runtime: runtime.registries(registries), store: configured, lock_store, guest_policy, guests, http, fixed })
 }
 
 fn http_config(http: file::Http, guests: &BTreeMap<String, ConfiguredGuest>) -> Result<HttpConfig, Refused> {
@@ -156,38 +165,6 @@ fn http_cache(cache: file::HttpCache) -> HttpCacheConfig {
     let file::HttpCache { max_body, max_wait, near, client_refresh, cache_status, ignore_parameters } = cache;
     let (max_body, max_wait) = (max_body.map(|size| size.0), max_wait.map(|time| time.0));
     HttpCacheConfig { max_body, max_wait, near, client_refresh, cache_status, ignore_parameters }
-}
-
-fn secrets(store: &file::Store, names_store: bool, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Secrets, Refused> {
-    let secret =
-        |field, variable: &Option<String>, file: &Option<PathBuf>, command: &Option<Vec<String>>| match (variable, file, command)
-        {
-            (None, None, None) => Ok(None),
-            (Some(variable), None, None) => Ok(Some(Secret::Variable(variable.clone()))),
-            (None, Some(file), None) => Ok(Some(Secret::File(resolve(file)))),
-            (None, None, Some(command)) if command.is_empty() => Err(Refused::Field(field, "is empty: name a program")),
-            (None, None, Some(command)) => Ok(Some(Secret::Command(command.clone()))),
-            _ => Err(Refused::Field(field, "is not the only password: keep one of `…_env`, `…_file` and `…_command`")),
-        };
-    Ok(Secrets {
-        of_named_store: names_store,
-        user: store.user.clone(),
-        password: secret("store.password_…", &store.password_env, &store.password_file, &store.password_command)?,
-        sentinel_user: store.sentinel_user.clone(),
-        sentinel_password: secret(
-            "store.sentinel_password_…",
-            &store.sentinel_password_env,
-            &store.sentinel_password_file,
-            &store.sentinel_password_command,
-        )?,
-    })
-}
-
-fn store_options(store: &file::Store) -> StoreOptions {
-    let mut options = StoreOptions::default();
-    set_time(&mut options.connect_timeout, store.connect_timeout);
-    set_time(&mut options.response_timeout, store.response_timeout);
-    options
 }
 
 fn quorum(lock: &file::Lock) -> Quorum {

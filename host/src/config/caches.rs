@@ -5,7 +5,8 @@ use super::file::{self, Envelope, OwnCache, Part};
 use super::units::{OrNone, Time};
 use crate::cache::outage::OutageRules;
 use crate::cache::{
-    CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, StageChoice,
+    CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, Rate, StageChoice,
+    UPDATE_TIMEOUT,
 };
 
 /// The settings of all caches.
@@ -31,6 +32,7 @@ pub(super) fn settings_of_all(cache: &file::Cache) -> Result<CacheSettings, Refu
         .compute_without_store(cache.compute_without_store.unwrap_or(default.computes))
         .replace_unreadable(cache.replace_unreadable.unwrap_or(default.replaces_unreadable))
         .stale_copies(cache.stale_copies.map_or(default.stale_copies, |time| time.0))
+        .update_timeout(cache.update_timeout.map_or(UPDATE_TIMEOUT, |time| time.0))
         .soft_timeout(cache.soft_timeout.map_or(default.soft_timeout, |time| time.0))
         .refresh_timeout(cache.refresh_timeout.map_or(default.refresh_timeout, |time| time.0)))
 }
@@ -138,6 +140,7 @@ fn convert(given: &OwnCache) -> CacheSettings {
         stale_if_error: time(given.stale_if_error),
         failures: time(given.failures),
         version: given.version.clone(),
+        rate: given.rate.map(|rate| Rate::new(rate.count, rate.period.0).capacity(rate.capacity.unwrap_or(rate.count))),
         ..CacheSettings::default()
     };
     match &given.pin {
@@ -157,5 +160,6 @@ fn pinned(part: Part) -> Pinned {
         Part::ReadsSerializers => Pinned::ReadsSerializers,
         Part::ReadsCompressors => Pinned::ReadsCompressors,
         Part::Envelope => Pinned::Envelope,
+        Part::Rate => Pinned::Rate,
     }
 }

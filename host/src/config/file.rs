@@ -26,6 +26,8 @@ pub(super) struct File {
     /// The store of locks and cache entries.
     #[serde(default)]
     pub(super) store: Store,
+    /// A store for locks alone. It takes `prefix` and `holder` from `[store]`, and nothing else.
+    pub(super) lock_store: Option<Store>,
     /// The settings of all locks.
     #[serde(default)]
     pub(super) lock: Lock,
@@ -161,6 +163,8 @@ pub(super) struct Cache {
     pub(super) soft_timeout: Option<Time>,
     /// How long a refresh in the background can take.
     pub(super) refresh_timeout: Option<Time>,
+    /// How long an update waits for its turn and begins new attempts.
+    pub(super) update_timeout: Option<Time>,
     /// Earlier serializers whose entries are still read. New entries are written with `serializer`.
     #[serde(default)]
     pub(super) reads_serializers: Vec<String>,
@@ -207,6 +211,8 @@ pub(super) struct OwnCache {
     pub(super) reads_compressors: Option<Vec<String>>,
     pub(super) envelope: Option<Envelope>,
     pub(super) pin: Option<Vec<Part>>,
+    /// The rate of this cache's rate limiters, unless they are opened with their own.
+    pub(super) rate: Option<Rate>,
     /// The starts of the keys that this cache shares with another program. Its keys are then only the prefix of the store and the text
     /// of the identity. No lock's name can begin with one of them. Needs `envelope = "none"`.
     #[serde(default)]
@@ -225,6 +231,17 @@ pub(super) struct Herd {
     pub(super) extend_timeout: Time,
 }
 
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Rate {
+    /// How many units a key gains in each period.
+    pub(super) count: u32,
+    /// The length of that period.
+    pub(super) period: Time,
+    /// How many units a key can save. By default as many as `count`.
+    pub(super) capacity: Option<u32>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Part {
@@ -237,6 +254,7 @@ pub(super) enum Part {
     ReadsSerializers,
     ReadsCompressors,
     Envelope,
+    Rate,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]

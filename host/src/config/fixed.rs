@@ -6,7 +6,7 @@ use std::fmt;
 use toml::{Table, Value};
 
 /// The tables of which a runtime takes everything when it is built.
-const TABLES: [&str; 7] = ["store", "lock", "cache", "caches", "code", "registries", "metrics"];
+const TABLES: [&str; 8] = ["store", "lock_store", "lock", "cache", "caches", "code", "registries", "metrics"];
 
 /// The settings of a configuration that apply only when a process starts. Guests, routes and the builds of stages are not among them.
 #[derive(Clone, Default)]

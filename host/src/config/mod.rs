@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use self::store::ConfiguredStore;
 use crate::error::{Error, Invalid};
 use crate::runtime::{GuestPolicy, RuntimeBuilder};
 use crate::store::StoreBuilder;
@@ -21,6 +22,7 @@ mod http;
 mod registries;
 mod schema;
 mod secret;
+mod store;
 mod units;
 
 pub use fixed::FixedSettings;
@@ -34,9 +36,8 @@ pub const VERSION: u32 = 1;
 #[derive(Debug)]
 pub struct Config {
     runtime: RuntimeBuilder,
-    /// The environment variable with the store's address, if the address is to come from there.
-    store_env: Option<String>,
-    secrets: secret::Secrets,
+    store: ConfiguredStore,
+    lock_store: Option<Box<ConfiguredStore>>,
     guest_policy: GuestPolicy,
     guests: BTreeMap<String, ConfiguredGuest>,
     http: HttpConfig,
@@ -115,24 +116,40 @@ impl Config {
     /// The address of the store; `None` if it comes from the environment.
     #[must_use]
     pub fn store_url(&self) -> Option<&str> {
-        self.store_env.is_none().then(|| self.runtime.store.url())
+        self.store.url()
+    }
+
+    /// The address of the store for locks alone; `None` if there is no such store, or if its address comes from the environment.
+    #[must_use]
+    pub fn lock_store_url(&self) -> Option<&str> {
+        self.lock_store.as_ref()?.url()
     }
 
     /// Uses another store, and does not read its address from the environment. If the configuration has an address, its user and password
-    /// belong to that store, and are not used for the other one.
+    /// belong to that store, and are not used for the other one. A store for locks alone stays.
     #[must_use]
     pub fn with_store(self, address: impl Into<String>) -> Self {
-        let secrets = if self.secrets.of_named_store { secret::Secrets::default() } else { self.secrets };
-        Self { runtime: self.runtime.store(address), store_env: None, secrets, ..self }
+        Self { store: self.store.at(address.into()), ..self }
     }
 
-    /// A runtime with these settings and with [`Config::store`], to change further or to build.
+    /// [`Config::with_store`] for the store for locks alone.
+    #[must_use]
+    pub fn with_lock_store(self, address: impl Into<String>) -> Self {
+        Self { lock_store: Some(self.lock_store.unwrap_or_default().at(address.into()).into()), ..self }
+    }
+
+    /// A runtime with these settings but without their stores, so that it needs neither a server nor a password.
+    pub fn into_builder_in_memory(self) -> RuntimeBuilder {
+        self.runtime
+    }
+
+    /// A runtime with these settings and their stores, to change further or to build.
     ///
     /// # Errors
     /// As [`Config::store`].
     pub fn into_builder(self) -> Result<RuntimeBuilder, Error> {
-        let store = self.store()?;
-        Ok(self.runtime.store(store))
+        let (store, lock_store) = (self.store()?, self.lock_store()?);
+        Ok(lock_store.into_iter().fold(self.runtime.store(store), RuntimeBuilder::lock_store))
     }
 
     /// The store with these settings, to change further or to open. Reads its address and its password from the environment, if the
@@ -141,20 +158,15 @@ impl Config {
     /// # Errors
     /// [`Invalid::Config`] if such an environment variable is missing.
     pub fn store(&self) -> Result<StoreBuilder, Error> {
-        let mut store = self.runtime.store.clone();
-        if let Some(variable) = &self.store_env {
-            let address = std::env::var(variable).map_err(|why| {
-                let why = match why {
-                    std::env::VarError::NotPresent => why.to_string(),
-                    // Its text would contain the address, including the password.
-                    std::env::VarError::NotUnicode(_) => "is not UTF-8".into(),
-                };
-                let why = format!("{why}: set it to the store's address, or give `url` instead of `url_env`");
-                Error::from(Invalid::Config { what: format!("the environment variable {variable}"), why })
-            })?;
-            store = store.at(address);
-        }
-        self.secrets.apply(store)
+        self.store.builder()
+    }
+
+    /// The same for the table `[lock_store]`; `None` if locks are in [`Config::store`].
+    ///
+    /// # Errors
+    /// As [`Config::store`].
+    pub fn lock_store(&self) -> Result<Option<StoreBuilder>, Error> {
+        self.lock_store.as_deref().map(ConfiguredStore::builder).transpose()
     }
 }
 

@@ -26,6 +26,9 @@ pub(super) fn schema() -> Value {
     if let Some(guest) = tables["guest"]["properties"].as_object_mut() {
         guest.retain(|name, _| !OF_NAMED_GUESTS.contains(&name.as_str()));
     }
+    if let Some(lock_store) = tables["lock_store"]["properties"].as_object_mut() {
+        lock_store.retain(|name, _| name != "prefix" && name != "holder");
+    }
 
     // Most settings of one cache mean what they mean in `[cache]`.
     let of_all_caches = tables["cache"]["properties"].clone();

@@ -373,6 +373,23 @@ pub enum Invalid {
         /// What is wrong, and what to do.
         why: String,
     },
+    /// A guest committed a revision that has ended.
+    #[error("the revision has ended, or is being committed: call `revise` again")]
+    RevisionEnded,
+    /// The rate of a rate limiter cannot be used.
+    #[error("the rate {why}")]
+    Rate {
+        /// The problem and the remedy.
+        why: &'static str,
+    },
+    /// A cost that a rate limiter could never allow.
+    #[error("a cost of {cost} is never allowed with a capacity of {capacity}: lower the cost, or raise the capacity")]
+    Cost {
+        /// The cost.
+        cost: u32,
+        /// The capacity of the rate.
+        capacity: u32,
+    },
 }
 
 /// What is wrong with bytes that should be one CBOR data item.

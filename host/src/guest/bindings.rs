@@ -12,6 +12,7 @@ wasmtime::component::bindgen!({
         "bellwether:core/lock.extension": crate::guest::call::ExtensionEntry,
         "bellwether:core/cache.cache": crate::guest::cache::CacheEntry,
         "bellwether:core/cache.vacancy": crate::guest::cache::VacancyEntry,
+        "bellwether:core/cache.revision": crate::guest::cache::RevisionEntry,
         "bellwether:core/cache.extension": crate::guest::call::ExtensionEntry,
     },
 });

@@ -7,14 +7,15 @@ use foldhash::HashSet;
 use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::bindings::bellwether::core::cache::{
-    EntryOptions, FillOptions, Filling, GetOptions, LookupOptions, Options, SetOptions, TimeToLive, ValueForm,
+    Change, CommitOptions, Decision, EntryOptions, FillOptions, Filling, GetOptions, LookupOptions, Options, SetOptions,
+    TakeOptions, TimeToLive, ValueForm,
 };
 use super::bindings::bellwether::core::types::{self, Cbor, Milliseconds};
 use super::call::{Call, Entry, Extension};
 use super::convert::{Failure, time};
 use super::interface::{Caller, Interface, call};
 use super::view::{BellwetherCtx, BellwetherCtxView, BellwetherView};
-use crate::cache::contract::{self, Answer, JOINED_GETS, WriteOptions};
+use crate::cache::contract::{self, Answer, Committed, JOINED_GETS, Revision, WriteOptions};
 use crate::cache::{Cache, Found, Vacancy};
 use crate::error::{Error, Invalid, Limit};
 
@@ -23,6 +24,9 @@ pub type CacheEntry = Entry<Cache>;
 
 /// A vacancy in the guest's table.
 pub type VacancyEntry = Entry<Vacancy>;
+
+/// A revision in the guest's table.
+pub type RevisionEntry = Entry<Revision>;
 
 /// `reading` of the WIT. The generated type has a `Vec`, which cannot keep the memory of the value reserved.
 #[derive(ComponentType, Lower)]
@@ -48,6 +52,18 @@ pub(super) enum Outcome {
     Busy,
     #[component(name = "failed")]
     Failed(String),
+}
+
+/// The same for `commit-outcome`.
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+enum CommitOutcome {
+    #[component(name = "done")]
+    Done,
+    #[component(name = "sum")]
+    Sum(i64),
+    #[component(name = "conflict")]
+    Conflict(Option<Bytes>),
 }
 
 /// The same for `failure`.
@@ -76,6 +92,11 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]cache.delete-pattern", delete_pattern(this, pattern))?;
     call!(to, "[method]cache.clear", clear(this))?;
     call!(to, "[method]cache.invalidate-tag", invalidate_tag(this, tag))?;
+    call!(to, "[method]cache.revise", revise(this, key, options))?;
+    call!(to, "[method]cache.take", take(this, key, cost, options))?;
+
+    to.resource::<Revision>("revision")?;
+    call!(to, "[method]revision.commit", commit(this, change, options))?;
 
     to.resource::<Vacancy>("vacancy")?;
     call!(to, "[static]vacancy.fill", fill(values, options))?;
@@ -257,6 +278,49 @@ pub(super) async fn clear(mut guest: Caller<'_>, this: Resource<CacheEntry>) -> 
 pub(super) async fn invalidate_tag(mut guest: Caller<'_>, this: Resource<CacheEntry>, tag: String) -> Result<bool, Failure> {
     let call = Call::begin(&mut guest, &this, tag.len())?;
     call.perform(|cache| async move { cache.invalidate_tag(&tag).await }).await
+}
+
+async fn revise(
+    mut guest: Caller<'_>,
+    this: Resource<CacheEntry>,
+    key: String,
+    EntryOptions { content, .. }: EntryOptions,
+) -> Result<(Option<Bytes>, Resource<RevisionEntry>), Failure> {
+    let call = Call::begin(&mut guest, &this, key.len() + size(content.as_ref()))?;
+    let reserved = guest.with(|view| view.reserve(1))?;
+    let read = call.perform_waiting(&mut guest, |cache| async move { contract::revise(&cache, &key, content.as_deref()).await });
+    let (value, revision) = read.await?;
+    Ok((value, guest.with(|mut view| view.insert(revision, reserved))?))
+}
+
+async fn commit(
+    mut guest: Caller<'_>,
+    this: Resource<RevisionEntry>,
+    change: Change,
+    CommitOptions { expire, tags, .. }: CommitOptions,
+) -> Result<CommitOutcome, Failure> {
+    let bytes = text_sizes(&tags) + if let Change::Set(value) = &change { value.len() } else { 0 };
+    let revision = guest.with(|view| view.shared(&this)).map_err(Failure::Trap)?;
+    let call = guest.with(|view| Call::on(&view, Arc::clone(&revision), bytes)).inspect_err(|_| revision.end())?;
+    let committed = call.perform(|revision| async move {
+        contract::commit(&revision, change.into(), WriteOptions { expire: time(expire), tags: &tags }).await
+    });
+    Ok(match committed.await? {
+        Committed::Done => CommitOutcome::Done,
+        Committed::Sum(sum) => CommitOutcome::Sum(sum),
+        Committed::Conflict(value) => CommitOutcome::Conflict(value),
+    })
+}
+
+async fn take(
+    mut guest: Caller<'_>,
+    this: Resource<CacheEntry>,
+    key: String,
+    cost: u32,
+    TakeOptions { rate, .. }: TakeOptions,
+) -> Result<Decision, Failure> {
+    let call = Call::begin(&mut guest, &this, key.len())?;
+    Ok(call.perform(|cache| async move { contract::take(&cache, &key, cost, rate.map(Into::into)).await }).await?.into())
 }
 
 async fn fill(

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::bindings::bellwether::core::types::ErrorKind;
 use super::bindings::bellwether::core::{cache, lock, types};
-use crate::cache::contract::{Filling, ValueForm};
-use crate::cache::{CacheSettings, Herd, StageChoice};
+use crate::cache::contract::{CborChange, Filling, ValueForm};
+use crate::cache::{CacheSettings, Decision, Herd, Rate, StageChoice};
 use crate::clock::{Wait, millis};
 use crate::error::Error;
 use crate::lock::LockOptions;
@@ -148,6 +148,30 @@ impl From<Filling> for cache::Filling {
             Filling::Outdated => Self::Outdated,
             Filling::WithoutStore => Self::WithoutStore,
         }
+    }
+}
+
+impl From<cache::Change> for CborChange {
+    fn from(change: cache::Change) -> Self {
+        match change {
+            cache::Change::Keep => Self::Keep,
+            cache::Change::Set(value) => Self::Set(value.into()),
+            cache::Change::Delete => Self::Delete,
+            cache::Change::Touch => Self::Touch,
+            cache::Change::Increment(by) => Self::Increment(by),
+        }
+    }
+}
+
+impl From<cache::Rate> for Rate {
+    fn from(cache::Rate { count, period, capacity }: cache::Rate) -> Self {
+        Self::new(count, Duration::from_millis(period)).capacity(capacity)
+    }
+}
+
+impl From<Decision> for cache::Decision {
+    fn from(Decision { allowed, remaining, retry_after }: Decision) -> Self {
+        Self { allowed, remaining, retry_after: millis(retry_after) }
     }
 }
 

@@ -9,6 +9,7 @@ use super::keyvalue::{Bucket, Cas};
 use super::v0::ReadWriteLock;
 use super::view::{BellwetherCtx, BellwetherCtxView};
 use crate::cache::Cache;
+use crate::cache::contract::Revision;
 use crate::error::LossReason;
 use crate::lock::LossReport;
 use crate::lock::contract::{AnyGuard, AnyLock};
@@ -55,7 +56,7 @@ impl BellwetherCtxView<'_> {
         if handles > 0 {
             // Counted from the harmless side, so that a new type of resource is never overlooked.
             if self.table.iter_mut().filter_map(|resource| harmless_share(resource)).sum::<u64>() < handles {
-                return Err("it still has a lock or a vacancy");
+                return Err("it still has a lock or a vacancy, or is updating an entry");
             }
             if self.ctx.lock_use.has_name_without_lease() {
                 return Err("it may have kept a lock that it opened without a lease");
@@ -87,4 +88,5 @@ fn harmless_share(resource: &dyn Any) -> Option<u64> {
         .or_else(|| share(resource, |_: &ReadWriteLock| true))
         .or_else(|| share(resource, |_: &Bucket| true))
         .or_else(|| share(resource, |_: &Cas| true))
+        .or_else(|| share(resource, |revision: &Revision| !revision.is_open()))
 }

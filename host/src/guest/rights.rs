@@ -10,6 +10,7 @@ use super::grant::Grant;
 use super::limits::CallLimits;
 use super::quota::LockRules;
 use super::view::BellwetherCtx;
+use crate::cache::contract::Revision;
 use crate::cache::{Cache, Vacancy};
 use crate::error::Denied;
 use crate::lock::contract::{AnyGuard, AnyLock};
@@ -137,6 +138,12 @@ impl Granted for Cache {
 }
 
 impl Granted for Vacancy {
+    fn check(&self, grant: &Grant) -> Result<(), Denied> {
+        self.cache().check(grant)
+    }
+}
+
+impl Granted for Revision {
     fn check(&self, grant: &Grant) -> Result<(), Denied> {
         self.cache().check(grant)
     }

@@ -11,13 +11,13 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::LossReport;
 use super::background::release_and_hand_off;
 use super::lease::held::HeldState;
 use super::quorum::RenewalWaiter;
+use super::{LossReport, MultiGuard};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, LossReason};
-use crate::store::{LeaseStatus, ReleaseOutcome, check_adoptable};
+use crate::store::{LeaseStatus, ReleaseOutcome, Reply, check_adoptable};
 
 /// A held lock. Dropping it releases the lock in the background, on the runtime where it was acquired. If that runtime is gone,
 /// the lock is released when its lease ends.
@@ -29,6 +29,24 @@ pub struct Guard {
     pub(super) held: Arc<HeldState>,
     /// The name of the class through which it was acquired.
     pub(super) class: Option<Arc<str>>,
+}
+
+/// The guard of one lock or of several, for [`Cache::update_under`](crate::Cache::update_under).
+pub trait LockHolder: Sync {
+    /// Asks the store, and fails with [`Error::NotHeld`] if the lock is lost.
+    fn check_held(&self) -> Reply<'_, ()>;
+}
+
+impl LockHolder for Guard {
+    fn check_held(&self) -> Reply<'_, ()> {
+        Box::pin(async { self.remaining().await.map(drop) })
+    }
+}
+
+impl LockHolder for MultiGuard {
+    fn check_held(&self) -> Reply<'_, ()> {
+        Box::pin(async { self.remaining().await.map(drop) })
+    }
 }
 
 impl Guard {

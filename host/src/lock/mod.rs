@@ -88,7 +88,7 @@ mod wait_reason;
 #[doc(hidden)]
 pub use crate::compat::renamed::lock::*;
 pub use class::{BoxFuture, Hold, LockClass, MAX_NOTE, Request};
-pub use guard::Guard;
+pub use guard::{Guard, LockHolder};
 pub use handle::LockHandle;
 pub use inspect::HeldLock;
 pub use lease::loss::LossReport;

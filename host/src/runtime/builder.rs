@@ -33,6 +33,7 @@ pub struct RuntimeBuilder {
     pub(crate) store: StoreBuilder,
     /// Used in place of `store` if present.
     pub(crate) opened_store: Option<Arc<dyn Store>>,
+    lock_store: Option<StoreChoice>,
     prefix: String,
     holder: Holder,
     native_stages: Stages,
@@ -89,6 +90,7 @@ impl Default for RuntimeBuilder {
         Self {
             store: StoreBuilder::new("memory:"),
             opened_store: None,
+            lock_store: None,
             prefix: String::new(),
             holder: Holder::default(),
             native_stages: Stages::builtin(),
@@ -133,6 +135,16 @@ impl RuntimeBuilder {
             StoreChoice::Builder(store) => Self { store: *store, opened_store: None, ..self },
             StoreChoice::Opened(store) => Self { opened_store: Some(store), ..self },
         }
+    }
+
+    /// Gives locks a store of their own, so that a cache server that is full cannot delete them. It inherits no settings of
+    /// [`RuntimeBuilder::store`]. Locks in different stores do not exclude each other, so all processes need the same one.
+    pub fn lock_store(self, store: impl Into<StoreChoice>) -> Self {
+        let store = match (self.lock_store, store.into()) {
+            (Some(StoreChoice::Builder(earlier)), StoreChoice::Address(address)) => earlier.at(address).into(),
+            (_, store) => store,
+        };
+        Self { lock_store: Some(store), ..self }
     }
 
     /// Sets the prefix of all lock and cache names in the store. Empty by default. Where runtimes share a store, the
@@ -332,8 +344,14 @@ impl RuntimeBuilder {
             None => self.store.open().await?,
             Some(store) => store,
         };
+        let lock_store = match self.lock_store {
+            None => Arc::clone(&store),
+            Some(StoreChoice::Address(address)) => StoreBuilder::new(address).open().await?,
+            Some(StoreChoice::Builder(builder)) => builder.open().await?,
+            Some(StoreChoice::Opened(store)) => store,
+        };
         let mut locks =
-            Locks::new(Arc::clone(&store)).with_prefix(prefix.clone()).with_quorum(self.quorum).with_holder(self.holder);
+            Locks::new(Arc::clone(&lock_store)).with_prefix(prefix.clone()).with_quorum(self.quorum).with_holder(self.holder);
         for (name, class) in self.lock_classes {
             locks = locks.with_class(&name, class)?;
         }
@@ -355,6 +373,7 @@ impl RuntimeBuilder {
         Ok(Runtime {
             inner: Arc::new(Inner {
                 store,
+                lock_store,
                 locks: locks.apart_from(&foreign_keys),
                 caches: caches.into(),
                 stages: loaded_stages,

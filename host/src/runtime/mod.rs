@@ -109,6 +109,7 @@ pub struct Runtime {
 
 pub(crate) struct Inner {
     store: Arc<dyn Store>,
+    lock_store: Arc<dyn Store>,
     locks: Locks,
     /// Replaced when stages are added.
     caches: RwLock<Caches>,
@@ -153,6 +154,12 @@ impl Runtime {
     #[must_use]
     pub fn store(&self) -> Arc<dyn Store> {
         Arc::clone(&self.inner.store)
+    }
+
+    /// The store of its locks. It is [`Runtime::store`], unless locks [have their own](RuntimeBuilder::lock_store).
+    #[must_use]
+    pub fn lock_store(&self) -> Arc<dyn Store> {
+        Arc::clone(&self.inner.lock_store)
     }
 
     /// Waits until all locks and vacancies that were dropped so far are released in the store, whether a guest or the host dropped them.

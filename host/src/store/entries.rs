@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 
 use super::browse::{Browse, ScanCallback};
-use super::{InvalidationListener, Reply, Tracking, Watch};
+use super::{InvalidationListener, Reply, TakeRequest, Tracking, Watch};
 use crate::clock::Millis;
 use crate::envelope::{Claim, Generation, Tag};
 use crate::error::{Error, Invalid};
@@ -145,6 +145,28 @@ pub trait EntryStore: Send + Sync {
     fn replace<'a>(&'a self, entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> Reply<'a, bool> {
         let _ = (entry, seen, expire);
         Box::pin(async { Err(without_support("an atomic replacement on this store")) })
+    }
+
+    /// Replaces or deletes an entry if it is still the one that was read, and returns whether it did. Not repeated on a lost connection.
+    ///
+    /// The default calls [`EntryStore::replace`], and is an error for what that cannot do.
+    fn swap<'a>(&'a self, request: SwapRequest<'a>) -> Reply<'a, bool> {
+        Box::pin(async move {
+            let SwapRequest { key, seen, is_exact: true, new: Replacement::NewExpiry { bytes, due: None, kept } } = request
+            else {
+                return Err(without_support("an update on this store"));
+            };
+            self.replace(&Entry { key: key.to_owned(), bytes: bytes.clone() }, seen, kept).await
+        })
+    }
+
+    /// Adds a cost to the backlog of a rate limiter's key, unless the backlog is above the tolerance. Returns the backlog from before, in
+    /// ticks. The key expires with its backlog. Not repeated on a lost connection.
+    ///
+    /// The default is an error.
+    fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {
+        let _ = (key, request);
+        Box::pin(async { Err(without_support("a rate limiter on this store")) })
     }
 
     /// Deletes entries in one round trip per node, and returns how many existed. Placeholders and failures are deleted too but not counted;
@@ -289,6 +311,59 @@ impl WriteCondition {
         match self {
             Self::Anything => None,
             Self::Claimed(claim) | Self::ClaimedOrNothing(claim) => Some(claim),
+        }
+    }
+}
+
+/// A request to replace an entry that has not changed.
+#[derive(Debug, Clone, Copy)]
+pub struct SwapRequest<'a> {
+    /// The key of the entry.
+    pub key: &'a str,
+    /// The bytes that were read; `None`: there was no entry.
+    pub seen: Option<&'a Bytes>,
+    /// Whether all bytes are compared. Otherwise the expiry and the claim in an envelope can differ, and clients that wait for that
+    /// claim are notified.
+    pub is_exact: bool,
+    /// What takes its place.
+    pub new: Replacement<'a>,
+}
+
+/// What takes the place of an entry.
+#[derive(Debug, Clone, Copy)]
+pub enum Replacement<'a> {
+    /// The entry is deleted.
+    Nothing,
+    /// These bytes, which stay for as long as the entry would have.
+    SameExpiry(&'a Bytes),
+    /// Bytes with times of their own.
+    NewExpiry {
+        /// Envelope and payload.
+        bytes: &'a Bytes,
+        /// As [`FillRequest::due`].
+        due: Option<Millis>,
+        /// As [`FillRequest::kept`].
+        kept: Option<Millis>,
+    },
+}
+
+impl<'a> SwapRequest<'a> {
+    /// The request that [`EntryStore::replace`] stands for.
+    pub(super) fn exact(entry: &'a Entry, seen: Option<&'a Bytes>, kept: Option<Millis>) -> Self {
+        Self { key: &entry.key, seen, is_exact: true, new: Replacement::NewExpiry { bytes: &entry.bytes, due: None, kept } }
+    }
+
+    /// What it counts for in quotas.
+    pub(crate) fn written_bytes(&self) -> usize {
+        self.new.bytes().map_or(0, |bytes| self.key.len() + bytes.len())
+    }
+}
+
+impl<'a> Replacement<'a> {
+    pub(crate) fn bytes(self) -> Option<&'a Bytes> {
+        match self {
+            Self::Nothing => None,
+            Self::SameExpiry(bytes) | Self::NewExpiry { bytes, .. } => Some(bytes),
         }
     }
 }

@@ -43,9 +43,10 @@ pub use crate::compat::renamed::store::*;
 pub use crate::envelope::{Claim, Generation, Tag, TagState};
 #[doc(inline)]
 pub use crate::names::{LockKeys, LockMode};
+pub use crate::rate::TakeRequest;
 pub use entries::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION, StaleValue,
-    TagRequest, TagVersion, Ttl, WriteCondition,
+    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION, Replacement,
+    StaleValue, SwapRequest, TagRequest, TagVersion, Ttl, WriteCondition,
 };
 pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, MAX_HOLDERS, TimedLockInfo};
 use locks::already_released;

@@ -13,7 +13,7 @@ use super::memory::MemoryStore;
 use super::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry,
     EntryStore, FillRequest, Fingerprint, LeaseStatus, LockInfo, LockStore, QueueMode, Release, ReleaseOutcome, Renewal, Reply,
-    Store, TagRequest, TagVersion, TimedLockInfo, Token, Ttl, Watch,
+    Store, SwapRequest, TagRequest, TagVersion, TakeRequest, TimedLockInfo, Token, Ttl, Watch,
 };
 use crate::clock::Millis;
 use crate::envelope::Tag;
@@ -172,6 +172,7 @@ pub(crate) enum Op {
     GetMany,
     WatchEntry,
     Replace,
+    Swap,
     OtherRead,
     OtherWrite,
 }
@@ -183,7 +184,7 @@ impl Op {
             Self::Extend | Self::Renew | Self::Holding => Request::Hold,
             Self::Release => Request::Release,
             Self::Inspect | Self::Claim | Self::GetMany | Self::WatchEntry | Self::OtherRead => Request::Read,
-            Self::Break | Self::Fill | Self::Replace | Self::OtherWrite => Request::Write,
+            Self::Break | Self::Fill | Self::Replace | Self::Swap | Self::OtherWrite => Request::Write,
         }
     }
 }
@@ -315,6 +316,8 @@ impl EntryStore for UnreliableStore {
         OtherWrite invalidate(tag: &'a str) -> bool;
         OtherWrite increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64;
         Replace replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool;
+        Swap swap(request: SwapRequest<'a>) -> bool, changes std::iter::once(&request.key.to_owned());
+        OtherWrite take(key: &'a str, request: &'a TakeRequest) -> u128;
         OtherWrite delete(keys: &'a [String]) -> u64, changes keys.iter();
         OtherWrite delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64;
     }

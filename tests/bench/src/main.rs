@@ -91,6 +91,9 @@ enum Part {
     /// Reads an entry, and computes it when necessary.
     #[command(hide = true)]
     Reader(herd::reader::Options),
+    /// Increments a counter.
+    #[command(hide = true)]
+    Incrementer { url: String },
     /// Answers HTTP requests without a guest.
     #[cfg(feature = "components")]
     #[command(hide = true)]
@@ -145,6 +148,7 @@ fn main() -> anyhow::Result<ExitCode> {
 fn run(args: Args) -> anyhow::Result<()> {
     match args.part {
         Some(Part::Lock(part)) => single_threaded()?.block_on(lock::run_part(part)),
+        Some(Part::Incrementer { url }) => runtime::Runtime::new()?.block_on(cache::update::increment_on_command(&url)),
         Some(Part::Reader(options)) => single_threaded()?.block_on(herd::reader::run(options)),
         #[cfg(feature = "components")]
         Some(Part::NativeHttp(options)) => {

@@ -2,6 +2,8 @@
 //!
 //! Some names differ in JSON, so that histories from older versions can still be judged.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::lock_kind::LockKind;
@@ -13,6 +15,8 @@ pub(crate) enum Record {
     Lock(Event),
     /// The client has read cached values.
     Read(Read),
+    /// Something happened to the counter with this name.
+    Count(String, EntryEvent),
     /// The client stood still.
     Stall(u32, Span),
     /// A lock has reached a waiter of the client.
@@ -89,6 +93,10 @@ pub enum EntryEventKind {
         /// The counter afterwards.
         sum: i64,
     },
+    /// It failed, and may have happened.
+    MaybeIncremented,
+    /// It was reported as not done.
+    NotIncremented,
 }
 
 /// An event in a client process.
@@ -312,6 +320,9 @@ pub struct History {
     /// Calls on entries that change.
     #[serde(default)]
     pub entry_events: Vec<EntryEvent>,
+    /// The increments of each counter.
+    #[serde(default)]
+    pub counters: BTreeMap<String, Vec<EntryEvent>>,
     /// How locks reached their waiters, or `None` if the run had no calm phase.
     #[serde(default)]
     pub hand_offs: Option<Vec<HandOff>>,

@@ -12,6 +12,7 @@ pub mod cli;
 mod client;
 mod client_processes;
 mod clock;
+mod counters;
 pub mod history;
 mod lock_kind;
 mod nemesis;

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use crate::check::{Figures, ReadFigures, Verdict, Wakeups};
+use crate::history::EntryEventKind::{Incremented, MaybeIncremented, NotIncremented};
 use crate::test_run::{RunResult, TestRun};
 
 /// How many broken promises are printed in full.
@@ -29,6 +30,10 @@ fn write(text: &mut String, run: &TestRun, result: &RunResult) -> std::fmt::Resu
     let faults: Vec<_> = result.faults.iter().map(|(name, count)| format!("{name} {count}")).collect();
     writeln!(text, "  faults: {}", faults.join(", "))?;
     writeln!(text, "  stalls of servers, with or without a fault: {}", result.history.server_stalls.len())?;
+    let kinds = || result.history.counters.values().flatten().map(|event| event.kind);
+    let confirmed = kinds().filter(|kind| matches!(kind, Incremented { .. })).count();
+    let [uncertain, refused] = [MaybeIncremented, NotIncremented].map(|end| kinds().filter(|kind| *kind == end).count());
+    writeln!(text, "  increments and takes: confirmed {confirmed}, uncertain {uncertain}, not done {refused}")?;
     write_verdict(text, &result.verdict)
 }
 

@@ -150,6 +150,7 @@ impl TestRun {
             match record {
                 Record::Lock(event) => history.events.push(event),
                 Record::Read(read) => history.reads.push(read),
+                Record::Count(name, event) => history.counters.entry(name).or_default().push(event),
                 Record::Stall(process, span) => history.client_stalls.push((process, span)),
                 // The calm phase has chosen those that count.
                 Record::HandOff(_) => {}

@@ -3,7 +3,7 @@
 import sys
 from typing import Any
 
-from bellwether_guest import MISSING, Cache, exports
+from bellwether_guest import MISSING, Cache, exports, lock
 
 VALUES: dict[str, object] = {
     "null": None,
@@ -57,14 +57,24 @@ def read(language: str) -> None:
     print(f"{len(VALUES)} values read")
 
 
+def count() -> None:
+    for _ in range(50):
+        values.increment("sum")
+        with lock("turns") as guard:
+            values.update("sum", lambda total: total + 1, 0, type=int, guard=guard)
+            values.set("turns", values.get("turns", 0, type=int) + 1)
+
+
 def main() -> None:
     match sys.argv[1:]:
         case ["write"]:
             write()
         case ["read", language]:
             read(language)
+        case ["count"]:
+            count()
         case _:
-            sys.exit("give the arguments `write` or `read LANGUAGE`")
+            sys.exit("give the arguments `write`, `read LANGUAGE` or `count`")
 
 
 Run = exports.program(main)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Debug;
 
-use bellwether_guest::Cache;
+use bellwether_guest::{Cache, Lock, LockOptions};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -46,7 +46,21 @@ impl Table {
     }
 }
 
+async fn count(cache: &Cache) -> Result<(), Box<dyn Error>> {
+    for _ in 0..50 {
+        cache.increment("sum", 1).await?;
+        let guard = Lock::open("turns", LockOptions::default())?.acquire().await?;
+        cache.update_under(&guard, "sum", |sum: Option<u32>| sum.unwrap_or(0) + 1).await?;
+        cache.set("turns", &(cache.get::<u32>("turns").await?.unwrap_or(0) + 1)).await?;
+        guard.release().await?;
+    }
+    Ok(())
+}
+
 async fn app() -> Result<(), Box<dyn Error>> {
+    if std::env::args().nth(1).as_deref() == Some("count") {
+        return count(&Cache::open("values")?).await;
+    }
     let mut table = Table { cache: Cache::open("values")?, writer: std::env::args().nth(2), count: 0 };
     let bytes = |bytes: &[u8]| ByteBuf::from(bytes);
     table.row("null", None::<u8>).await?;

@@ -1,7 +1,7 @@
 // Writes the values of `../values.tsv`, or reads those that an SDK has written. It takes the place of `src/component.ts` in what
-// `bellwether new guest` creates. The arguments are `write` or `read LANGUAGE`.
+// `bellwether new guest` creates. The arguments are `write`, `read LANGUAGE` or `count`.
 
-import { Cache, main } from "bellwether-guest";
+import { Cache, main, withLock } from "bellwether-guest";
 import { getArguments } from "wasi:cli/environment@0.2.10";
 
 export const VALUES: Record<string, unknown> = {
@@ -48,6 +48,17 @@ async function read(language: string): Promise<void> {
   console.log(`${Object.keys(VALUES).length} values read`);
 }
 
+async function count(): Promise<void> {
+  const counters = new Cache<number>("values");
+  for (let round = 0; round < 50; round++) {
+    await counters.increment("sum");
+    await withLock("turns", async (guard) => {
+      await counters.update("sum", (sum) => (sum ?? 0) + 1, { guard });
+      await counters.set("turns", ((await counters.get("turns")) ?? 0) + 1);
+    });
+  }
+}
+
 function expect(what: string, found: unknown, expected: unknown): void {
   if (describe(found) !== describe(expected)) throw new Error(`${what} is ${describe(found)}, not ${describe(expected)}`);
 }
@@ -64,7 +75,8 @@ function describe(value: unknown): string {
 
 export const run = main(() => {
   const [, command, language] = getArguments();
+  if (command === "count") return count();
   if (command === "write") return write();
   if (command === "read" && language !== undefined) return read(language);
-  throw new Error("give the arguments `write` or `read LANGUAGE`");
+  throw new Error("give the arguments `write`, `read LANGUAGE` or `count`");
 });

@@ -6,67 +6,38 @@
 #include "handler.h"
 #include "counts.h"
 
-// Reads the count of a page. This function and the next three return false with an error.
-static bool read_count(bellwether_sync_cache_borrow_cache_t visits, handler_string_t *page, uint32_t *count,
-                       bellwether_sync_types_error_t *error) {
-    handler_list_string_t keys = {page, 1};
+// Adds 1 to a counter. A get and a set could lose the visit of another client. This function and the next return false with an error.
+static bool increment(bellwether_sync_cache_borrow_cache_t visits, handler_string_t *page, int64_t *count,
+                      bellwether_sync_types_error_t *error) {
     // An option that is zero has its default.
-    bellwether_sync_cache_get_options_t options = {0};
-    bellwether_sync_cache_list_result_reading_error_t results;
-    if (!bellwether_sync_cache_method_cache_get(visits, &keys, &options, &results, error)) return false;
-    bellwether_sync_cache_result_reading_error_t result = results.ptr[0];
-    free(results.ptr);
-    if (result.is_err) {
-        *error = result.val.err;
-        return false;
+    bellwether_sync_cache_entry_options_t entry = {0};
+    bellwether_sync_cache_tuple2_option_cbor_own_revision_t read;
+    if (!bellwether_sync_cache_method_cache_revise(visits, page, &entry, &read, error)) return false;
+    bellwether_sync_cache_option_cbor_free(&read.f0);
+    bellwether_sync_cache_borrow_revision_t revision = bellwether_sync_cache_borrow_revision(read.f1);
+    bellwether_sync_cache_change_t change = {.tag = BELLWETHER_SYNC_CACHE_CHANGE_INCREMENT, .val.increment = 1};
+    bellwether_sync_cache_commit_options_t options = {0};
+    bellwether_sync_cache_commit_outcome_t outcome;
+    bool counted;
+    // The host pauses after each conflict, and gives up in the end.
+    while ((counted = bellwether_sync_cache_method_revision_commit(revision, &change, &options, &outcome, error)) &&
+           outcome.tag == BELLWETHER_SYNC_CACHE_COMMIT_OUTCOME_CONFLICT) {
+        bellwether_sync_cache_commit_outcome_free(&outcome);
     }
-    bellwether_sync_cache_reading_t *known = &result.val.ok;
-    *count = known->tag == BELLWETHER_SYNC_CACHE_READING_HIT ? decode(known->val.hit.ptr, known->val.hit.len) : 0;
-    bellwether_sync_cache_reading_free(known);
-    return true;
-}
-
-static bool write_count(bellwether_sync_cache_borrow_cache_t visits, handler_string_t *page, uint32_t count,
-                        bellwether_sync_types_error_t *error) {
-    uint8_t cbor[5];
-    encode(count, cbor);
-    bellwether_sync_cache_tuple2_string_cbor_t entry = {*page, {cbor, sizeof cbor}};
-    bellwether_sync_cache_list_tuple2_string_cbor_t entries = {&entry, 1};
-    bellwether_sync_cache_set_options_t options = {0};
-    handler_list_bool_t stored;
-    if (!bellwether_sync_cache_method_cache_set(visits, &entries, &options, &stored, error)) return false;
-    handler_list_bool_free(&stored);
-    return true;
-}
-
-// Counts a visit.
-static bool count_visit(handler_string_t *page, uint32_t *count, bellwether_sync_types_error_t *error) {
-    handler_string_t name;
-    handler_string_set(&name, "visits");
-    bellwether_sync_cache_options_t options = {0};
-    bellwether_sync_cache_own_cache_t own_cache;
-    if (!bellwether_sync_cache_static_cache_open(&name, &options, &own_cache, error)) return false;
-    bellwether_sync_cache_borrow_cache_t visits = bellwether_sync_cache_borrow_cache(own_cache);
-    bool counted = read_count(visits, page, count, error) && write_count(visits, page, ++*count, error);
-    // With reuse, the instance outlives the request. So handles are dropped, and memory is freed.
-    bellwether_sync_cache_cache_drop_own(own_cache);
+    if (counted) *count = outcome.val.sum;
+    bellwether_sync_cache_revision_drop_own(read.f1);
     return counted;
 }
 
-// The same with a lock, as two visitors can come at the same time.
-static bool visit(handler_string_t *page, uint32_t *count, bellwether_sync_types_error_t *error) {
-    bellwether_sync_lock_target_t target = {.tag = BELLWETHER_SYNC_LOCK_TARGET_ONE, .val.one = *page};
-    bellwether_sync_lock_options_t options = {0};
-    bellwether_sync_lock_own_lock_t lock;
-    if (!bellwether_sync_lock_static_lock_open(&target, &options, &lock, error)) return false;
-    bellwether_sync_lock_wait_t forever = {.tag = BELLWETHER_SYNC_TYPES_WAIT_FOREVER};
-    bellwether_sync_lock_option_own_guard_t guard;
-    bool acquired = bellwether_sync_lock_method_lock_acquire(bellwether_sync_lock_borrow_lock(lock), &forever, &guard, error);
-    bellwether_sync_lock_lock_drop_own(lock);
-    if (!acquired) return false;
-    bool counted = count_visit(page, count, error);
-    // This releases the lock.
-    bellwether_sync_lock_guard_drop_own(guard.val);
+static bool visit(handler_string_t *page, int64_t *count, bellwether_sync_types_error_t *error) {
+    handler_string_t name;
+    handler_string_set(&name, "visits");
+    bellwether_sync_cache_options_t options = {0};
+    bellwether_sync_cache_own_cache_t visits;
+    if (!bellwether_sync_cache_static_cache_open(&name, &options, &visits, error)) return false;
+    bool counted = increment(bellwether_sync_cache_borrow_cache(visits), page, count, error);
+    // With reuse, the instance outlives the request. So handles are dropped, and memory is freed.
+    bellwether_sync_cache_cache_drop_own(visits);
     return counted;
 }
 
@@ -96,11 +67,11 @@ void exports_wasi_http_incoming_handler_handle(exports_wasi_http_incoming_handle
         handler_string_dup(&page, "/");
     }
     wasi_http_types_incoming_request_drop_own(request);
-    uint32_t count;
+    int64_t count;
     bellwether_sync_types_error_t error;
     char text[1024];
     if (visit(&page, &count, &error)) {
-        snprintf(text, sizeof text, "visit %u of %.*s\n", (unsigned)count, (int)page.len, (char *)page.ptr);
+        describe(text, sizeof text, count, (char *)page.ptr, page.len);
         respond(out, 200, text);
     } else {
         snprintf(text, sizeof text, "%.*s\n", (int)error.message.len, (char *)error.message.ptr);

@@ -1,13 +1,7 @@
 #include "counts.h"
 
-void encode(uint32_t number, uint8_t *cbor) {
-    cbor[0] = 0x1a;
-    for (int at = 0; at < 4; at++) cbor[at + 1] = number >> (24 - 8 * at);
-}
+#include <stdio.h>
 
-uint32_t decode(const uint8_t *cbor, size_t length) {
-    if (length == 1) return cbor[0];
-    uint32_t number = 0;
-    for (size_t at = 1; at < length; at++) number = number << 8 | cbor[at];
-    return number;
+void describe(char *text, size_t size, int64_t count, const char *page, size_t length) {
+    snprintf(text, size, "visit %lld of %.*s\n", (long long)count, (int)length, page);
 }

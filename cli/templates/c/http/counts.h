@@ -1,10 +1,7 @@
-// Counts as CBOR, which is what caches store.
+// The text of a response.
 #pragma once
 #include <stddef.h>
 #include <stdint.h>
 
-// Writes 5 bytes.
-void encode(uint32_t number, uint8_t *cbor);
-
-// A cache returns the shortest form, which has numbers below 24 in the first byte.
-uint32_t decode(const uint8_t *cbor, size_t length);
+// Writes at most `size` bytes. The page does not end with a zero.
+void describe(char *text, size_t size, int64_t count, const char *page, size_t length);

@@ -57,9 +57,11 @@ async fn turns(guest: &Guest, cache: &Cache) -> Result<()> {
     };
     heading(&format!("{GUESTS} guests add 1 to a counter"), "counter");
     run_all(guest, "increment").await?;
-    row("without a lock", take_counter().await?);
+    row("get, then set", take_counter().await?);
+    run_all(guest, "update").await?;
+    row("update", take_counter().await?);
     let printed = run_all(guest, "locked-increment").await?;
-    row("with a lock", take_counter().await?);
+    row("update under a lock", take_counter().await?);
 
     let turn_and_fence = |printed: &String| {
         let (turn, fence) = printed.split_once(' ').context("a guest did not print its turn and its fence")?;

@@ -18,7 +18,7 @@ fn demo_shows_one_computation_rising_fences_and_a_smaller_entry() {
         let number = |label| cell(label).parse::<u64>().unwrap();
         assert!(number("get, then set") > 1, "{table}");
         assert_eq!(number("get_or_insert_with"), 1, "{table}");
-        assert_eq!(number("with a lock"), 32, "{table}");
+        assert_eq!([number("update  "), number("update under a lock")], [32, 32], "{table}");
         assert_eq!(cell("larger than the one before"), "31 of 31", "{table}");
         assert!(number("with an LZ4 component") < number("uncompressed") / 2, "{table}");
     }

@@ -4,11 +4,11 @@ use std::error::Error;
 use std::thread::sleep;
 use std::time::Duration;
 
-use bellwether_guest::{Cache, Lock, LockOptions, Result};
+use bellwether_guest::{Cache, Lock, LockOptions};
 
 bellwether_guest::main!(run);
 
-async fn run() -> std::result::Result<(), Box<dyn Error>> {
+async fn run() -> Result<(), Box<dyn Error>> {
     let cache = Cache::open("shop")?;
     match std::env::args().nth(1).as_deref() {
         Some("get-then-set") => {
@@ -20,14 +20,18 @@ async fn run() -> std::result::Result<(), Box<dyn Error>> {
             cache.get_or_insert_with("price", async || compute_price()).await?;
         }
         Some("increment") => {
-            increment(&cache).await?;
+            // This loses an increment if another guest runs between the read and the write.
+            cache.set("counter", &add_one(cache.get("counter").await?)).await?;
+        }
+        Some("update") => {
+            cache.update("counter", add_one).await?;
         }
         Some("locked-increment") => {
             let guard = Lock::open("counter", LockOptions::default())?.acquire().await?;
-            println!("{} {}", increment(&cache).await?, guard.fence());
+            println!("{} {}", cache.update_under(&guard, "counter", add_one).await?, guard.fence());
             guard.release().await?;
         }
-        _ => return Err("name a task: get-then-set, get-or-insert, increment or locked-increment".into()),
+        _ => return Err("name a task: get-then-set, get-or-insert, increment, update or locked-increment".into()),
     }
     Ok(())
 }
@@ -39,10 +43,8 @@ fn compute_price() -> u32 {
     120
 }
 
-/// Loses an increment if another guest runs between its read and its write.
-async fn increment(cache: &Cache) -> Result<u64> {
-    let count = cache.get("counter").await?.unwrap_or(0) + 1;
+/// Stands for work on a value.
+fn add_one(count: Option<u64>) -> u64 {
     sleep(Duration::from_millis(20));
-    cache.set("counter", &count).await?;
-    Ok(count)
+    count.unwrap_or(0) + 1
 }

@@ -19,12 +19,11 @@ impl bindings::Guest for Loyalty {
     }
 }
 
-/// Counts an order. Two orders of a customer can arrive at the same time, so this needs a lock.
+/// Counts an order. The orders of one customer take turns.
 fn count(customer: &str) -> Result<u32> {
     let orders = Cache::open("orders")?;
     let guard = Lock::open(customer, LockOptions::default())?.acquire()?;
-    let count = orders.get::<u32>(customer)?.unwrap_or_default() + 1;
-    orders.set(customer, &count)?;
+    let count = orders.update_under(&guard, customer, |count: Option<u32>| count.unwrap_or(0) + 1)?;
     guard.release()?;
     Ok(count)
 }

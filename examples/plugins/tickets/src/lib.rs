@@ -15,11 +15,10 @@ fn sell(show: &str) -> Result<u32> {
 
     // One caller at a time. The host renews the lease, and releases the lock if the plugin traps.
     let guard = Lock::open(show, LockOptions::default())?.acquire()?;
-    let sales = Cache::open("sales")?;
-    let sold: u32 = sales.get(show)?.unwrap_or(0);
-    sales.set(show, &(sold + 1))?;
+    // Unlike a get and a set, an update loses no sale, even if its write arrives after the lease.
+    let sold = Cache::open("sales")?.update_under(&guard, show, |sold: Option<u32>| sold.unwrap_or(0) + 1)?;
     guard.release()?;
-    Ok(base + sold)
+    Ok(base + sold - 1)
 }
 
 struct Tickets;

@@ -17,9 +17,8 @@ fn take(queue: &str) -> Result<u32, Box<dyn Error>> {
     // A quorum lock counts as acquired only when a majority of Redis's replicas have it too.
     let lock = Lock::open(queue, LockOptions::default().kind(Kind::Quorum))?;
     let guard = lock.acquire_within(Duration::from_secs(2))?.ok_or("no lock within 2 s")?;
-    let last = Cache::open("last")?;
-    let number = last.get::<u32>(queue)?.unwrap_or(0) + 1;
-    last.set(queue, &number)?;
+    // It writes only if the lock is still held, and the number is still the one that it has read.
+    let number = Cache::open("last")?.update_under(&guard, queue, |last: Option<u32>| last.unwrap_or(0) + 1)?;
     guard.release()?;
     Ok(number)
 }

@@ -12,12 +12,15 @@ use tokio::sync::Notify;
 
 use crate::account::turns::{Permit, Rank};
 use crate::account::{Account, charged};
+use crate::cache::rate_limiter::STATE_BYTES;
 use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::Error;
 use crate::glob::Glob;
 use crate::store::browse::{Browse, ScanCallback};
-use crate::store::{ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store, TagRequest, TagVersion, Ttl};
+use crate::store::{
+    ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest, Ttl,
+};
 
 /// The longest text of a number.
 pub(in crate::cache) const NUMBER: usize = 20;
@@ -101,6 +104,8 @@ impl MeteredStore {
         fn set(entry: &'a Entry, expire: Option<Millis>) -> (), entry_size(entry), nothing;
         fn set_many(entries: &'a [Entry], expire: Option<Millis>) -> (), entries.iter().map(entry_size).sum(), nothing;
         fn replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool, entry_size(entry), nothing;
+        fn swap(request: SwapRequest<'a>) -> bool, request.written_bytes(), nothing;
+        fn take(key: &'a str, request: &'a TakeRequest) -> u128, key.len() + STATE_BYTES, nothing;
         fn claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome, 0, |outcome| unseen_size(outcome, request);
         fn claim_within(key: &'a str, request: &'a ClaimRequest, max: usize) -> Result<ClaimOutcome, usize>,
             0, |outcome| outcome.as_ref().map_or(0, |outcome| unseen_size(outcome, request));

@@ -225,7 +225,10 @@ impl Reservation {
     pub(in crate::cache) fn keep_stale(&self, stored: Bytes) -> Result<Bytes, Limit> {
         let Some(memory) = &self.memory else { return Ok(stored) };
         let permit = memory.free_for_stale.try_take(memory.units(stored.len()));
-        let full = Limit::Count { what: "bytes of stale values that vacancies keep", max: memory.bytes() as u64 };
+        let full = Limit::Count {
+            what: "bytes of stale values that vacancies keep, and of entries that are being updated",
+            max: memory.bytes() as u64,
+        };
         Ok(Bytes::from_owner(Kept { bytes: stored, _permit: permit.ok_or(full)? }))
     }
 }

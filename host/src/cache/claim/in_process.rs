@@ -11,7 +11,7 @@ use bytes::Bytes;
 use foldhash::HashMap;
 use tokio::sync::watch;
 
-use crate::store::{Entry, FillRequest};
+use crate::store::{Entry, FillRequest, SwapRequest};
 
 /// The computations of this process, by the store's keys. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -85,6 +85,12 @@ impl Keyed for String {
 impl Keyed for Entry {
     fn key(&self) -> &str {
         &self.key
+    }
+}
+
+impl Keyed for SwapRequest<'_> {
+    fn key(&self) -> &str {
+        self.key
     }
 }
 

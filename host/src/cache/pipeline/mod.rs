@@ -16,7 +16,7 @@ use crate::cbor::{self, ValueFormat};
 use crate::envelope::{Digest, Digests, Envelope, StageId, Tag, digests};
 use crate::error::{CborFault, Corrupt, Error, Invalid, Limit, StageError, StageFault, StageKind, limited};
 use crate::glob::Glob;
-use crate::names::{escape, escape_char, escape_last, is_tag, unescape};
+use crate::names::{escape, escape_char, escape_last, is_entry, unescape};
 use crate::stage::{
     Compressor, Identity, MaybeReady, Registered, Serializer, Stages, in_operation, largest_payload, one_build, run_large,
     use_present_builds,
@@ -113,7 +113,7 @@ impl Pipeline {
         }
     }
 
-    fn check_key(&self, key: &str, content: Option<&[u8]>) -> Result<(), Error> {
+    pub(super) fn check_key(&self, key: &str, content: Option<&[u8]>) -> Result<(), Error> {
         if key.is_empty() {
             return Err(Invalid::Empty { what: "key" }.into());
         }
@@ -168,7 +168,7 @@ impl Pipeline {
             Some(stage) => stage.stage().hint(&pattern).hint(|c, stored| stored.push(c)),
         };
         let matches = move |rest: &str| match &self.identity {
-            _ if is_tag(rest) => false,
+            _ if !is_entry(rest) => false,
             _ if self.has_foreign_keys() => self.owns(rest) && pattern.matches(&self.original_key(rest).0),
             Some(stage) if stage.stage().escapes() => pattern.matches(&stage.stage().matched(split_version(rest).0)),
             // A key that cannot be unescaped is not an entry of this library.
@@ -299,6 +299,16 @@ impl Pipeline {
         let [serializer, compressor] = value.formats;
         let digests = Digests { key: self.checked_identity().and_then(|_| self.named_keys.key_of(key)), serializer, compressor };
         envelope.seal_with_digests(digests, tags, &value.bytes)
+    }
+
+    /// The same entry with other times and tags. Its payload stays as it is, whichever stages wrote it.
+    pub(super) fn wrap_again(&self, key: &str, stored: Bytes, timestamps: Timestamps, tags: &[Tag]) -> Result<Bytes, Error> {
+        if self.formats.bare {
+            return Ok(stored);
+        }
+        let (digests, Timestamps { created, expires, took }) = (digests(&stored), timestamps);
+        let (envelope, payload) = Envelope::open(key, stored)?;
+        Envelope { created, expires, took, claim: None, ..envelope }.seal_with_digests(digests, tags, &payload)
     }
 
     /// The identity, if two keys with the same name are a fault of it.

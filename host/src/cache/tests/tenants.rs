@@ -119,7 +119,7 @@ async fn tenant_cleanup_awaits_the_release_of_a_vacancy() {
 async fn tenant_buckets_count_as_written_and_are_cleared() {
     let (account, caches) = limited(&platform().1, "a", TenantQuotas::default().write_bytes(100, HOUR));
     let bucket = caches.bucket("b").unwrap();
-    bucket.increment("n", 1).await.unwrap();
+    bucket.increment_in_store("n", 1).await.unwrap();
     assert!(matches!(bucket.replace("k", None, vec![0; 80].into()).await, Err(Error::Limit(Limit::Quota(_)))));
     assert_eq!((account.usage().written_bytes, caches.clear_all().await), (31, Ok(1)));
 }
@@ -240,4 +240,17 @@ async fn tenant_with_many_large_values_does_not_delay_those_of_another() {
         _ = flood => panic!("the other tenant's values were all stored first"),
     }
     assert!(busy.usage().requests < count as u64 / 2, "{:?}", busy.usage());
+}
+
+#[tokio::test]
+async fn tenant_updates_and_rate_limiters_are_separate_charged_and_cleared() {
+    let (_, platform) = platform();
+    let ((account, a), (_, b)) =
+        (limited(&platform, "a", TenantQuotas::default().write_bytes(200, HOUR)), tenant(&platform, "b"));
+    let take = async |caches: &Caches| Ok::<_, Error>(caches.rate_limiter("c", Rate::new(1, HOUR))?.take("k", 1).await?.allowed);
+    let increment = async |caches: &Caches| caches.cache("c").open()?.increment("k", 1, None).await;
+    assert_eq!([take(&a).await, take(&b).await, take(&a).await], [Ok(true), Ok(true), Ok(false)]);
+    assert_eq!((increment(&a).await, increment(&b).await, account.usage().requests), (Ok(1), Ok(1), 4));
+    assert_eq!((a.clear_all().await, take(&a).await, take(&b).await), (Ok(1), Ok(true), Ok(false)));
+    assert!(matches!((take(&a).await, increment(&a).await), (Err(Error::Limit(_)), Err(Error::Limit(_)))));
 }

@@ -1,12 +1,14 @@
 //! Deletes entries.
 
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::metrics::Operation;
 use crate::cache::{Cache, Key};
 use crate::error::Error;
 use crate::glob::Glob;
+use crate::names::is_rate_key;
 
 impl Cache {
     /// Deletes an entry. Returns false if there was none; one that was invalidated by a tag can still count.
@@ -57,14 +59,27 @@ impl Cache {
         self.count_deleted(Operation::DeletePattern, delete).await
     }
 
-    /// Deletes all entries of this cache, invalidates all its tags, and returns how many entries there were. Entries that are
-    /// written meanwhile may stay. If a server is replaced by another meanwhile, the number is approximate.
+    /// Deletes all entries of this cache, invalidates its tags, resets its rate limiters, and returns how many entries there were.
+    /// Entries that are written meanwhile may stay. If a server is replaced by another meanwhile, the number is approximate.
     ///
     /// # Errors
     /// [`Error::Unavailable`]. Some of the entries may then be deleted: repeat the call.
     pub async fn clear(&self) -> Result<u64, Error> {
-        let owns = |rest: &str| self.inner.pipeline.owns(rest);
-        self.count_deleted(Operation::Clear, self.delete_matching(&Glob::any(), &owns)).await
+        let clear = async {
+            // The store would count the keys of rate limiters as entries, so they get a scan of their own.
+            let (pipeline, has_rate_keys) = (&self.inner.pipeline, AtomicBool::new(false));
+            let rate_keys = |rest: &str| pipeline.owns(rest) && is_rate_key(rest);
+            let others = |rest: &str| {
+                has_rate_keys.fetch_or(rate_keys(rest), Relaxed);
+                pipeline.owns(rest) && !is_rate_key(rest)
+            };
+            let deleted = self.delete_matching(&Glob::any(), &others).await?;
+            if has_rate_keys.load(Relaxed) {
+                self.delete_matching(&Glob::any(), &rate_keys).await?;
+            }
+            Ok(deleted)
+        };
+        self.count_deleted(Operation::Clear, clear).await
     }
 
     /// Deletes the entries that match by their keys without the cache's prefix.

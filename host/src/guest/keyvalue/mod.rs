@@ -127,7 +127,7 @@ impl BellwetherCtxView<'_> {
 
     async fn increment_value(&mut self, this: &Resource<BucketEntry>, key: String, by: i64) -> Result<i64, Failure> {
         let call = Call::begin(&mut self.caller(), this, key.len())?;
-        call.perform(|bucket| async move { bucket.0.increment(&key, by).await }).await
+        call.perform(|bucket| async move { bucket.0.increment_in_store(&key, by).await }).await
     }
 
     async fn get_values(

@@ -9,8 +9,8 @@ use super::expiring::{Expiring, Slot};
 use crate::clock::{Millis, after, micros, millis};
 use crate::envelope::{EntryHeader, Envelope, PayloadKind, Tag, TagState, has_no_value, tags};
 use crate::store::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, INVALIDATION_RETENTION, StaleValue, TagRequest,
-    TagVersion, Ttl, WriteCondition,
+    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, INVALIDATION_RETENTION, Replacement, StaleValue,
+    SwapRequest, TagRequest, TagVersion, TakeRequest, Ttl, WriteCondition,
 };
 
 /// All entries, and their clock.
@@ -63,6 +63,38 @@ impl Entries {
         let sum = number.checked_add(by)?;
         slot.value = sum.to_string().into();
         Some(sum)
+    }
+
+    /// See [`crate::store::EntryStore::swap`]. `None` if the entry has changed, and otherwise whether the swap has ended a claim.
+    pub(super) fn swap(&mut self, SwapRequest { key, seen, is_exact, new }: SwapRequest<'_>, now: Instant) -> Option<bool> {
+        let (stored, ends) = self.kept.get(key, now).map(|slot| (&slot.value, slot.ends)).unzip();
+        let head = stored.and_then(|stored| EntryHeader::read(stored)).filter(|_| !is_exact);
+        if stored != seen && head.zip(seen).is_none_or(|(head, seen)| stored != Some(&moved(seen, head))) {
+            return None;
+        }
+        match new {
+            Replacement::Nothing => drop(self.kept.remove(key, now)),
+            Replacement::SameExpiry(bytes) => self.kept.insert(key, bytes.clone(), ends.flatten(), now),
+            Replacement::NewExpiry { bytes, due, kept } => {
+                let entry = Entry { key: key.to_owned(), bytes: bytes.clone() };
+                self.fill(&FillRequest { entry, replaces: WriteCondition::Anything, due, kept }, now);
+            }
+        }
+        Some(head.is_some_and(|head| head.claim.is_some()))
+    }
+
+    /// See [`crate::store::EntryStore::take`]. `None` if the key holds other data.
+    pub(super) fn take(&mut self, key: &str, request: &TakeRequest, now: Instant) -> Option<u128> {
+        let ticks = u128::from(request.ticks);
+        let time = u128::from(self.micros(now)) * ticks;
+        let ends = self.get(key, now).map_or(Some(0), |state| state[..].try_into().ok().map(u128::from_le_bytes))?;
+        let backlog = ends.saturating_sub(time);
+        if request.cost > 0 && backlog <= request.tolerance {
+            let sum = backlog + request.cost;
+            let expires = after(now, Duration::from_micros(u64::try_from(sum.div_ceil(ticks)).ok()?));
+            self.kept.insert(key, Bytes::copy_from_slice(&(time + sum).to_le_bytes()), Some(expires), now);
+        }
+        Some(backlog)
     }
 
     /// See [`crate::store::EntryStore::left`].

@@ -10,13 +10,13 @@ use super::expiring::Slot;
 use super::{BATCH, MemoryStore, open};
 use crate::clock::Millis;
 use crate::envelope::{Tag, tags};
-use crate::error::{Error, Invalid};
+use crate::error::{Corrupt, Error, Invalid};
 use crate::glob::Glob;
 use crate::names::is_tag;
 use crate::store::browse::{Browse, HEAD, ScanCallback, ScannedDetails, ScannedEntry};
 use crate::store::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, Notification, Reply, TagRequest,
-    TagVersion, Ttl, Watch,
+    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, Notification, Reply, SwapRequest,
+    TagRequest, TagVersion, TakeRequest, Ttl, Watch,
 };
 
 impl EntryStore for MemoryStore {
@@ -55,13 +55,22 @@ impl EntryStore for MemoryStore {
     }
 
     fn replace<'a>(&'a self, entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> Reply<'a, bool> {
+        self.swap(SwapRequest::exact(entry, seen, expire))
+    }
+
+    fn swap<'a>(&'a self, request: SwapRequest<'a>) -> Reply<'a, bool> {
         Box::pin(async move {
-            let (now, mut entries) = (Instant::now(), open(&self.entries));
-            let unchanged = entries.get(&entry.key, now).as_ref() == seen;
-            if unchanged {
-                entries.set(entry, expire, now);
+            let was_claimed = open(&self.entries).swap(request, Instant::now());
+            if was_claimed == Some(true) {
+                self.watches.notify(request.key, &Notification::Doubt);
             }
-            Ok(unchanged)
+            Ok(was_claimed.is_some())
+        })
+    }
+
+    fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {
+        Box::pin(async move {
+            open(&self.entries).take(key, request, Instant::now()).ok_or_else(|| Corrupt::Foreign { key: key.to_owned() }.into())
         })
     }
 

@@ -96,8 +96,10 @@ impl Faults {
 
     /// Performs an operation, unless its fault prevents that.
     pub(super) async fn apply<T>(&self, op: Op, done: impl Future<Output = T>) -> Result<T, Error> {
-        let is_on_entries =
-            matches!(op, Op::Claim | Op::Fill | Op::GetMany | Op::WatchEntry | Op::Replace | Op::OtherRead | Op::OtherWrite);
+        let is_on_entries = matches!(
+            op,
+            Op::Claim | Op::Fill | Op::GetMany | Op::WatchEntry | Op::Replace | Op::Swap | Op::OtherRead | Op::OtherWrite
+        );
         if is_on_entries && self.away.load(Ordering::SeqCst) {
             return Err(away_error());
         }

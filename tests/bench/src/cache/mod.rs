@@ -27,6 +27,7 @@ mod near;
 mod outage;
 mod soft;
 mod sweep;
+pub(crate) mod update;
 
 const KEY: &str = "document";
 const TASKS: usize = 64;
@@ -40,6 +41,7 @@ pub(crate) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow
     compute::run(url, rounds, report)?;
     compute_many::run(url, rounds, report).await?;
     many::run(url, rounds, report).await?;
+    update::run(url, rounds, report).await?;
     near::run(url, rounds, report).await?;
     entry::overhead(url, report).await?;
     entry::claims(url, rounds, report).await?;

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use bellwether::cache::contract::{CborChange, Revision, WriteOptions, commit, revise};
 use bellwether::lock::Guard;
 use wasmtime::component::{Component, Linker, Resource, ResourceType};
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig, Result, Store};
@@ -16,7 +17,7 @@ use crate::{BASE_PRICE, Native};
 mod contract {
     wasmtime::component::bindgen!({
         path: "../../wit/sync",
-        interfaces: "import bellwether:sync/cache@1.0.0; import bellwether:sync/lock@1.0.0;",
+        interfaces: "import bellwether:sync/cache@1.1.0; import bellwether:sync/lock@1.1.0;",
     });
 }
 
@@ -32,6 +33,7 @@ struct State {
     native: Arc<Native>,
     lock_name: String,
     guard: Option<Guard>,
+    revision: Option<Revision>,
 }
 
 impl BareHost {
@@ -53,7 +55,7 @@ impl BareHost {
         let (mut store, plugin, calls) = if let Some(used) = used {
             used
         } else {
-            let state = State { native: Arc::clone(&self.native), lock_name: String::new(), guard: None };
+            let state = State { native: Arc::clone(&self.native), lock_name: String::new(), guard: None, revision: None };
             let mut store = Store::new(self.plugin.engine(), state);
             let plugin = self.plugin.instantiate_async(&mut store).await?;
             (store, plugin, 0)
@@ -76,19 +78,14 @@ fn encode(number: u32) -> Result<Vec<u8>> {
     Ok(cbor)
 }
 
-fn decode(cbor: &[u8]) -> Result<u64> {
-    match ciborium_ll::Decoder::from(cbor).pull() {
-        Ok(ciborium_ll::Header::Positive(number)) => Ok(number),
-        _ => wasmtime::bail!("the plugin has stored something else than a number"),
-    }
-}
-
-/// The plugin looks up only prices, and gets and sets only sales.
+/// The plugin looks up only prices, and updates only sales, without conflicts.
 fn add_caches(linker: &mut Linker<State>) -> Result<()> {
     type This = Resource<cache::Cache>;
-    let mut to = linker.instance("bellwether:sync/cache@1.0.0")?;
+    type Read = Resource<cache::Revision>;
+    let mut to = linker.instance("bellwether:sync/cache@1.1.0")?;
     to.resource("extension", ResourceType::host::<cache::Extension>(), |_, _| Ok(()))?;
     to.resource("vacancy", ResourceType::host::<cache::Vacancy>(), |_, _| Ok(()))?;
+    to.resource("revision", ResourceType::host::<cache::Revision>(), |_, _| Ok(()))?;
     to.resource("cache", ResourceType::host::<cache::Cache>(), |_, _| Ok(()))?;
     to.func_wrap("[static]cache.open", |_, _: (String, cache::Options)| Ok(answer(This::new_own(0))))?;
     to.func_wrap("[method]cache.value-form", |_, _: (This,)| Ok((cache::ValueForm::Any,)))?;
@@ -98,23 +95,26 @@ fn add_caches(linker: &mut Linker<State>) -> Result<()> {
             Ok(answer(vec![cache::Outcome::Hit(encode(price)?)]))
         })
     })?;
-    to.func_wrap_async("[method]cache.get", |store, (_, keys, _): (This, Vec<String>, cache::GetOptions)| {
+    to.func_wrap_async("[method]cache.revise", |mut store, (_, key, _): (This, String, cache::EntryOptions)| {
         Box::new(async move {
-            let sold = store.data().native.sales.get(&keys[0]).await?.map(encode).transpose()?;
-            Ok(answer(vec![Ok::<_, types::Error>(sold.map_or(cache::Reading::Miss, cache::Reading::Hit))]))
+            let (sold, revision) = revise(&store.data().native.sales, &key, None).await?;
+            store.data_mut().revision = Some(revision);
+            Ok(answer((sold, Read::new_own(0))))
         })
     })?;
-    to.func_wrap_async("[method]cache.set", |store, (_, entries, _): (This, Vec<(String, Vec<u8>)>, cache::SetOptions)| {
+    to.func_wrap_async("[method]revision.commit", |mut store, (_, change, _): (Read, cache::Change, cache::CommitOptions)| {
         Box::new(async move {
-            store.data().native.sales.set(&entries[0].0, &decode(&entries[0].1)?, None).await?;
-            Ok(answer(vec![true]))
+            if let (Some(revision), cache::Change::Set(sold)) = (store.data_mut().revision.take(), change) {
+                commit(&revision, CborChange::Set(sold.into()), WriteOptions::default()).await?;
+            }
+            Ok(answer(cache::CommitOutcome::Done))
         })
     })
 }
 
 /// The plugin has one lock at a time.
 fn add_locks(linker: &mut Linker<State>) -> Result<()> {
-    let mut to = linker.instance("bellwether:sync/lock@1.0.0")?;
+    let mut to = linker.instance("bellwether:sync/lock@1.1.0")?;
     to.resource("extension", ResourceType::host::<lock::Extension>(), |_, _| Ok(()))?;
     to.resource("lock", ResourceType::host::<lock::Lock>(), |_, _| Ok(()))?;
     to.resource("guard", ResourceType::host::<lock::Guard>(), |_, _| Ok(()))?;
@@ -128,6 +128,12 @@ fn add_locks(linker: &mut Linker<State>) -> Result<()> {
             let state = store.data_mut();
             state.guard = Some(state.native.locks.lock(&state.lock_name).acquire().await?);
             Ok(answer(Some(Resource::<lock::Guard>::new_own(0))))
+        })
+    })?;
+    to.func_wrap_async("[method]guard.remaining", |store, _: (Resource<lock::Guard>,)| {
+        Box::new(async move {
+            let Some(guard) = &store.data().guard else { wasmtime::bail!("the plugin has no guard") };
+            Ok(answer(guard.remaining().await?.map(bellwether::clock::millis)))
         })
     })?;
     to.func_wrap_async("[method]guard.release", |mut store, _: (Resource<lock::Guard>,)| {

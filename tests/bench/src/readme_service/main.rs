@@ -123,9 +123,8 @@ impl Native {
     async fn sell(&self, show: &str) -> Result<u32, bellwether::Error> {
         let base: u32 = self.prices.get_or_insert_with(show, || async { BASE_PRICE }).await?;
         let guard = self.locks.lock(show).acquire().await?;
-        let sold: u32 = self.sales.get(show).await?.unwrap_or(0);
-        self.sales.set(show, &(sold + 1), None).await?;
+        let sold = self.sales.update_under(&guard, show, |sold: Option<u32>| sold.unwrap_or(0) + 1).await?;
         guard.release().await?;
-        Ok(base + sold)
+        Ok(base + sold - 1)
     }
 }

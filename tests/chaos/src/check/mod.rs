@@ -14,6 +14,7 @@ use crate::servers::Topology;
 mod attempts;
 mod availability;
 mod cache;
+mod counters;
 mod entries;
 mod exclusion;
 mod fairness;
@@ -141,6 +142,10 @@ fn check_safety(history: &History, locks: &BTreeMap<&str, Vec<Attempt>>, rules: 
     }
     fences::check_register(&history.writes, &mut verdict);
     entries::check(&history.entry_events, &mut verdict.violations);
+    let named = history.counters.iter().map(|(name, events)| (name.as_str(), events));
+    for (name, events) in named.chain([("a counter", &history.entry_events)]) {
+        verdict.violations.extend(counters::check(name, events, rules.topology == Topology::Single));
+    }
     let crashed = history.crashed.iter().map(|process| format!("process {process} exited by itself"));
     let stuck = history.stuck.iter().map(|process| format!("process {process} did not exit cleanly"));
     let still_held = history.still_held.iter().map(|lock| format!("{lock}: still held after all clients had exited"));

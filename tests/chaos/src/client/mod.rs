@@ -1,5 +1,5 @@
 //! The client process: it acquires locks, writes to the register while it holds them, releases them, reads cached
-//! values, and records what happens.
+//! values, counts, and records what happens.
 //!
 //! Events go to standard output, one line of JSON each. A line on standard input ends the workers and begins the calm
 //! phase. The process exits when its standard input ends.
@@ -20,6 +20,7 @@ use crate::stalls;
 
 pub(crate) mod any_lock;
 mod behavior;
+mod counter;
 mod event_log;
 mod hand_offs;
 mod hold;
@@ -82,7 +83,9 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let locks = Locks::new(store.clone()).with_full_lease(!options.trust_grants);
     let log = EventLog::new(options.process);
     let mut tasks = tokio::task::JoinSet::new();
-    tasks.spawn(reader::run(Caches::new(store), process, fastrand::Rng::with_seed(!options.seed), stop.clone()));
+    let caches = Caches::new(store);
+    tasks.spawn(counter::run(caches.clone(), locks.clone(), fastrand::Rng::with_seed(options.seed), stop.clone()));
+    tasks.spawn(reader::run(caches, process, fastrand::Rng::with_seed(!options.seed), stop.clone()));
     for (number, kind) in options.kind.iter().flat_map(|kind| (0..options.workers).map(move |_| *kind)).enumerate() {
         let seed = options.seed.wrapping_mul(1_000_003).wrapping_add(u64::try_from(number)?);
         let worker = Worker::new(kind, &locks, log.clone(), options.register, fastrand::Rng::with_seed(seed)).await?;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use bellwether::cache::{Found, Herd, Vacancy};
 use bellwether::error::{Unavailable, UnavailableReason};
 use bellwether::store::Store;
-use bellwether::{Cache, Caches, Error};
+use bellwether::{Cache, Caches, Error, Locks};
 
 use super::scenarios::SHORT_LEASE;
-use crate::clock;
 use crate::history::{EntryEvent, EntryEventKind, Span};
+use crate::{clock, counters};
 
 /// For how long a copy may outlive its entry, with the default time-out.
 pub(super) const COPY_GRACE: Duration = Duration::from_secs(3);
@@ -45,7 +45,13 @@ pub(super) enum CacheCall {
     Delete,
     Clear,
     Invalidate,
+    /// As `wasi:keyvalue` does.
     Increment,
+    /// Increments the entry by an update.
+    Add,
+    AddUnderLock,
+    Touch,
+    Take,
 }
 
 /// The cache of a scenario.
@@ -60,6 +66,7 @@ pub(super) struct CacheSetup {
 pub(super) struct CacheUser {
     setup: CacheSetup,
     cache: Cache,
+    caches: Caches,
     store: Arc<dyn Store>,
     events: Arc<Mutex<Vec<EntryEvent>>>,
     vacancies: Vec<(Vacancy, u64)>,
@@ -77,14 +84,17 @@ impl CacheUser {
         let herd = setup.has_herd.then_some(Herd { herd_timeout: LONG, extend_timeout: SHORT_LEASE });
         let cache = caches.cache("values").expire(LONG).herd(herd).near(setup.is_near).open()?;
         let cache = cache.with_tags(setup.has_tag.then_some(TAG))?;
-        Ok(Self { setup, cache, store, events, vacancies: Vec::new(), answer: None })
+        Ok(Self { setup, cache, caches: caches.clone(), store, events, vacancies: Vec::new(), answer: None })
     }
 
     /// Makes a call. One that fails promises nothing, unless it says that it was not done.
-    pub(super) async fn call(&mut self, call: CacheCall) -> Result<(), Error> {
+    pub(super) async fn call(&mut self, call: CacheCall, locks: &Locks) -> Result<(), Error> {
         let (cache, began) = (self.cache.clone(), clock::now());
         if matches!(call, CacheCall::Delete | CacheCall::Clear | CacheCall::Invalidate) {
             self.record(began, EntryEventKind::Removing);
+        }
+        if matches!(call, CacheCall::Increment | CacheCall::Add | CacheCall::AddUnderLock | CacheCall::Take) {
+            self.record(began, EntryEventKind::Incrementing);
         }
         match call {
             CacheCall::Get => self.get(began).await?,
@@ -116,10 +126,12 @@ impl CacheUser {
             CacheCall::Clear => cache.clear().await.map(|_| self.record(began, EntryEventKind::Removed))?,
             CacheCall::Invalidate => cache.invalidate_tag(TAG).await.map(|_| self.record(began, EntryEventKind::Removed))?,
             CacheCall::Increment => {
-                self.record(began, EntryEventKind::Incrementing);
-                let sum = self.store.increment(&cache.entry_key(KEY).await?, 1, None).await?;
-                self.record(began, EntryEventKind::Incremented { sum });
+                self.record(began, counters::outcome(&self.store.increment(&cache.entry_key(KEY).await?, 1, None).await));
             }
+            CacheCall::Add => self.record(began, counters::outcome(&cache.increment(KEY, 1, None).await)),
+            CacheCall::AddUnderLock => self.record(began, counters::add_under_lock(&cache, KEY, locks, SHORT_LEASE).await),
+            CacheCall::Touch => _ = cache.touch(KEY, None).await?,
+            CacheCall::Take => self.record(began, counters::take(&self.caches).await),
         }
         Ok(())
     }

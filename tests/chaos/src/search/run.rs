@@ -111,7 +111,7 @@ impl Run<'_> {
                 progress.send_modify(|progress| progress.call = Some((step, clock::now())));
                 match step {
                     Step::Lock(_, call) => lock_users.call(actor, &locks, call).await,
-                    Step::Cache(_, call) => _ = cache_user.call(call).await,
+                    Step::Cache(_, call) => _ = cache_user.call(call, &locks).await,
                     _ => {}
                 }
                 progress.send_modify(|progress| *progress = Progress { open_calls: progress.open_calls - 1, call: None });

@@ -73,7 +73,11 @@ pub(super) fn all() -> Vec<Scenario> {
     let mut all: Vec<_> = <LockKind as clap::ValueEnum>::value_variants().iter().flat_map(|kind| of_lock(*kind)).collect();
     all.extend(of_caches());
     for (servers, place, names) in [
-        (Servers::Cluster, "cluster", &["fair-hand-off", "quorum-renewal", "cache-delete", "cache-invalidate"][..]),
+        (
+            Servers::Cluster,
+            "cluster",
+            &["fair-hand-off", "quorum-renewal", "cache-delete", "cache-invalidate", "cache-update"][..],
+        ),
         (Servers::MovingSlot, "moving", &["simple-refusal", "simple-reset", "simple-hand-over", "several-refusal"]),
     ] {
         let chosen = all.iter().filter(|scenario| names.contains(&scenario.name.as_str()));
@@ -134,9 +138,10 @@ fn of_lock(kind: LockKind) -> Vec<Scenario> {
 
 fn of_caches() -> Vec<Scenario> {
     use CacheCall::{
-        Abandon, Clear, Compute, Delete, Fail, Fill, Get, Increment, Invalidate, Lookup, LookupMany, Set, SetStale, Spoil, Wait,
+        Abandon, Add, AddUnderLock, Clear, Compute, Delete, Fail, Fill, Get, Increment, Invalidate, Lookup, LookupMany, Set,
+        SetStale, Spoil, Take, Touch, Wait,
     };
-    use Step::{Cache as K, CopiesEnd, Renews, Returns};
+    use Step::{Cache as K, CopiesEnd, LeasesEnd, Renews, Returns};
     let plain = CacheSetup::default();
     let (tagged, herd, near) =
         (CacheSetup { has_tag: true, ..plain }, CacheSetup { has_herd: true, ..plain }, CacheSetup { is_near: true, ..plain });
@@ -163,5 +168,9 @@ fn of_caches() -> Vec<Scenario> {
     );
     add("copy", near, &[K(A, Get), K(B, Set), K(A, Get), K(A, Get), K(B, Delete), CopiesEnd, K(A, Get)]);
     add("counter", plain, &[K(A, Increment), K(B, Increment), K(A, Increment)]);
+    add("update", herd, &[K(A, Add), K(B, Add), K(A, Touch), K(B, Add), K(C, Add)]);
+    add("update-under-lock", plain, &[K(A, AddUnderLock), LeasesEnd, K(B, AddUnderLock), K(C, Add), K(C, Add)]);
+    add("touch", tagged, &[K(B, Set), K(A, Touch), K(B, Invalidate), K(A, Touch), K(B, Get)]);
+    add("take", plain, &[K(A, Take), K(B, Take), K(A, Take)]);
     all
 }

@@ -10,6 +10,7 @@ mod kinds;
 mod locks;
 mod outages;
 mod plain;
+mod updates;
 
 use std::error::Error;
 use std::fmt;
@@ -46,6 +47,7 @@ async fn try_out(subject: &str) -> Result<(), Box<dyn Error>> {
         "vacancies of batches" => batches::vacancies().await?,
         "overlapping batches" => batches::overlapping().await?,
         "batch of a hundred" => batches::hundred().await?,
+        "updates" => updates::all().await?,
         "joined gets" => joins::own_results().await?,
         "joined gets of one cache" => joins::one_cache().await?,
         "joined gets that are given up" => joins::given_up().await?,

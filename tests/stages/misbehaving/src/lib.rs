@@ -14,7 +14,7 @@ mod bindings {
     #![allow(missing_docs, clippy::pedantic, reason = "generated")]
 
     wit_bindgen::generate!({
-        path: "../../../wit",
+        path: "../../../wit/previous/1.0.0",
         inline: "
             package test:misbehaving;
 

@@ -40,6 +40,7 @@ mod other_programs;
 mod scans;
 mod shared_locks;
 mod tags;
+mod updates;
 mod wait_queues;
 mod watches;
 
@@ -123,6 +124,13 @@ every_store! {
     bad_input::second_release_reports_that_the_lock_is_not_held
     bad_input::lost_lock_cannot_be_extended
     bad_input::unsupported_lock_options_are_explained
+    updates::concurrent_increments_all_count
+    updates::update_keeps_expiry_and_tags_unless_it_changes_them
+    updates::late_update_fails_although_the_value_is_the_same_again
+    updates::update_ends_a_computation_and_wakes_its_waiters
+    updates::update_of_a_wrong_entry_changes_nothing
+    updates::rate_limiter_admits_exactly_its_capacity
+    updates::rate_limiter_allows_after_its_wait_and_leaves_no_key
     entries::entries_are_kept
     entries::entries_expire
     entries::entry_can_contain_any_bytes

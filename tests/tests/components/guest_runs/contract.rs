@@ -1,4 +1,4 @@
-//! The present contract, as a guest without an SDK sees it.
+//! Version 1.0 of the contract, as a guest without an SDK sees it.
 
 use bellwether::config::Config;
 use bellwether::lock::{BoxFuture, Guard, LockClass, Request};
@@ -93,4 +93,11 @@ async fn contract_error_says_whether_the_call_may_have_happened() {
     server.pause().unwrap();
     assert_eq!(run(&guest, "outage").await.lines()[0], "transient true, may have happened true");
     server.resume().unwrap();
+}
+
+#[tokio::test]
+async fn contract_of_an_own_world_works_beside_that_of_the_sdk() {
+    let runtime = Runtime::builder().code_cache(code_cache()).build().await.unwrap();
+    let guest = unlisted(&runtime, crate::fixtures::granted()).load(compiled("test-contract-with-sdk")).await.unwrap();
+    assert_eq!(run(&guest, "").await.lines(), ["works"]);
 }

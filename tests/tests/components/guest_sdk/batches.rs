@@ -24,7 +24,7 @@ async fn batches_and_joins_work_on_every_store() {
     for store in ["memory:".to_owned(), server.url(), CLUSTER.url()] {
         let (_runtime, guest) = load(builder().store(store).prefix("batches:")).await;
         let joins = ["joined gets", "joined gets of one cache", "joined gets that are given up", "joined gets of a stale entry"];
-        for subject in ["batches", "failing batches", "vacancies of batches"].into_iter().chain(joins) {
+        for subject in ["batches", "failing batches", "vacancies of batches", "updates"].into_iter().chain(joins) {
             printed(&guest, subject, GuestRun::default()).await;
         }
     }

@@ -1,9 +1,9 @@
-//! An HTTP handler with reports that are computed once, and counters that many clients can increment at once.
+//! An HTTP handler with reports that are computed once, and counters and rate limits that all machines share.
 
 use axum::{Json, Router, extract::Path, routing::get, routing::post};
-use bellwether_guest::{Cache, CacheOptions, Error, Lock, LockOptions};
+use bellwether_guest::{Cache, CacheOptions, Error, Rate, RateLimiter};
 use serde_json::{Value, json};
-use support::{Reply, reply};
+use support::{Refusal, Reply, reply};
 
 mod support;
 
@@ -16,6 +16,7 @@ pub fn app() -> Router {
     Router::new()
         .route("/reports/{id}", get(|Path(id)| reply(report(id))))
         .route("/counters/{name}", post(|Path(name), Json(step)| reply(count(name, step))))
+        .route("/limited/{user}", get(|Path(user)| reply(limited(user))))
         .route("/large", get(async || ([("cache-control", "max-age=60")], "x".repeat(1_000_000))))
 }
 
@@ -30,13 +31,17 @@ async fn count(name: String, Step { by }: Step) -> Reply<Value> {
     Ok(json!({ "count": increment(&name, by).await? }))
 }
 
-/// Two clients can come at the same time, so this needs a lock.
+/// A get and a set could lose the increment of another client. For other changes than a sum, use `update`.
 async fn increment(name: &str, by: i32) -> Result<i64, Error> {
-    let guard = Lock::open(name, LockOptions::default())?.acquire_within(std::time::Duration::from_secs(10)).await?;
-    let (counters, guard) = (Cache::open("counters")?, guard.ok_or(Error::Unavailable(format!("{name} is busy")))?);
-    let count = counters.get::<i64>(name).await?.unwrap_or(0) + i64::from(by);
-    counters.set(name, &count).await?;
-    guard.release().await.map(|()| count)
+    Cache::open("counters")?.increment(name, by.into()).await
+}
+
+async fn limited(user: String) -> Reply<Value> {
+    let decision = RateLimiter::open("limits", Rate::per_minute(5))?.take(user, 1).await?;
+    if !decision.allowed {
+        return Err(Refusal::RetryAfter(decision.retry_after_seconds()));
+    }
+    Ok(json!({ "remaining": decision.remaining }))
 }
 
 #[cfg(test)]

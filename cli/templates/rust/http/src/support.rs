@@ -6,14 +6,18 @@ use axum::response::{IntoResponse, Response};
 use send_wrapper::SendWrapper;
 
 /// The result of a route.
-pub type Reply<T> = Result<T, Unavailable>;
+pub type Reply<T> = Result<T, Refusal>;
 
-/// Any error, as the status 503 with its text.
-pub struct Unavailable(String);
+pub enum Refusal {
+    /// Any error, as the status 503 with its text.
+    Unavailable(String),
+    /// The status 429, with the seconds to wait.
+    RetryAfter(u64),
+}
 
-impl<E: std::error::Error> From<E> for Unavailable {
+impl<E: std::error::Error> From<E> for Refusal {
     fn from(error: E) -> Self {
-        Self(error.to_string())
+        Self::Unavailable(error.to_string())
     }
 }
 
@@ -23,7 +27,8 @@ pub fn reply<T: serde::Serialize>(route: impl Future<Output = Reply<T>>) -> impl
     SendWrapper::new(async {
         match route.await {
             Ok(value) => Json(value).into_response(),
-            Err(Unavailable(why)) => (StatusCode::SERVICE_UNAVAILABLE, why).into_response(),
+            Err(Refusal::RetryAfter(seconds)) => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", seconds)]).into_response(),
+            Err(Refusal::Unavailable(why)) => (StatusCode::SERVICE_UNAVAILABLE, why).into_response(),
         }
     })
 }

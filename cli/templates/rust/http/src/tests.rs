@@ -28,3 +28,8 @@ fn counter_adds_what_the_body_says() {
     assert_eq!(send("POST", "/counters/a", r#"{"by": 3}"#).1, r#"{"count":5}"#);
     assert_eq!(send("POST", "/counters/a", "two").0, 400);
 }
+
+#[test]
+fn sixth_request_is_refused() {
+    assert_eq!([(); 6].map(|()| send("GET", "/limited/a", "").0), [200, 200, 200, 200, 200, 429]);
+}

@@ -1,6 +1,6 @@
 //! A plugin: it exports the functions of the world in `wit`.
 
-use bellwether_guest::blocking::{Cache, Lock, LockOptions, Result};
+use bellwether_guest::blocking::{Cache, Result};
 
 mod bindings {
     wit_bindgen::generate!({ path: "wit" });
@@ -20,12 +20,8 @@ fn greeting(name: &str) -> Result<String> {
     // If the greeting is missing, one caller computes it and the others wait for it.
     let greeting: String = Cache::open("greetings")?.get_or_insert_with(name, || format!("Hello {name}"))?;
 
-    // Two callers can count at the same time, so this needs a lock.
-    let guard = Lock::open(name, LockOptions::default())?.acquire()?;
-    let visits = Cache::open("visits")?;
-    let count = visits.get::<u64>(name)?.unwrap_or(0) + 1;
-    visits.set(name, &count)?;
-    guard.release()?;
+    // A get and a set could lose the visit of another caller. For other changes than a sum, use `update`.
+    let count = Cache::open("visits")?.increment(name, 1)?;
     Ok(format!("{greeting}, this is visit {count}"))
 }
 

@@ -21,6 +21,22 @@ pub struct MultiGuard {
     pub(crate) inner: lock::Guard,
 }
 
+/// A `&Guard` or a `&MultiGuard`, as `Cache::update_under` takes it.
+#[derive(Debug, Clone, Copy)]
+pub struct LockHolder<'a>(pub(crate) &'a lock::Guard);
+
+impl<'a> From<&'a Guard> for LockHolder<'a> {
+    fn from(guard: &'a Guard) -> Self {
+        Self(&guard.inner)
+    }
+}
+
+impl<'a> From<&'a MultiGuard> for LockHolder<'a> {
+    fn from(guard: &'a MultiGuard) -> Self {
+        Self(&guard.inner)
+    }
+}
+
 /// The methods that both guards have.
 macro_rules! guard_methods {
     () => {

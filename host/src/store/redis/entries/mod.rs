@@ -12,13 +12,13 @@ use super::scripts::entry_script::{self, EntryScript, EntryTtl};
 use super::scripts::request::Request;
 use crate::clock::Millis;
 use crate::envelope::Tag;
-use crate::error::{Error, Invalid};
+use crate::error::{Corrupt, Error, Invalid};
 use crate::glob::Glob;
 use crate::store::browse::{Browse, ScanCallback};
 use crate::store::entries::within;
 use crate::store::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, InvalidationListener, Reply,
-    TagRequest, TagVersion, Tracking, Ttl, Watch,
+    SwapRequest, TagRequest, TagVersion, TakeRequest, Tracking, Ttl, Watch,
 };
 
 mod browse;
@@ -202,7 +202,20 @@ impl EntryStore for RedisStore {
     }
 
     fn replace<'a>(&'a self, entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> Reply<'a, bool> {
-        async move { Ok(self.number(Request::Entry(EntryScript::Replace(entry, seen, expire))).await? != 0) }.boxed()
+        self.swap(SwapRequest::exact(entry, seen, expire))
+    }
+
+    fn swap<'a>(&'a self, request: SwapRequest<'a>) -> Reply<'a, bool> {
+        async move { Ok(self.number(Request::Entry(EntryScript::Swap(&request, self.waiter().publish))).await? != 0) }.boxed()
+    }
+
+    fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {
+        async move {
+            let reply = self.ask(Request::Entry(EntryScript::Take(key, request))).await?;
+            let backlog = entry_script::backlog(&reply, request).map_err(|fault| self.error(fault, key))?;
+            backlog.ok_or_else(|| Corrupt::Foreign { key: key.to_owned() }.into())
+        }
+        .boxed()
     }
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> Reply<'a, u64> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes};
 use redis::{Cmd, Value};
 
 use super::{Script, time_or_none};
@@ -10,8 +10,8 @@ use crate::clock::{Millis, millis};
 use crate::envelope::{Claim, EntryHeader, Envelope, Generation, Tag, tags};
 use crate::store::redis::connection::request_error::{RequestError, integer, time_left, unexpected_reply};
 use crate::store::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, INVALIDATION_RETENTION, StaleValue, TagRequest,
-    TagVersion, Ttl, WriteCondition,
+    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, INVALIDATION_RETENTION, Replacement, StaleValue,
+    SwapRequest, TagRequest, TagVersion, TakeRequest, Ttl, WriteCondition,
 };
 
 /// A script on one entry or tag. Those that notify waiters have the publish command.
@@ -35,8 +35,10 @@ pub(crate) enum EntryScript<'a> {
     Ttl(&'a str),
     /// See `entry_increment.lua`.
     Increment(&'a str, i64, Option<Millis>),
-    /// See `entry_replace.lua`. The bytes are those that were read.
-    Replace(&'a Entry, Option<&'a Bytes>, Option<Millis>),
+    /// See `entry_swap.lua`.
+    Swap(&'a SwapRequest<'a>, &'static str),
+    /// See `rate_take.lua`.
+    Take(&'a str, &'a TakeRequest),
     /// See `tag_begin.lua`.
     Tag(&'a TagRequest),
     /// See `tag_invalidate.lua`.
@@ -51,8 +53,9 @@ impl<'a> EntryScript<'a> {
             | Self::Delete(key, _)
             | Self::Discard(key, ..)
             | Self::Ttl(key)
+            | Self::Take(key, _)
             | Self::Invalidate(key) => key,
-            Self::Replace(entry, ..) => &entry.key,
+            Self::Swap(swap, _) => swap.key,
             Self::Tag(tag) => &tag.key,
             Self::Fill(fill, _) => &fill.entry.key,
             Self::FillMany(fills, _) => fills.first().map_or("", |fill| &fill.entry.key),
@@ -72,7 +75,8 @@ impl<'a> EntryScript<'a> {
             Self::Discard(..) => &super::ENTRY_DISCARD,
             Self::Ttl(_) => &super::ENTRY_TTL,
             Self::Increment(..) => &super::ENTRY_INCREMENT,
-            Self::Replace(..) => &super::ENTRY_REPLACE,
+            Self::Swap(..) => &super::ENTRY_SWAP,
+            Self::Take(..) => &super::RATE_TAKE,
             Self::Tag(_) => &super::TAG_BEGIN,
             Self::Invalidate(_) => &super::TAG_INVALIDATE,
         }
@@ -82,7 +86,7 @@ impl<'a> EntryScript<'a> {
         let payload = match self {
             Self::Fill(fill, _) => fill.entry.bytes.len(),
             Self::FillMany(fills, publish) => return fill_many(fills, publish),
-            Self::Replace(entry, seen, _) => entry.bytes.len() + seen.map_or(0, Bytes::len),
+            Self::Swap(swap, _) => swap.written_bytes() + swap.seen.map_or(0, Bytes::len),
             _ => 0,
         };
         let mut command = Cmd::with_capacity(10, 192 + self.key().len() + payload);
@@ -136,13 +140,8 @@ impl<'a> EntryScript<'a> {
                 command.arg(by);
                 time_or_none(&mut command, expire);
             }
-            Self::Replace(entry, seen, expire) => {
-                command.arg(&entry.bytes[..]);
-                time_or_none(&mut command, expire);
-                if let Some(seen) = seen {
-                    command.arg(&seen[..]);
-                }
-            }
+            Self::Swap(swap, publish) => swap_arguments(&mut command, swap, publish),
+            Self::Take(_, take) => take_argument(&mut command, take),
             Self::Tag(TagRequest { fresh, kept, .. }) => {
                 command.arg(&fresh.to_bytes());
                 time_or_none(&mut command, *kept);
@@ -153,6 +152,48 @@ impl<'a> EntryScript<'a> {
         }
         command
     }
+}
+
+fn swap_arguments(command: &mut Cmd, &SwapRequest { seen, is_exact, new, .. }: &SwapRequest<'_>, publish: &str) {
+    let [read, bytes] = [seen, new.bytes()].map(|bytes| bytes.map_or(&[][..], |bytes| &bytes[..]));
+    command.arg(read).arg(bytes).arg(publish);
+    let is_claimed = EntryHeader::read(read).is_some_and(|header| header.claim.is_some());
+    command.arg(match (seen, new) {
+        (None, _) => "absent",
+        _ if is_exact => "exact",
+        (_, Replacement::SameExpiry(_)) if !is_claimed => return,
+        _ => "envelope",
+    });
+    match new {
+        Replacement::Nothing => _ = command.arg("delete"),
+        Replacement::SameExpiry(_) => _ = command.arg("keep"),
+        Replacement::NewExpiry { due, kept, .. } => {
+            time_or_none(command, kept);
+            time_or_none(command, due);
+        }
+    }
+}
+
+fn take_argument(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance }: &TakeRequest) {
+    let mut packed = [0; 28];
+    let mut rest = &mut packed[..];
+    rest.put_u32_le(ticks);
+    for time in [cost, tolerance] {
+        rest.put_u64_le(u64::try_from(time / u128::from(ticks)).unwrap_or(u64::MAX));
+        rest.put_u32_le(u32::try_from(time % u128::from(ticks)).unwrap_or(0));
+    }
+    command.arg(&packed[..]);
+}
+
+/// Parses the reply of `rate_take.lua`. `None` if the key holds other data.
+pub(crate) fn backlog(reply: &Value, request: &TakeRequest) -> Result<Option<u128>, RequestError> {
+    let (micros, ticks) = match (reply, reply.as_sequence()) {
+        (Value::Nil, _) => return Ok(None),
+        (Value::Int(micros), _) => (micros, &0),
+        (_, Some([Value::Int(micros), Value::Int(ticks)])) => (micros, ticks),
+        _ => return Err(unexpected_reply("the backlog of a rate limiter", reply)),
+    };
+    Ok(Some(u128::from(micros.unsigned_abs()) * u128::from(request.ticks) + u128::from(ticks.unsigned_abs())))
 }
 
 fn fill_many(fills: &[FillRequest], publish: &str) -> Cmd {

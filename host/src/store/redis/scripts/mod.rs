@@ -87,7 +87,8 @@ script!(ENTRY_DELETE, "entry_delete.lua" after "entry.lua", 1);
 script!(ENTRY_DISCARD, "entry_discard.lua" after "entry.lua", 1);
 script!(ENTRY_TTL, "entry_ttl.lua" after "entry.lua", 1);
 script!(ENTRY_INCREMENT, "entry_increment.lua", 1);
-script!(ENTRY_REPLACE, "entry_replace.lua", 1);
+script!(ENTRY_SWAP, "entry_swap.lua" after "entry_swap_fast.lua" "clock.lua" "entry.lua", 1);
+script!(RATE_TAKE, "rate_take.lua", 1);
 script!(TAG_BEGIN, "tag_begin.lua" after "clock.lua" "tag.lua", 1);
 script!(TAG_INVALIDATE, "tag_invalidate.lua" after "clock.lua" "tag.lua", 1);
 

@@ -69,7 +69,10 @@ impl Request<'_> {
             // It deletes only the entry that its caller has read.
             Self::Entry(EntryScript::Discard(..)) => Same,
             // A second copy could undo another client's write, or count twice.
-            Self::Set(..) | Self::Entry(EntryScript::Fill(..) | EntryScript::Replace(..) | EntryScript::Increment(..)) => Never,
+            Self::Set(..) | Self::Entry(EntryScript::Fill(..) | EntryScript::Increment(..) | EntryScript::Take(..)) => Never,
+            // A second copy would report a conflict with the first, and the caller would apply its change twice. A late one needs the
+            // entry to be as it was read.
+            Self::Entry(EntryScript::Swap(..)) => Never,
             // A second copy would have another answer. A late one only causes misses.
             Self::Entry(EntryScript::Delete(..) | EntryScript::Invalidate(_)) => Never,
             // A second copy could bring a generation back after its end. A late one begins a generation that no entry has.

@@ -1,0 +1,36 @@
+//! A store for locks alone.
+
+use crate::support::{has, on, redis, run};
+
+#[test]
+fn lock_store_has_the_locks_of_guests_and_commands() {
+    let (caches, locks, file) = (redis(), redis(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&file, format!("version = 1\n[store]\nprefix = 'p:'\n[lock_store]\nurl = '{}'", locks.url())).unwrap();
+    let (store, plugin) = (caches.url(), crate::shared::component("example-tickets"));
+    assert_eq!(on(&store, &["call", plugin.to_str().unwrap(), "sell(\"a\")", "--lock-store", &locks.url()]).ok(), "ok(40)\n");
+    let fence = "{a}:bellwether:fence";
+    assert_eq!([fence, "cache:sales:a"].map(|key| (has(&locks, key), has(&caches, key))), [(true, false), (false, true)]);
+
+    // Each command needs only its own store.
+    drop(caches);
+    let command = |words: &[&str]| on(&store, &[&["--config", file.path().to_str().unwrap()], words].concat());
+    let token = command(&["acquire", "job", "--lease", "5m"]).ok();
+    assert!(has(&locks, "p:job") && command(&["locks"]).ok().contains("job"));
+    command(&["lock", "job", "--wait", "10ms", "--", "true"]).failed(75);
+    command(&["release", "job", "--token", token.trim()]).ok();
+    assert!(!has(&locks, "p:job"));
+    on(&locks.url(), &["set", "c", "k", "1", "--lock-store", &store]).ok();
+}
+
+#[test]
+fn lock_store_is_checked_without_a_server() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let check = |table: &str| {
+        std::fs::write(&file, format!("version = 1\n[lock_store]\n{table}")).unwrap();
+        run(&["config", "check", file.path().to_str().unwrap()])
+    };
+    assert_eq!(check("url_env = 'UNSET_VARIABLE'").status, 0);
+    assert!(check("lazy = true").failed(78).contains("`lock_store.url` is missing"));
+    assert!(check("url = 'memory:'\nprefix = 'p:'").failed(78).contains("move it to `[store]`"));
+    check("url = 'nonsense'").failed(78);
+}

@@ -1,0 +1,217 @@
+//! Changes a value without losing the update of another caller.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::super::lock::LockHolder;
+use super::Cache;
+use crate::error::{not_written, unanswered};
+use crate::imports::asynchronous::{argument, cache as wit, lock};
+use crate::time::millis;
+use crate::{AsChange, Change, Result, cbor};
+
+impl Cache {
+    /// Reads a value, computes its change, and writes that if the entry is still the same. Otherwise it begins again, by default for up to
+    /// 10 seconds. So `function` can run several times. It returns [the new value or another change](AsChange), and the call returns its
+    /// last result.
+    ///
+    /// The entry keeps its expiry. It also keeps its tags, unless this handle [has tags](Cache::with_tags). A stale value counts as a value.
+    ///
+    /// ```
+    /// # use bellwether_guest::{Cache, Result};
+    /// # async fn example(seats: Cache) -> Result<()> {
+    /// match seats.update("Hamlet", |free: Option<u32>| free.unwrap_or(0).checked_sub(1).ok_or("sold out")).await? {
+    ///     Ok(free) => println!("booked, and {free} are left"),
+    ///     Err(why) => println!("{why}"),
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`Cache::get`] and [`Cache::set`]. The entry was not changed, unless the error
+    /// [may have happened](crate::Error::may_have_happened).
+    pub async fn update<T: Serialize + DeserializeOwned, R: AsChange<T>>(
+        &self,
+        key: impl AsRef<str>,
+        function: impl FnMut(Option<T>) -> R,
+    ) -> Result<R> {
+        self.update_checked(key.as_ref(), function, async || Ok(())).await
+    }
+
+    /// [`Cache::update`] for the holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
+    /// a later holder.
+    ///
+    /// # Errors
+    /// [`Error::NotHeld`](crate::Error::NotHeld) if the lock is lost, and those of [`Cache::update`].
+    pub async fn update_under<'g, T: Serialize + DeserializeOwned, R: AsChange<T>>(
+        &self,
+        guard: impl Into<LockHolder<'g>>,
+        key: impl AsRef<str>,
+        function: impl FnMut(Option<T>) -> R,
+    ) -> Result<R> {
+        let guard: &lock::Guard = guard.into().0;
+        self.update_checked(key.as_ref(), function, async || guard.remaining().await.map(drop).map_err(not_written)).await
+    }
+
+    /// Adds to a counter, and returns the sum. A counter is an entry whose value is an integer. A missing one begins at 0, and gets the
+    /// cache's expiry.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`](crate::Error::Invalid) if the value or the sum is no `i64`, and those of [`Cache::update`].
+    pub async fn increment(&self, key: impl AsRef<str>, by: i64) -> Result<i64> {
+        self.add(key.as_ref(), by, None).await
+    }
+
+    /// [`Cache::increment`], where a new counter lives this long. One that exists keeps its expiry.
+    ///
+    /// # Errors
+    /// As [`Cache::increment`].
+    pub async fn increment_for(&self, key: impl AsRef<str>, by: i64, expire: Duration) -> Result<i64> {
+        self.add(key.as_ref(), by, Some(expire)).await
+    }
+
+    /// Restarts the expiry of an entry with `expire`, or with that of the cache. A stale value becomes fresh. Returns false if there is
+    /// no entry.
+    ///
+    /// # Errors
+    /// As [`Cache::update`].
+    pub async fn touch(&self, key: impl AsRef<str>, expire: Option<Duration>) -> Result<bool> {
+        self.change_by_presence(key.as_ref(), expire, &|_| wit::Change::Touch).await
+    }
+
+    /// Stores a value unless the entry exists, and returns whether it did. With `expire`, it lives this long.
+    ///
+    /// # Errors
+    /// As [`Cache::update`].
+    pub async fn set_if_absent<T: Serialize + ?Sized>(
+        &self,
+        key: impl AsRef<str>,
+        value: &T,
+        expire: Option<Duration>,
+    ) -> Result<bool> {
+        let value = self.format.encode(value)?;
+        let change = |exists| if exists { wit::Change::Keep } else { wit::Change::Set(value.clone()) };
+        Ok(!self.change_by_presence(key.as_ref(), expire, &change).await?)
+    }
+
+    /// `check` is a function, so that a guest without locks does not import them.
+    async fn update_checked<T: Serialize + DeserializeOwned, R: AsChange<T>>(
+        &self,
+        key: &str,
+        mut function: impl FnMut(Option<T>) -> R,
+        check: impl AsyncFn() -> Result<()>,
+    ) -> Result<R> {
+        let (mut value, revision) = self.revise(key).await?;
+        loop {
+            let result = function(value.as_deref().map(cbor::decode).transpose()?);
+            let (change, expire) = match result.as_change() {
+                Change::Set(value) => (wit::Change::Set(self.format.encode(value)?), None),
+                Change::SetFor(value, expire) => (wit::Change::Set(self.format.encode(value)?), Some(expire)),
+                Change::Delete => (wit::Change::Delete, None),
+                Change::Keep => (wit::Change::Keep, None),
+            };
+            check().await?;
+            let wit::CommitOutcome::Conflict(newer) = self.commit(&revision, change, expire).await? else { return Ok(result) };
+            value = newer;
+        }
+    }
+
+    async fn add(&self, key: &str, by: i64, expire: Option<Duration>) -> Result<i64> {
+        let (_, revision) = self.revise(key).await?;
+        loop {
+            match self.commit(&revision, wit::Change::Increment(by), expire).await? {
+                wit::CommitOutcome::Sum(sum) => return Ok(sum),
+                wit::CommitOutcome::Done => return Err(unanswered()),
+                wit::CommitOutcome::Conflict(_) => {}
+            }
+        }
+    }
+
+    /// Returns whether the entry existed.
+    async fn change_by_presence(
+        &self,
+        key: &str,
+        expire: Option<Duration>,
+        change: &dyn Fn(bool) -> wit::Change,
+    ) -> Result<bool> {
+        let (mut value, revision) = self.revise(key).await?;
+        while let wit::CommitOutcome::Conflict(newer) = self.commit(&revision, change(value.is_some()), expire).await? {
+            value = newer;
+        }
+        Ok(value.is_some())
+    }
+
+    async fn revise(&self, key: &str) -> Result<(Option<Vec<u8>>, wit::Revision)> {
+        Ok(self.inner.revise(key.into(), argument!(self.entry_options())).await?)
+    }
+
+    async fn commit(
+        &self,
+        revision: &wit::Revision,
+        change: wit::Change,
+        expire: Option<Duration>,
+    ) -> Result<wit::CommitOutcome> {
+        let options = wit::CommitOptions { expire: expire.map(millis), tags: self.tags.to_vec(), extension: None };
+        Ok(revision.commit(argument!(change), argument!(options)).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::super::super::lock::Lock;
+    use super::*;
+    use crate::testing::block_on;
+    use crate::{Error, LockOptions, Ttl};
+
+    #[test]
+    fn update_computes_again_after_a_conflict() {
+        let (cache, other) = (Cache::open("sales").unwrap(), crate::blocking::Cache::open("sales").unwrap());
+        let add_one = |sold: Option<u32>| {
+            if sold.is_none() {
+                other.set("a", &10).unwrap();
+            }
+            sold.unwrap_or(0) + 1
+        };
+        block_on(async {
+            assert_eq!(cache.update("a", add_one).await, Ok(11));
+            assert_eq!(cache.update("a", |_: Option<u32>| Err::<u32, _>("no")).await, Ok(Err("no")));
+            assert!(matches!(cache.update("a", |_: Option<String>| Change::Delete).await, Err(Error::Decode { .. })));
+            assert_eq!(cache.increment("a", -12).await, Ok(-1));
+            cache.update("a", |_: Option<i32>| Change::Delete).await.unwrap();
+            assert_eq!(cache.exists("a").await, Ok(false));
+        });
+    }
+
+    #[test]
+    fn update_under_a_lost_lock_writes_nothing() {
+        let cache = Cache::open("sales").unwrap();
+        block_on(async {
+            let options = LockOptions::default().lease(Duration::from_millis(300)).renew(false);
+            let guard = Lock::open("a", options).unwrap().acquire().await.unwrap();
+            let slow = |_: Option<u32>| {
+                std::thread::sleep(Duration::from_millis(350));
+                1
+            };
+            assert_eq!(cache.update_under(&guard, "a", slow).await, Err(Error::NotHeld));
+            assert_eq!(cache.exists("a").await, Ok(false));
+        });
+    }
+
+    #[test]
+    fn touch_and_set_if_absent_depend_on_the_entry() {
+        let (cache, hour) = (Cache::open("sessions").unwrap(), Some(Duration::from_hours(1)));
+        block_on(async {
+            assert_eq!(cache.touch("a", hour).await, Ok(false));
+            assert_eq!(cache.set_if_absent("a", "first", None).await, Ok(true));
+            assert_eq!(cache.set_if_absent("a", "second", None).await, Ok(false));
+            assert_eq!(cache.touch("a", hour).await, Ok(true));
+            assert!(matches!(cache.ttl("a").await, Ok(Ttl::Remaining(_))));
+            assert!(matches!(cache.increment("a", 1).await, Err(Error::Invalid(_))));
+            assert_eq!(cache.get("a").await, Ok(Some("first".to_owned())));
+        });
+    }
+}

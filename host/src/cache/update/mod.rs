@@ -1,0 +1,187 @@
+//! Changes a value without losing the update of another caller. All calls here are loops around a [`Revision`].
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use self::revision::{CborChange, Committed, Revision, not_written};
+use super::{Cache, Key};
+use crate::error::Error;
+use crate::lock::LockHolder;
+
+mod counter;
+pub(super) mod revision;
+pub(super) mod turns;
+
+/// What an [update](Cache::update) does with an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Change<T> {
+    /// Stores this value. An entry that exists keeps its expiry, and a new one gets that of the cache.
+    Set(T),
+    /// Stores this value with a new expiry.
+    SetFor(T, Duration),
+    /// Deletes the entry.
+    Delete,
+    /// Leaves the entry as it is.
+    Keep,
+}
+
+/// What the function of an [update](Cache::update) can return: the new value, a [`Change`], or a `Result` whose error keeps the entry.
+pub trait AsChange<T> {
+    /// What is done with the entry.
+    fn as_change(&self) -> Change<&T>;
+}
+
+impl<T> AsChange<T> for T {
+    fn as_change(&self) -> Change<&T> {
+        Change::Set(self)
+    }
+}
+
+impl<T> AsChange<T> for Change<T> {
+    fn as_change(&self) -> Change<&T> {
+        match self {
+            Self::Set(value) => Change::Set(value),
+            Self::SetFor(value, expire) => Change::SetFor(value, *expire),
+            Self::Delete => Change::Delete,
+            Self::Keep => Change::Keep,
+        }
+    }
+}
+
+impl<T, E> AsChange<T> for Result<T, E> {
+    fn as_change(&self) -> Change<&T> {
+        self.as_ref().map_or(Change::Keep, Change::Set)
+    }
+}
+
+impl Cache {
+    /// Reads a value, computes its change, and writes that if the entry is still the same. Otherwise it begins again, for up to the
+    /// [`update_timeout`](super::CacheSettings::update_timeout). So `function` can run several times. The call returns its last result.
+    ///
+    /// The entry keeps its expiry. It also keeps its tags, unless this handle [has tags](Cache::with_tags). The value is read from the
+    /// store itself, and a stale value counts as a value.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), bellwether::Error> {
+    /// # let caches = bellwether::Caches::new(std::sync::Arc::new(bellwether::store::memory::MemoryStore::new()));
+    /// let seats = caches.cache("seats").open()?;
+    /// seats.set("Hamlet", &1, None).await?;
+    ///
+    /// let book = |free: Option<u32>| free.unwrap_or(0).checked_sub(1).ok_or("sold out");
+    /// assert_eq!(seats.update("Hamlet", book).await?, Ok(0));
+    /// assert_eq!(seats.update("Hamlet", book).await?, Err("sold out"));
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`Cache::get`] and [`Cache::set`], and [`Contended`](crate::error::UnavailableReason::Contended) when the time is over.
+    /// The entry was not changed, unless the error [may have happened](Error::may_have_happened).
+    pub async fn update<T: Serialize + DeserializeOwned, R: AsChange<T>>(
+        &self,
+        key: impl Into<Key<'_>>,
+        function: impl FnMut(Option<T>) -> R,
+    ) -> Result<R, Error> {
+        self.update_if_held(None, &key.into(), function).await
+    }
+
+    /// [`Cache::update`] for the holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
+    /// a later holder. The lock can be in another store.
+    ///
+    /// # Errors
+    /// [`Error::NotHeld`] if the lock is lost, and those of [`Cache::update`].
+    pub async fn update_under<T: Serialize + DeserializeOwned, R: AsChange<T>>(
+        &self,
+        guard: &impl LockHolder,
+        key: impl Into<Key<'_>>,
+        function: impl FnMut(Option<T>) -> R,
+    ) -> Result<R, Error> {
+        self.update_if_held(Some(guard), &key.into(), function).await
+    }
+
+    /// Adds to a counter, and returns the sum. A counter is an entry whose value is an integer. A missing one begins at 0, and only then
+    /// gets `expire`; `None`: the cache's default. In a cache without a serializer, a counter is a decimal number in ASCII.
+    ///
+    /// # Errors
+    /// [`NotANumber`](crate::error::Invalid::NotANumber) if the value or the sum is no `i64`, and those of [`Cache::update`].
+    pub async fn increment(&self, key: impl Into<Key<'_>>, by: i64, expire: Option<Duration>) -> Result<i64, Error> {
+        let (_, mut revision) = Revision::read(self, &key.into()).await?;
+        loop {
+            if let Committed::Sum(sum) = revision.commit(CborChange::Increment(by), expire, &self.tags).await? {
+                return Ok(sum);
+            }
+        }
+    }
+
+    /// Restarts the expiry of an entry with `expire`; `None`: the cache's default. A stale value becomes fresh. Returns false if there is
+    /// no entry.
+    ///
+    /// # Errors
+    /// Those of [`Cache::update`].
+    pub async fn touch(&self, key: impl Into<Key<'_>>, expire: Option<Duration>) -> Result<bool, Error> {
+        self.change_by_presence(&key.into(), expire, &|_| CborChange::Touch).await
+    }
+
+    /// Stores a value as [`Cache::set`] does, unless the entry exists. Returns whether it did.
+    ///
+    /// # Errors
+    /// Those of [`Cache::update`].
+    pub async fn set_if_absent<T: Serialize + ?Sized>(
+        &self,
+        key: impl Into<Key<'_>>,
+        value: &T,
+        expire: Option<Duration>,
+    ) -> Result<bool, Error> {
+        let value = self.value_to_cbor(value)?;
+        self.set_cbor_if_absent(&key.into(), value, expire).await
+    }
+
+    /// [`Cache::set_if_absent`] for a value that is CBOR.
+    #[doc(hidden)]
+    pub async fn set_cbor_if_absent(&self, key: &Key<'_>, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
+        let change = |exists| if exists { CborChange::Keep } else { CborChange::Set(value.clone()) };
+        Ok(!self.change_by_presence(key, expire, &change).await?)
+    }
+
+    /// Returns whether the entry existed.
+    async fn change_by_presence(
+        &self,
+        key: &Key<'_>,
+        expire: Option<Duration>,
+        change: &(dyn Fn(bool) -> CborChange + Sync),
+    ) -> Result<bool, Error> {
+        let (mut value, mut revision) = Revision::read(self, key).await?;
+        while let Committed::Conflict(newer) = revision.commit(change(value.is_some()), expire, &self.tags).await? {
+            value = newer;
+        }
+        Ok(value.is_some())
+    }
+
+    async fn update_if_held<T: Serialize + DeserializeOwned, R: AsChange<T>>(
+        &self,
+        guard: Option<&dyn LockHolder>,
+        key: &Key<'_>,
+        mut function: impl FnMut(Option<T>) -> R,
+    ) -> Result<R, Error> {
+        let (mut value, mut revision) = Revision::read(self, key).await?;
+        loop {
+            let result = function(value.map(|value| self.value_from_cbor(&value)).transpose()?);
+            let (change, expire) = match result.as_change() {
+                Change::Set(value) => (CborChange::Set(self.value_to_cbor(value)?), None),
+                Change::SetFor(value, expire) => (CborChange::Set(self.value_to_cbor(value)?), Some(expire)),
+                Change::Delete => (CborChange::Delete, None),
+                Change::Keep => (CborChange::Keep, None),
+            };
+            // Before the read, the answer would prove nothing: the value could already be that of the next holder.
+            if let Some(guard) = guard {
+                guard.check_held().await.map_err(not_written)?;
+            }
+            let Committed::Conflict(newer) = revision.commit(change, expire, &self.tags).await? else { return Ok(result) };
+            value = newer;
+        }
+    }
+}

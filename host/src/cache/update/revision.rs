@@ -1,0 +1,254 @@
+//! One update of one entry: it reads the entry, and swaps it if the store still has the same bytes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use tokio::time::{Instant, sleep};
+
+use super::counter;
+use super::turns::KeyTurn;
+use crate::backoff::{conflict_pause, random};
+use crate::cache::budget::read_memory::Reservation;
+use crate::cache::freshness::EntryLifetime;
+use crate::cache::metrics::Operation;
+use crate::cache::pipeline::Timestamps;
+use crate::cache::tags::TagPreconditions;
+use crate::cache::{Cache, Key};
+use crate::clock::{MAX_TIME, Millis, after};
+use crate::envelope::{EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
+use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
+use crate::store::{Replacement, Reply, SwapRequest, Ttl};
+
+/// `change` of the contract.
+#[derive(Debug, Clone)]
+#[allow(missing_docs, reason = "the WIT documents each case under the same name")]
+pub enum CborChange {
+    Keep,
+    Set(Bytes),
+    Delete,
+    Touch,
+    Increment(i64),
+}
+
+/// `commit-outcome` of the contract.
+#[derive(Debug)]
+#[allow(missing_docs, reason = "the WIT documents each case under the same name")]
+pub enum Committed {
+    Done,
+    Sum(i64),
+    Conflict(Option<Bytes>),
+}
+
+/// An entry as it was read last, and the caller's turn on it.
+#[derive(Debug)]
+pub(in crate::cache) struct Revision {
+    cache: Cache,
+    key: String,
+    seen: Seen,
+    turn: KeyTurn,
+    deadline: Instant,
+    conflicts: u32,
+}
+
+#[derive(Debug)]
+struct Seen {
+    stored: Option<Bytes>,
+    /// False for a placeholder, a failure, and an entry that a tag has invalidated.
+    has_value: bool,
+    /// `None` if the value is no counter.
+    count: Option<i64>,
+    /// When the read began.
+    at: Instant,
+}
+
+/// These functions are boxed, so that they are not compiled again for each type of value.
+impl Revision {
+    /// Waits for the turn, and reads the entry and its value.
+    pub(in crate::cache) fn read<'a>(cache: &'a Cache, key: &'a Key<'_>) -> Reply<'a, (Option<Bytes>, Self)> {
+        let read = async {
+            let deadline = after(Instant::now(), cache.inner.update_timeout);
+            let key = cache.stored_key(key.parts()).await?;
+            let turn = cache.inner.key_turns.take(&key, deadline).await.ok_or_else(|| contended(cache, &key))?;
+            turn.count_attempt();
+            let (value, seen) = Seen::read(cache, &key).await.map_err(not_written)?;
+            Ok((value, Self { cache: cache.clone(), key, seen, turn, deadline, conflicts: 0 }))
+        };
+        cache.timed(Operation::Revise, read).boxed()
+    }
+
+    /// Performs the change, or else pauses and reads the entry again. `tags` are checked already.
+    pub(in crate::cache) fn commit<'a>(
+        &'a mut self,
+        change: CborChange,
+        expire: Option<Duration>,
+        tags: &'a [String],
+    ) -> Reply<'a, Committed> {
+        let cache = self.cache.clone();
+        Box::pin(async move {
+            let commit = async {
+                match self.attempt(change, expire, tags).await? {
+                    Some(done) => Ok(done),
+                    None => Box::pin(self.read_again()).await.map(Committed::Conflict),
+                }
+            };
+            cache.timed(Operation::Commit, commit).await
+        })
+    }
+
+    /// `None` for a conflict.
+    async fn attempt(&self, change: CborChange, expire: Option<Duration>, tags: &[String]) -> Result<Option<Committed>, Error> {
+        let Self { cache, key, seen, .. } = self;
+        let lifetime = cache.inner.expiry.lifetime(expire)?;
+        let (value, restarts, done) = match change {
+            CborChange::Delete if seen.stored.is_some() => {
+                return Ok(cache.swap(key, seen.stored.as_ref(), Replacement::Nothing).await?.then_some(Committed::Done));
+            }
+            CborChange::Touch if seen.has_value => (None, true, Committed::Done),
+            CborChange::Keep | CborChange::Delete | CborChange::Touch => return Ok(Some(Committed::Done)),
+            CborChange::Set(value) => (Some(value), expire.is_some(), Committed::Done),
+            CborChange::Increment(by) => {
+                let sum = seen.count.and_then(|count| count.checked_add(by));
+                let sum = sum.ok_or_else(|| Invalid::NotANumber { key: key.clone() })?;
+                (Some(counter::write(sum, cache.inner.pipeline.serializer.is_none())), false, Committed::Sum(sum))
+            }
+        };
+        let lifetime = (restarts || !seen.has_value).then_some(lifetime);
+        let Some(bytes) = self.next_entry(value, lifetime, tags).await.map_err(not_written)? else { return Ok(None) };
+        let new = match lifetime {
+            Some(EntryLifetime { due, kept }) => Replacement::NewExpiry { bytes: &bytes, due, kept },
+            None => Replacement::SameExpiry(&bytes),
+        };
+        Ok(cache.swap(key, seen.stored.as_ref(), new).await?.then_some(done))
+    }
+
+    /// The bytes to store. Without a `value` or a `lifetime`, those of the entry stay. `None` if a tag was invalidated since the read.
+    async fn next_entry(
+        &self,
+        value: Option<Bytes>,
+        lifetime: Option<EntryLifetime>,
+        names: &[String],
+    ) -> Result<Option<Bytes>, Error> {
+        let (pipeline, stored) = (&self.cache.inner.pipeline, self.seen.stored.as_deref().unwrap_or_default());
+        let value = match value {
+            Some(value) => Some(pipeline.encode(value).await?),
+            None => None,
+        };
+        let known = if self.seen.has_value && self.cache.has_envelope() { tags(stored) } else { Vec::new() };
+        let has_same_tags = names.is_empty() || names.iter().eq(known.iter().map(|tag| &tag.name));
+        // The generations that were read stay, so that an invalidation since then also ends the new value.
+        let tags = if has_same_tags && (known.is_empty() || lifetime.is_none()) {
+            known
+        } else {
+            let Some(tags) = Box::pin(self.lasting_tags(names, known, lifetime)).await? else { return Ok(None) };
+            tags.to_vec()
+        };
+        let timestamps = timestamps(stored, lifetime, self.cache.inner.store.now());
+        match value {
+            Some(value) => pipeline.wrap(&self.key, value, timestamps, &tags).map(Some),
+            None => pipeline.wrap_again(&self.key, self.seen.stored.clone().unwrap_or_default(), timestamps, &tags).map(Some),
+        }
+    }
+
+    /// Has the store keep the tags for as long as the entry.
+    async fn lasting_tags(
+        &self,
+        names: &[String],
+        known: Vec<Tag>,
+        lifetime: Option<EntryLifetime>,
+    ) -> Result<Option<Arc<[Tag]>>, Error> {
+        let store = &self.cache.inner.store;
+        let kept = match lifetime {
+            Some(lifetime) => lifetime.kept,
+            None => match store.ttl(&self.key).await? {
+                Ttl::Absent => return Ok(None),
+                Ttl::Persistent => None,
+                Ttl::Remaining(left) => Some(Millis::new("expire", left.clamp(Duration::from_millis(1), MAX_TIME))?),
+            },
+        };
+        let names = if names.is_empty() { known.iter().map(|tag| tag.name.clone()).collect() } else { names.to_vec() };
+        self.cache.tags_if_unchanged(store, &names, kept, &TagPreconditions { began: Some(self.seen.at), known }).await
+    }
+
+    async fn read_again(&mut self) -> Result<Option<Bytes>, Error> {
+        self.cache.inner.metrics.conflict();
+        self.conflicts = self.conflicts.saturating_add(1);
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return Err(contended(&self.cache, &self.key));
+        }
+        // The next read may need the memory.
+        self.seen.stored = None;
+        self.turn.count_attempt();
+        sleep(conflict_pause(self.conflicts, self.seen.at.elapsed(), random()).min(left)).await;
+        let (value, seen) = Seen::read(&self.cache, &self.key).await.map_err(not_written)?;
+        self.seen = seen;
+        Ok(value)
+    }
+}
+
+impl Seen {
+    async fn read(cache: &Cache, key: &str) -> Result<(Option<Bytes>, Self), Error> {
+        let (at, pipeline) = (Instant::now(), &cache.inner.pipeline);
+        let mut reserved = Reservation::of(cache.inner.read_memory.as_ref());
+        let stored = cache.fetch_reserved(key, &mut reserved).await?;
+        let value = match &stored {
+            Some(stored) if cache.has_envelope() && has_no_value(stored) => None,
+            Some(stored) if is_tagged(stored) && Box::pin(cache.is_invalidated(stored)).await? => None,
+            Some(stored) => Some(pipeline.decode(key, stored.clone()).await?),
+            None => None,
+        };
+        let count = value.as_ref().map_or(Some(0), |value| counter::read(value, pipeline.serializer.is_none()));
+        let stored = stored.map(|stored| reserved.keep_stale(stored)).transpose()?;
+        let seen = Self { stored, has_value: value.is_some(), count, at };
+        Ok((value.map(|value| reserved.attach(value)), seen))
+    }
+}
+
+impl Cache {
+    /// Replaces an entry if it is still the one in `seen`, and returns whether it did. `key` is the store's.
+    pub(in crate::cache) async fn swap(&self, key: &str, seen: Option<&Bytes>, new: Replacement<'_>) -> Result<bool, Error> {
+        let (request, metrics) = (SwapRequest { key, seen, is_exact: !self.has_envelope(), new }, &self.inner.metrics);
+        self.count_bytes(std::iter::once(request.written_bytes()))?;
+        let _invalidation = self.invalidate_local(std::slice::from_ref(&request));
+        let is_swapped = self.inner.store.swap(request).await?;
+        match new.bytes() {
+            _ if !is_swapped => {}
+            Some(bytes) => metrics.written(1, bytes.len()),
+            None => metrics.deleted(1),
+        }
+        Ok(is_swapped)
+    }
+}
+
+/// The times of the entry that follows `stored`. Without a `lifetime`, the expiry stays.
+fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Timestamps {
+    let header = EntryHeader::read(stored);
+    let expires = match (lifetime, header) {
+        // The store replaces this by a time of its own clock.
+        (Some(lifetime), _) => lifetime.due.map(|due| now.saturating_add(due.millis())),
+        // The field has the end of the claim's lease. The value was due when it was claimed.
+        (None, Some(EntryHeader { claim: Some(_), .. })) => Some(now),
+        (None, header) => header.and_then(|header| header.expires),
+    };
+    // An entry must never get its former bytes back, or a late swap would succeed.
+    let created = EntryOrigin::at(stored).map_or(now, |former| now.max(former.created.saturating_add(1)));
+    Timestamps { created, expires, took: header.map_or(0, |header| header.took) }
+}
+
+fn contended(cache: &Cache, key: &str) -> Error {
+    let why = UnavailableReason::Contended { key: key.to_owned(), time: cache.inner.update_timeout };
+    Unavailable { store: cache.inner.store.free.address().to_owned(), why }.into()
+}
+
+/// The error of a step before the write. Whatever became of that step, the caller can repeat its update.
+pub(super) fn not_written(error: Error) -> Error {
+    let Error::Unavailable(Unavailable { store, why }) = error else { return error };
+    let why = match why {
+        UnavailableReason::TimedOut(time) => UnavailableReason::NotWritten(format!("no answer within {time:?}")),
+        UnavailableReason::Disconnected(why) | UnavailableReason::Passing(why) => UnavailableReason::NotWritten(why),
+        why => why,
+    };
+    Unavailable { store, why }.into()
+}

@@ -1,0 +1,106 @@
+//! The tables `[store]` and `[lock_store]`.
+
+use std::path::{Path, PathBuf};
+
+use super::build::{Refused, set_time};
+use super::file;
+use super::secret::{Secret, Secrets};
+use crate::error::{Error, Invalid};
+use crate::store::{StoreBuilder, StoreOptions};
+
+/// A store, before its address and its passwords are read from the environment.
+#[derive(Debug)]
+pub(super) struct ConfiguredStore {
+    builder: StoreBuilder,
+    /// The environment variable with the address, if the address is to come from there.
+    url_env: Option<String>,
+    secrets: Secrets,
+}
+
+impl ConfiguredStore {
+    pub(super) fn of(store: &file::Store, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, Refused> {
+        let secrets = secrets(store, store.url.is_some() || store.url_env.is_some(), resolve)?;
+        if store.url.is_some() && store.url_env.is_some() {
+            return Err(Refused::Field("url_env", "excludes `url`: keep one of them"));
+        }
+        let builder = StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(store)).lazy(store.lazy);
+        Ok(Self { builder, url_env: store.url_env.clone(), secrets })
+    }
+
+    pub(super) fn of_locks(store: &file::Store, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, Refused> {
+        // The default, a store in memory, would exclude no other process.
+        if store.url.is_none() && store.url_env.is_none() {
+            return Err(Refused::Field("url", "is missing: give it or `url_env`, or leave the table out"));
+        }
+        if let Some(field) = store.prefix.as_ref().and(Some("prefix")).or(store.holder.as_ref().and(Some("holder"))) {
+            return Err(Refused::Field(field, "applies to both stores: move it to `[store]`"));
+        }
+        Self::of(store, resolve)
+    }
+
+    /// `None` if it comes from the environment.
+    pub(super) fn url(&self) -> Option<&str> {
+        self.url_env.is_none().then(|| self.builder.url())
+    }
+
+    /// Another store with the same settings, but without the secrets that belong to this one's address.
+    pub(super) fn at(self, address: String) -> Self {
+        let secrets = if self.secrets.of_named_store { Secrets::default() } else { self.secrets };
+        Self { builder: self.builder.at(address), url_env: None, secrets }
+    }
+
+    pub(super) fn builder(&self) -> Result<StoreBuilder, Error> {
+        let mut store = self.builder.clone();
+        if let Some(variable) = &self.url_env {
+            let address = std::env::var(variable).map_err(|why| {
+                let why = match why {
+                    std::env::VarError::NotPresent => why.to_string(),
+                    // Its text would contain the address, including the password.
+                    std::env::VarError::NotUnicode(_) => "is not UTF-8".into(),
+                };
+                let why = format!("{why}: set it to the store's address, or give `url` instead of `url_env`");
+                Error::from(Invalid::Config { what: format!("the environment variable {variable}"), why })
+            })?;
+            store = store.at(address);
+        }
+        self.secrets.apply(store)
+    }
+}
+
+impl Default for ConfiguredStore {
+    fn default() -> Self {
+        Self { builder: StoreBuilder::new("memory:"), url_env: None, secrets: Secrets::default() }
+    }
+}
+
+fn secrets(store: &file::Store, names_store: bool, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Secrets, Refused> {
+    let secret =
+        |field, variable: &Option<String>, file: &Option<PathBuf>, command: &Option<Vec<String>>| match (variable, file, command)
+        {
+            (None, None, None) => Ok(None),
+            (Some(variable), None, None) => Ok(Some(Secret::Variable(variable.clone()))),
+            (None, Some(file), None) => Ok(Some(Secret::File(resolve(file)))),
+            (None, None, Some(command)) if command.is_empty() => Err(Refused::Field(field, "is empty: name a program")),
+            (None, None, Some(command)) => Ok(Some(Secret::Command(command.clone()))),
+            _ => Err(Refused::Field(field, "is not the only password: keep one of `…_env`, `…_file` and `…_command`")),
+        };
+    Ok(Secrets {
+        of_named_store: names_store,
+        user: store.user.clone(),
+        password: secret("password_…", &store.password_env, &store.password_file, &store.password_command)?,
+        sentinel_user: store.sentinel_user.clone(),
+        sentinel_password: secret(
+            "sentinel_password_…",
+            &store.sentinel_password_env,
+            &store.sentinel_password_file,
+            &store.sentinel_password_command,
+        )?,
+    })
+}
+
+fn store_options(store: &file::Store) -> StoreOptions {
+    let mut options = StoreOptions::default();
+    set_time(&mut options.connect_timeout, store.connect_timeout);
+    set_time(&mut options.response_timeout, store.response_timeout);
+    options
+}
