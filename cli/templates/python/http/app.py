@@ -8,7 +8,7 @@ from flask import Flask, Response, abort, request
 app = Flask(__name__)
 IncomingHandler = wsgi.handler(app)
 reports, counters = Cache("reports"), Cache("counters")
-limiter = RateLimiter("limits", Rate(10, period=60))
+limiter = RateLimiter("limits", Rate(5, period=60))
 
 
 @app.get("/reports/<id>")

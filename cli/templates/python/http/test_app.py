@@ -22,12 +22,12 @@ def test_bad_body_is_refused(body: str) -> None:
 
 
 def test_user_over_the_limit_is_told_when_to_return() -> None:
-    assert [client.get("/limited/ann").json for _ in range(10)] == [{"remaining": left} for left in reversed(range(10))]
+    assert [client.get("/limited/ann").json for _ in range(5)] == [{"remaining": left} for left in reversed(range(5))]
     testing.advance(0.7)
     response = client.get("/limited/ann")
-    assert (response.status_code, response.headers["retry-after"]) == (429, "6")
+    assert (response.status_code, response.headers["retry-after"]) == (429, "12")
     assert client.get("/limited/bob").status_code == 200
-    testing.advance(6)
+    testing.advance(12)
     assert client.get("/limited/ann").status_code == 200
 
 
