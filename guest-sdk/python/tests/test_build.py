@@ -1,5 +1,7 @@
 """What a build packs, and when it installs packages."""
 
+import base64
+import json
 import os
 import subprocess
 from pathlib import Path
@@ -9,6 +11,14 @@ import pytest
 from bellwether_guest._project import project_files
 
 SECRETS = [".env", "prod.env", "server.KEY", "id_rsa", "bellwether.toml", "instance/config.py", "static/.env", "static/.git/config", "static/id.pem"]
+
+
+@pytest.fixture(autouse=True)
+def user_without_settings_of_git(tmp_path, monkeypatch):
+    for name in [name for name in os.environ if name.startswith("GIT_")]:
+        monkeypatch.delenv(name)
+    for name in ("HOME", "XDG_CONFIG_HOME"):
+        monkeypatch.setenv(name, str(tmp_path))
 
 
 def write(root, files):
@@ -71,3 +81,44 @@ def test_second_build_skips_pip_only_if_nothing_can_have_changed(tmp_path, line,
     for tool in tools:
         os.chmod(tmp_path / tool, 0o755)
     assert b"".join(subprocess.check_output(["sh", tmp_path / "build.sh"]) for _ in range(2)) == b"pip\n" * installs
+
+
+def test_new_project_packs_modules_and_listed_data(tmp_path, capsys):
+    kept = ["app.py", "more.csv", "rates.csv", "shop/a.py", "shop/templates/a.html"]
+    others = ["README.md", "token.txt", "shop/rates.csv", "templates/.env", "local.py"]
+    write(tmp_path, dict.fromkeys(kept + others, "") | {".gitignore": "local.py", ".componentignore": "!more.csv"})
+    assert project_files(tmp_path, ["templates/", "./rates.csv"]) == [tmp_path / name for name in kept]
+    assert "--data in build.sh): shop/ (1), token.txt\n" in capsys.readouterr().err
+
+
+def test_report_is_not_cut_short(tmp_path, capsys):
+    names = packed(tmp_path, {f"{number}.txt": "" for number in range(30)})
+    assert capsys.readouterr().err == f"packed: {', '.join(names)}\n"
+
+
+@pytest.mark.parametrize("own_list", ["git/ignore", "configured"])
+def test_local_lists_of_git_count_for_untracked_files(tmp_path, own_list):
+    root = tmp_path / "repository/shop"
+    write(root, dict.fromkeys(["notes.txt", "a.csv", "b.csv", "c.csv", "data/a", "data/b"], "") | {".gitignore": "!b.csv"})
+    for command in ["init --quiet", "add shop/c.csv shop/data/a", *["config core.excludesFile ../configured"] * (own_list == "configured")]:
+        subprocess.run(["git", *command.split()], cwd=root.parent, check=True)
+    write(tmp_path, {own_list: "*.csv\ndata/", "repository/.git/info/exclude": "/shop/notes.txt"})
+    assert packed(root, {}) == ["b.csv", "c.csv", "data/a"]
+
+
+def test_project_in_an_excluded_folder_is_packed_also_without_git(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", "")
+    write(tmp_path, {".git/info/exclude": "shop/\nnotes.txt"})
+    assert packed(tmp_path / "shop", {"app.py": "", "notes.txt": ""}) == ["app.py"]
+
+
+def test_private_key_is_known_by_its_content(tmp_path):
+    def pem(kind, body="AAAA"):
+        return f"-----BEGIN {kind}-----\n{body}\n-----END {kind}-----\n"
+
+    key = pem("PRIVATE KEY")
+    keys = [key, json.dumps({"a": key}), base64.b64encode(key.encode()).decode(), pem("PGP PRIVATE KEY BLOCK", "Version: 1.0\n\n" + "A" * 64)]
+    keys += ['{"kty": "EC", "d": "AA"}', "\x30\x2e\x02\x01\x00\x30"]
+    public = {"ca.crt": pem("CERTIFICATE"), "jwk.json": '{"kty": "EC"}', "parse.py": f"MARKS = {key.splitlines()[::2]}"}
+    files = {f"static/{number}": text for number, text in enumerate(keys)} | {"terraform.tfstate": "", ".componentignore": "!static/\n!static/0"}
+    assert packed(tmp_path, files | public) == [*public, "static/0"]

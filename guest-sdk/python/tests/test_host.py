@@ -172,6 +172,13 @@ def test_update_case(new_component, redis, case):
     assert status == 0, errors
 
 
+@pytest.mark.parametrize(("case", "file"), [("listed_refusals", "tests/languages/refusals.json"), ("listed_values", "wit/values.json")])
+def test_list_that_all_languages_share(new_component, redis, case, file):
+    guest = start(new_component, redis, case)
+    _, errors = guest.communicate(json.dumps(json.loads((ROOT / file).read_bytes())))
+    assert guest.returncode == 0, errors
+
+
 def test_updates_of_several_processes_all_count(new_component, redis):
     guests = [start(new_component, redis, "racing_updates") for _ in range(3)]
     assert [guest.stdout.readline() for guest in guests] == ["ready\n"] * 3

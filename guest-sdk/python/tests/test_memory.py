@@ -1,18 +1,26 @@
 """The SDK on its locks and caches in memory."""
 
+import json
 from dataclasses import dataclass
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import refusals
 from cases import CASES, cache, door
 from update_cases import UPDATE_CASES
 
 from bellwether_guest import Decision, Guard, InvalidError, NotHeldError, Rate, RateLimiter, UnavailableError, lock, testing
 
 
+@pytest.mark.filterwarnings("ignore:.*the expiry is less than 1 ms")
 @pytest.mark.parametrize("name", CASES | UPDATE_CASES)
 def test_case(name):
     (CASES | UPDATE_CASES)[name](SimpleNamespace(pause=testing.advance, outage=testing.outage))
+
+
+def test_refusals_are_those_of_the_list():
+    refusals.check(json.loads((Path(__file__).parents[3] / "tests/languages/refusals.json").read_bytes()))
 
 
 def test_reset_removes_entries_and_locks():

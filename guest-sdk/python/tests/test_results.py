@@ -1,7 +1,7 @@
 """A hit equals a miss, and both equal what was computed."""
 
 import threading
-from collections import defaultdict
+from collections import defaultdict, namedtuple
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
 from datetime import date, datetime, timedelta, timezone
@@ -18,7 +18,8 @@ from generated import LEAVES, Pair, Payment, Refund, nested
 from hypothesis import given, settings
 from markupsafe import Markup
 
-from bellwether_guest import DecodeError, exports, testing
+from bellwether_guest import Cache, DecodeError, exports, testing
+from bellwether_guest._memory import caches, checks
 from bellwether_guest._values import decode, encode, encode_computed
 
 pytestmark = pytest.mark.filterwarnings("error")
@@ -182,3 +183,32 @@ def test_entry_cannot_choose_a_class(name):
     prefix = encode_computed((), Any)[0][:15]
     with pytest.raises(DecodeError, match="without its type"):
         decode(prefix + cbor2.dumps(cbor2.CBORTag(27, [name, "true"])))
+
+
+@pytest.fixture(params=["json", "component"])
+def plain_cache(request, monkeypatch):
+    """The host tells beforehand that `json` refuses the exact form, but not that a component does."""
+    if request.param == "json":
+        return Cache("plain", serializer="json")
+    monkeypatch.setattr(caches.Cache, "check_value", lambda _, data: checks.check_json(data))
+    return Cache("plain")
+
+
+def test_refused_exact_form_is_stored_plain_with_one_warning(plain_cache):
+    with pytest.warns(RuntimeWarning, match="`type=`") as caught:
+        results = [plain_cache.get_or_compute_many(["a", "b", "c"], compute) for compute in (lambda _: [(1,), 2, Pair(3, 4)], never)]
+    assert results == [[[1], 2, [3, 4]]] * 2
+    assert len(caught) == 1
+
+
+@pytest.mark.parametrize(("wanted", "value"), [(Any, (b"a",)), (Any, Size.SMALL), (Payment | Refund, Refund(1))])
+def test_value_without_a_right_plain_form_is_returned_unchanged(plain_cache, wanted, value):
+    with pytest.warns(RuntimeWarning, match="is not stored"):
+        assert plain_cache.get_or_compute("a", lambda: value, type=wanted) == value
+    assert not plain_cache.exists("a")
+
+
+def test_local_named_tuple_is_stored_plain():
+    local = namedtuple("Local", "a")
+    with pytest.warns(RuntimeWarning, match="`type=`"):
+        assert cache.get_or_compute("a", lambda: local(1)) == cache.get("a") == [1]

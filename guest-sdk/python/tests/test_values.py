@@ -128,9 +128,9 @@ def test_value_of_another_release_or_language_is_read():
     assert repr(decode(encode([2, [1]]), tuple[float, set[int]])) == "(2.0, {1})"
 
 
-def test_exact_form_of_typescript_is_refused():
+def test_later_exact_form_of_typescript_is_refused():
     with pytest.raises(DecodeError):
-        decode(bytes.fromhex("85 e0 d81d00 6a") + b"typescript" + bytes.fromhex("01 f7"))
+        decode(bytes.fromhex("85 e0 d81d00 6a") + b"typescript" + bytes.fromhex("02 f7"))
 
 
 @pytest.mark.skipif(not hasattr(typing, "NotRequired"), reason="it came with Python 3.11")

@@ -11,4 +11,5 @@ if [ "$wanted" != "$(cat .venv/installed 2>/dev/null)" ] || grep -v '^\./vendor/
     .venv/bin/pip install --quiet --disable-pip-version-check --requirement requirements.txt
     echo "$wanted" >.venv/installed
 fi
-exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm
+# The component gets the modules, and the folders and files after --data.
+exec .venv/bin/python -I -m bellwether_guest.build --world {{world}} --output {{name}}.wasm --data static/ templates/

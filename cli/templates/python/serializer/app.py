@@ -5,7 +5,11 @@ from bellwether_guest import exports
 
 
 def dumps(value: object) -> bytes:
-    return bytes(msgpack.packb(value))
+    return bytes(msgpack.packb(value, default=refuse))
+
+
+def refuse(part: object) -> None:
+    raise TypeError(f"MessagePack cannot hold this {type(part).__name__}")
 
 
 def loads(stored: bytes) -> object:
@@ -13,4 +17,5 @@ def loads(stored: bytes) -> object:
     return msgpack.unpackb(stored, strict_map_key=False)
 
 
+# It also refuses each value that `loads` does not give back.
 Serializer = exports.serializer(dumps, loads)

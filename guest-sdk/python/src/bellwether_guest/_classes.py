@@ -57,7 +57,7 @@ def _build_response(kind: Any, parts: list[Any]) -> Any:
     return response
 
 
-_FACTORIES = {kind.__name__: kind for kind in (bool, dict, float, int, list, set, str)}
+FACTORIES = {kind.__name__: kind for kind in (bool, dict, float, int, list, set, str)}
 
 _ITEMS = _Recipe(iter, lambda kind, parts: kind(parts))
 _SET = _Recipe(lambda items: sorted(items, key=repr), _ITEMS.build)
@@ -85,8 +85,8 @@ _RECIPES: dict[str, _Recipe] = {
     "collections.Counter": _MAP,
     "collections.OrderedDict": _Recipe(lambda entries: _flat(entries.items()), _MAP.build),
     "collections.defaultdict": _Recipe(
-        lambda entries: [next((name for name, kind in _FACTORIES.items() if kind is entries.default_factory), entries.default_factory), {**entries}],
-        lambda kind, parts: kind(parts[0] and _FACTORIES[parts[0]], parts[1]),
+        lambda entries: [next((name for name, kind in FACTORIES.items() if kind is entries.default_factory), entries.default_factory), {**entries}],
+        lambda kind, parts: kind(parts[0] and FACTORIES[parts[0]], parts[1]),
     ),
     "collections.deque": _Recipe(lambda items: [list(items), items.maxlen]),
     "datetime.date": _Recipe(lambda day: [day.year, day.month, day.day]),
@@ -132,7 +132,7 @@ def split(value: Any) -> list[Any] | None:
 
 def has_own_factory(value: Any) -> bool:
     """Whether it is a `defaultdict` that cannot be put together again."""
-    return type(value) is defaultdict and value.default_factory not in (None, *_FACTORIES.values())
+    return type(value) is defaultdict and value.default_factory not in (None, *FACTORIES.values())
 
 
 def attributes(value: Any) -> dict[str, Any]:

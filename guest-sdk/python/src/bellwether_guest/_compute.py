@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import warnings
 import zlib
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -12,9 +11,10 @@ from typing import Any
 from . import _host
 from ._arguments import FOREVER, describe
 from ._bindings import drop
-from ._errors import ComputeFailedError, CorruptError, DecodeError, EncodeError, Error, InvalidError, UnavailableError
+from ._errors import ComputeFailedError, CorruptError, DecodeError, Error, InvalidError, UnavailableError
+from ._fill import fill
 from ._host import call, wait_for
-from ._values import decode, encode_computed
+from ._values import decode
 
 # How much of an error's text is stored, in bytes. The host would refuse a text that is too long for a call.
 MAX_TEXT = 1024
@@ -147,22 +147,8 @@ class Lookup:
             raise InvalidError(
                 f"the computation got {len(keys)} keys and returned {len(values)} values: return one value for each key, in their order"
             )
-        encoded = {key: self._accept(key, value) for key, value in zip(keys, values)}
-        fills = [(self._vacancies[key], data) for key, data in encoded.items() if key in self._vacancies]
-        options = _host.cache.FillOptions(expire=self.expire(values[0]), tags=[], extension=None)
-        if fills:
-            # The host counts and logs what it cannot store. The caller gets its values all the same.
-            with suppress(Error):
-                call(_host.cache.Vacancy.fill, fills, options)
-
-    def _accept(self, key: str, value: Any) -> bytes:
-        """Takes a computed value as a later hit will return it. Returns the bytes to store: none for a value that nobody could read."""
-        try:
-            data, self._values[key] = encode_computed(value, self.wanted)
-        except (EncodeError, DecodeError) as why:
-            warnings.warn(f'a computed value of the cache "{self.name}" is not stored: {why}', RuntimeWarning)
-            data, self._values[key] = b"", value
-        return data
+        claimed = [(self._vacancies.get(key), value) for key, value in zip(keys, values)]
+        self._values.update(zip(keys, fill(self.handle, self.name, claimed, self.wanted, self.expire(values[0]))))
 
     def _report_failure(self, key: str, why: str) -> None:
         """Takes the old value if the platform serves it in place of the error."""

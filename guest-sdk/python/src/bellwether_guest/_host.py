@@ -69,6 +69,13 @@ def unwrap(result: Any) -> Any:
     return result.value
 
 
+def error_of(result: Any) -> Error | None:
+    """The error of a `result` within a list. Without bindings, it stands there itself."""
+    if isinstance(result, Err):
+        return _error(result.value)
+    return result if isinstance(result, Error) else None
+
+
 def wait_for(time: int) -> Any:
     if time == 0:
         return types.Wait_None_()

@@ -5,6 +5,7 @@ They have the names that componentize-py gives them.
 
 from __future__ import annotations
 
+import enum
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -98,6 +99,12 @@ class FillOptions(NamedTuple):
 class EntryOptions(NamedTuple):
     content: bytes | None
     extension: None
+
+
+class ValueForm(enum.Enum):
+    ANY = 0
+    JSON = 1
+    BYTES = 2
 
 
 class TimeToLive_Absent: ...

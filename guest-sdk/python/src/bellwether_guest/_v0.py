@@ -39,8 +39,12 @@ def _call(function: Callable[..., Any], *arguments: object) -> Any:
         return function(*arguments)
     except Err as failure:
         error = failure.value
+    raise _error(error)
+
+
+def _error(error: Any) -> Error:
     kind = type(error).__name__
-    raise NotHeldError() if kind == "Error_NotHeld" else _KINDS[kind](error.value)
+    return NotHeldError() if kind == "Error_NotHeld" else _KINDS[kind](error.value)
 
 
 def _same_case(case: Any, module: Any) -> Any:
@@ -76,6 +80,9 @@ class Cache(_Resource):
             return cls(_call(_cache.Cache.open, name, given))
         return cls(_call(_cache.Cache.open_version, name, options.version, given))
 
+    def value_form(self) -> wit.ValueForm:
+        return wit.ValueForm.ANY
+
     def get(self, keys: list[str], options: wit.GetOptions) -> list[wit.Ok]:
         found = _call(self._handle.get_many, keys, options.content)
         return [wit.Ok(wit.Reading_Miss() if value is None else wit.Reading_Hit(value)) for value in found]
@@ -97,8 +104,9 @@ class Cache(_Resource):
 
 class Vacancy(_Resource):
     @staticmethod
-    def fill(values: list[tuple[Vacancy, bytes]], options: wit.FillOptions) -> None:
-        _call(_cache.Vacancy.fill_many, [(vacancy._handle, value) for vacancy, value in values], options.expire)
+    def fill(values: list[tuple[Vacancy, bytes]], options: wit.FillOptions) -> list[object]:
+        results = _call(_cache.Vacancy.fill_many, [(vacancy._handle, value) for vacancy, value in values], options.expire)
+        return [_error(result.value) if isinstance(result, Err) else result for result in results]
 
     def fail(self, why: str, pause: int | None) -> wit.Failure:
         if pause is not None:

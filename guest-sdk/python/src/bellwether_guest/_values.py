@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -15,10 +16,11 @@ import cbor2
 
 from ._classes import MAX_DEPTH, OBJECT_TAG, SCALARS, UnnamedClass, build, can_build, hidden_attributes, is_plain, is_same, name_of, split
 from ._errors import DecodeError, EncodeError, InvalidError
-from ._types import convert, label, named_classes
+from ._foreign import TYPESCRIPT, load_typescript
+from ._types import Source, convert, label, named_classes
 
-# The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Other readers have to fail on it, or
-# they would return the tags. Those of Rust and TypeScript refuse the simple value, and cbor2 the reference to a shared value that does not exist.
+# The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Readers that do not know it have
+# to fail, or they would return the tags. Those of Rust and TypeScript refuse the simple value, and cbor2 the reference to no shared value.
 _EXACT = bytes.fromhex("d81b 85 66") + b"python" + bytes.fromhex("01 e0 d81d00")
 
 
@@ -52,10 +54,12 @@ DELETE: Final = Marker.DELETE
 """The function of `Cache.update` returns it to delete the entry."""
 
 
-def encode(value: object, *, canonical: bool = False) -> bytes:
-    """The plain form. A dictionary keeps its order unless `canonical`, which is for contents."""
+def encode(value: object, *, canonical: bool = False, met: Counter[type] | None = None) -> bytes:
+    """The plain form. A dictionary keeps its order unless `canonical`, which is for contents. `met` counts the dataclasses and enums."""
 
     def encode_other(encoder: cbor2.CBOREncoder, other: Any) -> None:
+        if met is not None:
+            met[type(other)] += 1
         if dataclasses.is_dataclass(type(other)):
             fields = {field.name: getattr(other, field.name) for field in dataclasses.fields(other)}
             encoder.encode(fields | hidden_attributes(other) if canonical else fields)
@@ -97,7 +101,7 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
             return plain, read
     except (EncodeError, DecodeError):
         pass
-    expected = _checked(lambda: convert(value, wanted, is_exact=True), wanted)
+    expected = _checked(lambda: convert(value, wanted, Source.EXACT), wanted)
     if plain is not None and read is not MISSING and is_same(read, expected):
         return plain, read
     exact = _encode_exact(expected)
@@ -112,16 +116,35 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
     return exact, read
 
 
+def encode_simplified(value: object, wanted: Any) -> tuple[bytes, Any] | None:
+    """`encode_computed` without the exact form. Nothing if a dataclass or an enum would become something else, which no caller expects."""
+    given, restored = Counter[type](), Counter[type]()
+    try:
+        plain = encode(value, met=given)
+        read = decode(plain, wanted)
+        if given:
+            encode(read, met=restored)
+    except (EncodeError, DecodeError):
+        return None
+    return (plain, read) if given <= restored else None
+
+
+def is_exact(data: bytes) -> bool:
+    return data.startswith(_EXACT)
+
+
 def decode(data: bytes, wanted: Any = Any) -> Any:
-    if data.startswith(_EXACT):
-        return _checked(lambda: convert(_load_exact(data[len(_EXACT) :], named_classes(wanted)), wanted, is_exact=True), wanted)
-    return _checked(lambda: convert(cbor2.loads(data), wanted), wanted)
+    if is_exact(data):
+        return _checked(lambda: convert(_load_exact(data[len(_EXACT) :], named_classes(wanted)), wanted, Source.EXACT), wanted)
+    return _checked(lambda: convert(load_typescript(data) if data.startswith(TYPESCRIPT) else cbor2.loads(data), wanted), wanted)
 
 
 def decode_plain(data: bytes) -> Any:
     """For a serializer. It would store an exact value without its classes, so it has to refuse one."""
-    if data.startswith(_EXACT):
+    if is_exact(data):
         raise DecodeError("the value has classes of Python, which this serializer cannot keep: name its type in the guest")
+    if data.startswith(TYPESCRIPT):
+        raise DecodeError("the value has a type of TypeScript such as Date, Set or Map, which this serializer cannot keep: convert it to plain data")
     return _checked(lambda: cbor2.loads(data), Any)
 
 
@@ -132,7 +155,8 @@ def _checked(read: Callable[[], Any], wanted: Any) -> Any:
         raise
     # Any exception, because `__post_init__` can refuse a value in its own way.
     except Exception as why:
-        raise DecodeError(f"the entry's value is not a {label(wanted)}: {why}") from why
+        problem = "cannot be read" if wanted is Any else f"is not a {label(wanted)}"
+        raise DecodeError(f"the entry's value {problem}: {why}") from why
 
 
 def _encode_exact(value: object) -> bytes:

@@ -80,8 +80,10 @@ def _package_files(site: Path, imports: set[str]) -> list[Path]:
     return [site / file for name in needed for file in files[name] if not file.startswith("..") and not file.endswith(useless)]
 
 
-def _write_entry() -> None:
-    project, site = project_files(Path()), Path(sysconfig.get_path("purelib"))
+def _write_entry(data: list[str] | None) -> None:
+    project, site = project_files(Path(), data), Path(sysconfig.get_path("purelib"))
+    (_BUILD / "packed.txt").write_bytes(b"".join(bytes(file) + b"\n" for file in project))
+    print(f"{_BUILD / 'packed.txt'} lists each file of the project that the component has", file=sys.stderr)
     if sum(file.stat().st_size for file in project) > _MAX_PROJECT_BYTES:
         largest = max(project, key=lambda file: file.stat().st_size)
         sys.exit(f"the project's files have over {_MAX_PROJECT_BYTES >> 20} MiB, and {largest} is the largest: name some in .componentignore")
@@ -113,11 +115,12 @@ def _main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bellwether_guest.build", description="Builds app.py and wit/ into a component.")
     parser.add_argument("--world", required=True, help="the component's world in wit/")
     parser.add_argument("--output", required=True, type=Path, help="the file to write; it stays as it is if the build fails")
+    parser.add_argument("--data", nargs="*", action="extend", help="what to pack beside modules, as patterns of .gitignore; by default all files")
     options = parser.parse_args()
     # For editors and type checkers. The component gets its own copy.
     shutil.rmtree(_BUILD / "bindings", ignore_errors=True)
     _run_tool(options.world, "bindings", str(_BUILD / "bindings"))
-    _write_entry()
+    _write_entry(options.data)
     unfinished = _BUILD / f"{os.getpid()}.wasm"
     _run_tool(options.world, "componentize", "bellwether_entry", "-p", ".", "-p", str(_BUILD / "entry"), "--output", str(unfinished))
     shutil.move(unfinished, options.output)

@@ -21,6 +21,8 @@ __all__ = ["fallible", "program", "serializer"]
 P = ParamSpec("P")
 T = TypeVar("T")
 
+_REMEDY = "convert the value to a type that this serializer keeps, or choose the serializer `cbor`"
+
 
 def fallible(function: Callable[P, T]) -> Callable[P, T]:
     """A decorator for an export that returns `result<_, string>`: the text of an exception becomes the error. It would be a trap otherwise."""
@@ -54,14 +56,27 @@ def program(main: Callable[[], object]) -> type[Any]:
 
 
 def serializer(dumps: Callable[[Any], bytes], loads: Callable[[bytes], object]) -> type[Any]:
-    """`Serializer = serializer(dumps, loads)` exports a serializer of two functions on Python's values. An exception refuses the value."""
+    """`Serializer = serializer(dumps, loads)` exports a serializer of two functions on Python's values. An exception refuses the value.
+
+    A value is also refused if `loads` does not give it back, because a hit would then differ from the miss.
+    """
 
     class Serializer:
         @fallible
         def serialize(self, value: bytes) -> bytes:
-            stored: object = dumps(decode_plain(value))
+            given = decode_plain(value)
+            try:
+                stored: object = dumps(given)
+            except (TypeError, OverflowError) as why:
+                # That is how libraries refuse a type. They name it, but know no remedy.
+                why.args = (f"{why}: {_REMEDY}",)
+                raise
             if not isinstance(stored, (bytes, bytearray)):
                 raise TypeError(f"`dumps` returned a {type(stored).__name__}: return bytes")
+            read = loads(bytes(stored))
+            # Decoded again, because `dumps` may have changed its argument.
+            if encode(read) != value and (change := _change(decode_plain(value), read)):
+                raise ValueError(f"{change}: {_REMEDY}")
             return bytes(stored)
 
         @fallible
@@ -69,6 +84,20 @@ def serializer(dumps: Callable[[Any], bytes], loads: Callable[[bytes], object]) 
             return encode(loads(stored))
 
     return Serializer
+
+
+def _change(given: Any, read: Any, what: str = "value") -> str | None:
+    """Names the innermost part that differs in CBOR. The order of maps and sets does not count."""
+    if encode(given, canonical=True) == encode(read, canonical=True):
+        return None
+    parts = []
+    if isinstance(given, dict) and isinstance(read, dict):
+        lost = zip((key for key in given if key not in read), (key for key in read if key not in given))
+        parts = [(*keys, "key") for keys in lost] + [(given[key], read[key], what) for key in given if key in read]
+    elif isinstance(given, list) and isinstance(read, (list, tuple)):
+        parts = [(*items, what) for items in zip(given, read)]
+    how = "changed" if type(given) is type(read) else f"as {type(read).__name__}"
+    return next(filter(None, (_change(*part) for part in parts)), f"a {what} of type {type(given).__name__} would come back {how}")
 
 
 def _succeeds(main: Callable[[], object]) -> bool:

@@ -1,7 +1,8 @@
 """Controls the locks and caches in memory, which a guest uses outside a component.
 
 They behave as for a guest that runs alone, with one thread. Time stands still, except in `advance` and while a call waits for a lock. A
-wait that could never end raises `RuntimeError`. Nothing is limited or denied, and there are no stages and no settings of a platform.
+wait that could never end raises `RuntimeError`. Names, sizes and times have a host's default limits. There are no grants, quotas or
+stages of a platform.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from . import _keys, _records, _settings, http
+from . import _fill, _keys, _records, _settings, http
 from ._arguments import Duration, millis, text
 from ._memory import store
 from ._rate_limiter import Rate, rate_numbers
@@ -20,6 +21,7 @@ __all__ = ["advance", "answer_requests", "break_lock", "outage", "reset", "set_r
 def reset() -> None:
     """Removes all entries, locks, rate limits, settings and answers. Call it before each test. Objects such as a global `Cache` stay usable."""
     store.reset()
+    _fill.warned.clear()
     _keys.forget_functions()
     _settings.in_memory.clear()
     answer_requests(None)

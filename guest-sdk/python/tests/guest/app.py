@@ -7,7 +7,9 @@ import time
 import warnings
 from contextlib import contextmanager
 
+import refusals
 import shop
+import vectors
 from cases import CASES, broken, cache, fails, never, stale
 from update_cases import UPDATE_CASES, limiter
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
@@ -121,6 +123,15 @@ def closure_with_an_object_is_cached_only_if_all_instances_have_it_alone(_):
 
 def environment_has_settings(_):
     assert (setting("CURRENCY"), setting("OTHER", None)) == ("NOK", None)
+
+
+def listed_refusals(_):
+    refusals.check(json.load(sys.stdin.buffer))
+
+
+def listed_values(_):
+    for row in json.load(sys.stdin.buffer):
+        vectors.check(row)
 
 
 def uncaught_error(_):

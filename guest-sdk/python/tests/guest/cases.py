@@ -8,6 +8,7 @@ from __future__ import annotations
 import enum
 import math
 import warnings
+from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
@@ -18,6 +19,7 @@ from bellwether_guest import (
     Cache,
     ComputeFailedError,
     DecodeError,
+    DeniedError,
     EncodeError,
     Error,
     Herd,
@@ -247,8 +249,65 @@ def json_refuses_what_it_cannot_hold(_):
     texts = Cache("texts", serializer="json")
     for value in (b"a", {1: 2}, math.nan, timedelta(1)):
         fails(StageError, texts.set, "a", value)
-    assert [texts.get_or_compute("a", lambda: (1, 2)) for _ in range(2)] == [(1, 2)] * 2
     assert texts.get_or_compute("a", lambda: (1, 2), type=tuple) == texts.get_or_compute("a", never, type=tuple) == (1, 2)
+
+
+@case
+def json_stores_rows_without_their_classes(_):
+    texts, rows = Cache("texts", serializer="json"), [("tea", 3)]
+
+    @texts.cached()
+    def typed() -> tuple[list[tuple[str, int]], Counter[str]]:
+        return rows, Counter("a")
+
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        assert repr([typed(), typed()]) == repr([(rows, Counter("a"))] * 2) and typed.delete() and not caught
+        assert texts.get_or_compute("a", lambda: rows) == texts.get_or_compute("a", never) == [["tea", 3]]
+        for compute in (lambda _: [Counter("a"), 1, (2,)], never):
+            assert repr(texts.get_or_compute_many(["b", "c", "d"], compute)) == "[{'a': 1}, 1, [2]]"
+        untyped = texts.cached()(lambda: rows)
+        assert untyped() == untyped() == [["tea", 3]] and untyped.delete()
+    assert ["`type=`" in str(warning.message) for warning in caught] == [True]
+
+
+@case
+def refused_value_is_returned_with_a_warning(_):
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        assert cache.get_or_compute("a", lambda: (1,), expire=math.inf) == (1,)
+    assert "is not stored" in str(caught[0].message) and not cache.exists("a")
+
+
+@case
+def too_large_key_or_content_is_computed_each_time(_):
+    for key, content in (("a" * 20_000, 1), ("a", bytes(1 << 20))):
+        assert [cache.get_or_compute(key, compute, content=content) for compute in (lambda: 1, lambda: 2)] == [1, 2]
+
+
+@case
+def depths_and_times_have_limits(_):
+    texts, deep = Cache("texts", serializer="json"), 1
+    for _ in range(127):
+        deep = [deep]
+    texts.set("a", deep)
+    fails(StageError, texts.set, "a", [deep])
+    cache.set("a", [deep])
+    fails(InvalidError, cache.set, "a", [[deep]])
+    fails(InvalidError, cache.get, "a", content=[[deep]])
+    for options in ({"expire": math.inf}, {"expire": 1, "herd": Herd(0)}, {"expire": 1, "herd": Herd(1, math.inf)}):
+        fails(InvalidError, Cache("times", **options).get, "a")
+    fails(InvalidError, stale.set, "a", 1, expire=timedelta(36_600))
+    fails(InvalidError, lock, "door", lease=0.01, retry=0.001)
+    fails(DeniedError, lock, "door", lease=timedelta(30, 1))
+    with lock("door", lease=timedelta(30)) as guard:
+        fails(DeniedError, guard.extend, 600)
+
+
+@case
+def set_in_a_pattern_can_be_empty_or_reversed(_):
+    cache.set_many({"b": 1, "z": 1})
+    assert [cache.delete_pattern(pattern) for pattern in ("[]", "[c-a]", "[^]")] == [0, 1, 1]
 
 
 @case

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import NamedTuple
 
-from .._errors import InvalidError, UnavailableError
+from .._errors import UnavailableError
 from .._records import Rate
 
 
@@ -108,13 +108,3 @@ def unavailable(text: str) -> UnavailableError:
     error = UnavailableError(text)
     error.may_have_happened = False
     return error
-
-
-def check_not_empty(text: str, what: str) -> None:
-    if not text:
-        raise InvalidError(f"the {what} is empty: give at least one character")
-
-
-def check_time(time: int | None, what: str) -> None:
-    if time == 0:
-        raise InvalidError(f"the {what} is less than 1 ms: give a longer one")

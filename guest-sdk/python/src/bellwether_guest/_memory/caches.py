@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import json
 import math
 import re
 import zlib
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 from .. import _records as wit
-from .._errors import Error, InvalidError, LimitError, StageError
+from .._errors import Error, InvalidError, LimitError
 from .._values import decode_plain, encode
-from . import Address, Claim, Entry, Resource, check_not_empty, check_time, rates, store, unavailable
+from . import Address, Claim, Entry, Resource, rates, store, unavailable
+from .checks import MAX_VALUE, check_bytes, check_cbor, check_count, check_json, check_key, check_name, check_size, check_tags, check_time
 
-MAX_TAGS = 16
-MAX_TAG_BYTES = 128
+MAX_BATCH = 10_000
 
 # In place of a host's deadline for an update, because time stands still.
 MAX_CONFLICTS = 100
@@ -31,37 +29,57 @@ class Cache(Resource):
 
     @classmethod
     def open(cls, name: str, options: wit.CacheOptions) -> Cache:
-        check_not_empty(name, "name")
-        check_time(wit.time_of(options.expire), "expiry")
-        return cls(name, options)
+        check_name(name, "cache name")
+        if options.version:
+            check_name(options.version, "version")
+        for stage in (options.identity, options.serializer, options.compressor):
+            if isinstance(stage, wit.Stage_Named):
+                check_name(stage.value, "stage name")
+        cache = cls(name, options)
+        for time in cache.herd or ():
+            check_time(time, "time of the herd protection")
+        cache.check_expiry(cache.expire)
+        return cache
+
+    def value_form(self) -> wit.ValueForm:
+        if isinstance(self.options.serializer, wit.Stage_None_):
+            return wit.ValueForm.BYTES
+        return wit.ValueForm.JSON if self.options.serializer == wit.Stage_Named("json") else wit.ValueForm.ANY
 
     def get(self, keys: list[str], options: wit.GetOptions) -> list[wit.Ok]:
-        return [wit.Ok(self._read(self._reach(key, options.content))) for key in keys]
+        return [wit.Ok(self._read(address)) for address in self._reach(keys, options.content)]
 
     def lookup(self, keys: list[str], options: wit.LookupOptions) -> list[object]:
-        _check_tags(options.tags)
-        addresses = [self._address(key, options.content) for key in keys]
+        check_tags(options.tags)
+        check_count(len(keys), MAX_BATCH, "entries in one call")
+        addresses = [self._address_within_limits(key, options.content) for key in keys]
         is_endless = isinstance(options.wait, wit.Wait_Forever)
-        if is_endless and not store.is_available:
-            return [wit.Outcome_Vacant(Vacancy(self, address, Claim(list(options.tags)))) for address in addresses]
-        store.reach()
-        outcomes = [self._look(address, options.tags, options.unreadable) for address in addresses]
+        if not is_endless:
+            store.reach()
+        # The store does not know this claim, so the value is computed and not stored.
+        unstored = wit.Outcome_Vacant(Vacancy(self, Address(self.name, "", "", None), Claim([])))
+        outcomes = [self._look(address, options.tags, options.unreadable) if address and store.is_available else unstored for address in addresses]
         if is_endless and all(isinstance(outcome, wit.Outcome_Busy) for outcome in outcomes):
             raise RuntimeError(f"the test would wait for ever: it is computing {keys[0]!r} itself")
         return outcomes
 
     def set(self, entries: list[tuple[str, bytes]], options: wit.SetOptions) -> None:
-        _check_tags(options.tags)
-        for key, value in entries:
-            self.write(self._reach(key, options.content), value, options.expire, options.tags)
+        check_tags(options.tags)
+        self.check_expiry(options.expire)
+        check_size(sum(len(value) for _, value in entries), 64 << 20, "batch")
+        for _, value in entries:
+            self.check_value(value)
+        for address, (_, value) in zip(self._reach([key for key, _ in entries], options.content), entries):
+            self.write(address, value, options.expire, options.tags)
 
     def ttl(self, keys: list[str], options: wit.EntryOptions) -> list[object]:
-        return [_time_to_live(store.entries.get(self._reach(key, options.content))) for key in keys]
+        return [_time_to_live(store.entries.get(address)) for address in self._reach(keys, options.content)]
 
     def delete(self, keys: list[str], options: wit.EntryOptions) -> int:
-        return sum(_remove(self._reach(key, options.content)) for key in keys)
+        return sum(map(_remove, self._reach(keys, options.content)))
 
     def delete_pattern(self, pattern: str) -> int:
+        check_size(len(pattern.encode()), 1024, "pattern")
         matcher = _compile(pattern)
         store.reach()
         addresses = {*store.entries, *store.claims, *store.failures}
@@ -73,7 +91,7 @@ class Cache(Resource):
         return count
 
     def invalidate_tag(self, tag: str) -> bool:
-        _check_tags([tag])
+        check_tags([tag])
         store.reach()
         tagged = [address for address, entry in store.entries.items() if address.cache == self.name and tag in entry.tags]
         for address in tagged:
@@ -85,20 +103,25 @@ class Cache(Resource):
         return bool(tagged)
 
     def revise(self, key: str, options: wit.EntryOptions) -> tuple[bytes | None, Revision]:
-        revision = Revision(self, self._reach(key, options.content))
+        revision = Revision(self, self._reach([key], options.content)[0])
         return revision.read(), revision
 
     def take(self, key: str, cost: int, options: wit.TakeOptions) -> wit.Decision:
         return rates.take(self.name, key, cost, options.rate)
 
-    def write(self, address: Address, value: bytes, expire: int | None, tags: Sequence[str]) -> None:
-        check_not_empty(value.hex(), "value")
+    def check_expiry(self, expire: int | None) -> None:
         check_time(expire, "expiry")
-        # The major type 2 of CBOR is a byte string.
-        if isinstance(self.options.serializer, wit.Stage_None_) and value[0] >> 5 != 2:
-            raise InvalidError("a cache without a serializer stores only bytes: give bytes, or choose a serializer")
-        if self.options.serializer == wit.Stage_Named("json") and not _is_json(value):
-            raise StageError("JSON cannot hold this value: leave out bytes, classes and keys that are no texts, or choose another serializer")
+        if expire is not None and self.herd is not None:
+            check_time(expire + self.herd.herd_timeout, "expiry with the herd timeout")
+
+    def check_value(self, value: bytes) -> None:
+        check_cbor(value, MAX_VALUE, "value")
+        if self.value_form() is wit.ValueForm.BYTES:
+            check_bytes(value)
+        elif self.value_form() is wit.ValueForm.JSON:
+            check_json(value)
+
+    def write(self, address: Address, value: bytes, expire: int | None, tags: Sequence[str]) -> None:
         stale_at = store.now + (expire or self.expire or math.inf)
         _remove(address)
         store.entries[address] = Entry(value, stale_at, stale_at + (self.herd.herd_timeout if self.herd else 0), list(tags))
@@ -123,16 +146,26 @@ class Cache(Resource):
         store.claims[address] = Claim(list(tags))
         return wit.Outcome_Vacant(Vacancy(self, address, store.claims[address]))
 
-    def _address(self, key: str, content: bytes | None) -> Address:
-        check_not_empty(key, "key")
-        if content is not None and isinstance(self.options.identity, wit.Stage_None_):
-            raise InvalidError("a cache without an identity has no content: leave it out, or choose an identity")
-        return Address(self.name, self.options.version or "", key, content)
+    def _addresses(self, keys: list[str], content: bytes | None) -> list[Address]:
+        check_count(len(keys), MAX_BATCH, "entries in one call")
+        for key in keys:
+            check_key(key)
+        if keys and content is not None:
+            check_cbor(content, 1 << 20, "content")
+            if isinstance(self.options.identity, wit.Stage_None_):
+                raise InvalidError("a cache without an identity has no content: leave it out, or choose an identity")
+        return [Address(self.name, self.options.version or "", key, content) for key in keys]
 
-    def _reach(self, key: str, content: bytes | None) -> Address:
-        address = self._address(key, content)
-        store.reach()
-        return address
+    def _address_within_limits(self, key: str, content: bytes | None) -> Address | None:
+        try:
+            return self._addresses([key], content)[0]
+        except LimitError:
+            return None
+
+    def _reach(self, keys: list[str], content: bytes | None) -> list[Address]:
+        if addresses := self._addresses(keys, content):
+            store.reach()
+        return addresses
 
 
 @dataclass
@@ -142,14 +175,12 @@ class Vacancy(Resource):
     claim: Claim
 
     @staticmethod
-    def fill(values: list[tuple[Vacancy, bytes]], options: wit.FillOptions) -> None:
-        for vacancy, value in values:
-            if vacancy._give_back() and store.is_available:
-                with suppress(Error):
-                    vacancy.cache.write(vacancy.address, value, options.expire, vacancy.claim.tags)
+    def fill(values: list[tuple[Vacancy, bytes]], options: wit.FillOptions) -> list[Error | None]:
+        return [vacancy._fill(value, options.expire) for vacancy, value in values]
 
     def fail(self, why: str, pause: int | None) -> wit.Failure:
         """As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error."""
+        check_time(pause, "pause after a failure")
         if self._give_back() and store.is_available and pause is not None:
             old = store.entries.get(self.address)
             store.failures[self.address] = (
@@ -161,6 +192,16 @@ class Vacancy(Resource):
 
     def __exit__(self, *exception: object) -> None:
         self._give_back()
+
+    def _fill(self, value: bytes, expire: int | None) -> Error | None:
+        try:
+            self.cache.check_expiry(expire)
+            self.cache.check_value(value)
+        except Error as error:
+            return error
+        if self._give_back() and store.is_available:
+            self.cache.write(self.address, value, expire, self.claim.tags)
+        return None
 
     def _give_back(self) -> bool:
         """Returns whether the claim was still valid."""
@@ -182,8 +223,8 @@ class Revision(Resource):
         return None if self.entry is None else self.entry.value
 
     def commit(self, change: object, options: wit.CommitOptions) -> object:
-        check_time(options.expire, "expiry")
-        _check_tags(options.tags)
+        self.cache.check_expiry(options.expire)
+        check_tags(options.tags)
         if isinstance(change, wit.Change_Keep):
             return wit.CommitOutcome_Done()
         store.reach()
@@ -220,6 +261,7 @@ class Revision(Resource):
         return count
 
     def _write(self, value: bytes, options: wit.CommitOptions, *, keeps_expiry: bool) -> None:
+        self.cache.check_value(value)
         old = self.entry
         self.cache.write(self.address, value, options.expire, options.tags or (old.tags if old else []))
         if old is not None and old.is_invalidated:
@@ -239,14 +281,6 @@ def _counter(data: bytes, is_ascii: bool) -> int | None:
     return value if type(value) is int else None
 
 
-def _is_json(data: bytes) -> bool:
-    try:
-        value = decode_plain(data)
-        return bool(json.loads(json.dumps(value, allow_nan=False)) == value)
-    except (Error, TypeError, ValueError):
-        return False
-
-
 def _is_due(address: Address, entry: Entry) -> bool:
     """Whether the next reader has to recompute the value."""
     return max(entry.stale_at, entry.claimed_until) <= store.now and address not in store.claims and address not in store.failures
@@ -264,25 +298,18 @@ def _remove(address: Address) -> bool:
     return store.entries.pop(address, None) is not None
 
 
-def _check_tags(tags: Sequence[str]) -> None:
-    for tag in tags:
-        check_not_empty(tag, "tag")
-    if len(set(tags)) > MAX_TAGS or any(len(tag.encode()) > MAX_TAG_BYTES for tag in tags):
-        raise LimitError(f"an entry has up to {MAX_TAGS} tags of up to {MAX_TAG_BYTES} bytes: give fewer or shorter ones")
-
-
 def _compile(pattern: str) -> re.Pattern[str]:
     """`fnmatch` has neither `\\` nor `[^a]`."""
 
     def translate_member(member: re.Match[str]) -> str:
-        return "-" if member[0] == "-" else re.escape(member[0][-1])
+        return "-".join(map(re.escape, sorted(end[-1] for end in member.groups() if end)))
 
     def translate(part: re.Match[str]) -> str:
         if part["members"] is not None:
-            members = re.sub(r"(?s)\\?.", translate_member, part["members"])
-            return f"[{part['negation']}{members}]"
+            members = re.sub(r"(?s)(\\?.)(?:-(\\?.))?", translate_member, part["members"])
+            return f"[{part['negation']}{members}]" if members else "." if part["negation"] else "(?!)"
         if part[0] in ("[", "\\"):
             raise InvalidError(f"the pattern {pattern!r} has an unfinished set or escape: finish it")
         return {"*": ".*", "?": "."}.get(part[0], re.escape(part[0][-1]))
 
-    return re.compile(re.sub(r"(?s)\[(?P<negation>\^?)(?P<members>(?:\\.|[^\]\\])+)\]|\\?.", translate, pattern), re.DOTALL)
+    return re.compile(re.sub(r"(?s)\[(?P<negation>\^?)(?P<members>(?:\\.|[^\]\\])*)\]|\\?.", translate, pattern), re.DOTALL)

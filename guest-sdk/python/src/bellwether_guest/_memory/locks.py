@@ -7,7 +7,11 @@ from typing import Any
 
 from .. import _records as wit
 from .._errors import InvalidError, NotHeldError
-from . import Hold, Resource, check_not_empty, check_time, store
+from . import Hold, Resource, store
+from .checks import check_count, check_lease, check_lock_name, check_name, check_size, check_time
+
+# A host counts a shorter pause between two attempts as this one.
+MIN_RETRY = 10
 
 
 class Guard(Resource):
@@ -22,6 +26,8 @@ class Guard(Resource):
 
     def extend(self, by: int) -> None:
         check_time(by, "extension")
+        if (remaining := self.remaining()) is not None:
+            check_lease(remaining + by)
         self._held().ends_at += by
 
     def renew(self) -> None:
@@ -73,11 +79,16 @@ class Lock(Resource):
     def open(cls, target: object, options: wit.LockOptions) -> Lock:
         lock = cls(target, options)
         for name in lock._names or [""]:
-            check_not_empty(name, "name")
+            check_lock_name(name)
+        check_count(len(lock._names), 100, "names of one lock")
+        if options.lock_class is not None:
+            check_name(options.lock_class.name, "class")
+            check_size(len((options.lock_class.note or "").encode()), 1024, "note")
         check_time(lock._lease, "lease")
+        check_lease(lock._lease)
         check_time(options.retry, "retry")
-        if lock._lease is not None and options.retry >= lock._lease:
-            raise InvalidError("the retry is not less than the lease: give a shorter retry")
+        if lock._lease is not None and max(options.retry, MIN_RETRY) >= lock._lease:
+            raise InvalidError("the retry is not less than the lease: give a shorter retry or a longer lease")
         if options.quorum and (lock._lease is None or not isinstance(target, wit.Target_One)):
             raise InvalidError("only a plain lock with a lease can have a quorum: choose the kind simple")
         return lock

@@ -7,19 +7,19 @@ from fractions import Fraction
 
 from .. import _records as wit
 from .._errors import InvalidError
-from . import Bucket, check_not_empty, store
-
-MAX_REFILL = 100 * 366 * 86_400_000
+from . import Bucket, store
+from .checks import MAX_TIME, check_key, check_time
 
 
 def take(cache: str, key: str, cost: int, given: wit.Rate | None) -> wit.Decision:
-    check_not_empty(key, "key")
+    check_key(key)
     rate = given or store.rates.get(cache)
     if rate is None:
         raise InvalidError(f'the platform has no rate for "{cache}": give the limiter a rate, or call `testing.set_rate`')
+    check_time(rate.period, "period")
     # A fraction, so that no rounding adds up.
     interval = Fraction(rate.period, rate.count)
-    if rate.capacity * interval > MAX_REFILL:
+    if rate.capacity * interval > MAX_TIME:
         raise InvalidError("the capacity takes over 100 years to refill: give a smaller capacity or a higher rate")
     if cost > rate.capacity:
         raise InvalidError(f"the cost {cost} is above the capacity {rate.capacity}: give a smaller cost or a larger capacity")

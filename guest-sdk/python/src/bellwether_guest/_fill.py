@@ -1,0 +1,98 @@
+"""Stores computed values, each in the best form that the cache's serializer takes."""
+
+from __future__ import annotations
+
+import warnings
+from dataclasses import dataclass
+from typing import Any
+
+from . import _host
+from ._errors import DecodeError, EncodeError, Error, InvalidError, StageError
+from ._host import call, error_of
+from ._values import encode_computed, encode_simplified, is_exact
+
+# The caches that have warned, each with what has happened. Once is enough, because the program may well expect it.
+warned: set[tuple[str, str]] = set()
+
+
+@dataclass
+class _Computed:
+    vacancy: Any
+    wanted: Any
+    # What the caller gets, unless it is `simplified`.
+    value: Any
+    # No bytes for a value that nobody could read. The host counts that as not stored.
+    data: bytes = b""
+    # What a hit returns, if the value has to do with a plain form that changes it.
+    simplified: tuple[Any] | None = None
+    error: Error | None = None
+
+    def encode(self, handle: Any) -> None:
+        try:
+            self.data, self.value = encode_computed(self.value, self.wanted)
+        except InvalidError:
+            # A named tuple that a function defines has no name to be found by.
+            if not self.simplify():
+                raise
+        except EncodeError:
+            if _may_take_any(handle) or not self.simplify():
+                raise
+        # The host would count a refusal as a value that is not stored, and give the exact form to those who wait.
+        if is_exact(self.data) and not _may_take_any(handle):
+            self.simplify()
+
+    def simplify(self) -> bool:
+        if plain := encode_simplified(self.value, self.wanted):
+            self.data, self.simplified = plain[0], plain[1:]
+        return plain is not None
+
+    @property
+    def is_refused(self) -> bool:
+        return isinstance(self.error, (InvalidError, StageError)) and not self.error.transient
+
+
+def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, expire: int | None) -> list[Any]:
+    """Each value comes after its vacancy, or after `None`. Returns the values as later hits will, also those that cannot be stored."""
+    batch = [_Computed(vacancy, wanted, value) for vacancy, value in values]
+    for computed in batch:
+        try:
+            computed.encode(handle)
+        except (EncodeError, DecodeError) as why:
+            warnings.warn(f'a computed value of the cache "{cache}" is not stored: {why}', RuntimeWarning)
+    _send([computed for computed in batch if computed.vacancy is not None], expire)
+    # The host does not know what a serializer of the platform's own can store, and 0.2.1 tells nothing of any.
+    _send([computed for computed in batch if computed.is_refused and is_exact(computed.data) and computed.simplify()], expire)
+    return [_result(cache, computed) for computed in batch]
+
+
+def _may_take_any(handle: Any) -> bool:
+    return handle.value_form() is _host.cache.ValueForm.ANY
+
+
+def _send(batch: list[_Computed], expire: int | None) -> None:
+    if not batch:
+        return
+    options = _host.cache.FillOptions(expire=expire, tags=[], extension=None)
+    try:
+        results = call(_host.cache.Vacancy.fill, [(computed.vacancy, computed.data) for computed in batch], options)
+    except Error as error:
+        results = [error] * len(batch)
+    for computed, result in zip(batch, results):
+        computed.error = error_of(result)
+
+
+def _result(cache: str, computed: _Computed) -> Any:
+    remedy = "name its type in the annotation of the function's result, or give `type=`"
+    if computed.data and computed.error is not None and not computed.error.transient:
+        hint = f". If it has classes, {remedy}" if computed.is_refused and is_exact(computed.data) else ""
+        _warn_once(cache, "is not stored", f"{computed.error}{hint}")
+    elif computed.simplified is not None:
+        _warn_once(cache, "comes back changed", f"it is stored without its classes, so that a tuple becomes a list. To keep them, {remedy}")
+        return computed.simplified[0]
+    return computed.value
+
+
+def _warn_once(cache: str, what: str, why: str) -> None:
+    if (cache, what) not in warned:
+        warned.add((cache, what))
+        warnings.warn(f'a computed value of the cache "{cache}" {what}: {why}', RuntimeWarning)
