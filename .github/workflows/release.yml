@@ -37,6 +37,19 @@ jobs:
         if: github.ref_type == 'tag'
         run: test "$(target/dist/bellwether --version)" = "bellwether ${GITHUB_REF_NAME#v}"
       - run: .ci/archive target/dist/bellwether ${{ matrix.target }} target/archives
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - name: Pack the same program for pip and npm, and try it without Rust
+        run: |
+          cargo xtask package --program target/dist/bellwether
+          cp target/package/program/{*.whl,bellwether-cli-linux-*.tgz} target/archives
+      - name: Add the launcher for npm, which is the same for all platforms
+        if: strategy.job-index == 0
+        run: cp target/package/program/bellwether-cli-[0-9]*.tgz target/archives
       - uses: actions/upload-artifact@v4
         with:
           name: release-${{ matrix.target }}
@@ -65,8 +78,8 @@ jobs:
         with:
           pattern: release-*
           merge-multiple: true
-      - run: sha256sum -- *.tar.gz > SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "$GITHUB_REF_NAME" --notes "" -- *.tar.gz SHA256SUMS
+      - run: sha256sum -- *.tar.gz *.whl *.tgz > SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "$GITHUB_REF_NAME" --notes "" -- *.tar.gz *.whl *.tgz SHA256SUMS
         env:
           GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}

@@ -86,7 +86,7 @@ fn workflows(steps: &Steps) -> Result<()> {
         let shell = steps.shell();
         let (workflows, scripts) = (shell.read_dir(".github/workflows")?, shell.read_dir(".ci")?);
         cmd!(shell, "{actionlint} -shellcheck {shellcheck} {workflows...}").run()?;
-        Ok(cmd!(shell, "{shellcheck} {scripts...}").run()?)
+        Ok(cmd!(shell, "{shellcheck} {scripts...} packaging/npm/bellwether.bin packaging/wheel/linker.sh").run()?)
     })
 }
 

@@ -20,6 +20,7 @@ mod linked_workspace;
 mod lint;
 mod package;
 mod plan;
+mod python_tools;
 mod quick;
 mod redis;
 mod release_check;
@@ -68,7 +69,7 @@ enum Chore {
     /// Checks formatting and lints. Adds rustfmt and clippy by rustup if they are missing.
     Lint,
     ReleaseCheck(release_check::Options),
-    /// Checks that programs which were written for a release still compile.
+    /// Checks that programs which were written for a release still compile, and that its applications run with the present SDKs.
     Compatibility,
     Systems(systems::Options),
     Quick(quick::Options),
@@ -78,8 +79,7 @@ enum Chore {
     Search(chaos::SearchOptions),
     Soak(soak::Options),
     Fuzz(fuzz::Options),
-    /// Packs the crates and the SDKs as for their registries, and builds and runs guests with what was packed.
-    Package,
+    Package(package::Options),
     /// Checks the alert rules, the systemd unit, the Dockerfile and the workflows. Compiles nothing.
     Deploy,
     /// Builds the example guests and stages as WebAssembly components.
@@ -109,7 +109,7 @@ fn main() -> anyhow::Result<()> {
         Chore::Soak(options) => soak::run(&steps, &options),
         Chore::Fuzz(options) => fuzz::run(&steps, &options),
         Chore::Redis(options) => redis::run(&steps, &options),
-        Chore::Package => steps.finish(package::run(&steps), false),
+        Chore::Package(options) => steps.finish(package::run(&steps, &options), false),
         Chore::Deploy => steps.finish(deploy::check_files(&steps), false),
         Chore::Templates(options) => steps.finish(languages::run(&steps, &options), false),
         Chore::Stages => stages::run(&steps),

@@ -10,6 +10,8 @@ use clap::ValueEnum;
 pub(crate) enum Check {
     /// The programs of each release still compile.
     Compatibility,
+    /// Released applications run with the present SDKs.
+    ReleasedApplications,
     /// Two minutes of faults, with a fixed seed.
     Chaos,
     /// A part of the search for late requests.
@@ -52,7 +54,7 @@ pub(crate) enum Check {
     Rustdoc,
     /// Each published package alone, and the library with each set of features.
     PackagesAlone,
-    /// Guests from the packed crates and SDKs.
+    /// Guests from the packed crates, SDKs and program.
     PackedPackages,
     /// The lints of the bench with its peers.
     BenchPeers,
@@ -61,8 +63,15 @@ pub(crate) enum Check {
 }
 
 /// The checks that every change gets.
-const QUICK: [Check; 6] =
-    [Check::Compatibility, Check::Chaos, Check::Search, Check::RedisAlone, Check::Python, Check::Typescript];
+const QUICK: [Check; 7] = [
+    Check::Compatibility,
+    Check::ReleasedApplications,
+    Check::Chaos,
+    Check::Search,
+    Check::RedisAlone,
+    Check::Python,
+    Check::Typescript,
+];
 
 /// Changed paths by their starts, and the further checks that they need. All rows that match count.
 ///
@@ -86,6 +95,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["host/src/oci/", "host/src/runtime/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
         (&["deploy/"], &[DeployFiles, Dashboard]),
         (&[".github/"], &[DeployFiles]),
+        (&["packaging/"], &[DeployFiles, PackedPackages]),
         (&["deny.toml"], &[Dependencies]),
         (&["guest-sdk/src/", "cli/templates/rust/", "cli/templates/crates/"], &[RustComponents, ThreeLanguages]),
         (&["guest-sdk/python/", "cli/templates/python/"], &[PythonComponents, ThreeLanguages, PackedPackages]),

@@ -113,10 +113,11 @@ fn work_of(check: Check) -> Work {
         | Check::RustComponents
         | Check::CComponents
         | Check::ThreeLanguages => Work::Language,
+        Check::ReleasedApplications => Work::Alone(compatibility::applications),
         Check::Search => Work::Alone(|steps| chaos::check_search(steps, "the short search", &["--short", "--pairs", "2"])),
         Check::FullSearch => Work::Alone(|steps| chaos::check_search(steps, "the full search", &[])),
         Check::Soak => Work::Alone(soak::check),
-        Check::PackedPackages => Work::Alone(package::run),
+        Check::PackedPackages => Work::Alone(package::check),
     }
 }
 

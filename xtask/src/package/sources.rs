@@ -1,4 +1,4 @@
-//! The packages as a registry would have them: packed, unpacked elsewhere, built there, and used.
+//! The crates and the SDKs as a registry would have them: packed, unpacked elsewhere, built there, and used.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,11 @@ use anyhow::{Context, Result, ensure};
 use toml::{Table, Value};
 use xshell::cmd;
 
+use super::{LICENCES, VERSION, ensure_licences};
 use crate::linked_workspace::{self, MEMBERS, write};
 use crate::steps::{Steps, all};
 use crate::templates::{self, Language, PYTHON, RUST, TYPESCRIPT};
 use crate::toolchain::{self, WASM};
-
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The crates that are published, with their directories in the workspace. A crate comes before those within its directory.
 pub(crate) const PUBLISHED: [(&str, &str); 5] = [
@@ -23,17 +22,14 @@ pub(crate) const PUBLISHED: [(&str, &str); 5] = [
     ("bellwether-cli", "cli"),
 ];
 
-/// What each of them has to contain besides its code.
-const LICENCES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
-
-/// What the packages that users depend on have to contain too.
+/// What the packages that users depend on have to contain besides code and licences.
 const MANUAL: [&str; 2] = ["README.md", "wit/worlds.wit"];
 
 /// The guest of the README of `bellwether-guest`.
 const GUEST: &str = "readme-guest";
 
-/// Packs everything into `target/package`, and tries new guests with the packed files alone.
-pub(crate) fn run(steps: &Steps) -> Result<()> {
+/// Packs them into `target/package`, and tries new guests with the packed files alone.
+pub(super) fn pack_and_try(steps: &Steps) -> Result<()> {
     crates(steps)?;
     all([rust_project(steps), python_project(steps), typescript_project(steps)])
 }
@@ -145,13 +141,6 @@ fn typescript_project(steps: &Steps) -> Result<()> {
         templates::sh(steps, &format!("npm install --prefer-offline --no-audit --no-fund\nnpm test\n{}", TYPESCRIPT.build))
     });
     built.map(drop)
-}
-
-fn ensure_licences(package: &str, listing: &str) -> Result<()> {
-    for file in LICENCES {
-        ensure!(listing.contains(file), "{package} has no {file}");
-    }
-    Ok(())
 }
 
 /// Makes `place` a link to `target`, whatever was there.

@@ -1,7 +1,4 @@
 //! Programs that were written for a release still compile.
-//!
-//! Two checks complete each other. The programs of each release use much of the API, with its types. cargo-semver-checks sees every
-//! public item, but does not compare types.
 
 use std::fs;
 use std::path::Path;
@@ -10,12 +7,10 @@ use anyhow::{Context as _, Result};
 use toml::{Table, Value};
 use xshell::cmd;
 
+use super::RELEASES;
 use crate::linked_workspace::{self, MEMBERS, extract, section, write};
-use crate::steps::{Steps, all};
+use crate::steps::Steps;
 use crate::toolchain::{self, WASM};
-
-/// The commits of the releases, the newest first.
-const RELEASES: [&str; 4] = ["4282f13", "6000e5e", "85c1061", "d172a53"];
 
 /// What is left out of a release. Without their manifests, no program can find the release's own library and SDK. Without the Python SDK,
 /// the program's build script embeds no SDKs.
@@ -35,43 +30,10 @@ const PROGRAMS: [&str; 9] = [
 ];
 
 /// Where a release has the projects that `bellwether new` writes.
-const TEMPLATES: &str = "cli/templates/rust";
-
-/// Runs the chore.
-pub(crate) fn run(steps: &Steps) -> Result<()> {
-    all([programs(steps), public_items(steps)])
-}
-
-/// Type-checks the programs of all releases.
-pub(crate) fn programs(steps: &Steps) -> Result<()> {
-    let title = "the programs of the releases";
-    if has_history(steps, title) { steps.step(title, || check_programs(steps)) } else { Ok(()) }
-}
-
-/// Whether the checkout has the releases. If not, the step with this title is skipped.
-fn has_history(steps: &Steps, title: &str) -> bool {
-    let Some(missing) = RELEASES.iter().find(|commit| !steps.works("git", &["cat-file", "-e", commit])) else { return true };
-    steps.skip(title, &format!("this checkout lacks the commit {missing}: run `git fetch --unshallow`"));
-    false
-}
-
-/// Compares every public item with the newest release.
-pub(crate) fn public_items(steps: &Steps) -> Result<()> {
-    let title = "cargo-semver-checks";
-    if !has_history(steps, title) {
-        return Ok(());
-    }
-    if !steps.works("cargo", &["semver-checks", "--version"]) {
-        steps.skip(title, "it is missing: run `cargo install cargo-semver-checks --locked`");
-        return Ok(());
-    }
-    let [newest, ..] = RELEASES;
-    let check = cmd!(steps.shell(), "cargo semver-checks --baseline-rev {newest} --release-type minor --all-features");
-    steps.step(title, || Ok(check.args(["--package", "bellwether", "--package", "bellwether-guest"]).run()?))
-}
+pub(super) const TEMPLATES: &str = "cli/templates/rust";
 
 /// Checks the unchanged sources of the releases against the current library and SDK. Their paths lead to the WIT of their own release.
-fn check_programs(steps: &Steps) -> Result<()> {
+pub(super) fn check(steps: &Steps) -> Result<()> {
     let shell = steps.shell();
     let workspace = steps.target().join("released");
     let (mut members, mut guests) = (Vec::new(), Vec::new());
@@ -118,12 +80,12 @@ fn depends_on(table: &Table, package: &str) -> bool {
     table.contains_key(package) || table.values().filter_map(Value::as_table).any(|inner| depends_on(inner, package))
 }
 
-fn package_name(release: &str, package: &str) -> String {
+pub(super) fn package_name(release: &str, package: &str) -> String {
     format!("released-{release}-{}", package.replace(['/', '_'], "-"))
 }
 
 /// Writes the manifest that `bellwether new` would, as a member of a workspace.
-fn write_template_manifest(root: &Path, template: &str) -> Result<()> {
+pub(super) fn write_template_manifest(root: &Path, template: &str) -> Result<()> {
     let [own, common] = [root.join(template), root.join(TEMPLATES).join("common")].map(|folder| folder.join("Cargo.toml.in"));
     let text = fs::read_to_string(if own.exists() { own } else { common })?;
     let crates = root.join(template.replace("/rust/", "/crates/")).with_extension("toml");
