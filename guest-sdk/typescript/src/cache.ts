@@ -38,6 +38,8 @@ export interface CacheOptions<T = unknown> {
    * of a class as its properties, from which it can make an instance again.
    */
   parse?: (value: unknown) => T;
+  /** Stores every value in the plain form, and accepts what that changes: an instance of a class becomes its properties, on a miss too. */
+  plain?: boolean;
 }
 
 export interface EntryOptions {
@@ -82,7 +84,7 @@ export class Cache<T = unknown> {
       checkText(given.version ?? "", "version");
       return host.Cache.open(checkText(name, "name of a cache"), given);
     };
-    this.#values = new Values(name, options.parse, () => this.#call((cache) => cache.valueForm()) === "any");
+    this.#values = new Values(name, options, () => this.#call((cache) => cache.valueForm()) === "any");
   }
 
   /** The same cache in another version. `invalidateTag`, `deletePattern` and `clear` reach all versions. */

@@ -4,23 +4,38 @@ import * as cborg from "cborg";
 import { Tagged, Token, Tokenizer, Type } from "cborg";
 
 import { DecodeError, EncodeError } from "./errors";
+import { hasPrivateFields, privateReaders } from "./private-fields";
+import { OBJECT_TAG, PYTHON_EXACT, plainOfPython } from "./python-form";
+import { DATE_TAG, SET_TAG, isShared, sharedBignum, sharedDate, sharedSet, textOfDate, timeOfText } from "./shared-tags";
 import { isWellFormed, textOf } from "./text";
+import { UUID_TAG, Uuid } from "./uuid";
 
 export { Tagged };
 
 /** A number that is stored as a float even if it is whole. Other languages distinguish 1.0 from 1. */
 export class Float extends Number {}
 
+/** A simple value of CBOR other than a boolean, `null` and `undefined`. Only serializers meet one: the SDKs mark their exact forms with it. */
+export class Simple {
+  readonly value: number;
+
+  constructor(value: number) {
+    const isValid = value === (value & 255) && (value < 20 || value >= 32);
+    if (!isValid) throw new RangeError(`${value} is no simple value of CBOR: give 0 to 19, or 32 to 255`);
+    this.value = value;
+  }
+}
+
+/** cborg has no simple values. It writes a negative integer in the same way, with the major type that it is given. */
+const SIMPLE = Object.assign(new Type(Type.negint.major, "simple", true), { majorEncoded: 0xe0 });
+
 /** The host's limit for arrays, maps and tags within each other. */
 const MAX_DEPTH = 128;
 
-const TAG = { date: 0, bignum: 2, negativeBignum: 3, arrayBuffer: 64, set: 258, map: 259 };
-
-/** An object with the name of its class. */
-const OBJECT_TAG = 27;
+const TAG = { date: DATE_TAG, bignum: 2, negativeBignum: 3, arrayBuffer: 64, set: SET_TAG, map: 259 };
 
 /**
- * The start of version 1 of the exact form: `[simple(0), 29(0), "typescript", 1, …`, and the value follows. Other readers fail on it, where
+ * The start of version 1 of the exact form: `[simple(0), 29(0), "typescript", 1, …`, and the value follows. Older readers fail on it, where
  * they would otherwise return its tags: those in TypeScript and Rust on the simple value, and Python on the reference to no shared value.
  */
 const EXACT = Uint8Array.of(0x85, 0xe0, 0xd8, 0x1d, 0x00, 0x6a, ...Array.from("typescript", (letter) => letter.charCodeAt(0)), 0x01);
@@ -41,9 +56,6 @@ const TYPED_ARRAYS = new Map<number, { new (buffer: ArrayBuffer): unknown; name:
   [86, Float64Array],
 ]);
 
-/** The text of a `Date`. */
-const DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}\+00:00$/;
-
 /**
  * What is encoded:
  * - `plain` is a value in the form that all languages share.
@@ -59,10 +71,21 @@ export interface Encoded {
   cbor: Uint8Array;
   /** The first place at which decoding gives something else, with the remedy. */
   change: string | undefined;
+  /** The first instance whose data is in private fields, with the remedy. */
+  hiddenData: string | undefined;
+  /** Whether the numbers of a typed array have become bytes. */
+  losesNumbers: boolean;
+  /** The first date, set or large integer that the program has made. Released readers would take its plain form for a `Tagged`. */
+  ownTag: string | undefined;
+  /** Whether it has one that was read from the plain form, so that its readers know such tags. */
+  hasSharedTag: boolean;
 }
 
-export function encodeValue(value: unknown, form: "plain" | "exact"): Encoded {
-  const encoded = encode(value, form);
+/** The texts of stored dates by their times, for the copies that a `parse` makes. `undefined` if a time has several. */
+export type DateTexts = Map<number, string | undefined>;
+
+export function encodeValue(value: unknown, form: "plain" | "exact", dates?: DateTexts): Encoded {
+  const encoded = encode(value, form, dates);
   if (form === "plain") return encoded;
   const cbor = new Uint8Array(EXACT.length + encoded.cbor.length);
   cbor.set(EXACT);
@@ -78,20 +101,27 @@ export function encodeItem(item: unknown): Uint8Array {
   return encode(item, "item").cbor;
 }
 
-function encode(value: unknown, purpose: Purpose): Encoded {
+function encode(value: unknown, purpose: Purpose, dates?: DateTexts): Encoded {
   if (value === undefined) throw new EncodeError("undefined stands for a missing entry, and cannot be stored: use null");
   try {
-    const encoder = new Encoder(purpose);
-    return { cbor: bytesOf(encoder.item(value, purpose === "exact" ? 1 : 0)), change: encoder.change };
+    const encoder = new Encoder(purpose, dates);
+    return { cbor: bytesOf(encoder.item(value, purpose === "exact" ? 1 : 0)), ...encoder.notes };
   } catch (cause) {
     throw cause instanceof EncodeError ? cause : new EncodeError(`a value could not be encoded: ${textOf(cause)}`, { cause });
   }
 }
 
-/** The value of an entry, in either form. It refuses an exact one that a serializer has made plain, where it should have failed. */
-export function decode(cbor: Uint8Array): unknown {
-  const isExact = EXACT.every((byte, at) => cbor[at] === byte);
-  const value = decodeWith(ownBytes(isExact ? cbor.subarray(EXACT.length) : cbor), DECODING, isExact);
+/** Whether it is the exact form of this SDK. */
+export function hasExactForm(cbor: Uint8Array): boolean {
+  return EXACT.every((byte, at) => cbor[at] === byte);
+}
+
+/** The value of an entry, in any form. It refuses an exact one that a serializer has made plain, where it should have failed. */
+export function decode(cbor: Uint8Array, dates?: DateTexts): unknown {
+  const [isExact, isOfPython] = [hasExactForm(cbor), PYTHON_EXACT.every((byte, at) => cbor[at] === byte)];
+  const read = (start: number): unknown => cborg.decode(ownBytes(cbor).subarray(start), DECODING);
+  const item = () => (isOfPython ? plainOfPython(read(PYTHON_EXACT.length)) : read(isExact ? EXACT.length : 0));
+  const value = decodeWith(item, isExact, (tag, content) => valueOfTag(tag, content, isExact, dates));
   if (!isExact && Array.isArray(value) && value.length === 5 && value[2] === "typescript" && value[3] === 1 && value[0] === null) {
     throw new DecodeError("the serializer of the cache has dropped the types of a value: store plain data");
   }
@@ -101,7 +131,8 @@ export function decode(cbor: Uint8Array): unknown {
 /** An item for a stage. Every tag is a `Tagged` and every whole float a `Float`, so that encoding it again changes nothing. */
 export function decodeItem(cbor: Uint8Array): unknown {
   const bytes = ownBytes(cbor);
-  return decodeWith(bytes, { ...DECODING, tokenizer: new FloatTokenizer(bytes, DECODING) }, false);
+  const item = (): unknown => cborg.decode(bytes, { ...DECODING, tokenizer: new ItemTokenizer(bytes, DECODING) });
+  return decodeWith(item, hasExactForm(bytes), () => undefined);
 }
 
 /** The same bytes, not copied. Those of the bindings belong to another realm, so they are no `instanceof Uint8Array`. */
@@ -111,12 +142,16 @@ export function ownBytes(bytes: ArrayBufferView): Uint8Array {
 
 /** Turns a value into the tokens of cborg, whose own conversion gives many types the same form. */
 class Encoder {
-  change: string | undefined;
+  readonly notes: Omit<Encoded, "cbor"> = { change: undefined, hiddenData: undefined, losesNumbers: false, ownTag: undefined, hasSharedTag: false };
   readonly #purpose: Purpose;
+  readonly #dates: DateTexts | undefined;
+  /** The prototype whose source was searched last. Rows tend to have one class. */
+  #searched: unknown;
   /** The objects around the present item, and its key in each. */
   readonly #path: { parent: object; key?: unknown }[] = [];
 
-  constructor(purpose: Purpose) {
+  constructor(purpose: Purpose, dates: DateTexts | undefined) {
+    this.#dates = dates;
     this.#purpose = purpose;
   }
 
@@ -145,7 +180,8 @@ class Encoder {
   #bigint(value: bigint, depth: number): Tokens {
     const [isNegative, size] = value < 0n ? [true, -1n - value] : [false, value];
     const isLarge = size >= 2n ** 64n;
-    if (isLarge) this.#needTags("a bigint of over 64 bits");
+    if (isLarge && isShared(value)) this.notes.hasSharedTag = true;
+    else if (isLarge) this.#needTags("a bigint of over 64 bits");
     const hasTag = isLarge || (Number.isSafeInteger(Number(value)) && this.#isKept("a bigint", "a number"));
     if (!hasTag) return new Token(isNegative ? Type.negint : Type.uint, value);
     const hex = size.toString(16);
@@ -158,7 +194,8 @@ class Encoder {
     if (prototype === Object.prototype) return this.#properties(value, depth);
     if (prototype === Array.prototype && Array.isArray(value)) return this.#array(value, depth);
     if (value instanceof Float) return new Token(Type.float, value.valueOf());
-    if (value instanceof Tagged) return this.#givenTag(value, depth);
+    if (value instanceof Tagged) return isShared(value) ? this.#sharedTag(value, depth) : this.#givenTag(value, depth);
+    if (value instanceof Simple && this.#purpose === "item") return new Token(SIMPLE, -1 - value.value);
     // Objects of the bindings belong to another realm, so types are known by their names.
     const type = Object.prototype.toString.call(value).slice(8, -1);
     if (type === "Object" && isPlain(prototype)) return this.#properties(value, depth);
@@ -178,6 +215,12 @@ class Encoder {
 
   #instance(value: object, className: string, what: string, depth: number): Tokens {
     if (this.#purpose !== "content") {
+      if (this.#searched !== Object.getPrototypeOf(value) && privateReaders(value).length > 0) {
+        const loss: [string, string] = [`${what}, whose private fields would be lost`, "give all its data as a plain object"];
+        this.notes.hiddenData ??= this.#describe(...loss);
+        this.#lose(...loss);
+      }
+      this.#searched = Object.getPrototypeOf(value);
       this.#lose(`${what}, which is read as a plain object`, RESTORE);
       return this.#properties(value, depth);
     }
@@ -194,6 +237,7 @@ class Encoder {
       if (tag === undefined) return undefined;
       // The same bytes are other numbers in another type, and so other content.
       const hasTag = this.#purpose === "content" || this.#isKept(`of the type ${type}`, "a Uint8Array");
+      if (!hasTag && type !== "Uint8ClampedArray") this.notes.losesNumbers = true;
       return hasTag ? this.#tagged(tag, ownBytes(value), depth) : new Token(Type.bytes, ownBytes(value));
     }
     if (!["ArrayBuffer", "Date", "Map", "Set"].includes(type)) return undefined;
@@ -250,13 +294,21 @@ class Encoder {
 
   #date(date: Date, depth: number): Tokens {
     this.#needTags("a Date");
-    const text = Number.isNaN(date.getTime()) ? "" : date.toISOString().replace("Z", "+00:00");
-    if (!DATE.test(text)) this.#refuse("a Date that is invalid, or not of the years 0 to 9999", "give null or a number");
-    return this.#tagged(TAG.date, text, depth);
+    return this.#tagged(TAG.date, this.#dates?.get(date.getTime()) ?? textOfDate(date) ?? this.#refuseDate(), depth);
+  }
+
+  #refuseDate(): never {
+    this.#refuse("a Date that is invalid, or not of the years 0 to 9999", "give null or a number");
+  }
+
+  #sharedTag(shared: Tagged, depth: number): Tokens {
+    this.notes.hasSharedTag = true;
+    this.#checkKeys(shared, 2);
+    return this.#tagged(shared.tag, shared.value ?? this.#refuseDate(), depth);
   }
 
   #givenTag({ tag, value }: { tag: number; value: unknown }, depth: number): Tokens {
-    const isOfType = tag === TAG.date ? dateOf(value) !== undefined : Object.values(TAG).includes(tag) || TYPED_ARRAYS.has(tag);
+    const isOfType = tag === TAG.date ? textOfDate(new Date(timeOfText(value))) === value : Object.values(TAG).includes(tag) || TYPED_ARRAYS.has(tag);
     if (isOfType && this.#purpose === "exact") this.#refuse(`a Tagged with the tag ${tag}, which is read as another type`, "give that type");
     return this.#tagged(tag, value, depth);
   }
@@ -306,18 +358,19 @@ class Encoder {
 
   /** Whether a type is told apart from another one with the same data. */
   #isKept(what: string, readAs: string): boolean {
-    if (this.#purpose === "plain") this.change ??= this.#describe(`${what}, which is read as ${readAs}`, RESTORE);
+    if (this.#purpose === "plain") this.notes.change ??= this.#describe(`${what}, which is read as ${readAs}`, RESTORE);
     return this.#purpose === "exact";
   }
 
   #needTags(what: string): void {
-    if (this.#purpose === "plain") this.#refuse(`${what}, which the serializer of the cache cannot store`, "convert it to plain data");
+    if (this.#purpose !== "plain") return;
+    this.notes.ownTag ??= this.#describe(`${what}, which the serializer of the cache cannot store`, "convert it to plain data");
   }
 
   /** Notes what no form keeps. Two contents could differ in just that. */
   #lose(what: string, remedy: string): void {
     if (this.#purpose === "content") this.#refuse(what, remedy);
-    this.change ??= this.#describe(what, remedy);
+    this.notes.change ??= this.#describe(what, remedy);
   }
 
   #refuse(what: string, remedy: string): never {
@@ -335,12 +388,6 @@ function isPlain(prototype: object | null): boolean {
   if (prototype === null) return true;
   if (Object.getPrototypeOf(prototype) !== null || Object.keys(prototype).length > 0) return false;
   return Reflect.ownKeys(prototype).length === 0 || (prototype as { constructor?: { name?: string } }).constructor?.name === "Object";
-}
-
-/** Only the source of a class shows that. */
-function hasPrivateFields(object: object): boolean {
-  const prototype = Object.getPrototypeOf(object) as object | null;
-  return prototype !== null && (/\.#[\w$]/.test(String(prototype.constructor)) || hasPrivateFields(prototype));
 }
 
 const GIVEN_TOKENS: cborg.EncodeOptions = { typeEncoders: { Array: (tokens: Tokens[]) => tokens } };
@@ -361,15 +408,21 @@ const DECODING: cborg.DecodeOptions = {
   tags: new Proxy({}, { get: (_, tag) => (content: () => unknown) => new Tagged(Number(tag), content()) }),
 };
 
-class FloatTokenizer extends Tokenizer {
+class ItemTokenizer extends Tokenizer {
   override next(): Token {
+    const first = this.data[this._pos] ?? 0;
+    if ((first >= 0xe0 && first < 0xf4) || first === 0xf8) {
+      const [value = NaN, size] = first === 0xf8 ? [this.data[this._pos + 1], 2] : [first - 0xe0, 1];
+      this._pos += size;
+      return new Token(SIMPLE, new Simple(value), size);
+    }
     const token = super.next();
     const isWhole = token.type === Type.float && Number.isSafeInteger(token.value);
     return isWhole ? new Token(Type.float, new Float(token.value), token.encodedLength) : token;
   }
 }
 
-function decodeWith(bytes: Uint8Array, options: cborg.DecodeOptions, readsTags: boolean): unknown {
+function decodeWith(read: () => unknown, isExact: boolean, convertTag: (tag: number, content: unknown) => unknown): unknown {
   const entriesOf = (map: Map<unknown, unknown>) => Array.from(map, ([key, value]) => [restore(key), restore(value)] as const);
   // cborg makes either only objects or only maps. Here, a map whose keys are all texts becomes an object.
   const restore = (item: unknown): unknown => {
@@ -380,32 +433,39 @@ function decodeWith(bytes: Uint8Array, options: cborg.DecodeOptions, readsTags: 
       return entries.every(([key]) => typeof key === "string") ? Object.fromEntries(entries) : new Map(entries);
     }
     if (!(item instanceof Tagged)) return item;
-    if (readsTags && item.tag === TAG.map && item.value instanceof Map) return new Map(entriesOf(item.value));
-    const value = restore(item.value);
-    return (readsTags ? valueOfTag(item.tag, value) : undefined) ?? new Tagged(item.tag, value);
+    const content: unknown = item.value;
+    // An object would change the order of keys that look like numbers.
+    const value = isExact && item.tag === TAG.map && content instanceof Map ? new Map(entriesOf(content)) : restore(content);
+    return convertTag(item.tag, value) ?? new Tagged(item.tag, value);
   };
   try {
-    return restore(cborg.decode(bytes, options));
+    return restore(read());
   } catch (cause) {
     throw new DecodeError(`a value could not be decoded: ${textOf(cause)}`, { cause });
   }
 }
 
 /** `undefined` if JavaScript has no type for it. */
-function valueOfTag(tag: number, item: unknown): unknown {
-  if (tag === TAG.date) return dateOf(item);
-  if (tag === TAG.set) return Array.isArray(item) ? new Set(item) : undefined;
+function valueOfTag(tag: number, item: unknown, isExact: boolean, dates: DateTexts | undefined): unknown {
+  if (tag === TAG.date && typeof item === "string") return dateOf(item, isExact, dates);
+  if (tag === TAG.set && Array.isArray(item)) return isExact ? new Set(item) : sharedSet(item);
+  if (tag === TAG.map && isExact && item instanceof Map) return item;
   if (!(item instanceof Uint8Array)) return undefined;
+  if (tag === UUID_TAG && item.length === 16) return new Uuid(item);
   if (tag === TAG.bignum || tag === TAG.negativeBignum) {
     const size = BigInt(`0x0${Array.from(item, (digit) => digit.toString(16).padStart(2, "0")).join("")}`);
-    return tag === TAG.bignum ? size : -1n - size;
+    const value = tag === TAG.bignum ? size : -1n - size;
+    return isExact ? value : sharedBignum(value);
   }
+  if (!isExact) return undefined;
   if (tag === TAG.arrayBuffer) return item.slice().buffer;
   const type = TYPED_ARRAYS.get(tag);
   return type !== undefined && item.length % type.BYTES_PER_ELEMENT === 0 ? new type(item.slice().buffer) : undefined;
 }
 
-function dateOf(text: unknown): Date | undefined {
-  const date = typeof text === "string" && DATE.test(text) ? new Date(text) : undefined;
-  return date?.toJSON()?.replace("Z", "+00:00") === text ? date : undefined;
+function dateOf(text: string, isExact: boolean, dates: DateTexts | undefined): Date | undefined {
+  const time = timeOfText(text);
+  if (Number.isNaN(time)) return undefined;
+  dates?.set(time, dates.has(time) && dates.get(time) !== text ? undefined : text);
+  return isExact && textOfDate(new Date(time)) === text ? new Date(time) : sharedDate(text, time);
 }

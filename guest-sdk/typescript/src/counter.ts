@@ -17,7 +17,7 @@ export function increment(target: Target, by: number | bigint, form: () => Value
     const count = typeof by === "number" && stored !== undefined ? countOf(stored, form) : undefined;
     if (count !== undefined) checkSafe(count + BigInt(by), false);
     if (by >= 0) return { change: { tag: "increment", val: BigInt(by) } };
-    // A negative `s64` traps in the bindings (ComponentizeJS#343). A commit of the sum has the same effect.
+    // A negative `s64` traps in the bindings of a build without `cacheEngine` (ComponentizeJS#343). A commit of the sum has the same effect.
     const { sum, cbor } = call(() => add(stored, BigInt(by), form()));
     return { sum, change: { tag: "set", val: cbor }, options: stored && { tags: target.options.tags } };
   });

@@ -14,3 +14,4 @@ export type { Decision, Rate } from "./rate-limiter";
 export { setting } from "./settings";
 export { DELETE, KEEP } from "./update";
 export type { Change } from "./update";
+export { Uuid } from "./uuid";

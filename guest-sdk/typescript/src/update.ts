@@ -3,6 +3,7 @@
 // Nothing here awaits. A revision has the process's turn on its key, and another promise that waited for that turn would block the instance.
 
 import { call, invalid } from "./calls";
+import type { DateTexts } from "./cbor";
 import { BellwetherError, EncodeError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
@@ -34,9 +35,10 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
   if (typeof compute !== "function") throw invalid("`update` got no function: give one that returns the new value");
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
   const { result, encoded } = commit(target, (stored) => {
-    const result = compute(stored && values.read(stored));
+    const dates: DateTexts = new Map();
+    const result = compute(stored && values.read(stored, dates));
     checkResult(result, stored);
-    const encoded = result === KEEP || result === DELETE ? undefined : values.writeGiven(result);
+    const encoded = result === KEEP || result === DELETE ? undefined : values.writeGiven(result, stored, dates);
     if (guard !== undefined) checkHeld(guard);
     return { result, encoded, change: encoded ? { tag: "set", val: encoded.cbor } : { tag: result === KEEP ? "keep" : "delete" } };
   });

@@ -2,8 +2,10 @@
 //
 // The plain form is the one that all languages and released versions share. The exact form is for values that the plain one would change.
 
-import { type Encoded, Float, decode, encodeValue } from "./cbor";
+import { type DateTexts, type Encoded, Float, Tagged, decode, encodeValue, hasExactForm } from "./cbor";
 import { DecodeError, EncodeError } from "./errors";
+import { privateReaders } from "./private-fields";
+import { isShared } from "./shared-tags";
 import { isWellFormed, textOf } from "./text";
 
 /** A value as it is stored. It has a `change` only if `parse` does not undo that. */
@@ -20,18 +22,20 @@ const warned = new Set<string>();
 export class Values<T> {
   readonly #cache: string;
   readonly #parse: ((value: unknown) => T) | undefined;
+  readonly #isAlwaysPlain: boolean;
   readonly #takesAny: () => boolean;
 
   /** `takesAny` is false if the serializer is known to refuse the exact form. */
-  constructor(cache: string, parse: ((value: unknown) => T) | undefined, takesAny: () => boolean) {
+  constructor(cache: string, { parse, plain = false }: { parse?: (value: unknown) => T; plain?: boolean }, takesAny: () => boolean) {
     this.#cache = cache;
     this.#parse = parse;
+    this.#isAlwaysPlain = plain;
     this.#takesAny = takesAny;
   }
 
   /** Throws if the value has another type. */
-  read(cbor: Uint8Array): T {
-    const [value, parse] = [decode(cbor), this.#parse];
+  read(cbor: Uint8Array, dates?: DateTexts): T {
+    const [value, parse] = [decode(cbor, dates), this.#parse];
     try {
       return parse === undefined ? (value as T) : parse(value);
     } catch (cause) {
@@ -39,30 +43,48 @@ export class Values<T> {
     }
   }
 
-  /** For `set`, which does not know the language of the readers: the plain form if there is one. */
-  writeGiven(value: unknown): Encoded {
-    try {
-      const { cbor, change } = encodeValue(value, "plain");
-      return { cbor, change: this.#parse === undefined ? change : undefined };
-    } catch (error) {
-      if (!this.#takesAny()) throw error;
-      return this.#writeExact(value);
+  /**
+   * For `set`, which does not know the language of the readers: the form of released versions, unless that loses data. An update also gives
+   * the value that it replaces, and the dates in it.
+   */
+  writeGiven(value: unknown, replaced?: Uint8Array, dates?: DateTexts): Encoded {
+    const plain = encodeValue(value, "plain", dates);
+    if (this.#needsExact(plain, replaced)) return this.#unchanged(value, encodeValue(value, "exact", dates));
+    if (this.#isAlwaysPlain) return { ...plain, change: undefined };
+    if ((plain.hiddenData !== undefined || plain.losesNumbers) && !this.#comesBack(value, plain)) {
+      if (plain.hiddenData !== undefined) this.#refuse(plain.hiddenData);
+      const exact = this.#takesAny() ? encodeValue(value, "exact", dates) : plain;
+      // A `parse` may expect the bytes.
+      return this.#parse === undefined || this.#comesBack(value, exact) ? exact : plain;
     }
+    return this.#parse === undefined ? plain : { ...plain, change: undefined };
   }
 
   /** The form that gives the value back as it is. If the serializer has no such form, it is the plain one. */
   writeComputed(value: unknown): Written<T> {
+    const encoded = encodeValue(value, "plain");
+    let plain: Written<T> | undefined, exact: Encoded;
     try {
-      const plain = this.writePlain(value);
-      if (plain.change === undefined || !this.#takesAny()) return plain;
+      plain = this.#needsExact(encoded) ? undefined : this.#readBack(value, encoded);
+      if (plain !== undefined && (plain.change === undefined || !this.#takesAny())) return plain;
     } catch (error) {
-      if (!this.#takesAny()) throw error;
+      if (this.#isAlwaysPlain || !this.#takesAny()) throw error;
     }
-    return this.#writeExact(value);
+    try {
+      exact = encodeValue(value, "exact");
+    } catch (error) {
+      // A `Tagged` of a date or a set has no exact form, and released versions have stored it.
+      if (plain === undefined) throw error;
+      return plain;
+    }
+    return this.#unchanged(value, exact);
   }
 
+  /** For a serializer that has refused the exact form. It gets no further tags, because it might change them without a word. */
   writePlain(value: unknown): Written<T> {
-    return this.#write(value, "plain");
+    const plain = encodeValue(value, "plain");
+    if (plain.ownTag !== undefined) throw new EncodeError(plain.ownTag);
+    return this.#readBack(value, plain);
   }
 
   /** Tells the author of a stored value that comes back changed. Once is enough, because the program may well expect that. */
@@ -72,16 +94,35 @@ export class Values<T> {
     console.warn(`the cache ${JSON.stringify(this.#cache)} stores a value that comes back changed: ${change}`);
   }
 
-  #writeExact(value: unknown): Written<T> {
-    const exact = this.#write(value, "exact");
-    if (exact.change !== undefined) throw new EncodeError(exact.change);
-    return exact;
+  /** Whether its dates, sets or large integers need the exact form. A value that was read in the plain form stays in it, for its other readers. */
+  #needsExact({ ownTag, hasSharedTag, change }: Encoded, replaced?: Uint8Array): boolean {
+    if (ownTag === undefined) return false;
+    if (!this.#takesAny()) throw new EncodeError(ownTag);
+    const wasPlain = replaced === undefined ? hasSharedTag : !hasExactForm(replaced);
+    return !this.#isAlwaysPlain && !(wasPlain && change === undefined);
   }
 
-  #write(given: unknown, form: "plain" | "exact"): Written<T> {
-    const { cbor, change } = encodeValue(given, form);
-    const value = this.read(cbor);
-    return { cbor, value, isExact: form === "exact", change: change === undefined || this.#isRestored(given, value) ? undefined : change };
+  #unchanged(given: unknown, encoded: Encoded): Written<T> {
+    const written = this.#readBack(given, encoded);
+    return written.change === undefined ? written : this.#refuse(written.change);
+  }
+
+  #refuse(change: string): never {
+    throw new EncodeError(`${change}. To store it with that change, use \`new Cache(${JSON.stringify(this.#cache)}, { plain: true })\``);
+  }
+
+  #readBack(given: unknown, encoded: Encoded): Written<T> {
+    const value = this.read(encoded.cbor);
+    const isAccepted = encoded.change === undefined || this.#isAlwaysPlain || this.#isRestored(given, value);
+    return { ...encoded, value, isExact: hasExactForm(encoded.cbor), change: isAccepted ? undefined : encoded.change };
+  }
+
+  #comesBack(given: unknown, encoded: Encoded): boolean {
+    try {
+      return this.#parse !== undefined && this.#readBack(given, encoded).change === undefined;
+    } catch {
+      return false;
+    }
   }
 
   /** Whether `parse` has undone a change, or makes the same change to the given value. */
@@ -100,17 +141,24 @@ function keepsTypes(given: unknown, read: unknown): boolean {
   if (typeof given === "string") return isWellFormed(given) || given === read;
   if (typeof given === "bigint" || given === undefined) return typeof read === typeof given;
   if (typeof given !== "object" || given === null || given instanceof Float) return true;
+  if (given instanceof Tagged && read instanceof Tagged) return keepsTypes(given.value, read.value);
   const prototype: unknown = Object.getPrototypeOf(given);
   const isPlain = prototype === null || prototype === Object.prototype;
   if (typeof read !== "object" || read === null) return isPlain;
   if (!isPlain && Object.getPrototypeOf(read) !== prototype) return false;
   if (ArrayBuffer.isView(given)) return true;
+  if (!isPlain && prototype !== Array.prototype && !keepsPrivateData(given, read)) return false;
   if (Array.isArray(given) && Object.keys(given).length < given.length) return false;
   if ((given instanceof Map || given instanceof Set) && !keepsTypes([...given], [...(read as Iterable<unknown>)])) return false;
-  return Reflect.ownKeys(given).every((key) => {
+  return (isShared(given) ? Object.keys(given) : Reflect.ownKeys(given)).every((key) => {
     const part: unknown = Reflect.get(given, key);
     if (Object.hasOwn(read, key)) return (isPlain && part === undefined) || keepsTypes(part, Reflect.get(read, key));
     if (typeof key !== "string" || !isWellFormed(key) || !Object.prototype.propertyIsEnumerable.call(given, key)) return false;
     return Array.isArray(given) ? /^\d+$/.test(key) : !(given instanceof Map || given instanceof Set || given instanceof Date);
   });
+}
+
+function keepsPrivateData(given: object, read: object): boolean {
+  const textOfData = (data: unknown) => JSON.stringify(data, (_, part: unknown) => (typeof part === "bigint" ? String(part) : part));
+  return privateReaders(given).every((reader) => textOfData(reader.call(given)) === textOfData(reader.call(read)));
 }

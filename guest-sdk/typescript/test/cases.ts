@@ -88,6 +88,45 @@ export const CASES: Record<string, Case> = {
     await rejects(new Cache(name).get("key", { content: new Map<unknown, number>([[7, 1], [7n, 2]]) }), sdk.EncodeError, /two equal keys/);
   },
 
+  async "option `plain` stores instances, and the warning names it"(name) {
+    class Customer {
+      id = 7;
+    }
+    const compute = () => [new Customer(), /\d/.exec("a7"), new Date(0)];
+    const [cache, read] = [new Cache(name, { plain: true }), [{ id: 7 }, ["7"], new Date(0)]];
+    const warnings = await warningsOf(async () => {
+      await new Cache(name).getOrCompute("key", compute);
+      equal([await cache.getOrCompute("key", compute), await cache.getOrCompute("key", unexpected)], [read, read]);
+    });
+    equal(warnings.map((warning) => warning.includes(`new Cache("${name}", { plain: true })`)), [true]);
+  },
+
+  async "set keeps the numbers of a typed array, and refuses data in private fields"(name) {
+    class Money {
+      currency = "EUR";
+      #cents: unknown;
+      constructor(cents: unknown) {
+        this.#cents = cents;
+      }
+      toJSON() {
+        return { cents: this.#cents };
+      }
+    }
+    const parse = (value: unknown) => (value instanceof Money ? value : new Money((value as { cents?: number }).cents));
+    const [cache, parsing] = [new Cache(name), new Cache(name, { parse })];
+    await cache.set("key", Float32Array.of(0.5, 1));
+    for (const writer of [cache, parsing]) await rejects(writer.set("key", new Money(150)), sdk.EncodeError, /Money, whose private fields/);
+    equal(await cache.get("key"), Float32Array.of(0.5, 1));
+  },
+
+  async "date of another language is a Date that keeps its text"(name) {
+    const [cache, text] = [new Cache(name), "2026-01-02T03:04:00.123456+01:00"];
+    await cache.set("key", new sdk.Tagged(0, text));
+    await cache.set("key", await cache.get("key"));
+    const read = await cache.get("key");
+    equal([read, read instanceof sdk.Tagged && read.value], [new Date("2026-01-02T02:04:00.123Z"), text]);
+  },
+
   async "string in place of a list is refused"(name) {
     const [cache, list] = [new Cache(name), "user" as unknown as string[]];
     const calls = [cache.set("key", 1, { tags: list }), cache.getMany(list), cache.deleteMany(list), cache.getOrComputeMany(list, unexpected)];

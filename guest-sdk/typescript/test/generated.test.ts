@@ -126,16 +126,39 @@ test("released reader gets the value that it got before, or an error", () =>
     }),
   ));
 
-test("`set` and `get` do what released versions did, and keep the values that those refused", (t) => {
+/** Whether released versions have turned numbers in it into bytes. */
+function hasNumbers(value: unknown): boolean {
+  if (ArrayBuffer.isView(value)) return ![Uint8Array, Uint8ClampedArray, DataView].some((type) => value instanceof type);
+  return typeof value === "object" && value !== null && (value instanceof Map ? [...value] : Object.values(value)).some(hasNumbers);
+}
+
+const CHANGED_VALUES = [...CHANGED, ...CHANGED_AS_VALUES].map(([value]) => value);
+
+test("`set` and `get` do what released versions did, and keep the values that those refused or lost", async (t) => {
   t.mock.method(console, "warn", () => undefined);
-  const odd = fc.constantFrom(...[...CHANGED, ...CHANGED_AS_VALUES].map(([value]) => value), new Tagged(258, []), new Tagged(2, Uint8Array.of(1)));
+  await assert.rejects(new Cache("values").set("key", new Account()), /private fields would be lost/);
+  const odd = fc.constantFrom(...CHANGED_VALUES.filter((value) => !(value instanceof Account)));
   const property = fc.asyncProperty(fc.oneof(valuesOf(leaf), fc.array(odd)), async (value) => {
     reset();
-    const [cache, before] = [new Cache("values"), outcomeOf(() => released.encode(value))];
+    const [cache, before] = [new Cache("values"), hasNumbers(value) ? undefined : outcomeOf(() => released.encode(value))];
     await cache.set("key", value);
     if (before === undefined) assert.throws(() => released.decode(storedBytes()), { name: "DecodeError" });
     else assert.equal(hex(storedBytes()), hex(before));
     assert.deepEqual(await cache.get("key"), before === undefined ? value : released.decode(new Uint8Array(before)));
+  });
+  return fc.assert(property);
+});
+
+test("option `plain` stores all that released versions stored, with their bytes", () => {
+  const odd = fc.constantFrom(...CHANGED_VALUES, new Tagged(258, []), new Tagged(2, Uint8Array.of(1)));
+  const property = fc.asyncProperty(fc.oneof(valuesOf(leaf), fc.array(odd)), async (value) => {
+    reset();
+    const [cache, before] = [new Cache("values", { plain: true }), outcomeOf(() => hex(released.encode(value)))];
+    fc.pre(before !== undefined);
+    assert.deepEqual(await cache.getOrCompute("key", () => value), await cache.get("key"));
+    assert.equal(hex(storedBytes()), before);
+    await cache.set("key", value);
+    assert.equal(hex(storedBytes()), before);
   });
   return fc.assert(property);
 });

@@ -6,13 +6,14 @@ import { Guard } from "../src/guard";
 import { Cache, InvalidError, Lock, NotHeldError, RateLimiter, setting, withLock } from "../src/index";
 import { advance, breakLock, reset, setOutage, setRate, setSetting } from "../src/testing";
 import { CASES, OUTAGE_CASES, sleep } from "./cases";
+import { REFUSAL_CASES } from "./refusal-cases";
 import { UPDATE_CASES, UPDATE_OUTAGE_CASES } from "./update-cases";
 
 const pass = async (time: number) => advance(time);
 
 beforeEach(reset);
 
-for (const [name, run] of Object.entries({ ...CASES, ...UPDATE_CASES })) test(name, () => run(name, pass));
+for (const [name, run] of Object.entries({ ...CASES, ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => run(name, pass));
 
 for (const [name, run] of Object.entries({ ...OUTAGE_CASES, ...UPDATE_OUTAGE_CASES })) {
   test(name, () => {
@@ -63,6 +64,8 @@ test("limiter with the platform's rate rounds waits up, and does not drift", asy
   advance(60_000);
   assert.equal((await limiter.take("key")).remaining, 2);
 });
+
+test("note has a limit", () => assert.rejects(new Lock("job", { class: "a", note: "a".repeat(1025) }).acquire(), { name: "LimitError" }));
 
 test("testing breaks a lock", () => assert.rejects(withLock("job", () => breakLock("job")), NotHeldError));
 

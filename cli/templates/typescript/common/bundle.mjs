@@ -2,6 +2,7 @@
 
 import { bundleOptions, cacheEngine } from "bellwether-guest/build";
 
+// This also corrects how the engine passes integers to and from the host.
 await cacheEngine();
 
 export default bundleOptions();

@@ -4,11 +4,8 @@
 
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, readdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
-import { dirname, join, resolve } from "node:path";
-import { argv } from "node:process";
-import { pathToFileURL } from "node:url";
+import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { deserialize, serialize } from "node:v8";
 
 /**
@@ -23,18 +20,6 @@ const HEADER_SIZE = 8;
 
 /** The sections of a module that running the sources changes: the size of the memory, its data, and the number of their segments. */
 const MEMORY_SECTIONS = [5, 11, 12];
-
-/** Makes the build in this process use the cache. componentize-js has no option for that, so only a version that is known to fit gets it. */
-export async function cacheEngine() {
-  const folders = createRequire(realpathSync(argv[1] ?? ".")).resolve.paths("componentize-js") ?? [];
-  const tool = folders.map((folder) => join(folder, "@bytecodealliance/componentize-js")).find(existsSync);
-  const manifest = tool === undefined ? "" : readFileSync(join(tool, "package.json"), "utf8");
-  if (tool === undefined || !manifest.includes('"version": "0.23.')) return;
-  /** @type {unknown} */
-  const library = await import(pathToFileURL(join(tool, "lib/spidermonkey-embedding-splicer.js")).href);
-  const { splicer } = /** @type {{ splicer: Splicer }} */ (library);
-  Object.assign(splicer, withCache(splicer, resolve("node_modules/.cache/bellwether-guest"), manifest));
-}
 
 /**
  * The same steps, with their latest results in a folder.

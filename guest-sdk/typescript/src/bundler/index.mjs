@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSy
 import { dirname, join, resolve } from "node:path";
 import { URL, fileURLToPath } from "node:url";
 
-export { cacheEngine } from "./engine-cache.mjs";
+export { cacheEngine } from "./engine.mjs";
 
 /** The options of the bundler, for the world whose types `jco guest-types` has written into `types`. */
 export function bundleOptions() {

@@ -1,15 +1,19 @@
 // Caches in memory. They have no stages, but refuse the values that the serializer `json` or no serializer would.
 
 import { attempt, fail, failure, timeOf, valueFormOf } from "../calls";
-import { Float, Tagged, decodeItem } from "../cbor";
 import { crc32 } from "../crc32";
 import type * as wit from "../host";
 import { take } from "./rate-limits";
 import { revise } from "./revisions";
-import { type Entry, checkAvailable, checkName, checkSize, checkTime, refuse, store } from "./store";
+import { type Entry, checkAvailable, checkKey, checkLimit, checkName, checkSize, checkTime, refuse, store } from "./store";
+import { checkValue } from "./values";
 
 const MAX_TAGS = 16;
 const MAX_TAG = 128;
+const MAX_PATTERN = 1024;
+const MAX_CONTENT = 2 ** 20;
+const MAX_BATCH_ENTRIES = 10_000;
+const MAX_BATCH_BYTES = 64 * 2 ** 20;
 
 type Content = Uint8Array | undefined;
 
@@ -26,18 +30,22 @@ class Cache implements wit.Cache {
   readonly #name: string;
   readonly #version: string;
   readonly #form: wit.ValueForm;
+  readonly #hasIdentity: boolean;
   readonly #expire: bigint | undefined;
   readonly #herd: { herdTimeout: bigint; extendTimeout: bigint } | undefined;
 
-  constructor(name: string, { version = "", expire, herd, serializer }: wit.CacheOptions) {
+  constructor(name: string, { version = "", expire, herd, identity, serializer }: wit.CacheOptions) {
     this.#name = name;
     this.#version = version;
     this.#form = valueFormOf(serializer);
+    this.#hasIdentity = identity.tag !== "none";
     this.#expire = timeOf(expire);
     this.#herd = herd.tag === "on" ? herd.val : undefined;
     checkName("cache name", name);
     if (version !== "") checkName("version", version);
     checkTime("expiry", this.#expire);
+    checkTime("herd timeout", this.#herd?.herdTimeout);
+    checkTime("extend timeout", this.#herd?.extendTimeout);
   }
 
   valueForm(): wit.ValueForm {
@@ -45,13 +53,21 @@ class Cache implements wit.Cache {
   }
 
   get(keys: string[], { content }: wit.EntryOptions): wit.Result<wit.Reading>[] {
-    return keys.map((key) => attempt(() => this.#read(this.#entry(key, content))));
+    this.#checkKeys(keys, content);
+    const readings = keys.map((key) => this.#read(this.#entry(key, content)));
+    checkBatchBytes(readings.flatMap((reading) => (reading.tag === "hit" ? [reading.val] : [])));
+    return readings.map((val) => ({ tag: "ok", val }));
   }
 
   lookup(keys: string[], { content, wait, tags, unreadable }: wit.LookupOptions): wit.Outcome[] {
+    checkLimit("entries in one call", keys.length, MAX_BATCH_ENTRIES);
+    const checks = keys.map((key) => attempt(() => this.#checkKeys([key], content)));
+    for (const { val } of checks) if (val && val.kind !== "limit") fail(val);
     checkTags(tags);
-    return keys.map((key) => {
-      if (store.isDown && wait.tag === "forever") return { tag: "vacant", val: this.#vacancy({ cache: this.#name, key }, undefined) };
+    return keys.map((key, at) => {
+      // The value of a key or a content that is too large is computed all the same.
+      const isUnstored = checks[at]?.tag === "err" || (store.isDown && wait.tag === "forever");
+      if (isUnstored) return { tag: "vacant", val: this.#vacancy({ cache: this.#name, key }, undefined) };
       const entry = this.#entry(key, content);
       if (entry.value !== undefined && unreadable.length > 0 && unreadable.includes(crc32(entry.value.cbor))) remove(entry);
       if (isDue(entry)) return { tag: "vacant", val: this.#vacancy(entry, this.#claim(entry, tags)) };
@@ -61,10 +77,16 @@ class Cache implements wit.Cache {
   }
 
   set(entries: [string, Uint8Array][], { content, expire, tags }: wit.EntryOptions & wit.FillOptions): void {
+    // A batch with one bad entry stores nothing.
+    this.#checkKeys(entries.map(([key]) => key), content);
+    checkOptions({ expire, tags });
+    for (const [, cbor] of entries) checkValue(this.#form, cbor);
+    checkBatchBytes(entries.map(([, cbor]) => cbor));
     for (const [key, cbor] of entries) this.#write(this.#entry(key, content), cbor, expire, tags);
   }
 
   ttl(keys: string[], { content }: wit.EntryOptions): wit.TimeToLive[] {
+    this.#checkKeys(keys, content);
     return keys.map((key) => {
       const { value } = this.#entry(key, content);
       if (value === undefined) return { tag: "absent" };
@@ -74,10 +96,12 @@ class Cache implements wit.Cache {
   }
 
   delete(keys: string[], { content }: wit.EntryOptions): bigint {
+    this.#checkKeys(keys, content);
     return BigInt(keys.filter((key) => remove(this.#entry(key, content))).length);
   }
 
   deletePattern(pattern: string): bigint {
+    checkSize("pattern", pattern, MAX_PATTERN);
     const matcher = globToRegExp(pattern);
     return BigInt(this.#all().filter((entry) => matcher.test(entry.key) && remove(entry)).length);
   }
@@ -98,6 +122,7 @@ class Cache implements wit.Cache {
   }
 
   revise(key: string, { content }: wit.EntryOptions): [Uint8Array | undefined, wit.Revision] {
+    this.#checkKeys([key], content);
     const read = () => this.#entry(key, content);
     return revise({
       form: this.#form,
@@ -116,8 +141,15 @@ class Cache implements wit.Cache {
     // The entries belong to the store.
   }
 
+  #checkKeys(keys: string[], content: Content): void {
+    checkLimit("entries in one call", keys.length, MAX_BATCH_ENTRIES);
+    keys.forEach(checkKey);
+    if (content === undefined) return;
+    checkLimit("bytes of content", content.length, MAX_CONTENT);
+    if (!this.#hasIdentity) refuse("a cache without an identity takes no content: put it into the key, or choose an identity");
+  }
+
   #entry(key: string, content: Content): Entry {
-    if (key === "") refuse("the key is empty");
     checkAvailable();
     const id = JSON.stringify([this.#name, this.#version, key, content?.join()]);
     const entry = store.entries.get(id) ?? { cache: this.#name, key };
@@ -140,9 +172,10 @@ class Cache implements wit.Cache {
 
   #write(entry: Entry, cbor: Uint8Array, expire: bigint | undefined, tags: string[], old?: Entry["value"]): void {
     checkOptions({ expire, tags });
-    if (cbor.length === 0) refuse("the value is not CBOR");
-    checkFormat(this.#form, cbor);
-    const expires = old?.expires ?? store.now + Number(expire ?? this.#expire ?? Infinity);
+    checkValue(this.#form, cbor);
+    const lifetime = expire ?? this.#expire;
+    if (lifetime !== undefined && this.#herd !== undefined) checkTime("expiry with the herd timeout", lifetime + this.#herd.herdTimeout);
+    const expires = old?.expires ?? store.now + Number(lifetime ?? Infinity);
     remove(entry);
     entry.writes = (entry.writes ?? 0) + 1;
     entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: old?.staleUntil ?? expires + Number(this.#herd?.herdTimeout ?? 0) };
@@ -167,6 +200,7 @@ class Cache implements wit.Cache {
       },
       // As on a platform without settings for failures: it has no pause of its own, and serves no stale value after an error.
       fail(why, pause) {
+        checkTime("pause after a failure", pause);
         if (!isValid()) return {};
         entry.claim = undefined;
         checkAvailable();
@@ -199,17 +233,8 @@ function remove(entry: Entry): boolean {
   return existed;
 }
 
-function checkFormat(form: wit.ValueForm, cbor: Uint8Array): void {
-  if (form === "bytes" && !(decodeItem(cbor) instanceof Uint8Array)) refuse("a cache without a serializer takes only a Uint8Array");
-  if (form === "json" && !isJson(decodeItem(cbor))) {
-    fail(failure("stage", "the serializer json takes only null, booleans, finite numbers, strings, and arrays and objects of these"));
-  }
-}
-
-function isJson(item: unknown): boolean {
-  if (item === undefined || item instanceof Uint8Array || item instanceof Map || item instanceof Tagged) return false;
-  if (typeof item === "number" || item instanceof Float) return Number.isFinite(Number(item));
-  return typeof item !== "object" || item === null || Object.values(item).every(isJson);
+function checkBatchBytes(values: Uint8Array[]): void {
+  checkLimit("bytes of values in one call", values.reduce((size, cbor) => size + cbor.length, 0), MAX_BATCH_BYTES);
 }
 
 function checkOptions({ expire, tags }: wit.FillOptions): void {
@@ -223,10 +248,12 @@ function checkTags(tags: string[]): void {
 }
 
 function globToRegExp(pattern: string): RegExp {
-  const literal = (part: string) => `\\u{${(part.replace(/^\\/, "").codePointAt(0) ?? 0).toString(16)}}`;
-  const source = pattern.replace(/\\.|\[(\^?)((?:\\.|[^\]\\])+)\]|./gsu, (part, not: string | undefined, set: string | undefined) => {
+  const codeOf = (part: string) => part.replace(/^\\/, "").codePointAt(0) ?? 0;
+  const literal = (part: string) => `\\u{${codeOf(part).toString(16)}}`;
+  const range = (_: string, from: string, to = from) => [from, to].sort((a, b) => codeOf(a) - codeOf(b)).map(literal).join("-");
+  const source = pattern.replace(/\\.|\[(\^?)((?:\\.|[^\]\\])*)\]|./gsu, (part, not: string | undefined, set: string | undefined) => {
     if (part === "[" || part === "\\") refuse(`the pattern ${JSON.stringify(pattern)} has an unfinished set or escape`);
-    if (set !== undefined) return `[${not ?? ""}${set.replace(/\\.|[^-]/gsu, literal)}]`;
+    if (set !== undefined) return `[${not ?? ""}${set.replace(/(\\.|.)(?:-(\\.|.))?/gsu, range)}]`;
     if (part === "*") return ".*";
     return part === "?" ? "." : literal(part);
   });

@@ -2,9 +2,12 @@
 
 import { fail, failure, timeOf } from "../calls";
 import type * as wit from "../host";
-import { type Holder, checkAvailable, checkName, checkTime, refuse, store } from "./store";
+import { type Holder, checkAvailable, checkName, checkSize, checkTime, refuse, store } from "./store";
 
 const MAX_NAMES = 100;
+const MAX_NOTE = 1024;
+const MAX_LEASE = 30 * 86_400_000;
+const MIN_RETRY = 10;
 
 export const locks: Pick<wit.Contract, "Lock"> = { Lock: { open } };
 
@@ -42,12 +45,26 @@ function check(type: Holder["type"], names: string[], options: wit.LockOptions):
   const [lease, { quorum, retry }] = [timeOf(options.lease), options];
   if (names.length === 0) refuse("there are no names of locks");
   if (names.length > MAX_NAMES) fail(failure("limit", `there are more than ${MAX_NAMES} names of locks`));
-  for (const name of names) checkName("lock name", name);
+  for (const name of names) checkLockName(name);
+  if (options.lockClass?.note) checkSize("note", options.lockClass.note, MAX_NOTE);
   checkTime("lease", lease);
   checkTime("retry", retry);
-  if (lease !== undefined && retry >= lease) refuse("`retry` is not less than the lease");
+  if (lease !== undefined && Math.max(Number(retry), MIN_RETRY) >= lease) refuse("`retry` is not less than the lease: give a longer lease");
+  if (lease !== undefined) checkLease(Number(lease));
   if (quorum && lease === undefined) refuse("a quorum lock needs a lease");
   if (quorum && type !== "one") refuse("only a single lock can have a quorum");
+}
+
+function checkLease(lease: number): void {
+  if (lease > MAX_LEASE) fail(failure("denied", "a lease of over 30 days, the default `max_lease`, is not granted: give a shorter one"));
+}
+
+function checkLockName(name: string): void {
+  checkName("lock name", name);
+  const what = `the lock name ${JSON.stringify(name)}`;
+  const reserved = /^cache:|:bellwether:/.exec(name)?.[0];
+  if (reserved !== undefined) refuse(`${what} has the reserved part "${reserved}": choose another name`);
+  if (name.includes("}") && !/^[^{]*\{[^}]+\}/.test(name)) refuse(`${what} has a "}" but no hash tag such as "{a}": leave the brace out`);
 }
 
 function notHeld(): never {
@@ -78,7 +95,8 @@ function hold(type: Holder["type"], names: string[], options: wit.LockOptions, e
     fence: () => fence,
     extend(by) {
       checkTime("extension", by);
-      current().expires += Number(by);
+      if (current().expires !== Infinity) checkLease(holder.expires - store.now + Number(by));
+      holder.expires += Number(by);
     },
     renew() {
       current().expires = store.now + lease;

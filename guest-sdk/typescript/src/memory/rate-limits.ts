@@ -1,17 +1,14 @@
 // Rate limiters in memory.
 
 import type * as wit from "../host";
-import { checkAvailable, refuse, store } from "./store";
-
-/** 100 years in milliseconds, as the host counts them. */
-const MAX_REFILL = 100n * 366n * 86_400_000n;
+import { MAX_TIME, checkAvailable, checkKey, refuse, store } from "./store";
 
 export function take(cache: string, key: string, cost: number, rate = store.rates.get(cache)): wit.Decision {
-  if (key === "") refuse("the key is empty");
+  checkKey(key);
   if (rate === undefined) refuse(`the limiter ${JSON.stringify(cache)} has no rate: give it one, or call \`setRate\` in place of the platform`);
   const [count, period, capacity] = [BigInt(rate.count), rate.period, BigInt(rate.capacity)];
   if ([count, period, capacity].includes(0n)) refuse("the count, period or capacity of the rate is 0: give at least 1");
-  if (capacity * period > MAX_REFILL * count) refuse("the capacity takes over 100 years to refill: give a smaller one, or a higher rate");
+  if (capacity * period > MAX_TIME * count) refuse("the capacity takes over 100 years to refill: give a smaller one, or a higher rate");
   if (cost > capacity) refuse(`the cost ${cost} is above the capacity ${capacity}: give a smaller cost, or a larger capacity`);
   checkAvailable();
   const buckets = store.buckets.get(cache) ?? new Map<string, bigint>();

@@ -4,6 +4,10 @@ import { fail, failure } from "../calls";
 import type { Rate, Target } from "../host";
 
 const MAX_NAME = 512;
+const MAX_KEY = 16 * 1024;
+
+/** 100 years in milliseconds, as the host counts them. */
+export const MAX_TIME = 100n * 366n * 86_400_000n;
 
 export interface Entry {
   readonly cache: string;
@@ -54,9 +58,17 @@ export function checkAvailable(): void {
   if (store.isDown) fail(failure("unavailable", "the store is down: end the outage with `setOutage(false)`"));
 }
 
+export function checkLimit(what: string, count: number, most: number): void {
+  if (count > most) fail(failure("limit", `there are ${count} ${what}: give at most ${most}`));
+}
+
 export function checkSize(what: string, text: string, most: number): void {
-  if (text === "") refuse(`the ${what} is empty`);
-  if (new TextEncoder().encode(text).length > most) fail(failure("limit", `the ${what} has more than ${most} bytes`));
+  if (text === "") refuse(`the ${what} is empty: give at least one character`);
+  checkLimit(`bytes in the ${what}`, new TextEncoder().encode(text).length, most);
+}
+
+export function checkKey(key: string): void {
+  checkSize("key", key, MAX_KEY);
 }
 
 export function checkName(what: string, name: string): void {
@@ -66,4 +78,5 @@ export function checkName(what: string, name: string): void {
 
 export function checkTime(what: string, time: bigint | undefined): void {
   if (time === 0n) refuse(`the ${what} is 0: give at least 1 ms`);
+  if (time !== undefined && time > MAX_TIME) refuse(`the ${what} is over 100 years: give a shorter one`);
 }

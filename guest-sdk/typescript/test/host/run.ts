@@ -11,6 +11,7 @@ import { text } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
+import { REFUSAL_CASES } from "../refusal-cases";
 import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 import { startServer } from "../web-server";
@@ -98,7 +99,7 @@ after(web.stop);
 
 for (const name of Object.keys(CASES)) test(name, () => runCase(name));
 
-for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : UPDATE_CASES)) test(name, () => runCase(name));
+for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : { ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
 
 test("bundle options choose the contract of the world", () => {
   const script = 'import("../../../src/bundler/index.mjs").then((sdk) => console.log(sdk.bundleOptions().resolve.conditionNames.join()))';

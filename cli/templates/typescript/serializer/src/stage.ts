@@ -1,7 +1,7 @@
 // The format of cache entries: JSON, in which an array begins with the name of its type. A zero byte follows, and then the value's byte
 // arrays and long texts. Put your own format in its place.
 
-import { Float, Tagged } from "bellwether-guest/stage";
+import { Float, Simple, Tagged } from "bellwether-guest/stage";
 
 // `JSON.stringify` needs many times the size of a text in memory, and a stage has little.
 const LONG_TEXT = 4096;
@@ -42,6 +42,8 @@ function pack(value: unknown, blobs: Uint8Array[]): unknown {
     blobs.push(value);
     return ["bytes", value.length];
   }
+  // Dates, UUIDs, sets and tuples need these two.
+  if (value instanceof Simple) return ["simple", value.value];
   if (value instanceof Tagged) return ["tagged", pack([value.tag, value.value], blobs)];
   if (value instanceof Map) return ["map", pack([...value], blobs)];
   if (Array.isArray(value)) return ["list", value.map((item) => pack(item, blobs))];
@@ -56,6 +58,7 @@ function unpack(packed: unknown, nextBlob: (length: number) => Uint8Array): unkn
   if (type === "float") return new Float(content);
   if (type === "bytes") return nextBlob(content);
   if (type === "text") return new TextDecoder("utf-8", { ignoreBOM: true }).decode(unpack(content, nextBlob) as Uint8Array);
+  if (type === "simple") return new Simple(content);
   if (type === "tagged") return new Tagged(...(unpack(content, nextBlob) as [number, unknown]));
   if (type === "map") return new Map(unpack(content, nextBlob) as [unknown, unknown][]);
   if (type === "list") return content.map((item: unknown) => unpack(item, nextBlob));

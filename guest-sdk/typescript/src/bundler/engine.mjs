@@ -1,0 +1,27 @@
+// Hooks into componentize-js. It has no options for that, so only a version that is known to fit gets the hooks.
+
+import { existsSync, readFileSync, realpathSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join, resolve } from "node:path";
+import { argv } from "node:process";
+import { pathToFileURL } from "node:url";
+
+import { repairBindings } from "./bindings.mjs";
+import { withCache } from "./engine-cache.mjs";
+
+/** Makes the build in this process correct the bindings of the engine, and keep the prepared engine for later builds. */
+export async function cacheEngine() {
+  const folders = createRequire(realpathSync(argv[1] ?? ".")).resolve.paths("componentize-js") ?? [];
+  const tool = folders.map((folder) => join(folder, "@bytecodealliance/componentize-js")).find(existsSync);
+  const manifest = tool === undefined ? "" : readFileSync(join(tool, "package.json"), "utf8");
+  if (tool === undefined || !manifest.includes('"version": "0.23.')) return;
+  /** @type {unknown} */
+  const library = await import(pathToFileURL(join(tool, "lib/spidermonkey-embedding-splicer.js")).href);
+  const { splicer } = /** @type {{ splicer: import("./engine-cache.mjs").Splicer }} */ (library);
+  const cached = withCache(splicer, resolve("node_modules/.cache/bellwether-guest"), manifest);
+  splicer.stubWasi = cached.stubWasi;
+  splicer.spliceBindings = (module, features, ...more) => {
+    const spliced = /** @type {{ jsBindings: string }} */ (cached.spliceBindings(module, features, ...more));
+    return { ...spliced, jsBindings: repairBindings(spliced.jsBindings, features) };
+  };
+}

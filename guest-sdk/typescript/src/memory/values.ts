@@ -1,0 +1,40 @@
+// The values that a host refuses with its default settings.
+
+import { fail, failure } from "../calls";
+import { Simple, Tagged, decodeItem } from "../cbor";
+import type { ValueForm } from "../host";
+import { checkLimit, refuse } from "./store";
+
+const MAX_VALUE = 16 * 2 ** 20;
+const MAX_JSON_DEPTH = 127;
+
+export function checkValue(form: ValueForm, cbor: Uint8Array): void {
+  if (cbor.length === 0) refuse("the value is not CBOR");
+  checkLimit("bytes of the value", cbor.length, MAX_VALUE);
+  if (form === "any") return;
+  const item = decodeItem(cbor);
+  if (form === "bytes") {
+    if (!(item instanceof Uint8Array)) refuse("a cache without a serializer takes only a Uint8Array: give one, or choose a serializer");
+    return;
+  }
+  checkJson(item, MAX_JSON_DEPTH);
+  const text = JSON.stringify(item, (_, part: unknown) => (typeof part === "bigint" ? Number(part) : part));
+  if (new TextEncoder().encode(text).length > MAX_VALUE) fail(failure("stage", `the JSON has more than ${MAX_VALUE} bytes: store a smaller value`));
+}
+
+function checkJson(item: unknown, depth: number): void {
+  if (item === undefined) refuseJson("`undefined`");
+  if (typeof item === "number" && !Number.isFinite(item)) refuseJson("NaN or infinity");
+  if (typeof item === "bigint" && item < -(2n ** 63n)) refuseJson("integer under -2^63");
+  if (typeof item !== "object" || item === null || item instanceof Number) return;
+  if (item instanceof Uint8Array) refuseJson("byte string");
+  if (item instanceof Map) refuseJson("map key that is not text");
+  if (item instanceof Tagged) refuseJson(`tag ${item.tag}`);
+  if (item instanceof Simple) refuseJson("simple value");
+  if (depth === 0) refuseJson(`item nested over ${MAX_JSON_DEPTH} deep`);
+  for (const part of Object.values(item)) checkJson(part, depth - 1);
+}
+
+function refuseJson(what: string): never {
+  fail(failure("stage", `the serializer json cannot hold the ${what} of the value: convert it, or choose the serializer \`cbor\``));
+}

@@ -1,0 +1,31 @@
+// Instances that keep data in private fields, where no encoder reaches it.
+
+/** Only the source of a class shows that. */
+export function hasPrivateFields(object: object): boolean {
+  return prototypesOf(object).some(({ constructor }) => /\.#[\w$]/.test(String(constructor)));
+}
+
+/** The getters and the `toJSON` through which an instance offers private fields. Other private fields need not be data. */
+export function privateReaders(object: object): (() => unknown)[] {
+  const members = prototypesOf(object).flatMap((prototype) => Object.entries<Member>(Object.getOwnPropertyDescriptors(prototype)));
+  return members.flatMap(([name, { get, value }]) => {
+    const reader = name === "toJSON" ? value : get;
+    if (typeof reader !== "function") return [];
+    // `toJSON` can also get the fields from other methods.
+    const source = String(reader) + (name === "toJSON" ? String(object.constructor) : "");
+    return USES_FIELD.test(source) ? [reader as () => unknown] : [];
+  });
+}
+
+interface Member {
+  get?: unknown;
+  value?: unknown;
+}
+
+/** Not the call of a private method. */
+const USES_FIELD = /\.#[\w$]+(?![\w$(])/;
+
+function prototypesOf(object: object): object[] {
+  const prototype = Object.getPrototypeOf(object) as object | null;
+  return prototype === null || prototype === Object.prototype ? [] : [prototype, ...prototypesOf(prototype)];
+}

@@ -1,0 +1,126 @@
+// The table of values that all languages share, and what becomes of such values when they are written back.
+
+import assert from "node:assert/strict";
+import { beforeEach, test } from "node:test";
+
+import * as template from "../../../cli/templates/typescript/serializer/src/stage";
+import rows from "../../../wit/values.json";
+import { attempt } from "../src/calls";
+import { decode, decodeItem, encodeItem } from "../src/cbor";
+import { Cache, Tagged, Uuid } from "../src/index";
+import { store } from "../src/memory/store";
+import { checkValue } from "../src/memory/values";
+import { PYTHON_EXACT } from "../src/python-form";
+import { defineSerializer } from "../src/stage";
+import { reset } from "../src/testing";
+import * as released from "./released-cbor";
+
+beforeEach(reset);
+
+const PRECISE = "2026-01-02T03:04:00.123456+01:00";
+const cache = new Cache("values");
+const stored = () => [...store.entries.values()][0].value ?? assert.fail("nothing is stored");
+const readByReleased = () => released.decode(new Uint8Array(stored().cbor));
+const json = defineSerializer({
+  serialize: (value) => new TextEncoder().encode(JSON.stringify(value)),
+  deserialize: (bytes) => JSON.parse(new TextDecoder().decode(bytes)),
+});
+
+for (const row of rows) {
+  const cbor = Uint8Array.from(Buffer.from(row.cbor, "hex"));
+
+  test(`vector ${row.name} is read and written`, async () => {
+    assert.equal(attempt(() => checkValue("json", cbor)).tag === "ok", row.json);
+    await cache.set("key", 0);
+    stored().cbor = cbor;
+    const error = /^error: (.*)/.exec(row.typescript)?.[1];
+    if (error !== undefined) return assert.rejects(cache.get("key"), { name: "DecodeError", message: new RegExp(`${error}.*: convert`) });
+    const value = new Function("Tagged", "Uuid", `return ${row.typescript}`)(Tagged, Uuid);
+    assert.deepEqual(await cache.get("key"), value);
+    if (!row.writers.includes("typescript")) return;
+    await cache.set("key", value);
+    assert.deepEqual(decodeItem(stored().cbor), decodeItem(cbor));
+  });
+
+  test(`vector ${row.name} passes the template of a serializer, and a naive one keeps or refuses it`, () => {
+    const { serialize, deserialize } = defineSerializer(template);
+    assert.equal(Buffer.from(deserialize(serialize(cbor))).toString("hex"), row.cbor);
+    if (row.json && !/\dn\b/.test(row.typescript)) assert.deepEqual(decode(json.deserialize(json.serialize(cbor))), decode(cbor));
+    else assert.throws(() => json.serialize(cbor), /(lacks|would change) .*: convert it/);
+  });
+}
+
+test("serializer keeps or refuses the date in a large value too", () => {
+  const [cbor, { serialize, deserialize }] = [encodeItem(["a".repeat(300_000), new Tagged(0, PRECISE)]), defineSerializer(template)];
+  assert.deepEqual(decodeItem(deserialize(serialize(cbor))), decodeItem(cbor));
+  assert.throws(() => json.serialize(cbor), /would change a date/);
+});
+
+const order = { due: new Tagged(0, PRECISE), sizes: new Tagged(258, [1]), id: new Tagged(2, new Uint8Array(9).fill(1)) };
+
+test("plain value is written back as it came, also if `parse` copies it", async () => {
+  for (const value of [order, ...Object.values(order)]) {
+    await cache.set("key", value);
+    await cache.set("key", await cache.get("key"));
+    await cache.update("key", (read) => read);
+    await new Cache("values", { parse: structuredClone }).update("key", (read) => read);
+    assert.deepEqual(readByReleased(), value);
+  }
+});
+
+test("plain value stays plain when its dates and sets change", async () => {
+  await cache.set("key", order);
+  const read = (await cache.get("key")) as { due: Date; sizes: Set<number> };
+  read.due.setTime(0);
+  await cache.set("key", { ...read, sizes: read.sizes.add(2), paid: new Date(0) });
+  const start = new Tagged(0, "1970-01-01T00:00:00.000+00:00");
+  assert.deepEqual(readByReleased(), { ...order, due: start, paid: start, sizes: new Tagged(258, [1, 2]) });
+  read.due.setTime(NaN);
+  await assert.rejects(cache.set("key", read), /`value.due` is a Date that is invalid/);
+});
+
+test("date and set serve the code that expects a Tagged", async (t) => {
+  t.mock.method(console, "warn", () => undefined);
+  const { due, sizes } = await cache.getOrCompute("key", () => ({ ...order, count: 7n }));
+  assert.ok((await cache.exists("key")) && due instanceof Date && due instanceof Tagged && !(due instanceof Uuid));
+  assert.deepEqual([due.tag, due.value, sizes.tag, sizes.value], [0, PRECISE, 258, [1]]);
+  sizes.value.push(2);
+  due.value = "2027-01-01T00:00:00Z";
+  await cache.set("key", [due, sizes]);
+  assert.deepEqual(readByReleased(), [new Tagged(0, "2027-01-01T00:00:00Z"), new Tagged(258, [1, 2])]);
+});
+
+test("date keeps its text in the exact form too", async () => {
+  const due = decode(encodeItem(order.due)) as Tagged;
+  const read = await cache.getOrCompute("key", () => ({ due, count: 7n }));
+  assert.deepEqual([read.due.value, read.count], [PRECISE, 7n]);
+});
+
+test("tag whose content does not fit its type stays a Tagged", () => {
+  const dates = ["2026-02-30T00:00:00Z", "2016-12-31T23:59:60Z", "2026-01-02T03:04:00", 1].map((text) => new Tagged(0, text));
+  const items = [...dates, new Tagged(258, 1), new Tagged(37, Uint8Array.of(1))];
+  assert.deepEqual(decode(encodeItem(items)), items);
+});
+
+test("Python's dates are read with their offsets, or name their zone", () => {
+  const object = (...parts: unknown[]) => new Tagged(27, parts);
+  const read = (zone: unknown) => decode(Buffer.concat([PYTHON_EXACT, encodeItem(object("datetime.datetime", 2026, 1, 2, 3, 4, 0, 0, zone, 0))]));
+  const west = (seconds: number) => object("datetime.timezone", object("datetime.timedelta", -1, seconds, 0));
+  assert.equal((read(west(73_800)) as Tagged).value, "2026-01-02T03:04:00-03:30");
+  assert.throws(() => read(west(1)), /datetime.timezone.*astimezone/);
+  assert.throws(() => read(object("zoneinfo.ZoneInfo", "Europe/Oslo")), /ZoneInfo.*astimezone/);
+  assert.throws(() => read(1), { name: "DecodeError" });
+});
+
+test("Uuid takes a text or 16 bytes, and gives the text", () => {
+  const text = "123e4567-e89b-12d3-a456-426614174000";
+  const id = new Uuid(text.toUpperCase());
+  assert.deepEqual([String(new Uuid(id.value)), JSON.stringify(new Uuid(id))], [text, `"${text}"`]);
+  for (const bad of ["7", `${text}0`, new Uint8Array(15), null as never]) assert.throws(() => new Uuid(bad), /no UUID: give/);
+});
+
+test("json refuses what is nested too deeply, or too long as a text", async () => {
+  const [cache, nested] = [new Cache("values", { serializer: "json" }), JSON.parse("[".repeat(127) + "]".repeat(127))];
+  await cache.set("key", nested);
+  for (const bad of [[nested], "\0".repeat(3_000_000)]) await assert.rejects(cache.set("key", bad), { name: "StageError" });
+});
