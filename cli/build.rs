@@ -4,45 +4,27 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-/// For each SDK: its constant, its folder, and what a project needs of that. The tests of a Rust guest run on the library.
+use syn::punctuated::Punctuated;
+use syn::{Item, ItemMod, Meta, Token};
+
+/// For each SDK: its constant, its folder, and what a project needs of that.
 const SDKS: [(&str, &str, &[&str]); 3] = [
-    (
-        "RUST_SDK",
-        "..",
-        &[
-            "guest-sdk/Cargo.toml",
-            "guest-sdk/README.md",
-            "guest-sdk/src",
-            "host/Cargo.toml",
-            "host/cbor/Cargo.toml",
-            "host/cbor/src",
-            "host/src",
-            "host/wasi/Cargo.toml",
-            "host/wasi/src",
-        ],
-    ),
+    ("RUST_SDK", "..", &["Cargo.toml", "guest-sdk/README.md"]),
     ("PYTHON_SDK", "../guest-sdk/python", &["pyproject.toml", "README.md", "src"]),
     ("TYPESCRIPT_SDK", "../guest-sdk/typescript", &["package.json", "README.md", "src"]),
 ];
 
-/// What tools leave behind, tests, and the parts of the library that the SDK does not compile.
-const LEFT_OUT: [&str; 11] = [
-    "__pycache__",
-    "node_modules",
-    "host/src/cbor/tests",
-    "host/src/component_info",
-    "host/src/config",
-    "host/src/engine",
-    "host/src/guest",
-    "host/src/http_cache",
-    "host/src/runtime",
-    "host/src/stage/component",
-    "host/src/store/redis",
-];
+/// The crates of the SDK for Rust. The tests of a guest run on the library.
+const CRATES: [&str; 3] = ["guest-sdk", "host", "host/cbor"];
+
+/// What tools leave behind.
+const LEFT_OUT: [&str; 2] = ["__pycache__", "node_modules"];
 
 fn main() -> io::Result<()> {
     let folder = |name| env::var_os(name).map(PathBuf::from).ok_or_else(|| io::Error::other(format!("{name} is not set")));
     let (package, out) = (folder("CARGO_MANIFEST_DIR")?, folder("OUT_DIR")?);
+    let checkout = package.parent().and_then(Path::file_name).unwrap_or_default();
+    println!("cargo::rustc-env=CHECKOUT_NAME={}", checkout.display());
     let mut code = constant("TEMPLATES", &files(&package.join("templates"), &[""])?);
     // A published program has no SDKs beside it. Its projects get the published ones.
     let has_sdks = package.join("../guest-sdk/python").exists();
@@ -52,7 +34,9 @@ fn main() -> io::Result<()> {
             sdk = files(&package.join(folder), parts)?;
             sdk.extend(files(&package.join(".."), &["LICENSE-APACHE", "LICENSE-MIT"])?);
             if name == "RUST_SDK" {
-                sdk.extend(rust_workspace(&package.join("../Cargo.toml"), &out)?);
+                for name in CRATES {
+                    sdk.extend(crate_files(&package.join(folder), name, &out)?);
+                }
             }
         }
         code += &constant(name, &sdk);
@@ -87,21 +71,63 @@ fn files(folder: &Path, parts: &[&str]) -> io::Result<Vec<File>> {
     Ok(found)
 }
 
-/// The files that make a workspace of the copied crates: they inherit their versions, and are not for the project's rustfmt.
-fn rust_workspace(manifest: &Path, out: &Path) -> io::Result<Vec<File>> {
-    println!("cargo::rerun-if-changed={}", manifest.display());
-    let manifest = fs::read_to_string(manifest)?;
-    let inherited = manifest.find("[workspace.package]").zip(manifest.find("[workspace.lints"));
-    let inherited = inherited.and_then(|(from, to)| manifest.get(from..to));
-    let inherited = inherited.ok_or_else(|| io::Error::other("the workspace has no package before its lints"))?;
-    let manifest = format!("[workspace]\nresolver = \"3\"\nmembers = [\"guest-sdk\"]\n\n{inherited}[workspace.lints]\n");
-    [("Cargo.toml", manifest.as_str()), ("rustfmt.toml", "disable_all_formatting = true\n")]
-        .into_iter()
-        .map(|(name, text)| {
-            let file = out.join(format!("{name}.in"));
-            fs::write(&file, text).map(|()| (name.to_owned(), file))
-        })
-        .collect()
+/// The manifest of a crate, and the sources that it compiles without features and tests.
+fn crate_files(root: &Path, name: &str, out: &Path) -> io::Result<Vec<File>> {
+    let mut found = files(root, &[&format!("{name}/Cargo.toml")])?;
+    // Each file comes with the folder of its modules.
+    let mut open = vec![(format!("{name}/src/lib.rs"), format!("{name}/src"))];
+    while let Some((file, folder)) = open.pop() {
+        println!("cargo::rerun-if-changed={}", root.join(&file).display());
+        let mut text = fs::read_to_string(root.join(&file)).map_err(|why| io::Error::other(format!("{file}: {why}")))?;
+        let items = syn::parse_file(&text).map_err(|why| io::Error::other(format!("{file}: {why}")))?.items;
+        for module in modules(&items, &folder) {
+            let end = if root.join(&module).with_extension("rs").exists() { ".rs" } else { "/mod.rs" };
+            open.push((format!("{module}{end}"), module));
+        }
+        // Tests are at the end of their file, after an empty line.
+        if let Some(Item::Mod(last)) = items.last()
+            && !is_compiled(last)
+            && let Some(end) = text.rfind(&format!("\nmod {} {{", last.ident)).and_then(|at| text[..at].rfind("\n\n"))
+        {
+            text.truncate(end + 1);
+        }
+        // The generated bindings are no modules.
+        let beside = file.rsplit_once('/').map_or("", |(beside, _)| beside);
+        for included in text.lines().filter_map(|line| line.trim().strip_prefix("include!(\"")?.strip_suffix("\");")) {
+            found.extend(files(root, &[&format!("{beside}/{included}")])?);
+        }
+        let copy = out.join(file.replace('/', "-"));
+        fs::write(&copy, text)?;
+        found.push((file, copy));
+    }
+    Ok(found)
+}
+
+/// The paths of the compiled modules that have files of their own, without `.rs`.
+fn modules(items: &[Item], folder: &str) -> Vec<String> {
+    let paths = items.iter().flat_map(|item| match item {
+        Item::Mod(module) if is_compiled(module) => {
+            let path = format!("{folder}/{}", module.ident);
+            if let Some((_, items)) = &module.content { modules(items, &path) } else { vec![path] }
+        }
+        _ => Vec::new(),
+    });
+    paths.collect()
+}
+
+fn is_compiled(module: &ItemMod) -> bool {
+    !module.attrs.iter().any(|attribute| attribute.path().is_ident("cfg") && needs_feature_or_test(&attribute.meta))
+}
+
+fn needs_feature_or_test(condition: &Meta) -> bool {
+    let Meta::List(list) = condition else { return ["feature", "test"].iter().any(|name| condition.path().is_ident(name)) };
+    list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).is_ok_and(|parts| {
+        if list.path.is_ident("any") {
+            parts.iter().all(needs_feature_or_test)
+        } else {
+            !list.path.is_ident("not") && parts.iter().any(needs_feature_or_test)
+        }
+    })
 }
 
 fn constant(name: &str, files: &[File]) -> String {

@@ -24,6 +24,14 @@ const STUB_RESULTS: [(&str, &str); 7] = [
     ("hooks.on-start()", "false"),
 ];
 
+/// The same for `tests/languages/resources.wit`.
+const RESOURCE_RESULTS: [(&str, &str); 4] = [
+    ("handle({body: \"text\"}, guest, none)", "0"),
+    ("lookup(\"a\")", "none"),
+    ("carts.count(none)", "0"),
+    ("carts.fail()", "ok(0)"),
+];
+
 /// The commands are for a shell in a component's folder.
 pub(crate) struct Language {
     pub(crate) name: &'static str,
@@ -32,6 +40,8 @@ pub(crate) struct Language {
     install: &'static str,
     /// Tests a component, and checks its sources.
     test: &'static str,
+    /// Only runs the tests. Stubs have lines as long as their world makes them, which a formatter would wrap.
+    test_stubs: &'static str,
     pub(crate) build: &'static str,
     bench_handler: Option<BenchHandler>,
 }
@@ -51,6 +61,7 @@ pub(crate) const RUST: Language = Language {
     test: "cargo fmt --all --check
         cargo test --quiet
         cargo clippy --quiet --target wasm32-wasip2 -- --deny warnings",
+    test_stubs: "cargo test --quiet",
     build: "cargo build --quiet --release --target wasm32-wasip2",
     bench_handler: None,
 };
@@ -65,6 +76,7 @@ pub(crate) const PYTHON: Language = Language {
         .venv/bin/ruff check .
         .venv/bin/ruff format --check .
         .venv/bin/mypy --strict --cache-dir ../mypy app.py",
+    test_stubs: ".venv/bin/pytest",
     build: "sh build.sh",
     bench_handler: Some(BenchHandler {
         source: include_str!("../../tests/bench/handlers/read.py"),
@@ -82,6 +94,7 @@ pub(crate) const TYPESCRIPT: Language = Language {
     install: "npm install --prefer-offline --no-audit --no-fund",
     test: "npm test
         npm run types",
+    test_stubs: "npm test",
     build: "npm run build",
     bench_handler: Some(BenchHandler {
         source: include_str!("../../tests/bench/handlers/read.ts"),
@@ -97,6 +110,7 @@ pub(crate) const C: Language = Language {
         ln -s ../jco/node_modules .",
     test: "$(sed -n 's/^cc -Wall/cc -Wall -Werror/; s/ &&.*//p' README.md)
         ./test",
+    test_stubs: "",
     build: "sh build.sh",
     bench_handler: None,
 };
@@ -133,13 +147,18 @@ impl Language {
         if !project.exists() {
             cmd!(shell, "{program} new {kind} {project} --language {name}").quiet().ignore_stdout().run()?;
             let _there = shell.push_dir(&project);
-            if *name == RUST.name {
-                // All projects have the program's copy of the SDK. With the program's date, cargo compiles it for the first only.
-                cmd!(shell, "find vendor -exec touch -r {program} '{}' +").quiet().run()?;
-            }
+            self.date_sdk(steps, program)?;
             sh(steps, install)?;
         }
         Ok(project)
+    }
+
+    /// All projects in Rust have the program's copy of the SDK. With the program's date, cargo compiles it for the first only.
+    fn date_sdk(&self, steps: &Steps, program: &Path) -> Result<()> {
+        if self.name == RUST.name {
+            cmd!(steps.shell(), "find vendor -exec touch -r {program} '{}' +").quiet().run()?;
+        }
+        Ok(())
     }
 
     /// Builds a project and runs `bellwether check` on it, unless an earlier step of this run has done so.
@@ -177,23 +196,29 @@ impl Language {
     pub(crate) fn check_further(&self, steps: &Steps, program: &Path, kinds: &[&str]) -> Result<()> {
         let checked = self.step(steps, &format!("further components in {}", self.name), || {
             kinds.iter().try_for_each(|kind| self.build_and_check(steps, program, kind))?;
-            if self.name == C.name { Ok(()) } else { self.try_own_world(steps, program) }
+            if self.name == C.name {
+                return Ok(());
+            }
+            self.try_own_world(steps, program, "shop", &STUB_RESULTS)?;
+            self.try_own_world(steps, program, "resources", &RESOURCE_RESULTS)
         });
         checked.map(drop)
     }
 
-    /// Creates a plugin for a world with all kinds of types, and gets results from its stubs with `dev` alone.
-    fn try_own_world(&self, steps: &Steps, program: &Path) -> Result<()> {
-        let (Self { name, .. }, shell, project) = (self, steps.shell(), self.project(steps, "world"));
-        let world = shell.current_dir().join("tests/languages/shop.wit");
+    /// Creates a plugin for a world in `tests/languages`, gets results from its stubs with `dev` alone, and runs its test.
+    fn try_own_world(&self, steps: &Steps, program: &Path, kind: &str, calls: &[(&str, &str)]) -> Result<()> {
+        let (Self { name, .. }, shell, project) = (self, steps.shell(), self.project(steps, kind));
+        let world = shell.current_dir().join(format!("tests/languages/{kind}.wit"));
         cmd!(shell, "{program} new plugin {project} --language {name} --world {world}").quiet().ignore_stdout().run()?;
         let _there = shell.push_dir(project);
-        let (calls, expected): (Vec<_>, Vec<_>) = STUB_RESULTS.into_iter().unzip();
+        self.date_sdk(steps, program)?;
+        let (calls, expected): (Vec<_>, Vec<_>) = calls.iter().copied().unzip();
         let results = cmd!(shell, "{program} dev --once {calls...}").read()?;
         anyhow::ensure!(results.lines().eq(expected), "the stubs in {name} have other results than expected:\n{results}");
+        sh(steps, self.test_stubs)?;
         let component = match *name {
-            "rust" => rust_target(steps).join(WASM).join("debug/rust_world.wasm"),
-            _ => self.component(steps, "world"),
+            "rust" => rust_target(steps).join(WASM).join(format!("debug/rust_{kind}.wasm")),
+            _ => self.component(steps, kind),
         };
         Ok(cmd!(shell, "{program} check {component} --world {world}").run()?)
     }

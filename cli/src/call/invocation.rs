@@ -4,7 +4,7 @@ use wasmtime::component::wasm_wave::ast::Node;
 use wasmtime::component::wasm_wave::untyped::UntypedFuncCall;
 use wasmtime::component::{Type, Val};
 
-use super::values;
+use super::{reader, values};
 use crate::failure::Failure;
 use crate::world::{Function, World, quoted};
 
@@ -49,9 +49,7 @@ impl<'a> Invocation<'a> {
             return Err(wrong(function, &format!("there are too many arguments: {} in place of {}", nodes.len(), types.len())));
         }
         let values = types.iter().zip(&function.wit.params).enumerate().map(|(at, (ty, param))| match nodes.get(at) {
-            Some(node) => {
-                values::of_wave(node, source, ty).map_err(|why| format!("the argument `{}` is wrong: {why}", param.name))
-            }
+            Some(node) => reader::read(node, source, ty).map_err(|why| format!("the argument `{}` is wrong: {why}", param.name)),
             None if matches!(ty, Type::Option(_)) => Ok(Val::Option(None)),
             None => Err(format!("the argument `{}` is missing", param.name)),
         });

@@ -27,12 +27,13 @@ pub(crate) use self::any_world::load;
 mod any_world;
 mod invocation;
 mod platform;
+mod reader;
 mod values;
 
 /// Calls a function of a plugin, and prints the result.
 ///
-/// Values are written in WAVE, as for `wasmtime run --invoke`: `"text"`, `7`, `[1, 2]`, `{total: 5}`, `some(1)`, `none`. Without a call, the
-/// plugin's functions are listed. What the plugin prints goes to stderr.
+/// Values are written in WAVE, as for `wasmtime run --invoke`: `"text"`, `7`, `[1, 2]`, `{total: 5}`, `some(1)`, `none`. A `list<u8>` can also
+/// be `"text"` or `file("PATH")`. Without a call, the plugin's functions are listed. What the plugin prints goes to stderr.
 ///
 /// The plugin has the store, the stages and the rights that `run` would give it. Each call has a new instance, unless the configuration allows
 /// reuse.

@@ -9,7 +9,7 @@ use wasmtime::component::wasm_wave::untyped::UntypedValue;
 use wasmtime::component::{Linker, LinkerInstance, ResourceType, Val};
 use wit_bindgen_core::wit_parser::{WorldItem, WorldKey};
 
-use super::{invocation, values};
+use super::{invocation, reader, values};
 use crate::failure::Failure;
 use crate::output;
 use crate::world::{Function, World, quoted};
@@ -119,7 +119,7 @@ impl StandIn {
             let remedy = || format!("give --import {}", quoted(&format!("{}={example}", self.name)));
             let answer =
                 self.answer.as_ref().ok_or_else(|| format!(" of its platform, which returns `{type_name}`: {}", remedy()))?;
-            *result = values::of_wave(answer.node(), answer.source(), &ty)
+            *result = reader::read(answer.node(), answer.source(), &ty)
                 .map_err(|why| format!(", whose answer is no `{type_name}` ({why}): {}", remedy()))?;
         }
         let arguments: Vec<_> = arguments.iter().map(|argument| values::to_wave(Some(argument))).collect();

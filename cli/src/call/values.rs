@@ -1,18 +1,8 @@
-//! Values of the component model from WAVE, and as WAVE or JSON.
+//! Values of the component model as WAVE or JSON, and the errors of WAVE.
 
 use serde_json::{Value, json};
-use wasmtime::component::wasm_wave::ast::Node;
+use wasmtime::component::Val;
 use wasmtime::component::wasm_wave::parser::{ParserError, ParserErrorKind};
-use wasmtime::component::{Type, Val};
-
-/// Reads a value of a plain type. An error says which part of `source` does not fit.
-pub(super) fn of_wave(node: &Node, source: &str, ty: &Type) -> Result<Val, String> {
-    // The parser skips such a field. An optional field with a typing error would be `none`.
-    if let Some(name) = surplus_field(node, source, ty) {
-        return Err(format!("the field `{name}` is unknown, or is there twice"));
-    }
-    node.to_wasm_value(ty, source).map_err(|why| explain(&why, source))
-}
 
 /// The text of an error, with the part of the source in the place of its position.
 pub(super) fn explain(error: &ParserError, source: &str) -> String {
@@ -27,37 +17,26 @@ pub(super) fn explain(error: &ParserError, source: &str) -> String {
     source.get(error.span()).filter(|part| !part.is_empty()).map_or_else(|| what.clone(), |part| format!("{what} at `{part}`"))
 }
 
-fn surplus_field<'a>(node: &Node, source: &'a str, ty: &Type) -> Option<&'a str> {
-    match ty {
-        Type::Record(record) => {
-            let mut open: Vec<_> = record.fields().collect();
-            node.as_record(source).ok()?.find_map(|(name, value)| match open.iter().position(|field| field.name == name) {
-                Some(at) => surplus_field(value, source, &open.swap_remove(at).ty),
-                None => Some(name),
-            })
+/// Writes a value that consists of plain types and resources, or that there is none. The writer panics for other types.
+pub(super) fn to_wave(value: Option<&Val>) -> String {
+    let Some(mut value) = value.cloned() else { return "()".to_owned() };
+    label_resources(&mut value);
+    value.to_wave().unwrap_or_else(|why| why.to_string())
+}
+
+fn label_resources(value: &mut Val) {
+    match value {
+        Val::Resource(_) => *value = Val::Enum("<resource>".to_owned()),
+        Val::List(items) | Val::Tuple(items) => items.iter_mut().for_each(label_resources),
+        Val::Record(fields) => fields.iter_mut().for_each(|(_, field)| label_resources(field)),
+        Val::Variant(_, Some(part)) | Val::Option(Some(part)) | Val::Result(Ok(Some(part)) | Err(Some(part))) => {
+            label_resources(part)
         }
-        Type::List(list) => node.as_list().ok()?.find_map(|item| surplus_field(item, source, &list.ty())),
-        Type::Tuple(tuple) => node.as_tuple().ok()?.zip(tuple.types()).find_map(|(item, ty)| surplus_field(item, source, &ty)),
-        Type::Variant(variant) => {
-            let (name, payload) = node.as_variant(source).ok()?;
-            surplus_field(payload?, source, &variant.cases().find(|case| case.name == name)?.ty?)
-        }
-        // WAVE lets `some(…)` and `ok(…)` be left out.
-        Type::Option(option) => surplus_field(node.as_option().unwrap_or(Some(node))?, source, &option.ty()),
-        Type::Result(result) => match node.as_result().unwrap_or(Ok(Some(node))) {
-            Ok(payload) => surplus_field(payload?, source, &result.ok()?),
-            Err(payload) => surplus_field(payload?, source, &result.err()?),
-        },
-        _ => None,
+        _ => {}
     }
 }
 
-/// Writes a value of a plain type, or that there is none. The writer panics for other types.
-pub(super) fn to_wave(value: Option<&Val>) -> String {
-    value.map_or_else(|| "()".to_owned(), |value| value.to_wave().unwrap_or_else(|why| why.to_string()))
-}
-
-/// The same as JSON. Two different values of one type never have the same JSON.
+/// The same as JSON. Two different values of one plain type never have the same JSON.
 pub(super) fn to_json(value: Option<&Val>) -> Value {
     let Some(value) = value else { return Value::Null };
     match value {
@@ -72,7 +51,7 @@ pub(super) fn to_json(value: Option<&Val>) -> Value {
         Val::Option(inner) => to_json(inner.as_deref()),
         Val::Result(Ok(payload)) => json!({ "ok": to_json(payload.as_deref()) }),
         Val::Result(Err(payload)) => json!({ "err": to_json(payload.as_deref()) }),
-        // WAVE writes numbers as JSON does, except for `nan` and `inf`, which stay texts.
+        // WAVE writes numbers as JSON does, except for `nan` and `inf`, which stay texts. So does the label of a resource.
         number => {
             let text = to_wave(Some(number));
             text.parse().map_or(Value::String(text), Value::Number)

@@ -20,6 +20,7 @@ use crate::lock::child::{self, Running};
 use crate::output;
 use crate::signals::{self, Signals};
 
+mod path_dependencies;
 mod project;
 mod sources;
 
@@ -28,8 +29,8 @@ mod sources;
 /// A plugin is called, an HTTP handler is served, a program is run, and a stage is checked. If a build fails, its error is shown, and the last
 /// good build keeps running.
 ///
-/// The build is `sh build.sh` if the folder has that file, or else that of cargo or npm. A change of a file starts it. Hidden files, lock
-/// files, logs, built files and what `.gitignore` names do not count.
+/// The build is `sh build.sh` if the folder has that file, or else that of cargo or npm. A change of a file starts it, also in a path
+/// dependency. Hidden files, lock files, logs, built files and what `.gitignore` names do not count.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {

@@ -26,7 +26,7 @@ impl<'a> NewFolder<'a> {
         Ok(Self { path, created })
     }
 
-    /// Writes a file at a path within the folder.
+    /// Writes a file at a path that begins in the folder.
     pub(super) fn write(&mut self, file: &str, contents: impl AsRef<[u8]>) -> Result<(), Failure> {
         let file = self.path.join(file);
         let folder = self.created.create_folders(file.parent().unwrap_or(self.path));

@@ -1,18 +1,24 @@
 //! `bellwether new`: creates a component in one of several languages.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
 use self::folder::NewFolder;
+use self::layout::Layout;
 use self::own_world::OwnWorld;
 use crate::failure::Failure;
 use crate::world::WorldOptions;
 use crate::{output, wit};
 
+pub(crate) use self::cargo_workspace::{CargoWorkspace, relative};
+
 mod c_bindings;
+mod cargo_workspace;
+mod copied_crates;
 mod folder;
+mod git_origin;
+mod layout;
 mod own_world;
 mod stubs;
 mod templates;
@@ -21,7 +27,7 @@ mod templates;
 ///
 /// Its README.md has the commands: to test it, to build it, to check it, and to use it.
 ///
-/// With --world, a plugin gets a stub for each export of that world, in place of the example and its test.
+/// With --world, a plugin gets a stub for each export of that world, in place of the example.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   bellwether new guest greeter
@@ -72,9 +78,6 @@ enum Language {
     C,
 }
 
-/// Where a project has its copy of the SDK, so that it builds on other machines.
-const VENDOR: &str = "vendor/bellwether-guest";
-
 /// What builds and tests leave behind.
 pub(crate) const IGNORED: &str = "/.venv/\nbuild/\nnode_modules/\n/target/\n/types/\n__pycache__/\n*.egg-info/\n/test\n/*.wasm\n";
 
@@ -92,16 +95,14 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
         return Err(Failure::usage("only a plugin has the world of a platform: write `new plugin`, or leave --world out"));
     }
     let own = platform.map(|(world, files)| OwnWorld::new(*language, &world, files)).transpose()?;
-    let (template, mut new) = (Template::new(*kind, *language, name, sdk.as_deref(), own.as_ref()), NewFolder::begin(folder)?);
+    let mut new = NewFolder::begin(folder)?;
+    let mut layout = Layout::of(folder, *language)?;
+    let sdk = layout.provide_sdk(&mut new, *language, sdk.as_deref())?;
+    let template = Template::new(*kind, *language, name, sdk, &layout, own.as_ref());
     for (path, text) in if own.is_some() { templates::files_for_world(*language) } else { templates::files(*language, *kind) } {
         new.write(&path, template.fill(text))?;
     }
     new.write(".gitignore", IGNORED)?;
-    if *language != Language::Rust || sdk.is_none() {
-        for (path, text) in templates::sdk(*language) {
-            new.write(&format!("{VENDOR}/{path}"), text)?;
-        }
-    }
     if let Some(own) = &own {
         own.files.iter().try_for_each(|(path, text)| new.write(path, text))?;
     } else if *language != Language::Rust {
@@ -118,6 +119,9 @@ pub(crate) fn new(options: &Options) -> Result<u8, Failure> {
         }
     }
     new.finish();
+    for note in &layout.notes {
+        output::note(note);
+    }
     output::line(&format!("{} is ready: its README.md has the commands to test, build and use it", folder.display()))?;
     Ok(0)
 }
@@ -135,12 +139,12 @@ fn name_of(value: impl ValueEnum + Copy) -> String {
 }
 
 /// The values of the placeholders in a component's files.
-struct Template([(&'static str, String); 12]);
+struct Template([(&'static str, String); 13]);
 
 impl Template {
-    fn new(kind: Kind, language: Language, name: &str, sdk: Option<&Path>, own: Option<&OwnWorld>) -> Self {
+    fn new(kind: Kind, language: Language, name: &str, sdk: String, layout: &Layout, own: Option<&OwnWorld>) -> Self {
         let component = match language {
-            Language::Rust => format!("target/wasm32-wasip2/release/{}.wasm", name.replace('-', "_")),
+            Language::Rust => format!("{}/wasm32-wasip2/release/{}.wasm", layout.target(), name.replace('-', "_")),
             _ => format!("{name}.wasm"),
         };
         let call = own.map_or("'greet(\"Ann\")'", |own| &own.example);
@@ -163,6 +167,7 @@ impl Template {
             // With their lines, so that none is left empty.
             ("{{notes}}\n", notes.concat()),
             ("{{crates}}\n", templates::text(&format!("crates/{}.toml", name_of(kind))).to_owned()),
+            ("{{workspace}}\n", (if layout.is_member() { "" } else { templates::text("crates/own-workspace.toml") }).to_owned()),
             ("{{logic}}", kind.logic().to_owned()),
             ("{{world}}", kind.world().to_owned()),
             ("{{world_snake}}", kind.world().replace('-', "_")),
@@ -170,7 +175,7 @@ impl Template {
             ("{{disable}}", (if kind == Kind::Http { "" } else { "--disable http " }).to_owned() + "--disable fetch-event"),
             // The tools for JavaScript warn of older versions. Those for Python have a part of the same interface in an older one.
             ("{{wasi}}", (if language == Language::TypeScript { "0.2.10" } else { "0.2.0" }).to_owned()),
-            ("{{sdk}}", dependency(language, sdk)),
+            ("{{sdk}}", sdk),
         ])
     }
 
@@ -203,22 +208,5 @@ impl Kind {
             Self::Http => "counts",
             Self::Serializer | Self::Compressor | Self::Identity => "stage",
         }
-    }
-}
-
-/// How the manifest of a project names the SDK.
-fn dependency(language: Language, sdk: Option<&Path>) -> String {
-    let (version, is_copied) = (env!("CARGO_PKG_VERSION"), !templates::sdk(language).is_empty());
-    match (language, sdk) {
-        (Language::Rust, Some(sdk)) => {
-            // The text of a TOML string needs the same escapes.
-            format!("{{ path = {:?} }}", fs::canonicalize(sdk).unwrap_or_else(|_| sdk.to_owned()).display().to_string())
-        }
-        (Language::Rust, None) if is_copied => format!("{{ path = \"{VENDOR}/guest-sdk\" }}"),
-        (Language::Rust, None) => format!("{version:?}"),
-        (Language::Python, _) if is_copied => format!("./{VENDOR}"),
-        (Language::Python, _) => format!("bellwether-guest=={version}"),
-        (Language::TypeScript, _) if is_copied => format!("file:{VENDOR}"),
-        (Language::TypeScript | Language::C, _) => version.to_owned(),
     }
 }

@@ -124,6 +124,29 @@ impl World {
         }
     }
 
+    /// Whether a value of this type is a resource, owned or borrowed.
+    pub(crate) fn is_resource(&self, ty: Type) -> bool {
+        matches!(self.kind(ty), Some(TypeDefKind::Handle(_) | TypeDefKind::Resource))
+    }
+
+    /// Whether a type, or one of its parts at any depth, passes the test.
+    pub(crate) fn contains(&self, ty: Type, test: &impl Fn(Type) -> bool) -> bool {
+        test(ty) || self.parts(ty).into_iter().any(|part| self.contains(part, test))
+    }
+
+    /// A resource of this type, if each value has one. `none` and an empty list have none.
+    fn needed_resource(&self, ty: Type) -> Option<Type> {
+        let cases = match self.kind(ty)? {
+            TypeDefKind::Record(_) | TypeDefKind::Tuple(_) => {
+                return self.parts(ty).into_iter().find_map(|part| self.needed_resource(part));
+            }
+            TypeDefKind::Variant(variant) => variant.cases.iter().map(|case| case.ty).collect(),
+            TypeDefKind::Result(result) => vec![result.ok, result.err],
+            _ => return self.is_resource(ty).then_some(ty),
+        };
+        cases.into_iter().map(|case| self.needed_resource(case?)).reduce(Option::and)?
+    }
+
     /// Whether a type is plain data, apart from its parts. WAVE can write such a value, and all languages have it.
     pub(crate) fn is_plain(&self, ty: Type) -> bool {
         use TypeDefKind as Kind;
@@ -182,9 +205,14 @@ impl Function<'_> {
         found
     }
 
-    /// The first of its types that is not [plain](World::is_plain), such as a resource or a stream.
+    /// The first of its types that is neither [plain](World::is_plain) nor a resource, such as a stream.
+    pub(crate) fn unsupported_type(&self) -> Option<Type> {
+        self.types().into_iter().find(|ty| !self.world.is_plain(*ty) && !self.world.is_resource(*ty))
+    }
+
+    /// The type because of which no call can be written as text: an unsupported one, or a resource that cannot be left out.
     pub(crate) fn special_type(&self) -> Option<Type> {
-        self.types().into_iter().find(|ty| !self.world.is_plain(*ty))
+        self.unsupported_type().or_else(|| self.wit.parameter_and_result_types().find_map(|ty| self.world.needed_resource(ty)))
     }
 }
 

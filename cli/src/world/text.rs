@@ -70,9 +70,10 @@ impl World {
         Some(format!("{} {} {{ {members} }}", kind.as_str(), self.type_name(ty)))
     }
 
-    /// A value of a plain type.
+    /// A value without a resource.
     pub(crate) fn example(&self, ty: Type) -> String {
         let label = |name: &str| if KEYWORDS.contains(&name) { format!("%{name}") } else { name.to_owned() };
+        let is_text = |ty: Option<Type>| ty.and_then(|ty| self.needed_resource(ty)).is_none();
         let payload = |ty: Option<Type>| ty.map(|ty| self.example(ty));
         let parts = || list(self.parts(ty).into_iter().map(|part| self.example(part)));
         match (self.dealias(ty), self.kind(ty)) {
@@ -83,15 +84,18 @@ impl World {
                 format!("{{{}}}", list(record.fields.iter().map(|field| format!("{}: {}", field.name, self.example(field.ty)))))
             }
             (_, Some(TypeDefKind::Variant(variant))) => {
-                list(variant.cases.iter().take(1).map(|case| with_payload(&label(&case.name), payload(case.ty))))
+                let cases = variant.cases.iter().filter(|case| is_text(case.ty));
+                list(cases.take(1).map(|case| with_payload(&label(&case.name), payload(case.ty))))
             }
             (_, Some(TypeDefKind::Enum(cases))) => list(cases.cases.iter().take(1).map(|case| label(&case.name))),
             (_, Some(TypeDefKind::Flags(flags))) => {
                 format!("{{{}}}", list(flags.flags.iter().take(1).map(|flag| flag.name.clone())))
             }
             (_, Some(TypeDefKind::Tuple(_))) => format!("({})", parts()),
+            (_, Some(TypeDefKind::List(item))) if !is_text(Some(*item)) => "[]".to_owned(),
             (_, Some(TypeDefKind::List(_))) => format!("[{}]", parts()),
             (_, Some(TypeDefKind::Option(_))) => "none".to_owned(),
+            (_, Some(TypeDefKind::Result(result))) if !is_text(result.ok) => with_payload("err", payload(result.err)),
             (_, Some(TypeDefKind::Result(result))) => with_payload("ok", payload(result.ok)),
             _ => "1".to_owned(),
         }

@@ -15,7 +15,7 @@ pub(crate) fn built(package: &str) -> String {
 }
 
 /// `echo` returns its argument, `fail` returns `err`, and `show` passes its number to the platform's `log`. Two interfaces have a function
-/// `same`, and `make` returns a resource.
+/// `same`, and `make` returns a resource. `bytes` and `pass` return their arguments too.
 const ECHO: &str = r#"(component
     (import "my:shop/ledger@1.0.0" (instance $ledger
         (export "account" (type $account (sub resource)))
@@ -34,6 +34,11 @@ const ECHO: &str = r#"(component
             (f32.store (i32.const 12) (local.get 4))
             (i32.const 0))
         (func (export "show") (param i32) (call $log (local.get 0)))
+        (func (export "realloc") (param i32 i32 i32 i32) (result i32) i32.const 64)
+        (func (export "pair") (param i32 i32) (result i32)
+            (i32.store (i32.const 0) (local.get 0))
+            (i32.store (i32.const 4) (local.get 1))
+            (i32.const 0))
         (func (export "1") (result i32) i32.const 1)
         (func (export "2") (result i32) i32.const 2))
     (core instance $i (instantiate $m (with "" (instance (export "log" (func $log))))))
@@ -43,6 +48,10 @@ const ECHO: &str = r#"(component
     (func (export "show") (param "number" u32) (canon lift (core func $i "show")))
     (func (export "fail") (result (result)) (canon lift (core func $i "1")))
     (func (export "make") (result (own $account)) (canon lift (core func $i "1")))
+    (func (export "bytes") (param "data" (list u8)) (result (list u8))
+        (canon lift (core func $i "pair") (memory (core memory $i "memory")) (realloc (core func $i "realloc"))))
+    (func (export "pass") (param "payer" (option (own $account))) (result (option (own $account)))
+        (canon lift (core func $i "pair") (memory (core memory $i "memory"))))
     (func $one (result u32) (canon lift (core func $i "1")))
     (func $two (result u32) (canon lift (core func $i "2")))
     (instance $first (export "same" (func $one)))
@@ -116,6 +125,24 @@ fn call_prints_values_as_they_were_given() {
         assert_eq!(echo(&[&call]).ok(), format!("{wave}\n"));
         assert_eq!(serde_json::from_str::<Value>(&echo(&[&call, "--json"]).ok()).unwrap(), json);
     }
+}
+
+#[test]
+fn call_takes_text_or_a_file_for_bytes() {
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, [0, 255, 10]).unwrap();
+    let of_file = format!("bytes(file(\"{}\"))", file.path().display());
+    assert_eq!(echo(&["bytes([1])", "bytes(\"aä\")", &of_file]).ok(), "[1]\n[97, 195, 164]\n[0, 255, 10]\n");
+    assert!(echo(&["bytes(file(\"absent\"))"]).failed(2).contains("cannot read absent"));
+    assert!(echo(&["bytes(1)"]).failed(2).contains("file(\"PATH\")"));
+    file.as_file().set_len(17 << 20).unwrap();
+    assert!(echo(&[&of_file]).failed(2).contains("give a smaller file"));
+}
+
+#[test]
+fn call_takes_none_for_an_optional_resource() {
+    assert_eq!(echo(&["pass(none)", "pass()"]).ok(), "none\nnone\n");
+    assert!(echo(&["pass(some(1))"]).failed(2).contains("a resource cannot be written as text at `1`: give none"));
 }
 
 #[test]

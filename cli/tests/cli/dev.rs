@@ -143,6 +143,32 @@ fn dev_watches_what_git_would_commit() {
 }
 
 #[test]
+fn dev_watches_path_dependencies() {
+    let team = Project(crate::worlds::folder(&[
+        ("Cargo.toml", b"[workspace.dependencies]\ninherited.path = 'inherited'\nunused.path = 'unused'"),
+        ("app/build.sh", b"date +%N | tee ../pip/build/out ../direct/target/out >../unused/code; exit 3"),
+        ("app/Cargo.toml", b"[dependencies]\ndirect.path = '../direct'"),
+        ("app/requirements.txt", b"-e ../pip[all] # not ../unused"),
+        ("direct/Cargo.toml", b"[target.'cfg(unix)'.dependencies]\ninherited.workspace = true"),
+        ("direct/target/out", b""),
+        ("inherited/code", b""),
+        ("npm/code", b""),
+        ("pip/build/out", b""),
+        ("unused/code", b""),
+    ]));
+    let output = fs::File::create(team.0.path().join("output")).unwrap();
+    let _dev = Dev(bellwether(&["dev"]).current_dir(team.0.path().join("app")).stderr(output).spawn().unwrap());
+    team.shows("waiting for an edit", 1);
+    team.write("app/package.json", r#"{"dependencies": {"added": "file:../npm"}}"#);
+    team.shows("package.json has changed", 1);
+    for file in ["direct/code", "inherited/code", "npm/code", "pip/code", "Cargo.toml"] {
+        team.write(file, "edited");
+        team.shows(&format!("../{file} has changed"), 1);
+    }
+    assert_eq!(team.read("output").matches("has changed").count(), 6, "{}", team.read("output"));
+}
+
+#[test]
 fn dev_ends_a_build_with_itself() {
     let project = Project::of("example-tickets");
     project.write("source", "slow");

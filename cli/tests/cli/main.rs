@@ -24,6 +24,7 @@ mod lock_terminal;
 mod lock_waits;
 mod long_waits;
 mod metrics;
+mod new;
 mod protobuf;
 mod registries;
 mod run;

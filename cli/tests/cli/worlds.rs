@@ -11,7 +11,7 @@ use crate::support::{Ended, bellwether, finish};
 const SHOP: &str = "package my:shop;\nworld shop {\n  export sell: func(show: string) -> result<u32, string>;\n}\n";
 
 /// A folder with these files.
-fn folder(files: &[(&str, &[u8])]) -> TempDir {
+pub(crate) fn folder(files: &[(&str, &[u8])]) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     for (name, contents) in files {
         let file = folder.path().join(name);
@@ -21,7 +21,7 @@ fn folder(files: &[(&str, &[u8])]) -> TempDir {
     folder
 }
 
-fn run_in(folder: &impl AsRef<Path>, args: &[&str]) -> Ended {
+pub(crate) fn run_in(folder: &impl AsRef<Path>, args: &[&str]) -> Ended {
     finish(bellwether(args).current_dir(folder).spawn().unwrap())
 }
 
@@ -92,7 +92,13 @@ fn world_of_any_name_gets_locks_and_caches() {
 #[test]
 fn world_that_cannot_be_used_creates_no_project() {
     let utf16: Vec<u8> = SHOP.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let mistakes: [(&[u8], &[&str], &str); 9] = [
+    let python = &["--language", "python"];
+    let mistakes: [(&[u8], &[&str], &str); 14] = [
+        (b"package my:shop; world shop { export open: func(); }", &[], "`open` collides with a function of the C library"),
+        (b"package my:shop; world shop { export log: func(); }", python, "`log` collides"),
+        (b"package my:shop; world shop { resource cart; export f: func(c: cart); }", python, "`cart` of the world itself"),
+        (b"package my:shop; world shop { export a: interface { resource cart; f: func(); } }", python, "empty resource `cart`"),
+        (b"package my:shop; world shop { export types: interface { resource r { f: func(); } } }", python, "second types.py"),
         (b"package my:shop;\nworld shop { export sell: fun(); }", &[], "shop.wit:2:"),
         (&utf16, &[], "no text in UTF-8"),
         (b"package my:shop;", &[], "has no world"),

@@ -1,4 +1,4 @@
-//! The first source of a plugin for the world of a platform: each export is there, and returns an empty value.
+//! The first source of a plugin for the world of a platform: each export is there, and returns an empty value. One has a test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +10,7 @@ use super::Language;
 use crate::failure::Failure;
 use crate::world::{Function, World};
 
+mod limits;
 mod python;
 mod rust;
 mod typescript;
@@ -31,16 +32,17 @@ pub(super) fn generate(language: Language, world: &World) -> Result<Files, Failu
         ));
     }
     for function in &functions {
-        let is_known =
-            |ty: &Type| world.is_plain(*ty) || matches!(world.kind(*ty), Some(TypeDefKind::Handle(_) | TypeDefKind::Resource));
-        if let Some(ty) = function.types().into_iter().find(|ty| !is_known(ty)) {
+        if let Some(ty) = function.unsupported_type() {
             return Err(refused(format!("`{}` uses `{}`, for which there are no stubs", function.name(), world.type_name(ty))));
         }
     }
+    if let Some(obstacle) = limits::obstacle(language, world) {
+        return Err(Failure::usage(obstacle));
+    }
     match language {
         Language::Rust => Ok(rust::generate(world)),
-        Language::Python => python::generate(world),
-        Language::TypeScript => typescript::generate(world),
+        Language::Python => Ok(python::generate(world)),
+        Language::TypeScript => Ok(typescript::generate(world)),
         Language::C => Err(refused("there are no stubs for C".to_owned())),
     }
 }
@@ -109,6 +111,16 @@ fn has_empty_value(world: &World, ty: Type) -> bool {
         _ => Vec::new(),
     };
     needed.into_iter().all(|part| has_empty_value(world, part))
+}
+
+/// The export that the first test calls: it needs neither a resource nor a host's executor. One with a result is preferred.
+fn tested(world: &World) -> Option<Function<'_>> {
+    let mut functions = world.functions(world.exports());
+    functions.retain(|function| {
+        function.wit.kind == FunctionKind::Freestanding
+            && function.wit.parameter_and_result_types().all(|ty| has_empty_value(world, ty))
+    });
+    functions.into_iter().min_by_key(|function| returned(function).0.is_none())
 }
 
 fn is_method(function: &Function<'_>) -> bool {

@@ -7,9 +7,8 @@ use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeId, WorldKey};
 
 use super::{
     Files, Home, Names, comment, escaped, has_empty_value, home_of, indented, interface_id, is_constructor, is_method, original,
-    params, platform_comment, returned, scopes, wit_name,
+    params, platform_comment, returned, scopes, tested, wit_name,
 };
-use crate::failure::Failure;
 use crate::world::{Function, World};
 
 const KEYWORDS: &str = "False None True and as assert async await break class continue def del elif else except finally for from global \
@@ -28,25 +27,30 @@ const SDK: &str = "bellwether_guest";
 /// The module of `Ok`, `Err`, `Result` and `Some`.
 const TYPES: &str = "componentize_py_types";
 
-pub(super) fn generate(world: &World) -> Result<Files, Failure> {
+/// For a world of which no export can be called without a host.
+const TEST_OF_CACHE: &str = r#""""Only a host can call the exports. Put their logic into functions on plain values, and test those here."""
+
+from importlib import import_module
+
+from bellwether_guest import Cache
+
+
+def test_plugin_loads_with_caches_in_memory() -> None:
+    import_module("app")
+    assert Cache("visits").increment("Ann") == 1
+"#;
+
+pub(super) fn generate(world: &World) -> Files {
     let (scopes, mut files) = (scopes(world), Vec::new());
     // componentize-py finds the classes by their names, so no import may take one.
-    let class_of =
-        |key: Option<&WorldKey>| key.map_or_else(|| "WitWorld".to_owned(), |key| camel(&unique_name(world, Home::Export(key))));
-    let mut app = Writer::new(world, &scopes.iter().map(|scope| class_of(scope.interface)).collect::<Vec<_>>());
+    let mut app = Writer::new(world, &scopes.iter().map(|scope| class_of(world, scope.interface)).collect::<Vec<_>>());
     let mut classes = String::new();
     for scope in &scopes {
         app.in_interface = scope.interface.is_some();
-        classes += &app.class(&class_of(scope.interface), &scope.functions);
+        classes += &app.class(&class_of(world, scope.interface), &scope.functions);
         let Some(key) = scope.interface.filter(|_| !scope.resources.is_empty()) else { continue };
-        // It looks for the resources of an interface in a module of that name.
         let names: Vec<_> = scope.resources.iter().map(|(id, _)| camel(wit_name(world, *id))).collect();
-        let (mut module, name) = (Writer::new(world, &names), snake(&unique_name(world, Home::Export(key))));
-        if name == "app" {
-            return Err(Failure::usage(
-                "the resources of the interface `app` would need a second app.py: give the interface another name",
-            ));
-        }
+        let (mut module, name) = (Writer::new(world, &names), resource_module(world, key));
         (module.in_interface, module.resources_of) = (true, Some(key));
         let code: String =
             names.iter().zip(&scope.resources).map(|(name, (_, functions))| module.class(name, functions)).collect();
@@ -58,7 +62,35 @@ pub(super) fn generate(world: &World) -> Result<Files, Failure> {
         key => format!("from {} import {}", module(world, key.map_or(Home::World, Home::Import)), snake(&function.wit.name)),
     });
     files.push(("app.py".to_owned(), format!("{HEAD}\n\n{LATE_ANNOTATIONS}\n{}{platform}{classes}", app.imports())));
-    Ok(files)
+    files.push(("test_app.py".to_owned(), test(world).unwrap_or_else(|| TEST_OF_CACHE.to_owned())));
+    files
+}
+
+/// The module in which componentize-py looks for the resources of an exported interface.
+pub(super) fn resource_module(world: &World, interface: &WorldKey) -> String {
+    snake(&unique_name(world, Home::Export(interface)))
+}
+
+fn class_of(world: &World, interface: Option<&WorldKey>) -> String {
+    interface.map_or_else(|| "WitWorld".to_owned(), |key| camel(&unique_name(world, Home::Export(key))))
+}
+
+fn test(world: &World) -> Option<String> {
+    let function = tested(world)?;
+    let mut writer = Writer { in_interface: function.interface.is_some(), ..Writer::new(world, &[]) };
+    let class = writer.names.import("app", &class_of(world, function.interface));
+    let arguments = params(&function).map(|param| writer.empty(param.ty)).collect::<Option<Vec<_>>>()?;
+    let call = format!("{class}().{}({})", snake(&function.wit.name), arguments.join(", "));
+    let body = match returned(&function).0.and_then(|ty| writer.empty(ty)) {
+        None => call,
+        Some(value) if value == "None" || value == "False" => format!("assert {call} is {value}"),
+        Some(value) => format!("assert {call} == {value}"),
+    };
+    Some(format!(
+        "{}\n\ndef test_{}_answers() -> None:\n    {body}\n",
+        writer.imports().trim_start(),
+        function.wit.name.to_snake_case()
+    ))
 }
 
 struct Writer<'a> {
@@ -142,6 +174,7 @@ impl<'a> Writer<'a> {
                 format!("tuple[{}]", parts.types.iter().map(|part| self.ty(*part)).collect::<Vec<_>>().join(", "))
             }
             TypeDefKind::Handle(Handle::Own(resource) | Handle::Borrow(resource)) => self.resource(original(world, *resource)),
+            TypeDefKind::Resource => self.resource(id),
             _ => self.named(id, ""),
         }
     }
@@ -155,7 +188,7 @@ impl<'a> Writer<'a> {
         let name = camel(wit_name(self.world, id));
         match home_of(self.world, id, self.in_interface) {
             Home::Export(key) if self.resources_of == Some(key) => name,
-            home @ Home::Export(_) => self.names.import(&snake(&unique_name(self.world, home)), &name),
+            Home::Export(key) => self.names.import(&resource_module(self.world, key), &name),
             _ => self.named(id, ""),
         }
     }
@@ -198,7 +231,18 @@ impl<'a> Writer<'a> {
     }
 
     fn named(&mut self, id: TypeId, suffix: &str) -> String {
-        let module = module(self.world, home_of(self.world, id, self.in_interface));
+        let world = self.world;
+        let is_exported_resource = |ty| match world.kind(ty) {
+            Some(TypeDefKind::Handle(Handle::Own(id) | Handle::Borrow(id))) => {
+                matches!(home_of(world, original(world, *id), true), Home::Export(_))
+            }
+            _ => false,
+        };
+        // An interface that is both imported and exported has its types only in the import, unless their resources differ.
+        let module = match home_of(world, id, false) {
+            import @ Home::Import(_) if !world.contains(Type::Id(id), &is_exported_resource) => module(world, import),
+            _ => module(world, home_of(world, id, self.in_interface)),
+        };
         self.names.import(&module, &(camel(wit_name(self.world, id)) + suffix))
     }
 }

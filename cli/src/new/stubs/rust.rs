@@ -6,7 +6,7 @@ use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeId, WorldKey};
 
 use super::{
     Files, Home, Names, Scope, comment, escaped, has_empty_value, home_of, indented, is_constructor, is_method, original, params,
-    platform_comment, scopes, wit_name,
+    platform_comment, scopes, tested, wit_name,
 };
 use crate::world::{Function, World};
 
@@ -18,6 +18,7 @@ const HEAD: &str = r#"//! A plugin: it exports the functions of the world in `wi
 //!
 //! Locks and caches are in `bellwether_guest::blocking`.
 #![allow(unused_variables, reason = "remove this line when the functions use their arguments")]
+#![cfg_attr(not(target_family = "wasm"), allow(dead_code, reason = "only a component has exports"))]
 "#;
 
 const BINDINGS: &str = r#"
@@ -27,23 +28,59 @@ mod bindings {
 
 struct Plugin;
 
+// The linkers of other targets refuse the names of the exports.
+#[cfg(target_family = "wasm")]
 bindings::export!(Plugin with_types_in bindings);
 "#;
 
+/// For a world of which no export can be called without a host.
+const TEST_OF_CACHE: &str = r#"//! Only a host can call the exports. Put their logic into functions on plain values, and test those here.
+
+use bellwether_guest::blocking::Cache;
+
+#[test]
+fn caches_are_in_memory() {
+    assert_eq!(Cache::open("visits").unwrap().increment("Ann", 1).unwrap(), 1);
+}
+"#;
+
 pub(super) fn generate(world: &World) -> Files {
-    let names = Names::new("Plugin Result Option Ok Err Some None String Vec");
-    let mut writer = Writer { world, names, in_interface: false };
+    let mut writer = Writer::new(world);
     let code: String = scopes(world).iter().map(|scope| writer.scope(scope)).collect();
-    let imports = writer.names.imports().into_iter().map(|(module, items)| match &items[..] {
-        [item] => format!("use {module}::{item};\n"),
-        items => format!("use {module}::{{{}}};\n", items.join(", ")),
-    });
-    let imports: String = imports.collect();
+    let imports = writer.imports("");
     let platform = platform_comment(world, "//", |function| {
         format!("{}::{}", writer.module(function.interface.map_or(Home::World, Home::Import)), snake(&function.wit.name))
     });
     let gap = if imports.is_empty() { "" } else { "\n" };
-    vec![("src/lib.rs".to_owned(), format!("{HEAD}{gap}{imports}{platform}{BINDINGS}{code}"))]
+    vec![
+        ("src/lib.rs".to_owned(), format!("{HEAD}{gap}{imports}{platform}{BINDINGS}{code}\n#[cfg(test)]\nmod tests;\n")),
+        ("src/tests.rs".to_owned(), test(world).unwrap_or_else(|| TEST_OF_CACHE.to_owned())),
+    ]
+}
+
+fn test(world: &World) -> Option<String> {
+    let function = tested(world)?;
+    let mut writer = Writer { in_interface: function.interface.is_some(), ..Writer::new(world) };
+    let module = writer.module(function.interface.map_or(Home::World, Home::Export));
+    writer.names.import(&module, "Guest");
+    let arguments = params(&function).map(|param| writer.empty(param.ty)).collect::<Option<Vec<_>>>()?;
+    let call = format!("Plugin::{}({})", snake(&function.wit.name), arguments.join(", "));
+    let body = match function.wit.result {
+        None => format!("{call};"),
+        Some(ty) => {
+            // The types of the bindings have no `==`.
+            let is_generated =
+                |ty| world.is_resource(ty) || matches!(world.kind(ty), Some(TypeDefKind::Record(_) | TypeDefKind::Variant(_)));
+            let both = if world.contains(ty, &is_generated) {
+                r#"format!("{result:?}"), format!("{expected:?}")"#
+            } else {
+                "result, expected"
+            };
+            format!("let result = {call};\nlet expected: {} = {};\nassert_eq!({both});", writer.ty(ty), writer.empty(ty)?)
+        }
+    };
+    let test = block(&format!("#[test]\nfn {}_answers()", function.wit.name.to_snake_case()), &[body]);
+    Some(format!("use crate::Plugin;\n{}{test}", writer.imports("crate::")))
 }
 
 struct Writer<'a> {
@@ -52,7 +89,19 @@ struct Writer<'a> {
     in_interface: bool,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
+    fn new(world: &'a World) -> Self {
+        Self { world, names: Names::new("Plugin Result Option Ok Err Some None String Vec"), in_interface: false }
+    }
+
+    fn imports(&self, root: &str) -> String {
+        let lines = self.names.imports().into_iter().map(|(module, items)| match &items[..] {
+            [item] => format!("use {root}{module}::{item};\n"),
+            items => format!("use {root}{module}::{{{}}};\n", items.join(", ")),
+        });
+        lines.collect()
+    }
+
     fn scope(&mut self, scope: &Scope<'_>) -> String {
         self.in_interface = scope.interface.is_some();
         let module = self.module(scope.interface.map_or(Home::World, Home::Export));
@@ -109,6 +158,9 @@ impl Writer<'_> {
                     _ => format!("&{}", self.named(resource, "")),
                 }
             }
+            _ if world.contains(ty, &|part| matches!(world.kind(part), Some(TypeDefKind::Handle(Handle::Borrow(_))))) => {
+                self.named(id, "") + "<'_>"
+            }
             _ => self.named(id, ""),
         }
     }
@@ -134,16 +186,16 @@ impl Writer<'_> {
             (_, Some(TypeDefKind::Tuple(parts))) => {
                 tuple(&parts.types.iter().map(|part| self.empty(*part)).collect::<Option<Vec<_>>>()?)
             }
-            (_, Some(TypeDefKind::Record(record))) => {
+            (Type::Id(id), Some(TypeDefKind::Record(record))) => {
                 let fields = record.fields.iter().map(|field| Some(format!("{}: {}", snake(&field.name), self.empty(field.ty)?)));
                 let fields = fields.collect::<Option<Vec<_>>>()?;
-                format!("{} {{ {} }}", self.ty(ty), fields.join(", "))
+                format!("{} {{ {} }}", self.named(id, ""), fields.join(", "))
             }
-            (_, Some(TypeDefKind::Variant(variant))) => {
+            (Type::Id(id), Some(TypeDefKind::Variant(variant))) => {
                 let case = variant.cases.first()?;
                 let payload =
                     case.ty.map_or_else(|| Some(String::new()), |payload| Some(format!("({})", self.empty(payload)?)))?;
-                format!("{}::{}{payload}", self.ty(ty), case.name.to_upper_camel_case())
+                format!("{}::{}{payload}", self.named(id, ""), case.name.to_upper_camel_case())
             }
             (_, Some(TypeDefKind::Enum(cases))) => {
                 format!("{}::{}", self.ty(ty), cases.cases.first()?.name.to_upper_camel_case())

@@ -5,9 +5,8 @@ use wit_bindgen_core::wit_parser::{Handle, Type, TypeDefKind, TypeId, WorldKey};
 
 use super::{
     Files, Home, Names, Scope, comment, escaped, has_empty_value, home_of, indented, is_constructor, is_method, original, params,
-    platform_comment, returned, scopes, wit_name,
+    platform_comment, returned, scopes, tested, wit_name,
 };
-use crate::failure::Failure;
 use crate::world::{Function, World};
 
 const KEYWORDS: &str = "arguments await break case catch class const continue debugger default delete do else enum eval export extends \
@@ -21,14 +20,24 @@ const HEAD: &str = r#"// A plugin: it exports the functions of the world in `wit
 
 const SDK: &str = "bellwether-guest";
 
-pub(super) fn generate(world: &World) -> Result<Files, Failure> {
-    if let Some(function) = world.functions(world.exports()).iter().find(|function| function.wit.kind.is_async()) {
-        let remedy = "declare it without `async`, or choose another language";
-        return Err(Failure::usage(format!(
-            "the engine of JavaScript cannot export the `async func` `{}`: {remedy}",
-            function.name()
-        )));
-    }
+const TEST_HEAD: &str = r#"import assert from "node:assert/strict";
+import { beforeEach, test } from "node:test";
+
+import { reset } from "bellwether-guest/testing";
+
+import * as plugin from "./component";
+
+beforeEach(reset);
+"#;
+
+/// For a world of which no export can be called without a host.
+const TEST_OF_LOADING: &str = r#"// Only a host can call the exports. Put their logic into functions on plain values, and test those here.
+test("the plugin loads", () => {
+  assert.notDeepEqual(Object.keys(plugin), []);
+});
+"#;
+
+pub(super) fn generate(world: &World) -> Files {
     let (scopes, names) = (scopes(world), Names::new("Array Error Promise"));
     let mut writer = Writer { world, names, in_interface: false };
     let code: String = scopes.iter().map(|scope| writer.scope(scope, &scopes)).collect();
@@ -43,7 +52,11 @@ pub(super) fn generate(world: &World) -> Result<Files, Failure> {
             .map_or_else(|| format!("import {name} from \"{own}\";"), |it| format!("import {{ {name} }} from \"{it}\";"))
     });
     let gap = if imports.is_empty() { "" } else { "\n" };
-    Ok(vec![("src/component.ts".to_owned(), format!("{HEAD}{gap}{imports}{platform}{code}"))])
+    let test = writer.test(&scopes).unwrap_or_else(|| TEST_OF_LOADING.to_owned());
+    vec![
+        ("src/component.ts".to_owned(), format!("{HEAD}{gap}{imports}{platform}{code}")),
+        ("src/component.test.ts".to_owned(), format!("{TEST_HEAD}\n{test}")),
+    ]
 }
 
 struct Writer<'a> {
@@ -75,10 +88,35 @@ impl Writer<'_> {
         }
         let (name, object) = (self.world.short_name(key), format!("{{\n{}}}", indented(&members.join("\n"), "  ")));
         let full = self.world.resolve.name_world_key(key);
-        let is_unique =
-            all.iter().filter_map(|other| other.interface).filter(|other| self.world.short_name(other) == name).count() == 1;
-        let exported = if is_unique { name.to_lower_camel_case() } else { format!("\"{full}\"") };
+        let exported = self.exported_name(key, all);
         format!("{}\n{}", classes.concat(), self.export(&full, name, &exported, &object))
+    }
+
+    /// Interfaces of one name are exported by their full names, in quotes.
+    fn exported_name(&self, key: &WorldKey, all: &[Scope<'_>]) -> String {
+        let name = self.world.short_name(key);
+        let namesakes = all.iter().filter_map(|other| other.interface).filter(|other| self.world.short_name(other) == name);
+        if namesakes.count() == 1 {
+            name.to_lower_camel_case()
+        } else {
+            format!("\"{}\"", self.world.resolve.name_world_key(key))
+        }
+    }
+
+    fn test(&self, all: &[Scope<'_>]) -> Option<String> {
+        let function = tested(self.world)?;
+        let owner = match function.interface.map(|key| self.exported_name(key, all)) {
+            None => "plugin".to_owned(),
+            Some(name) if name.starts_with('"') => format!("plugin[{name}]"),
+            Some(name) => format!("plugin.{name}"),
+        };
+        let arguments = params(&function).map(|param| self.empty(param.ty)).collect::<Option<Vec<_>>>()?;
+        let call = format!("{owner}.{}({})", function.wit.name.to_lower_camel_case(), arguments.join(", "));
+        let expected = returned(&function).0.and_then(|ty| self.empty(ty)).unwrap_or_else(|| "undefined".to_owned());
+        Some(format!(
+            "test(\"{} answers\", async () => {{\n  assert.deepEqual(await {call}, {expected});\n}});\n",
+            function.name()
+        ))
     }
 
     /// A keyword can be the name of an export, but not of a constant.
