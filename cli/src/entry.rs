@@ -36,7 +36,7 @@ struct Entry {
 /// Prints the value of an entry.
 ///
 /// The value is printed as JSON. Values that JSON cannot represent are printed in the diagnostic notation of CBOR, for example bytes as
-/// h'00ff'. If there is no such entry, nothing is printed and the exit status is 1.
+/// h'00ff' and a date as 0("2026-01-02T03:04:00Z"). If there is no such entry, nothing is printed and the exit status is 1.
 ///
 /// Read-only: prints a stale value if one is still served, and does not block its refresh.
 #[derive(Debug, Args)]
@@ -216,7 +216,7 @@ pub(crate) async fn get(settings: &Settings, command: &Get) -> Result<u8, Failur
     if command.cbor {
         return output::bytes(&bytes).map(|()| 0);
     }
-    let value = value::from_cbor(&bytes)
+    let value = value::of_entry(&bytes)
         .map_err(|why| Failure::new(status::CORRUPT, format!("the value cannot be shown ({why}): try --cbor")))?;
     if command.raw {
         return match &value {

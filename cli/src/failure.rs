@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use bellwether::error::{Error, Invalid, RegistryFault};
+use bellwether::error::{Error, Invalid, RegistryFault, UnavailableReason};
 use bellwether::own_files::FileError;
 
 /// A command that failed.
@@ -87,6 +87,9 @@ impl From<Error> for Failure {
             Error::Stage(_) => status::STAGE,
             Error::Corrupt(_) => status::CORRUPT,
         };
-        Self::new(status, error.to_string())
+        // A proxy's error does not say that the server behind it may have got the request.
+        let is_uncertain = matches!(&error, Error::Unavailable(it) if matches!(it.why, UnavailableReason::Passing(_)));
+        let doubt = if is_uncertain { " (the request may or may not have been carried out)" } else { "" };
+        Self::new(status, format!("{error}{doubt}"))
     }
 }

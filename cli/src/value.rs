@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::fmt::Write;
 
+use bellwether::cbor::{plain_form, split_exact};
 use ciborium::Value;
 use serde::{Serialize, Serializer};
 
@@ -12,6 +13,14 @@ use serde::{Serialize, Serializer};
 /// Says what is wrong with the bytes.
 pub(crate) fn from_cbor(bytes: &[u8]) -> Result<Value, String> {
     ciborium::from_reader(bytes).map_err(|why| why.to_string())
+}
+
+/// Reads the value of an entry, as other languages get it. If only its own language reads it, the result has its classes as tags.
+///
+/// # Errors
+/// As [`from_cbor`].
+pub(crate) fn of_entry(bytes: &[u8]) -> Result<Value, String> {
+    from_cbor(plain_form(bytes).as_deref().unwrap_or_else(|_| split_exact(bytes).map_or(bytes, |(_, content)| content)))
 }
 
 /// Reads text: UTF-8, or the encoding of its byte order mark, which is removed.

@@ -3,6 +3,8 @@
 //! [`Cache`](crate::Cache) does this by itself. A [`Serializer`](crate::Serializer) works on CBOR, and `get_cbor` and `set_cbor` of a cache
 //! pass it through unchanged.
 
+use std::collections::BTreeMap;
+
 use bellwether_cbor::{self as codec, Format};
 use serde::Serialize;
 use serde::de::{self, DeserializeOwned};
@@ -14,12 +16,18 @@ mod values;
 pub use ciborium::Value;
 pub(crate) use values::ValueFormat;
 
-/// Encodes a value as one CBOR data item, with every type in its compact form. The digests of content are made of these bytes, so they never
-/// change.
+/// Encodes a value as one CBOR data item, with every type in its compact form.
+///
+/// Other formats of serde write a [`Value::Tag`] as a map with the key `@@TAGGED@@`. Such a map becomes the tag again, so a date stays a date.
 ///
 /// # Errors
 /// [`Error::Encode`] if the value's `Serialize` returns an error.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
+    encode_as_is(value).map(codec::restore_tags)
+}
+
+/// The digests of content are made of these bytes, so they never change.
+pub(crate) fn encode_as_is<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     ciborium::into_writer(value, &mut bytes).map_err(encode_error::<T>)?;
     Ok(bytes)
@@ -33,6 +41,35 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     let fault = |why| Error::Decode { type_name: std::any::type_name::<T>(), why };
     let (value, rest) = codec::decode(bytes, Format::Cbor).map_err(|why| fault(why.to_string()))?;
     if rest.is_empty() { Ok(value) } else { Err(fault(format!("{} more bytes follow the item", rest.len()))) }
+}
+
+/// [`decode`] for a [`Serializer`](crate::Serializer), which must not change a value. It refuses an item that `T` would lose, as
+/// `serde_json::Value` loses NaN, and an integer under -2^63, which other formats turn into bytes or a float.
+///
+/// # Errors
+/// The text for the serializer's caller. It names the item.
+pub fn decode_lossless<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let refusal = |item| format!("this serializer cannot keep the {item}: store plain data, or choose the serializer `cbor`");
+    if let Some((what, _)) = codec::split_exact(bytes) {
+        return Err(refusal(what));
+    }
+    let (value, mut lost) = (decode::<T>(bytes), BTreeMap::<_, isize>::new());
+    codec::special_items(bytes).for_each(|item| *lost.entry(item).or_default() += 1);
+    if !lost.is_empty() {
+        let kept = value.as_ref().ok().and_then(|value| encode_as_is(value).ok()).unwrap_or_default();
+        codec::special_items(&kept).filter(|item| *item != codec::BELOW_I64).for_each(|item| *lost.entry(item).or_default() -= 1);
+        if let Some(item) = codec::special_items(bytes).find(|item| lost.get(item) > Some(&0)) {
+            return Err(refusal(item));
+        }
+    }
+    value.map_err(|why| format!("{why}: store plain data, or choose the serializer `cbor`"))
+}
+
+/// [`decode`] for the value of an entry, which another language may have written in its exact form.
+pub(crate) fn decode_entry<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    let plain =
+        codec::plain_form(bytes).map_err(|why| Error::Decode { type_name: std::any::type_name::<T>(), why: why.to_string() })?;
+    decode(&plain)
 }
 
 fn encode_error<T: ?Sized>(why: impl std::fmt::Display) -> Error {

@@ -44,8 +44,7 @@
 //!
 //! fn count() -> Result<()> {
 //!     let guard = Lock::open("counter", LockOptions::default())?.acquire()?;
-//!     let counter = Cache::open("counter")?;
-//!     counter.set("value", &(counter.get::<u32>("value")?.unwrap_or_default() + 1))?;
+//!     Cache::open("counter")?.update_under(&guard, "value", |count: Option<u32>| count.unwrap_or(0) + 1)?;
 //!     guard.release()
 //! }
 //!
@@ -64,7 +63,8 @@
 //! ```
 //!
 //! # What differs from a host
-//! Nothing is limited or denied. There are no stages except the built-in ones, and no lock classes except those of
+//! Names, keys, sizes and leases have a host's default limits. Grants and quotas do not apply.
+//! There are no stages except the built-in ones, and no lock classes except those of
 //! [`Host::with_lock_class`].
 
 use std::cell::RefCell;

@@ -94,6 +94,17 @@ impl Error {
         // The request may have been sent twice: the first reply was lost, and the second one is a transient error.
         matches!(why, UnavailableReason::TimedOut(_) | UnavailableReason::Disconnected(_) | UnavailableReason::Passing(_))
     }
+
+    /// The same error for a write that has surely not happened, so that its caller can repeat it.
+    pub(crate) fn not_written(self) -> Self {
+        let Self::Unavailable(Unavailable { store, why }) = self else { return self };
+        let why = match why {
+            UnavailableReason::TimedOut(time) => UnavailableReason::NotWritten(format!("no answer within {time:?}")),
+            UnavailableReason::Disconnected(why) | UnavailableReason::Passing(why) => UnavailableReason::NotWritten(why),
+            why => why,
+        };
+        Unavailable { store, why }.into()
+    }
 }
 
 /// A call that the platform did not grant.
@@ -274,13 +285,13 @@ pub enum UnavailableReason {
     #[cfg(feature = "component")]
     #[error(transparent)]
     Registry(Box<RegistryError>),
-    /// An update failed before its write, so the entry was not changed.
-    #[error("failed before the write ({0}), so the entry was not changed: try again")]
+    /// An update or a take failed before its write, or the server refused that for the moment.
+    #[error("failed before the write ({0}), so nothing was changed: try again")]
     NotWritten(String),
     /// Other callers kept an entry busy until the time for an update was over. The update has not changed it.
     #[error(
         "has the entry {key:?}, which other callers kept busy for {time:?}, so this update was not written: try again, raise \
-         `update_timeout`, or let all callers take a lock"
+         `update_timeout`, check the store's latency, or let all callers take a lock"
     )]
     Contended {
         /// The entry's key in the store.

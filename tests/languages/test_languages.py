@@ -8,7 +8,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import cycle, islice, product
-from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, Request, build_opener
 
@@ -16,7 +15,6 @@ import pytest
 
 BELLWETHER = os.environ["BELLWETHER"]
 LANGUAGES = ["rust", "python", "typescript"]
-TABLE = [line.split("\t") for line in Path(__file__).with_name("values.tsv").read_text().splitlines()]
 
 
 @contextmanager
@@ -72,7 +70,7 @@ def test_each_language_reads_what_the_others_wrote(store):
     for language in LANGUAGES:
         run(language, "write")
     for reader, writer in product(LANGUAGES, LANGUAGES):
-        assert run(reader, "read", writer) == f"{len(TABLE)} values read\n", f"{reader} reads {writer}"
+        assert run(reader, "read", writer) == "20 values read\n", f"{reader} reads {writer}"
 
 
 def test_languages_share_a_lock_and_a_counter_through_a_serializer(store):

@@ -108,6 +108,6 @@ const INSTALL_TYPESCRIPT: &str = "cd guest-sdk/typescript
     npm install --no-audit --no-fund --no-package-lock";
 
 /// Adds dependencies as a user would.
-const RUST_VALUES: &str = "cargo add --quiet serde_bytes serde --features serde/derive
+const RUST_VALUES: &str = "cargo add --quiet serde_bytes serde chrono uuid --features serde/derive,chrono/serde,uuid/serde
     cargo fmt --check
     cargo clippy --quiet --target wasm32-wasip2 -- --deny warnings";

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use bellwether::cbor::canonical;
+use bellwether::cbor::{canonical, special_items};
 use bellwether::error::StageFault;
 use bellwether::stage::Serializer;
 use bytes::Bytes;
 use ciborium::Value;
 
 use super::report::Report;
-use super::values::{Random, at_the_limits, smaller, type_of};
-use crate::value::{diagnostic, from_cbor, to_cbor};
+use super::values::{Random, at_the_limits, smaller, type_of, vectors};
+use crate::value::{diagnostic, from_cbor, of_entry, to_cbor};
 
 /// How many random values are tried.
 const RANDOM: usize = 300;
@@ -46,11 +46,34 @@ pub(super) async fn check(stage: &dyn Serializer, given: &[Value], may_refuse: b
             report.problem(fault.what, format!("{}: {}", type_of(&value), diagnostic(&value)), fault.result);
         }
     }
+    check_vectors(stage, may_refuse, report).await;
     remembers(stage, report).await;
 }
 
+/// A serializer can refuse a date or a set, but must not change one. Each is also tried as a field, where most of them are.
+async fn check_vectors(stage: &dyn Serializer, may_add: bool, report: &mut Report) {
+    let mut seen = BTreeSet::new();
+    for (name, alone) in vectors() {
+        let in_field = from_cbor(&alone).is_ok().then(|| [b"\xa1\x61a", &alone[..]].concat().into());
+        for cbor in std::iter::once(alone).chain(in_field) {
+            report.tried += 1;
+            if let Some(fault) = fault_of(stage, cbor.clone(), may_add).await
+                && fault.what != REFUSES
+                && seen.insert((fault.what, special_items(&cbor).next()))
+            {
+                let shown = of_entry(&cbor).map_or_else(|_| hex(&cbor), |value| diagnostic(&value));
+                report.problem(fault.what, format!("{name}: {shown}"), fault.result);
+            }
+        }
+    }
+}
+
 async fn fault(stage: &dyn Serializer, value: &Value, may_add: bool) -> Option<Fault> {
-    let cbor = encoded(value)?;
+    fault_of(stage, encoded(value)?, may_add).await
+}
+
+/// `cbor` is canonical.
+async fn fault_of(stage: &dyn Serializer, cbor: Bytes, may_add: bool) -> Option<Fault> {
     let fault = |what, why: &StageFault| Some(Fault { what, result: why.to_string() });
     let bytes = match stage.serialize(cbor.clone()).await {
         Ok(bytes) => bytes,
@@ -64,7 +87,12 @@ async fn fault(stage: &dyn Serializer, value: &Value, may_add: bool) -> Option<F
     match canonical(&read) {
         Err(why) => Some(Fault { what: "returns what is not CBOR", result: why.to_string() }),
         Ok(same) if *same == *cbor => None,
-        Ok(other) if may_add && from_cbor(&other).is_ok_and(|other| only_adds_fields(value, &other)) => None,
+        Ok(other)
+            if may_add
+                && from_cbor(&cbor).is_ok_and(|value| from_cbor(&other).is_ok_and(|other| only_adds_fields(&value, &other))) =>
+        {
+            None
+        }
         Ok(other) => {
             let result = from_cbor(&other).map_or_else(|why| why, |other| diagnostic(&other));
             Some(Fault { what: "changes a value", result })

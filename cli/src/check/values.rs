@@ -52,6 +52,17 @@ fn integer(number: i128) -> Value {
     Value::Integer(ciborium::value::Integer::try_from(number).unwrap_or_else(|_| 0.into()))
 }
 
+/// The name and the CBOR of each kind of value that the SDKs store.
+pub(super) fn vectors() -> Vec<(String, Bytes)> {
+    let rows: Vec<serde_json::Value> = serde_json::from_str(include_str!("../../wit/values.json")).unwrap_or_default();
+    let row = |row: &serde_json::Value| {
+        let hex = row.get("cbor")?.as_str()?;
+        let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok());
+        Some((row.get("name")?.as_str()?.to_owned(), bytes.collect::<Option<_>>()?))
+    };
+    rows.iter().filter_map(row).collect()
+}
+
 /// The values that formats get wrong.
 pub(super) fn at_the_limits() -> Vec<Value> {
     let text = |text: &str| Value::Text(text.to_owned());

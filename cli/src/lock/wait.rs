@@ -57,7 +57,7 @@ impl WaitOptions {
     /// Opens the store. It need not be up yet if there is time to wait for it.
     ///
     /// # Errors
-    /// As [`Settings::lazy_store`] and [`Settings::shared_store`].
+    /// As [`Settings::lazy_locks`] and [`Settings::shared_locks`].
     pub(crate) async fn store(&self, settings: &Settings) -> Result<Runtime, Failure> {
         match self.wait {
             Some(_) => settings.lazy_locks().await,

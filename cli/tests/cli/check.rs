@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::shared::component;
-use crate::support::run;
+use crate::support::{feed, on, run};
 
 #[test]
 fn check_finds_each_fault_of_a_stage() {
@@ -13,6 +13,7 @@ fn check_finds_each_fault_of_a_stage() {
     for fault in [
         "It changes a value:\n  with  null: null\n  got   \"\"",
         "It refuses a value:\n  with  bytes: h''\n  got   bytes are not supported",
+        "with  date: 0(\"2026-01-02T03:04:00Z\")\n  got   \"2026",
         "It ignores `max-size`:\n  with  1 MiB of zeros, compressed",
         "It accepts damaged input:\n  with  the first half of 1 MiB of zeros, compressed",
         "It gives two entries the same name:\n  with  the key \"a\", and the key \"A\"",
@@ -23,7 +24,7 @@ fn check_finds_each_fault_of_a_stage() {
 
 #[test]
 fn check_accepts_the_example_stages() {
-    for package in ["example-lz4", "example-msgpack", "example-tenant", "stage-zstd"] {
+    for package in ["example-lz4", "example-msgpack", "example-rmp", "example-tenant", "stage-zstd"] {
         let file = component(package);
         let checked = run(&["check", file.to_str().unwrap(), "--json"]).ok();
         let report: serde_json::Value = serde_json::from_str(&checked).unwrap();
@@ -114,4 +115,18 @@ fn new_components_have_no_placeholders_left() {
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+#[test]
+fn serializers_of_the_manual_keep_a_date_or_refuse_it() {
+    let redis = crate::support::redis();
+    let [kept, refused] = ["example-rmp", "example-readable"].map(|package| component(package).to_str().unwrap().to_owned());
+    let set = |serializer| {
+        feed(&redis.url(), &["set", "c", "k", "--cbor", "--serializer", serializer], b"\xc0\x742026-01-02T03:04:00Z")
+    };
+    assert!(set(&kept).status.success());
+    assert!(String::from_utf8_lossy(&set(&refused).stderr).contains("cannot keep the date"));
+    assert_eq!(on(&redis.url(), &["get", "c", "k", "--serializer", &kept]).ok(), "0(\"2026-01-02T03:04:00Z\")\n");
+    let checked = run(&["check", &refused]).stdout;
+    assert!(checked.lines().filter(|line| line.starts_with("It ")).all(|line| line == "It refuses a value:"), "{checked}");
 }

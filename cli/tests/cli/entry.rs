@@ -212,3 +212,14 @@ fn cache_version_selects_entries_and_patterns_reach_all() {
     assert_eq!(on(store, &["get", "c", "k", "--cache-version", "2"]).ok(), "2\n");
     assert_eq!(on(store, &["delete", "c", "--pattern", "k", "--json"]).ok(), "{\"deleted\":2}\n");
 }
+
+#[test]
+fn get_shows_each_value_of_the_table() {
+    let redis = crate::support::redis();
+    for row in serde_json::from_str::<Vec<Value>>(include_str!("../../wit/values.json")).unwrap() {
+        let hex = row["cbor"].as_str().unwrap();
+        let cbor: Vec<_> = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
+        assert!(feed(&redis.url(), &["set", "c", "k", "--cbor"], &cbor).status.success());
+        assert_eq!(on(&redis.url(), &["get", "c", "k"]).ok().trim(), row["shell"]);
+    }
+}

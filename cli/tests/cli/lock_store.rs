@@ -14,10 +14,12 @@ fn lock_store_has_the_locks_of_guests_and_commands() {
     // Each command needs only its own store.
     drop(caches);
     let command = |words: &[&str]| on(&store, &[&["--config", file.path().to_str().unwrap()], words].concat());
-    let token = command(&["acquire", "job", "--lease", "5m"]).ok();
+    let folder = tempfile::tempdir().unwrap();
+    let token = folder.path().join("token");
+    command(&["acquire", "job", "--lease", "5m", "--token-file", token.to_str().unwrap()]).ok();
     assert!(has(&locks, "p:job") && command(&["locks"]).ok().contains("job"));
     command(&["lock", "job", "--wait", "10ms", "--", "true"]).failed(75);
-    command(&["release", "job", "--token", token.trim()]).ok();
+    command(&["release", "job", "--token-file", token.to_str().unwrap()]).ok();
     assert!(!has(&locks, "p:job"));
     on(&locks.url(), &["set", "c", "k", "1", "--lock-store", &store]).ok();
 }

@@ -12,6 +12,8 @@ fn increments_of_several_processes_all_count() {
     assert_eq!(on(store, &["increment", "c", "k", "-5", "--json"]).ok(), "{\"sum\":-1}\n");
     assert!(on(store, &["increment", "c", "k", &i64::MIN.to_string()]).failed(2).contains("whole numbers of 64 bits"));
     assert_eq!(on(store, &["get", "c", "k"]).ok(), "-1\n");
+    redis.command::<()>(&["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
+    assert!(on(store, &["increment", "c", "k"]).failed(69).contains("nothing was changed"));
 }
 
 #[test]

@@ -23,8 +23,9 @@ from bellwether_guest._types import return_type
 from bellwether_guest._values import decode, encode, encode_content
 
 SHARED = Path(__file__).parents[3] / "tests/languages"
-TABLE = dict(line.split("\t") for line in (SHARED / "values.tsv").read_text().splitlines())
 GUEST = runpy.run_path(str(SHARED / "python/app.py"))
+ROWS = json.loads((SHARED / "../../wit/values.json").read_text())
+TABLE = {row["name"]: row["cbor"] for row in ROWS if row["name"] in GUEST["VALUES"]}
 
 T = TypeVar("T")
 Id = NewType("Id", int)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bellwether::clock::millis;
-use bellwether::lock::contract::{AnyGuard, AnyLock, Class};
+use bellwether::clock::{MAX_TIME, millis};
+use bellwether::lock::contract::{AnyGuard, AnyLock, Class, DEFAULT_MAX_LEASE, check_lease};
 
 use super::{Asynchronous, Mode, Resource, convert, error};
 use crate::bindings::guest::bellwether::core::lock::{Error, Options, Target, Wait};
@@ -15,8 +15,11 @@ pub(crate) type Guard<M> = Resource<AnyGuard, M>;
 impl<M: Mode> Lock<M> {
     pub(crate) fn open(target: &Target, options: &Options<'_>) -> Result<Self, Error> {
         let class = options.lock_class.as_ref().map(|class| Class { name: &class.name, note: class.note.as_deref() });
-        let lock = AnyLock::open(&Host::current().locks, &convert::target(target.clone()), class, convert::lock_options(options));
-        lock.map(Self::new).map_err(|why| error(&why))
+        let options = convert::lock_options(options);
+        let lock =
+            AnyLock::open(&Host::current().locks, &convert::target(target.clone()), class, options).map_err(|why| error(&why))?;
+        check_lease(options.lease.unwrap_or_default(), DEFAULT_MAX_LEASE).map_err(|why| error(&why.into()))?;
+        Ok(Self::new(lock))
     }
 
     pub(crate) fn acquire(&self, wait: Wait) -> M::Call<Option<Guard<M>>> {
@@ -38,7 +41,13 @@ impl<M: Mode> Guard<M> {
     }
 
     pub(crate) fn extend(&self, by: u64) -> M::Call<()> {
-        self.call(|guard| async move { guard.extend(Duration::from_millis(by)).await })
+        self.call(|guard| async move {
+            let by = Duration::from_millis(by);
+            if let Some(left) = guard.remaining().await?.filter(|_| by <= MAX_TIME) {
+                check_lease(left + by, DEFAULT_MAX_LEASE)?;
+            }
+            guard.extend(by).await
+        })
     }
 
     pub(crate) fn renew(&self) -> M::Call<()> {

@@ -44,7 +44,7 @@ function countOf(cbor: Uint8Array, form: () => ValueForm): bigint | undefined {
   }
   if (item instanceof Uint8Array && form() === "bytes") {
     const text = new TextDecoder().decode(item);
-    if (/^[+-]?\d+$/.test(text)) item = BigInt(text);
+    if (/^(0|-?[1-9]\d*)$/.test(text)) item = BigInt(text);
   }
   if (typeof item === "number" && Number.isSafeInteger(item)) return BigInt(item);
   return typeof item === "bigint" && isCount(item) ? item : undefined;

@@ -9,8 +9,8 @@ import { Float, Tagged, defineSerializer, withErrorText } from "../src/stage";
 
 const encode = (value: unknown) => encodeValue(value, "plain").cbor;
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
-const lines = readFileSync("../../../tests/languages/values.tsv", "utf8").trim().split("\n");
-const TABLE = Object.fromEntries(lines.map((line) => line.split("\t")));
+const rows = JSON.parse(readFileSync("../../../wit/values.json", "utf8")) as { name: string; cbor: string }[];
+const TABLE = Object.fromEntries(rows.filter(({ name }) => name in VALUES).map(({ name, cbor }) => [name, cbor]));
 
 test("values agree with the table of all SDKs", () => {
   assert.deepEqual(Object.keys(VALUES), Object.keys(TABLE));

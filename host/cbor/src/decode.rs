@@ -1,13 +1,15 @@
 //! Reads a serde type from CBOR in any form.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::str::FromStr;
 
 use ciborium_ll::{Decoder, Header, simple, tag};
 use serde::de::value::{SeqDeserializer, StrDeserializer, U64Deserializer};
 use serde::de::{self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Error as _, Unexpected, Visitor};
 
-use super::{Fault, Format, MAX_NESTING, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED, address};
+use super::quoted_keys::{Key, watch};
+use super::{Fault, Format, MAX_NESTING, MIXED_KEYS, RAW_JSON, TAG_ENUM, TAGGED, UNTAGGED, address, tag_name};
 
 /// Reads the first data item, and returns the bytes after it too. Nothing records the form of a value, so the others are tried if it does not
 /// have the usual one of its format.
@@ -37,13 +39,34 @@ pub(super) fn decode_unmixed<T: DeserializeOwned>(bytes: &[u8], format: Format) 
 
 /// The same for the compact form alone.
 pub(super) fn decode_compact<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Option<(T, &'de [u8])> {
-    let (result, rest) = attempt(bytes, Expect::Compact);
-    Some((result.ok()?, rest))
+    let mut reader = Reader::new(bytes, Expect::Compact, None);
+    Some((T::deserialize(&mut reader).ok()?, reader.rest))
 }
 
-fn attempt<'de, T: Deserialize<'de>>(bytes: &'de [u8], expect: Expect) -> (Result<T, Fault>, &'de [u8]) {
-    let mut reader = Reader { rest: bytes, size: bytes.len(), expect, key_at: None, depth: 0 };
-    (T::deserialize(&mut reader), reader.rest)
+/// Reads a value in one form. If a flattened field could not read keys that are in quotes, it reads the value again without these.
+fn attempt<T: DeserializeOwned>(bytes: &[u8], expect: Expect) -> (Result<T, Fault>, &[u8]) {
+    let mut reader = Reader::new(bytes, expect, None);
+    let (result, mut first) = watch(|| T::deserialize(&mut reader));
+    if first.quoted.is_empty() {
+        return (result, &bytes[reader.at()..]);
+    }
+    first.quoted.sort_unstable();
+    let unquoting = Unquoting { wanted: first.quoted, has_helped: Cell::new(false), within: Cell::new(None) };
+    let mut again = Reader::new(bytes, expect, Some(&unquoting));
+    match watch(|| T::deserialize(&mut again)) {
+        _ if !unquoting.has_helped.get() => (result, &bytes[reader.at()..]),
+        (_, second) if second.unquoted > first.unquoted => (Err(Fault::new(MIXED_KEYS)), &[]),
+        (result, _) => (result, &bytes[again.at()..]),
+    }
+}
+
+/// The state of a read that takes the quotes off the keys in flattened fields.
+struct Unquoting {
+    /// The addresses of the texts that the first read could not use, in order.
+    wanted: Vec<usize>,
+    has_helped: Cell<bool>,
+    /// The depth of the struct with flattened fields that is being read.
+    within: Cell<Option<usize>>,
 }
 
 /// The form in which types are asked to read themselves.
@@ -84,9 +107,15 @@ struct Reader<'de> {
     /// The position of the latest map key.
     key_at: Option<usize>,
     depth: usize,
+    unquoting: Option<&'de Unquoting>,
 }
 
 impl<'de> Reader<'de> {
+    #[inline]
+    fn new(bytes: &'de [u8], expect: Expect, unquoting: Option<&'de Unquoting>) -> Self {
+        Self { rest: bytes, size: bytes.len(), expect, key_at: None, depth: 0, unquoting }
+    }
+
     #[inline]
     fn at(&self) -> usize {
         self.size - self.rest.len()
@@ -194,6 +223,19 @@ impl<'de> Reader<'de> {
         text.parse().ok().inspect(|_| self.rest = rest)
     }
 
+    /// The same for serde's buffer, in the second read of a value. `is_flattened` is for a key of the struct itself.
+    #[cold]
+    fn unquoted(&mut self, is_flattened: bool) -> Option<Key> {
+        let Unquoting { wanted, has_helped, within } = self.unquoting?;
+        within.set(within.get().or(is_flattened.then_some(self.depth)));
+        within.get().filter(|_| self.next_is(TEXT) && self.key_at == Some(self.at()))?;
+        let (text, rest) = decode_compact::<&str>(self.rest)?;
+        let key = Key::parse(text)?;
+        has_helped.set(has_helped.get() || wanted.binary_search(&text.as_ptr().addr()).is_ok());
+        self.rest = rest;
+        Some(key)
+    }
+
     #[inline]
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.depth == MAX_NESTING {
@@ -201,6 +243,9 @@ impl<'de> Reader<'de> {
         }
         self.depth += 1;
         let result = read(self);
+        if let Some(Unquoting { within, .. }) = self.unquoting {
+            within.set(within.get().filter(|depth| *depth < self.depth));
+        }
         self.depth -= 1;
         result
     }
@@ -300,6 +345,12 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
             self.rest = rest;
             return visitor.visit_string(text);
         }
+        if self.unquoting.is_some()
+            && address::is_buffer(&visitor)
+            && let Some(key) = self.unquoted(false)
+        {
+            return visit_key(&key, visitor);
+        }
         match self.rest.first().map(|first| first >> 5) {
             Some(BYTES) => self.deserialize_bytes(visitor),
             Some(TEXT) => self.deserialize_str(visitor),
@@ -307,15 +358,21 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
             Some(MAP) => self.deserialize_map(visitor),
             Some(TAG) => {
                 let start = self.rest;
-                if let Header::Tag(sign @ (tag::BIGPOS | tag::BIGNEG)) = self.head()?
+                let Header::Tag(number) = self.head()? else { return Err(malformed(self.at())) };
+                let is_bignum = matches!(number, tag::BIGPOS | tag::BIGNEG);
+                if is_bignum
                     // Longer digits stay a tagged item, which a `Value` can hold.
                     && let Ok(Header::Bytes(Some(..=16))) = Decoder::from(self.rest).pull()
                     && let Some(n) = self.bignum()
                 {
-                    return visit_bignum(sign, n, visitor);
+                    return visit_bignum(number, n, visitor);
+                }
+                // The buffer cannot hold a tag, and the types that it serves would ignore that.
+                if !is_bignum && address::is_buffer(&visitor) {
+                    return self.nested(|reader| reader.deserialize_any(visitor));
                 }
                 self.rest = start;
-                self.nested(|reader| visitor.visit_enum(Tagged::read(reader)?))
+                self.nested(|reader| visitor.visit_enum(Tagged::read(reader)?)).map_err(|why| for_tag(why, number))
             }
             _ => self.scalar(visitor),
         }
@@ -329,6 +386,12 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     #[inline]
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         self.skip_tags()?;
+        if self.unquoting.is_some()
+            && std::mem::needs_drop::<V::Value>()
+            && let Some(key) = self.unquoted(true)
+        {
+            return visit_key(&key, visitor);
+        }
         // A flattened map can have any keys, and its identifiers own them. A plain struct would take a number for the position of a field.
         if self.next_is(TEXT) || !self.next_is(BYTES) && !std::mem::needs_drop::<V::Value>() {
             return self.deserialize_str(visitor);
@@ -564,6 +627,21 @@ impl<'de> de::SeqAccess<'de> for Tagged<'_, 'de> {
             None => self.item.next_element_seed(seed),
         }
     }
+}
+
+fn visit_key<'de, V: Visitor<'de>>(key: &Key, visitor: V) -> Result<V::Value, Fault> {
+    match *key {
+        Key::Unsigned(n) => visitor.visit_u64(n),
+        Key::Signed(n) => visitor.visit_i64(n),
+        Key::Bool(value) => visitor.visit_bool(value),
+    }
+}
+
+/// serde sees a tag as an enum, which says nothing to the reader of an error.
+#[cold]
+fn for_tag(why: Fault, tag: u64) -> Fault {
+    let Some(expected) = why.0.strip_prefix("invalid type: enum, ") else { return why };
+    Fault::new(format_args!("invalid type: {} (tag {tag}), {expected}: read it with a type of its own", tag_name(tag)))
 }
 
 fn visit_bignum<'de, V: Visitor<'de>>(sign: u64, n: u128, visitor: V) -> Result<V::Value, Fault> {

@@ -4,12 +4,12 @@
 //! form, whatever the format says (<https://github.com/serde-rs/serde/issues/2172>), and serde does not tell a writer about these places. So
 //! [`encode`] has to guess them, while [`encode_readable`] can try.
 
-use ciborium_ll::{Decoder, Header};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::decode::{NEGATIVE, SIMPLE, TEXT, UNSIGNED, decode_compact, decode_unmixed};
 use super::encode::{Buffers, Encoded, Form, write};
+use super::items::Parts;
 use super::{Fault, Format};
 
 /// Writes a value as one data item. Types have their text form where serde may buffer them.
@@ -111,7 +111,7 @@ fn difference(mut compact: &[u8], mut text: &[u8]) -> Option<Difference> {
     let mut found = Difference::Texts;
     while !compact.is_empty() || !text.is_empty() {
         if kind(compact)? == kind(text)? {
-            let part = first_part(compact)?;
+            let (_, part) = Parts(compact).next()?;
             (compact, text) = (compact.strip_prefix(part)?, text.strip_prefix(part)?);
             continue;
         }
@@ -129,14 +129,4 @@ fn kind(bytes: &[u8]) -> Option<u8> {
         NEGATIVE | SIMPLE => UNSIGNED,
         major => major,
     })
-}
-
-/// The first head, and the content if it is that of a string.
-fn first_part(bytes: &[u8]) -> Option<&[u8]> {
-    let mut decoder = Decoder::from(bytes);
-    let content = match decoder.pull().ok()? {
-        Header::Bytes(Some(length)) | Header::Text(Some(length)) => length,
-        _ => 0,
-    };
-    bytes.get(..decoder.offset() + content)
 }

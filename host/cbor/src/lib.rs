@@ -12,11 +12,16 @@ use std::fmt::Display;
 mod address;
 mod decode;
 mod encode;
+mod exact;
 mod forms;
+mod items;
+mod quoted_keys;
 
 pub use decode::decode;
 pub use encode::Encoded;
+pub use exact::{plain_form, split_exact};
 pub use forms::{encode, encode_readable};
+pub use items::{BELOW_I64, restore_tags, special_items, tag_name};
 
 /// What a cache stores its values as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +50,16 @@ const UNTAGGED: &str = "@@UNTAGGED@@";
 /// The name and the only field of the struct as which `serde_json` writes a `RawValue`.
 const RAW_JSON: &str = "$serde_json::private::RawValue";
 
+const MIXED_KEYS: &str = "a type with `flatten` has numbers as map keys, and texts that look like numbers: \
+                          JSON does not tell them apart, so use text keys or the serializer `cbor`";
+
 impl Fault {
+    /// Whether another reader would accept the value, but lose a part of it.
+    #[must_use]
+    pub fn prevents_a_loss(&self) -> bool {
+        *self.0 == *MIXED_KEYS
+    }
+
     #[cold]
     fn new(why: impl Display) -> Self {
         Self(why.to_string().into())
@@ -63,6 +77,11 @@ impl serde::ser::Error for Fault {
 }
 
 impl serde::de::Error for Fault {
+    fn invalid_type(found: serde::de::Unexpected<'_>, expected: &dyn serde::de::Expected) -> Self {
+        quoted_keys::note(found, expected);
+        Self::new(format_args!("invalid type: {found}, expected {expected}"))
+    }
+
     fn custom<T: Display>(why: T) -> Self {
         Self::new(why)
     }

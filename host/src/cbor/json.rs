@@ -42,6 +42,9 @@ const MAX_JSON_DEPTH: usize = 127;
 /// [`JsonFault::NotJson`] for byte strings, tags, keys that are not text, `undefined` and other simple values, NaN and infinities,
 /// integers under -2^63, and items nested over 127 deep; [`JsonFault::Cbor`] for malformed CBOR.
 pub fn to_json(cbor: &[u8]) -> Result<Vec<u8>, JsonFault> {
+    if let Some((what, _)) = bellwether_cbor::split_exact(cbor) {
+        return Err(JsonFault::NotJson { what, at: 0 });
+    }
     let mut writer = Writer { reader: Reader::new(cbor), out: Vec::with_capacity(cbor.len() + cbor.len() / 4) };
     let first = writer.reader.next()?;
     writer.item(0, first, MAX_JSON_DEPTH)?;
@@ -78,7 +81,7 @@ impl<'a> Writer<'a> {
             Head::Unsigned(n) => self.display(n),
             Head::Negative(n) => match i64::try_from(n) {
                 Ok(n) => self.display(-1 - n),
-                Err(_) => return not("integer under -2^63"),
+                Err(_) => return not(bellwether_cbor::BELOW_I64),
             },
             Head::Text(text) => self.text(text),
             Head::TextChunks => {
@@ -94,7 +97,7 @@ impl<'a> Writer<'a> {
             Head::Float(float) if !float.value().is_finite() => return not("NaN or infinity"),
             Head::Float(float) => self.serialize(&float.value()),
             Head::Bytes(_) | Head::BytesChunks => return not("byte string"),
-            Head::Tag(_) => return not("tag"),
+            Head::Tag(tag) => return not(bellwether_cbor::tag_name(tag)),
             Head::Simple(23) => return not("`undefined`"),
             Head::Simple(_) => return not("simple value"),
             Head::Break => return Err(CborFault::Malformed { at }.into()),

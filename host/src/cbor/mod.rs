@@ -12,6 +12,7 @@ mod typed;
 mod values;
 mod write;
 
+pub use bellwether_cbor::{plain_form, special_items, split_exact};
 pub use canonical::canonical;
 pub use check::check;
 pub use json::{JsonFault, from_json, to_json};

@@ -256,7 +256,8 @@ fn json_refuses_items_without_an_equivalent() {
     for (cbor, what, at) in [
         ("4101", "byte string", 0),
         ("825fff01", "byte string", 1),
-        ("81c101", "tag", 1),
+        ("81c101", "date", 1),
+        ("81c601", "tag", 1),
         ("a10102", "map key that is not text", 1),
         ("f7", "`undefined`", 0),
         ("f0", "simple value", 0),

@@ -29,13 +29,13 @@ impl ValueFormat {
 
     /// Converts the serializer's CBOR to a value.
     pub(crate) fn read<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, Invalid> {
-        self.decode(bytes).map_err(type_error)
+        codec::plain_form(bytes).and_then(|plain| self.decode(&plain)).map_err(type_error)
     }
 
     fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, codec::Fault> {
         match codec::decode(bytes, self.format()) {
             Ok((value, _)) => Ok(value),
-            Err(why) if self == Self::Cbor => Err(why),
+            Err(why) if self == Self::Cbor || why.prevents_a_loss() => Err(why),
             // serde_json accepts a little more, such as text for bytes and anything for a `RawValue`.
             Err(why) => to_json(bytes).ok().and_then(|json| serde_json::from_slice(&json).ok()).ok_or(why),
         }

@@ -418,7 +418,8 @@ fn config_sample_and_schema_have_the_same_settings() {
     named.extend(sample["guest"].as_table().unwrap().clone());
     assert_same_settings("guests", &toml::Value::Table(named), &schema["properties"]["guests"]["additionalProperties"]);
     for (name, setting) in schema["properties"]["caches"]["additionalProperties"]["properties"].as_object().unwrap() {
-        let is_shown = [&sample["cache"], &sample["caches"]["users"]].iter().any(|table| table.get(name.as_str()).is_some());
+        let tables = [&sample["cache"], &sample["caches"]["users"], &sample["caches"]["logins"]];
+        let is_shown = tables.iter().any(|table| table.get(name.as_str()).is_some());
         assert!(is_shown && setting["description"].is_string(), "{name}");
     }
 }

@@ -76,7 +76,7 @@ impl Default for CallLimits {
             output: 16 << 30,
             write_bytes: None,
             lock_names: 100_000,
-            max_lease: Duration::from_hours(30 * 24),
+            max_lease: crate::lock::contract::DEFAULT_MAX_LEASE,
             min_retry: Duration::from_millis(10),
             http_response: Duration::from_secs(30),
             http_body: 16 << 20,

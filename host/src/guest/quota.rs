@@ -13,9 +13,8 @@ use crate::account::{Account, MemoryShare};
 use crate::clock::{MAX_TIME, Millis};
 use crate::engine::lock;
 use crate::error::{Denied, Error, Limit, limited};
-use crate::lock::contract::AnyGuard;
+use crate::lock::contract::{AnyGuard, check_lease};
 use crate::lock::{Kind, LockOptions};
-use crate::units::show_time;
 
 /// Arguments up to this size are not charged to the tenant, so that one without memory can still use locks and keys.
 const SMALL_ARGUMENTS: usize = 1_024;
@@ -146,7 +145,7 @@ impl LockRules {
             None if options.kind == Kind::Simple && !options.renew => {
                 (options.lease, options.renew) = (Some(self.max_lease.min(MAX_TIME)), true);
             }
-            Some(lease) if lease <= MAX_TIME => self.check_lease(lease)?,
+            Some(lease) if lease <= MAX_TIME => check_lease(lease, self.max_lease)?,
             _ => {}
         }
         // A guest only notices this when it waits for a lock that a foreign program releases.
@@ -154,14 +153,6 @@ impl LockRules {
             options.retry = options.retry.max(self.min_retry);
         }
         Ok(options)
-    }
-
-    fn check_lease(&self, lease: Duration) -> Result<(), Denied> {
-        if lease <= self.max_lease {
-            return Ok(());
-        }
-        let what = format!("a lease of {}, over the `max_lease` of {},", show_time(lease), show_time(self.max_lease));
-        Err(Denied::NotGranted { what })
     }
 }
 
@@ -263,7 +254,7 @@ impl LockUse {
         match self.remaining(guard).await? {
             None => Ok(()),
             Some(remaining) => {
-                rules.check_lease(remaining.saturating_add(by))?;
+                check_lease(remaining.saturating_add(by), rules.max_lease)?;
                 guard.extend(by).await
             }
         }

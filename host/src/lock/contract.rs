@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, MultiGuard, MultiLock};
 use crate::clock::Wait;
-use crate::error::{Error, Invalid, LossReason};
+use crate::error::{Denied, Error, Invalid, LossReason};
 use crate::names::LockMode;
+use crate::units::show_time;
 
 #[derive(Debug, Clone)]
 pub enum Target {
@@ -54,6 +55,18 @@ impl From<Options> for LockOptions {
             retry: retry.unwrap_or(default.retry),
         }
     }
+}
+
+/// The longest lease of a guest, unless its platform sets another.
+pub const DEFAULT_MAX_LEASE: Duration = Duration::from_hours(30 * 24);
+
+/// Refuses a lease that a guest may not have.
+pub fn check_lease(lease: Duration, max_lease: Duration) -> Result<(), Denied> {
+    if lease <= max_lease {
+        return Ok(());
+    }
+    let what = format!("a lease of {}, over the `max_lease` of {},", show_time(lease), show_time(max_lease));
+    Err(Denied::NotGranted { what })
 }
 
 /// A lock of any target.

@@ -1,13 +1,15 @@
-"""A guest that writes the values of `values.tsv`, or reads those that a language has written. It replaces `app.py` of a new guest."""
+"""A guest that writes plain values of `wit/values.json`, or reads those that a language has written. It replaces `app.py` of a new guest."""
 
 import sys
+from datetime import datetime, timezone
 from typing import Any
+from uuid import UUID
 
 from bellwether_guest import MISSING, Cache, exports, lock
 
 VALUES: dict[str, object] = {
     "null": None,
-    "true": True,
+    "boolean": True,
     "zero": 0,
     "negative": -1000,
     "largest-safe-integer": 2**53 - 1,
@@ -20,13 +22,16 @@ VALUES: dict[str, object] = {
     "empty-text": "",
     "text": "Grüß 🐑",
     "empty-bytes": b"",
-    "bytes": b"\x00\xff\x80",
+    "bytes": b"\x00\xff",
     "empty-list": [],
     "list": [1, "a", None, b"\x01"],
     "empty-map": {},
-    "record": {"id": 2**53 + 1, "tags": ["a", "b"], "blob": b"\x01\x02", "note": None},
-    "integer-keys": {2: "b", 1: "a"},
+    "record": {"note": None, "id": 7},
+    "integer-keys": {1: "a"},
 }
+
+# Each language has another form for these.
+TYPED = (datetime(2026, 1, 2, 3, 4, tzinfo=timezone.utc), UUID(int=7), {1, 2})
 
 values = Cache("values")
 
@@ -43,12 +48,15 @@ def is_same(found: Any, expected: Any) -> bool:
 
 
 def write() -> None:
+    values.get_or_compute("python:typed", lambda: TYPED)
     for name, value in VALUES.items():
         values.set(f"python:{name}", value)
         values.set("python", name, content=value)
 
 
 def read(language: str) -> None:
+    if (typed := values.get(f"{language}:typed", type=tuple[datetime, UUID, set[int]])) != TYPED:
+        sys.exit(f"the typed values of {language} are {typed!r}")
     for name, value in VALUES.items():
         if not is_same(found := values.get(f"{language}:{name}", MISSING), value):
             sys.exit(f"the value {name} of {language} is {found!r}, and not {value!r}")

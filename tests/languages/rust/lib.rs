@@ -1,6 +1,6 @@
-//! Writes the values of `values.tsv`, or reads those that another language wrote. It takes the place of `src/lib.rs` in a new guest.
+//! Writes plain values of `wit/values.json`, or reads those that another language wrote. It takes the place of `src/lib.rs` in a new guest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Debug;
 
@@ -13,9 +13,7 @@ bellwether_guest::main!(app);
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Record {
-    tags: Vec<String>,
     note: Option<String>,
-    blob: ByteBuf,
     id: u64,
 }
 
@@ -64,7 +62,7 @@ async fn app() -> Result<(), Box<dyn Error>> {
     let mut table = Table { cache: Cache::open("values")?, writer: std::env::args().nth(2), count: 0 };
     let bytes = |bytes: &[u8]| ByteBuf::from(bytes);
     table.row("null", None::<u8>).await?;
-    table.row("true", true).await?;
+    table.row("boolean", true).await?;
     table.row("zero", 0_u8).await?;
     table.row("negative", -1000_i32).await?;
     table.row("largest-safe-integer", (1_u64 << 53) - 1).await?;
@@ -77,15 +75,17 @@ async fn app() -> Result<(), Box<dyn Error>> {
     table.row("empty-text", String::new()).await?;
     table.row("text", "Grüß 🐑".to_owned()).await?;
     table.row("empty-bytes", bytes(&[])).await?;
-    table.row("bytes", bytes(&[0, 0xff, 0x80])).await?;
+    table.row("bytes", bytes(&[0, 0xff])).await?;
     table.row("empty-list", Vec::<u8>::new()).await?;
     table.row("list", (1_u8, "a".to_owned(), None::<u8>, bytes(&[1]))).await?;
     table.row("empty-map", BTreeMap::<String, u8>::new()).await?;
-    let tags = vec!["a".to_owned(), "b".to_owned()];
-    table.row("record", Record { tags, note: None, blob: bytes(&[1, 2]), id: (1 << 53) + 1 }).await?;
-    table.row("integer-keys", BTreeMap::from([(1_u8, "a".to_owned()), (2, "b".to_owned())])).await?;
-    if table.writer.is_some() {
-        println!("{} values read", table.count);
-    }
+    table.row("record", Record { note: None, id: 7 }).await?;
+    table.row("integer-keys", BTreeMap::from([(1_u8, "a".to_owned())])).await?;
+    // Each language has another form for these.
+    let date = chrono::DateTime::parse_from_rfc3339("2026-01-02T03:04:00Z")?;
+    let typed = (date, uuid::Uuid::from_u128(7), BTreeSet::from([1_u8, 2]));
+    let Some(writer) = table.writer else { return Ok(table.cache.set("rust:typed", &typed).await?) };
+    assert_eq!(table.cache.get(format!("{writer}:typed")).await?, Some(typed));
+    println!("{} values read", table.count);
     Ok(())
 }

@@ -1,12 +1,12 @@
-// Writes the values of `../values.tsv`, or reads those that an SDK has written. It takes the place of `src/component.ts` in what
+// Writes plain values of `wit/values.json`, or reads those that an SDK has written. It takes the place of `src/component.ts` in what
 // `bellwether new guest` creates. The arguments are `write`, `read LANGUAGE` or `count`.
 
-import { Cache, main, withLock } from "bellwether-guest";
+import { Cache, Uuid, main, withLock } from "bellwether-guest";
 import { getArguments } from "wasi:cli/environment@0.2.10";
 
 export const VALUES: Record<string, unknown> = {
   null: null,
-  true: true,
+  boolean: true,
   zero: 0,
   negative: -1000,
   "largest-safe-integer": Number.MAX_SAFE_INTEGER,
@@ -19,21 +19,22 @@ export const VALUES: Record<string, unknown> = {
   "empty-text": "",
   text: "Grüß 🐑",
   "empty-bytes": new Uint8Array(),
-  bytes: Uint8Array.of(0, 255, 128),
+  bytes: Uint8Array.of(0, 255),
   "empty-list": [],
   list: [1, "a", null, Uint8Array.of(1)],
   "empty-map": {},
   // Not in the canonical order, which content must not depend on.
-  record: { tags: ["a", "b"], id: 2n ** 53n + 1n, note: null, blob: Uint8Array.of(1, 2) },
-  "integer-keys": new Map([
-    [2, "b"],
-    [1, "a"],
-  ]),
+  record: { note: null, id: 7 },
+  "integer-keys": new Map([[1, "a"]]),
 };
+
+// Each language has another form for these.
+const [DATE, UUID] = ["2026-01-02T03:04:00.000Z", "00000000-0000-0000-0000-000000000007"];
 
 const cache = new Cache("values");
 
 async function write(): Promise<void> {
+  await cache.set("typescript:typed", [new Date(DATE), new Uuid(UUID), new Set([1, 2])]);
   for (const [name, value] of Object.entries(VALUES)) {
     await cache.set(`typescript:${name}`, value);
     await cache.set("typescript", name, { content: value });
@@ -41,6 +42,9 @@ async function write(): Promise<void> {
 }
 
 async function read(language: string): Promise<void> {
+  const [date, id, set] = (await cache.get(`${language}:typed`)) as [Date | string, Uuid | Uint8Array, Iterable<number>];
+  const typed = [new Date(date).toISOString(), String(id instanceof Uuid ? id : new Uuid(id)), [...set]];
+  expect(`the typed values of ${language}`, typed, [DATE, UUID, [1, 2]]);
   for (const [name, value] of Object.entries(VALUES)) {
     expect(`the value \`${name}\` of ${language}`, await cache.get(`${language}:${name}`), value);
     expect(`the entry of ${language} with the content \`${name}\``, await cache.get(language, { content: value }), name);

@@ -9,7 +9,7 @@ bellwether_guest::export_serializer!(MessagePack);
 
 impl Serializer for MessagePack {
     fn serialize(value: Vec<u8>) -> Result<Vec<u8>, String> {
-        let value: cbor::Value = cbor::decode(&value).map_err(|why| why.to_string())?;
+        let value: cbor::Value = cbor::decode_lossless(&value)?;
         rmp_serde::to_vec(&value).map_err(|why| why.to_string())
     }
 

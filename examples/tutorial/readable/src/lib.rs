@@ -7,7 +7,7 @@ bellwether_guest::export_serializer!(Json);
 
 impl Serializer for Json {
     fn serialize(value: Vec<u8>) -> Result<Vec<u8>, String> {
-        let value: serde_json::Value = cbor::decode(&value).map_err(|why| why.to_string())?;
+        let value: serde_json::Value = cbor::decode_lossless(&value)?;
         serde_json::to_vec(&value).map_err(|why| why.to_string())
     }
 

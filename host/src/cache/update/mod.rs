@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::revision::{CborChange, Committed, Revision, not_written};
+use self::revision::{CborChange, Committed, Revision};
 use super::{Cache, Key};
 use crate::error::Error;
 use crate::lock::LockHolder;
@@ -89,7 +89,7 @@ impl Cache {
         self.update_if_held(None, &key.into(), function).await
     }
 
-    /// [`Cache::update`] for the holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
+    /// [`Cache::update`] for the only holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
     /// a later holder. The lock can be in another store.
     ///
     /// # Errors
@@ -178,7 +178,7 @@ impl Cache {
             };
             // Before the read, the answer would prove nothing: the value could already be that of the next holder.
             if let Some(guard) = guard {
-                guard.check_held().await.map_err(not_written)?;
+                guard.check_held().await.map_err(Error::not_written)?;
             }
             let Committed::Conflict(newer) = revision.commit(change, expire, &self.tags).await? else { return Ok(result) };
             value = newer;

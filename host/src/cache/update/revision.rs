@@ -72,7 +72,7 @@ impl Revision {
             let key = cache.stored_key(key.parts()).await?;
             let turn = cache.inner.key_turns.take(&key, deadline).await.ok_or_else(|| contended(cache, &key))?;
             turn.count_attempt();
-            let (value, seen) = Seen::read(cache, &key).await.map_err(not_written)?;
+            let (value, seen) = Seen::read(cache, &key).await.map_err(Error::not_written)?;
             Ok((value, Self { cache: cache.clone(), key, seen, turn, deadline, conflicts: 0 }))
         };
         cache.timed(Operation::Revise, read).boxed()
@@ -115,7 +115,7 @@ impl Revision {
             }
         };
         let lifetime = (restarts || !seen.has_value).then_some(lifetime);
-        let Some(bytes) = self.next_entry(value, lifetime, tags).await.map_err(not_written)? else { return Ok(None) };
+        let Some(bytes) = self.next_entry(value, lifetime, tags).await.map_err(Error::not_written)? else { return Ok(None) };
         let new = match lifetime {
             Some(EntryLifetime { due, kept }) => Replacement::NewExpiry { bytes: &bytes, due, kept },
             None => Replacement::SameExpiry(&bytes),
@@ -182,7 +182,7 @@ impl Revision {
         self.seen.stored = None;
         self.turn.count_attempt();
         sleep(conflict_pause(self.conflicts, self.seen.at.elapsed(), random()).min(left)).await;
-        let (value, seen) = Seen::read(&self.cache, &self.key).await.map_err(not_written)?;
+        let (value, seen) = Seen::read(&self.cache, &self.key).await.map_err(Error::not_written)?;
         self.seen = seen;
         Ok(value)
     }
@@ -240,15 +240,4 @@ fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Times
 fn contended(cache: &Cache, key: &str) -> Error {
     let why = UnavailableReason::Contended { key: key.to_owned(), time: cache.inner.update_timeout };
     Unavailable { store: cache.inner.store.free.address().to_owned(), why }.into()
-}
-
-/// The error of a step before the write. Whatever became of that step, the caller can repeat its update.
-pub(super) fn not_written(error: Error) -> Error {
-    let Error::Unavailable(Unavailable { store, why }) = error else { return error };
-    let why = match why {
-        UnavailableReason::TimedOut(time) => UnavailableReason::NotWritten(format!("no answer within {time:?}")),
-        UnavailableReason::Disconnected(why) | UnavailableReason::Passing(why) => UnavailableReason::NotWritten(why),
-        why => why,
-    };
-    Unavailable { store, why }.into()
 }

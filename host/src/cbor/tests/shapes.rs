@@ -192,15 +192,6 @@ fn by_ciborium<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     ciborium::from_reader(bytes).ok()
 }
 
-/// Under `json`, a computed value is refused, and one that was set is an error for its reader. The other serializers read it back.
-fn assert_unreadable_in_json<T: Data>(value: &T) {
-    for serializer @ (format, _) in SERIALIZERS {
-        let (read, is_readable) = (format.read::<T>(&format.write(value).unwrap()).ok(), format == ValueFormat::Cbor);
-        assert_eq!(read.as_ref(), is_readable.then_some(value));
-        assert_eq!(stored::<T>(serializer, format.write_readable(value).unwrap()), read);
-    }
-}
-
 fn assert_like_serde_json<T: Data>(value: &T) {
     let json = serde_json::to_string(value).unwrap();
     assert_eq!(String::from_utf8(to_json(&ValueFormat::BareJson.write(value).unwrap()).unwrap()).unwrap(), json);
@@ -270,7 +261,7 @@ proptest! {
     ) {
         let small = numbers.values().next().unwrap().clone();
         prop_assert_eq!(accepted(&BTreeMap::from([(small.clone(), 1)])), NOT_JSON);
-        assert_unreadable_in_json(&flat(1, small.clone()));
+        prop_assert_eq!(accepted(&flat(1, small.clone())), ALL);
         prop_assert_eq!(accepted(&Internal::Struct { field: small }), NOT_JSON);
         let value = (numbers, others);
         prop_assert_eq!(accepted(&value), ALL);
@@ -402,13 +393,23 @@ fn wide_integer_in_a_flattened_field_is_an_error_for_its_reader() {
 }
 
 #[test]
-fn number_keys_in_a_flattened_option_are_lost_as_with_serde_json_unless_the_value_is_computed() {
-    let value = flat(1, Some(Plain { field: BTreeMap::from([(1, 2)]) }));
-    let lost = Flat { rest: None, ..value.clone() };
-    assert_eq!(serde_json::from_str(&serde_json::to_string(&value).unwrap()).ok().as_ref(), Some(&lost));
-    for serializer @ (format, _) in SERIALIZERS.into_iter().skip(2) {
-        assert_eq!(stored(serializer, format.write(&value).unwrap()).as_ref(), Some(&lost));
-        assert!(to_json(&format.write_readable(&value).unwrap()).is_err());
+fn number_keys_in_a_flattened_option_are_read_back() {
+    let value = flat(BTreeMap::from([("1".to_owned(), 1)]), Some(Plain { field: BTreeMap::from([(1, 2), (-3, 4)]) }));
+    assert_eq!(accepted(&value), ALL);
+    assert_computed(&SERIALIZERS, &value);
+    assert_eq!(accepted(&(vec![value; 2], Untagged::Newtype(BTreeMap::from([("1".to_owned(), 1)])))), ALL);
+    assert_eq!(accepted(&flat(1, Some(BTreeMap::from([(1, 2)])))), ALL);
+    assert_eq!(accepted(&flat(1, Some(Plain { field: BTreeMap::from([("1".to_owned(), 2)]) }))), ALL);
+}
+
+#[test]
+fn number_keys_beside_texts_like_them_in_a_flattened_option_are_an_error_under_json() {
+    type Keys = (BTreeMap<u8, u8>, BTreeMap<String, u8>);
+    let field: Keys = ([(1, 2)].into(), [("3".to_owned(), 4)].into());
+    for format in [ValueFormat::Json, ValueFormat::BareJson] {
+        let written = format.write(&flat(1, Some(Plain { field: field.clone() }))).unwrap();
+        let error = format.read::<Flat<u8, Option<Plain<Keys>>>>(&written).unwrap_err();
+        assert!(error.to_string().contains("use text keys"), "{error}");
     }
 }
 

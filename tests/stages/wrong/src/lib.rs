@@ -5,10 +5,11 @@ use bellwether_guest::{Compressor, Identity, Serializer};
 struct Wrong;
 
 impl Serializer for Wrong {
-    /// Takes null for an empty text, and refuses byte strings.
+    /// Takes null for an empty text and a date for its text, and refuses byte strings.
     fn serialize(value: Vec<u8>) -> Result<Vec<u8>, String> {
         match value.first() {
             Some(0xf6) => Ok(vec![0x60]),
+            Some(0xc0) => Ok(value[1..].to_vec()),
             Some(0x40..0x60) => Err("bytes are not supported".to_owned()),
             _ => Ok(value),
         }

@@ -146,7 +146,9 @@ impl Cache {
     /// What the host has found. For a value of another type the error comes with its checksum.
     fn found<T: DeserializeOwned>(&self, outcome: wit::Outcome) -> Result<Found<T>, (Error, u32)> {
         Ok(match outcome {
-            wit::Outcome::Hit(value) => Found::Hit(cbor::decode(&value).map_err(|mismatch| (mismatch, crc32fast::hash(&value)))?),
+            wit::Outcome::Hit(value) => {
+                Found::Hit(cbor::decode_entry(&value).map_err(|mismatch| (mismatch, crc32fast::hash(&value)))?)
+            }
             wit::Outcome::Vacant(inner) => Found::Vacant(Vacancy { inner, format: self.format }),
             wit::Outcome::Busy => Found::Busy,
             wit::Outcome::Failed(why) => Found::Failed(why),
@@ -232,7 +234,7 @@ impl Vacancy {
     /// [`Error::Unavailable`] and [`Error::Limit`]: the failure may then not be recorded, and the next caller tries at once. The errors of
     /// [`Cache::get`] if the value cannot be read.
     pub fn computation_failed<T: DeserializeOwned>(self, why: &str) -> Result<Option<T>> {
-        self.inner.fail(why.into(), None)?.value.as_deref().map(cbor::decode).transpose()
+        self.inner.fail(why.into(), None)?.value.as_deref().map(cbor::decode_entry).transpose()
     }
 
     pub(super) fn fill_cbor(

@@ -107,7 +107,7 @@ impl Cache {
     /// # Errors
     /// [`Error::Encode`](crate::Error::Encode).
     pub fn with_content<C: Serialize + ?Sized>(&self, content: &C) -> Result<Self> {
-        Ok(Self { content: Some(cbor::encode(content)?.into()), ..self.clone() })
+        Ok(Self { content: Some(cbor::encode_as_is(content)?.into()), ..self.clone() })
     }
 
     /// The same cache, which stores entries with these tags, in all setters and lookups. [Invalidating](Cache::invalidate_tag) one of its
@@ -154,7 +154,7 @@ impl Cache {
     /// # Errors
     /// Any [`Error`](crate::Error) except `NotHeld`; `Decode` if the value has another type.
     pub fn get<T: DeserializeOwned>(&self, key: impl AsRef<str>) -> Result<Option<T>> {
-        self.get_cbor(key)?.as_deref().map(cbor::decode).transpose()
+        self.get_cbor(key)?.as_deref().map(cbor::decode_entry).transpose()
     }
 
     /// The values of many entries, in the order of the keys, in one round trip to each node of the store.
@@ -163,7 +163,7 @@ impl Cache {
     /// As [`Cache::get`], for any of them.
     pub fn get_many<T: DeserializeOwned>(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Vec<Option<T>>> {
         let readings = self.read(owned(keys))?;
-        readings.into_iter().map(|reading| convert::value(reading)?.as_deref().map(cbor::decode).transpose()).collect()
+        readings.into_iter().map(|reading| convert::value(reading)?.as_deref().map(cbor::decode_entry).transpose()).collect()
     }
 
     /// Stores a value with the cache's expiry.
@@ -221,7 +221,7 @@ impl Cache {
     /// # Errors
     /// As [`Cache::set`].
     pub fn set_bytes(&self, key: impl AsRef<str>, bytes: &[u8], expire: Option<Duration>) -> Result<()> {
-        self.set_cbor(key, cbor::encode(&Bytes(bytes))?, expire)
+        self.set_cbor(key, cbor::encode_as_is(&Bytes(bytes))?, expire)
     }
 
     /// The value of an entry as one CBOR data item.

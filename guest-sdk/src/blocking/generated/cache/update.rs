@@ -41,7 +41,7 @@ impl Cache {
         self.update_checked(key.as_ref(), function, || Ok(()))
     }
 
-    /// [`Cache::update`] for the holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
+    /// [`Cache::update`] for the only holder of a lock. It asks the lock between the read and the write, and so never replaces the value of
     /// a later holder.
     ///
     /// # Errors
@@ -106,7 +106,7 @@ impl Cache {
     ) -> Result<R> {
         let (mut value, revision) = self.revise(key)?;
         loop {
-            let result = function(value.as_deref().map(cbor::decode).transpose()?);
+            let result = function(value.as_deref().map(cbor::decode_entry).transpose()?);
             let (change, expire) = match result.as_change() {
                 Change::Set(value) => (wit::Change::Set(self.format.encode(value)?), None),
                 Change::SetFor(value, expire) => (wit::Change::Set(self.format.encode(value)?), Some(expire)),

@@ -206,12 +206,16 @@ impl EntryStore for RedisStore {
     }
 
     fn swap<'a>(&'a self, request: SwapRequest<'a>) -> Reply<'a, bool> {
-        async move { Ok(self.number(Request::Entry(EntryScript::Swap(&request, self.waiter().publish))).await? != 0) }.boxed()
+        async move {
+            let reply = self.write_once(EntryScript::Swap(&request, self.waiter().publish)).await?;
+            Ok(integer(&reply).map_err(|fault| self.error(fault, request.key))? != 0)
+        }
+        .boxed()
     }
 
     fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {
         async move {
-            let reply = self.ask(Request::Entry(EntryScript::Take(key, request))).await?;
+            let reply = self.write_once(EntryScript::Take(key, request)).await?;
             let backlog = entry_script::backlog(&reply, request).map_err(|fault| self.error(fault, key))?;
             backlog.ok_or_else(|| Corrupt::Foreign { key: key.to_owned() }.into())
         }
@@ -251,6 +255,16 @@ impl EntryStore for RedisStore {
 
     fn track(&self, prefix: &str, mirror: Arc<dyn InvalidationListener>) -> Option<Tracking> {
         Some(Tracking::new(self.tracker.track(prefix, mirror)))
+    }
+}
+
+impl RedisStore {
+    /// Runs a script that is not repeated after a lost reply. So a refusal of the server proves that it has not happened.
+    async fn write_once(&self, script: EntryScript<'_>) -> Result<Value, Error> {
+        self.executor.call(&Request::Entry(script)).await.map_err(|fault| {
+            let (is_uncertain, error) = (fault.leaves_stray_request(), self.error(fault, script.key()));
+            if is_uncertain { error } else { error.not_written() }
+        })
     }
 }
 
