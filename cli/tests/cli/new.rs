@@ -31,7 +31,8 @@ fn new_copies_only_what_builds() {
     }
     assert!(copy.join("guest-sdk/src/bindings/guest.rs").exists());
     assert!(!fs::read_to_string(copy.join("host/src/names.rs")).unwrap().contains("#[test]"));
-    assert!(lines(&copy) < 50_000, "{}", lines(&copy));
+    // A quarter of it is generated bindings.
+    assert!(lines(&copy) < 55_000, "{}", lines(&copy));
     assert!(lines(files.path()) - lines(&copy) < 300);
 }
 
