@@ -81,7 +81,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
     let settings = &cli.settings;
     match &cli.command {
         Command::Run(command) => run::run(settings, command).await,
-        Command::Serve(command) => serve::serve(settings, command).await,
+        Command::Serve(command) => Box::pin(serve::serve(settings, command)).await,
         Command::Call(command) => call::call(settings, command).await,
         Command::Dev(_) => dev::dev().await,
         Command::Get(command) => entry::get(settings, command).await,

@@ -30,7 +30,7 @@ fn label_resources(value: &mut Val) {
         Val::List(items) | Val::Tuple(items) => items.iter_mut().for_each(label_resources),
         Val::Record(fields) => fields.iter_mut().for_each(|(_, field)| label_resources(field)),
         Val::Variant(_, Some(part)) | Val::Option(Some(part)) | Val::Result(Ok(Some(part)) | Err(Some(part))) => {
-            label_resources(part)
+            label_resources(part);
         }
         _ => {}
     }

@@ -60,7 +60,7 @@ impl Table {
         assert_eq!(source.split_whitespace().collect::<String>(), row.rust.replace(' ', ""));
         assert_eq!([&cache.get::<T>(name).unwrap().unwrap(), &from_slice(&cbor).unwrap()], [value; 2], "{name}");
         cache.set(name, value).unwrap();
-        let written = canonical(&cache.get_cbor(name).unwrap().unwrap()).unwrap().to_vec();
+        let written = canonical(&cache.get_cbor(name).unwrap().unwrap()).unwrap();
         assert_eq!(written == cbor, row.writers.iter().any(|writer| writer == "rust"), "{name}");
     }
 
@@ -156,7 +156,7 @@ fn built_in_serializers_keep_or_refuse_each_value() {
             assert_eq!(stored.is_ok(), json || serializer != "json", "{name} under {serializer}");
             match stored {
                 Ok(()) => {
-                    assert_eq!(hex::encode(canonical(&cache.get_cbor("k").unwrap().unwrap()).unwrap()), cbor, "{serializer}")
+                    assert_eq!(hex::encode(canonical(&cache.get_cbor("k").unwrap().unwrap()).unwrap()), cbor, "{serializer}");
                 }
                 Err(error) => assert!(error.to_string().contains("choose serializer `cbor`"), "{error}"),
             }

@@ -1,4 +1,4 @@
-//! `plugin-readme*`: the README's plugin and service, compared with the same five calls of the store natively.
+//! `plugin-readme*`: the README's plugin and service, compared with the same six calls of the store natively.
 
 use std::path::Path;
 
