@@ -38,13 +38,19 @@ pub(crate) fn encode_as_is<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> 
 /// # Errors
 /// [`Error::Decode`] if the bytes are not CBOR, are more than one item, or do not fit the type.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    decode_as(bytes, Format::Cbor)
+}
+
+fn decode_as<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<T> {
     let fault = |why| Error::Decode { type_name: std::any::type_name::<T>(), why };
-    let (value, rest) = codec::decode(bytes, Format::Cbor).map_err(|why| fault(why.to_string()))?;
+    let (value, rest) = codec::decode(bytes, format).map_err(|why| fault(why.to_string()))?;
     if rest.is_empty() { Ok(value) } else { Err(fault(format!("{} more bytes follow the item", rest.len()))) }
 }
 
-/// [`decode`] for a [`Serializer`](crate::Serializer), which must not change a value. It refuses an item that `T` would lose, as
-/// `serde_json::Value` loses NaN, and an integer under -2^63, which other formats turn into bytes or a float.
+/// [`decode`] for a [`Serializer`](crate::Serializer), which must not change a value. `T` is a type for any value, such as [`Value`].
+///
+/// It refuses the tags, bytes, NaN and infinities that `T` would lose. It also refuses an integer under -2^63, which other formats turn
+/// into bytes or a float, and the exact forms of Python and TypeScript.
 ///
 /// # Errors
 /// The text for the serializer's caller. It names the item.
@@ -52,6 +58,9 @@ pub fn decode_lossless<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<
     let refusal = |item| format!("this serializer cannot keep the {item}: store plain data, or choose the serializer `cbor`");
     if let Some((what, _)) = codec::split_exact(bytes) {
         return Err(refusal(what));
+    }
+    if codec::restore_tags(bytes.to_vec()) != bytes {
+        return Err(refusal("map with the key `@@TAGGED@@`"));
     }
     let (value, mut lost) = (decode::<T>(bytes), BTreeMap::<_, isize>::new());
     codec::special_items(bytes).for_each(|item| *lost.entry(item).or_default() += 1);
@@ -63,13 +72,6 @@ pub fn decode_lossless<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<
         }
     }
     value.map_err(|why| format!("{why}: store plain data, or choose the serializer `cbor`"))
-}
-
-/// [`decode`] for the value of an entry, which another language may have written in its exact form.
-pub(crate) fn decode_entry<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    let plain =
-        codec::plain_form(bytes).map_err(|why| Error::Decode { type_name: std::any::type_name::<T>(), why: why.to_string() })?;
-    decode(&plain)
 }
 
 fn encode_error<T: ?Sized>(why: impl std::fmt::Display) -> Error {

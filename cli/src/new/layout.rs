@@ -77,6 +77,14 @@ impl Layout {
         if let Some(sdk) = given {
             return Ok(by_path(&fs::canonicalize(sdk).unwrap_or_else(|_| sdk.to_owned())));
         }
+        // A lock file cannot have two copies of a crate, so members share one.
+        if let Some(workspace) = &self.workspace
+            && let Some(sdk) =
+                workspace.sdk().or_else(|| Some(workspace.root.join(VENDOR).join("guest-sdk")).filter(|sdk| sdk.is_dir()))
+        {
+            self.notes.push(format!("it uses the SDK that the workspace has in {}", sdk.display()));
+            return Ok(by_path(&relative(&self.folder, &sdk)));
+        }
         if templates::sdk(Language::Rust).is_empty() {
             return Ok(Value::from(VERSION).to_string());
         }
@@ -87,14 +95,7 @@ impl Layout {
             return Ok(format!("{{ git = {}, rev = {} }}", Value::from(address.as_str()), Value::from(commit)));
         }
         let mut copy = self.folder.join(VENDOR);
-        // A lock file cannot have two copies of a crate, so members share one.
         if let Some(workspace) = &self.workspace {
-            if let Some(sdk) =
-                workspace.sdk().or_else(|| Some(workspace.root.join(VENDOR).join("guest-sdk")).filter(|sdk| sdk.is_dir()))
-            {
-                self.notes.push(format!("it uses the SDK that the workspace has in {}", sdk.display()));
-                return Ok(by_path(&relative(&self.folder, &sdk)));
-            }
             // A `vendor` that exists can be that of `cargo vendor`, which deletes what else is there.
             let (vendor, shared) = (workspace.root.join("vendor"), workspace.root.join(VENDOR));
             if !vendor.exists() && !workspace.has_member(&vendor) && !workspace.has_member(&shared) {

@@ -153,7 +153,7 @@ impl Cache {
     /// # Errors
     /// Any [`Error`](crate::Error) except `NotHeld`; `Decode` if the value has another type.
     pub async fn get<T: DeserializeOwned>(&self, key: impl AsRef<str>) -> Result<Option<T>> {
-        self.get_cbor(key).await?.as_deref().map(cbor::decode_entry).transpose()
+        self.get_cbor(key).await?.map(|value| self.format.decode(&value)).transpose()
     }
 
     /// The values of many entries, in the order of the keys, in one round trip to each node of the store.
@@ -162,7 +162,7 @@ impl Cache {
     /// As [`Cache::get`], for any of them.
     pub async fn get_many<T: DeserializeOwned>(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Vec<Option<T>>> {
         let readings = self.read(owned(keys)).await?;
-        readings.into_iter().map(|reading| convert::value(reading)?.as_deref().map(cbor::decode_entry).transpose()).collect()
+        readings.into_iter().map(|reading| convert::value(reading)?.map(|value| self.format.decode(&value)).transpose()).collect()
     }
 
     /// Stores a value with the cache's expiry.

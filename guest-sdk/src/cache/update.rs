@@ -10,7 +10,7 @@ use super::Cache;
 use crate::error::{not_written, unanswered};
 use crate::imports::asynchronous::{argument, cache as wit, lock};
 use crate::time::millis;
-use crate::{AsChange, Change, Result, cbor};
+use crate::{AsChange, Change, Result};
 
 impl Cache {
     /// Reads a value, computes its change, and writes that if the entry is still the same. Otherwise it begins again, by default for up to
@@ -105,7 +105,7 @@ impl Cache {
     ) -> Result<R> {
         let (mut value, revision) = self.revise(key).await?;
         loop {
-            let result = function(value.as_deref().map(cbor::decode_entry).transpose()?);
+            let result = function(value.map(|value| self.format.decode(&value)).transpose()?);
             let (change, expire) = match result.as_change() {
                 Change::Set(value) => (wit::Change::Set(self.format.encode(value)?), None),
                 Change::SetFor(value, expire) => (wit::Change::Set(self.format.encode(value)?), Some(expire)),

@@ -6,8 +6,8 @@ use bellwether_cbor::{self as codec, Format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Value, encode_error};
-use crate::error::Result;
+use super::{Value, decode_as, encode_error};
+use crate::error::{Error, Result};
 
 /// What a cache and its vacancies know about their serializer.
 #[derive(Debug, Clone, Copy)]
@@ -23,8 +23,15 @@ impl ValueFormat {
 
     /// The same, and fails if the result cannot be read back.
     pub(crate) fn encode_readable<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>> {
-        let read = |bytes: &[u8]| codec::decode(bytes, Format::Cbor).map(|(value, _)| value);
+        let read = |bytes: &[u8]| codec::decode(bytes, self.of::<T>()).map(|(value, _)| value);
         Ok(codec::encode_readable(value, self.of::<T>(), read).map_err(encode_error::<T>)?.bytes)
+    }
+
+    /// Reads the value of an entry, which another language may have written in its exact form.
+    pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T> {
+        let plain =
+            codec::plain_form(bytes).map_err(|why| Error::Decode { type_name: type_name::<T>(), why: why.to_string() })?;
+        decode_as(&plain, self.of::<T>())
     }
 
     fn of<T: ?Sized>(self) -> Format {

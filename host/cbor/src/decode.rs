@@ -18,12 +18,12 @@ use super::{Fault, Format, MAX_NESTING, MIXED_KEYS, RAW_JSON, TAG_ENUM, TAGGED, 
 /// If the bytes do not begin with a value of this type.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<(T, &[u8]), Fault> {
     let [first, second] = Expect::unmixed(format);
-    let (mut result, mut rest) = attempt(bytes, first);
+    let (mut result, mut rest) = attempt(bytes, format, first);
     for expect in [second, Expect::Either] {
         if result.is_ok() {
             break;
         }
-        let (other, other_rest) = attempt(bytes, expect);
+        let (other, other_rest) = attempt(bytes, format, expect);
         // The attempt that came furthest had the right form, so its error names the real problem.
         if other.is_ok() || other_rest.len() < rest.len() {
             (result, rest) = (other, other_rest);
@@ -34,7 +34,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<(T, &
 
 /// The same for a value that has one form throughout.
 pub(super) fn decode_unmixed<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Option<T> {
-    Expect::unmixed(format).into_iter().find_map(|expect| attempt(bytes, expect).0.ok())
+    Expect::unmixed(format).into_iter().find_map(|expect| attempt(bytes, format, expect).0.ok())
 }
 
 /// The same for the compact form alone.
@@ -44,27 +44,35 @@ pub(super) fn decode_compact<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Opti
 }
 
 /// Reads a value in one form. If a flattened field could not read keys that are in quotes, it reads the value again without these.
-fn attempt<T: DeserializeOwned>(bytes: &[u8], expect: Expect) -> (Result<T, Fault>, &[u8]) {
-    let mut reader = Reader::new(bytes, expect, None);
-    let (result, mut first) = watch(|| T::deserialize(&mut reader));
+fn attempt<T: DeserializeOwned>(bytes: &[u8], format: Format, expect: Expect) -> (Result<T, Fault>, &[u8]) {
+    let read = |unquoting: Option<&Unquoting>| {
+        let mut reader = Reader::new(bytes, expect, unquoting);
+        (T::deserialize(&mut reader), &bytes[reader.at()..])
+    };
+    if format == Format::Cbor {
+        return read(None);
+    }
+    let (result, mut first) = watch(|| read(None));
     if first.quoted.is_empty() {
-        return (result, &bytes[reader.at()..]);
+        return result;
     }
     first.quoted.sort_unstable();
-    let unquoting = Unquoting { wanted: first.quoted, has_helped: Cell::new(false), within: Cell::new(None) };
-    let mut again = Reader::new(bytes, expect, Some(&unquoting));
-    match watch(|| T::deserialize(&mut again)) {
-        _ if !unquoting.has_helped.get() => (result, &bytes[reader.at()..]),
-        (_, second) if second.unquoted > first.unquoted => (Err(Fault::new(MIXED_KEYS)), &[]),
-        (result, _) => (result, &bytes[again.at()..]),
+    // An untagged enum tries each variant, so its mismatches lose nothing. It shows itself by refusing a probe in their place.
+    let probing = Unquoting { wanted: first.quoted, is_probe: true, has_wanted: Cell::new(false), within: Cell::new(None) };
+    if watch(|| read(Some(&probing))).1.untagged > first.untagged || !probing.has_wanted.get() {
+        return result;
     }
+    let (result, second) = watch(|| read(Some(&Unquoting { is_probe: false, ..probing })));
+    if second.unquoted > first.unquoted { (Err(Fault::new(MIXED_KEYS)), &[]) } else { result }
 }
 
 /// The state of a read that takes the quotes off the keys in flattened fields.
 struct Unquoting {
     /// The addresses of the texts that the first read could not use, in order.
     wanted: Vec<usize>,
-    has_helped: Cell<bool>,
+    is_probe: bool,
+    /// Whether one of them is such a key.
+    has_wanted: Cell<bool>,
     /// The depth of the struct with flattened fields that is being read.
     within: Cell<Option<usize>>,
 }
@@ -226,12 +234,13 @@ impl<'de> Reader<'de> {
     /// The same for serde's buffer, in the second read of a value. `is_flattened` is for a key of the struct itself.
     #[cold]
     fn unquoted(&mut self, is_flattened: bool) -> Option<Key> {
-        let Unquoting { wanted, has_helped, within } = self.unquoting?;
+        let Unquoting { wanted, is_probe, has_wanted, within } = self.unquoting?;
         within.set(within.get().or(is_flattened.then_some(self.depth)));
         within.get().filter(|_| self.next_is(TEXT) && self.key_at == Some(self.at()))?;
         let (text, rest) = decode_compact::<&str>(self.rest)?;
-        let key = Key::parse(text)?;
-        has_helped.set(has_helped.get() || wanted.binary_search(&text.as_ptr().addr()).is_ok());
+        let key =
+            if *is_probe { wanted.binary_search(&text.as_ptr().addr()).ok().map(|_| Key::Probe) } else { Key::parse(text) }?;
+        has_wanted.set(true);
         self.rest = rest;
         Some(key)
     }
@@ -633,6 +642,8 @@ fn visit_key<'de, V: Visitor<'de>>(key: &Key, visitor: V) -> Result<V::Value, Fa
     match *key {
         Key::Unsigned(n) => visitor.visit_u64(n),
         Key::Signed(n) => visitor.visit_i64(n),
+        Key::Float(number) => visitor.visit_f64(number),
+        Key::Probe => visitor.visit_unit(),
         Key::Bool(value) => visitor.visit_bool(value),
     }
 }

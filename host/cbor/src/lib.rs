@@ -78,11 +78,13 @@ impl serde::ser::Error for Fault {
 
 impl serde::de::Error for Fault {
     fn invalid_type(found: serde::de::Unexpected<'_>, expected: &dyn serde::de::Expected) -> Self {
-        quoted_keys::note(found, expected);
+        quoted_keys::note_type(found);
         Self::new(format_args!("invalid type: {found}, expected {expected}"))
     }
 
     fn custom<T: Display>(why: T) -> Self {
-        Self::new(why)
+        let fault = Self::new(why);
+        quoted_keys::note_message(&fault.0);
+        fault
     }
 }

@@ -403,6 +403,17 @@ fn number_keys_in_a_flattened_option_are_read_back() {
 }
 
 #[test]
+fn texts_like_numbers_stay_texts_for_an_untagged_key_of_a_flattened_map() {
+    #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Id {
+        Number(u64),
+        Name(String),
+    }
+    assert_eq!(accepted(&flat(1, BTreeMap::from(["7", "007", "+7"].map(|name| (Id::Name(name.to_owned()), 1))))), ALL);
+}
+
+#[test]
 fn number_keys_beside_texts_like_them_in_a_flattened_option_are_an_error_under_json() {
     type Keys = (BTreeMap<u8, u8>, BTreeMap<String, u8>);
     let field: Keys = ([(1, 2)].into(), [("3".to_owned(), 4)].into());

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Cache, convert, owned, wit};
-use crate::cbor::{self, ValueFormat};
+use crate::cbor::ValueFormat;
 use crate::cycles::Entry;
 use crate::error::only;
 use crate::imports::blocking::argument;
@@ -147,7 +147,7 @@ impl Cache {
     fn found<T: DeserializeOwned>(&self, outcome: wit::Outcome) -> Result<Found<T>, (Error, u32)> {
         Ok(match outcome {
             wit::Outcome::Hit(value) => {
-                Found::Hit(cbor::decode_entry(&value).map_err(|mismatch| (mismatch, crc32fast::hash(&value)))?)
+                Found::Hit(self.format.decode(&value).map_err(|mismatch| (mismatch, crc32fast::hash(&value)))?)
             }
             wit::Outcome::Vacant(inner) => Found::Vacant(Vacancy { inner, format: self.format }),
             wit::Outcome::Busy => Found::Busy,
@@ -234,7 +234,7 @@ impl Vacancy {
     /// [`Error::Unavailable`] and [`Error::Limit`]: the failure may then not be recorded, and the next caller tries at once. The errors of
     /// [`Cache::get`] if the value cannot be read.
     pub fn computation_failed<T: DeserializeOwned>(self, why: &str) -> Result<Option<T>> {
-        self.inner.fail(why.into(), None)?.value.as_deref().map(cbor::decode_entry).transpose()
+        self.inner.fail(why.into(), None)?.value.map(|value| self.format.decode(&value)).transpose()
     }
 
     pub(super) fn fill_cbor(
