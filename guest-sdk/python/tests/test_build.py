@@ -122,3 +122,45 @@ def test_private_key_is_known_by_its_content(tmp_path):
     public = {"ca.crt": pem("CERTIFICATE"), "jwk.json": '{"kty": "EC"}', "parse.py": f"MARKS = {key.splitlines()[::2]}"}
     files = {f"static/{number}": text for number, text in enumerate(keys)} | {"terraform.tfstate": "", ".componentignore": "!static/\n!static/0"}
     assert packed(tmp_path, files | public) == [*public, "static/0"]
+
+
+@pytest.mark.parametrize("options", ["RSA -pkeyopt rsa_keygen_bits:1024", "ED25519", "ED25519 -aes128 -pass pass:test"])
+def test_private_key_is_known_in_base64_and_without_its_markers(tmp_path, options):
+    key = subprocess.check_output(["openssl", "genpkey", "-algorithm", *options.split()], text=True)
+    lines = key.splitlines()
+    body, account = "\n".join(lines[1:-1]), json.dumps({"type": "service_account", "private_key": key})
+    keys = [encode(text.encode()).decode() for encode in (base64.b64encode, base64.encodebytes) for text in (key, account, body)]
+    keys += [body, "".join(lines[1:-1]), repr(lines), " ".join(lines)]
+    keys += [form for text in keys for form in (json.dumps(text), f"key: |\n{text}\nnext: 1".replace("\n", "\r\n  "))]
+    public = {
+        "form.html": f'<textarea placeholder="{lines[0]}\nPaste your key here\n{lines[-1]}">',
+        "parse.py": f'HEADER = "{lines[0]}"\n# https://example.com/{"docs/" * 12}\n',
+        "public.txt": subprocess.check_output(["openssl", "pkey", "-pubout", "-passin", "pass:test"], input=key, text=True),
+    }
+    assert packed(tmp_path, {str(number): text for number, text in enumerate(keys)} | public) == [*public]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "private/\n!conf/",
+        "*\n!*/\n!*.py",
+        "data/**\n!data/**/\n!data/**/*.csv",
+        "/*\n!/conf\nprivate/\n!conf",
+        "*.json\n!conf/\na.py/",
+        "**/a/*.csv  \nconf/*/\n\\#a\nb\\ ",
+        "**/\n![c-d]???",
+        "bin\\\n!\n/\n//\n  \n[z-x]\n[\n#a\nconf//\n*.csv",
+    ],
+)
+def test_patterns_mean_what_they_do_in_git(tmp_path, lines):
+    names = ["#a", "a.py", "b ", "bin/a", "conf/a.py", "conf/s.json", "conf/private/s.json", "data/o.csv", "data/a/o.csv", "data/a/s.json"]
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+    found = packed(tmp_path, dict.fromkeys(names, "") | {".gitignore": lines})
+    listed = subprocess.check_output(["git", "ls-files", "-z", "--others", "--exclude-standard"], cwd=tmp_path, text=True)
+    assert set(found) == set(listed.split("\0")) - {"", ".gitignore"}
+
+
+def test_line_that_is_no_pattern_does_not_stop_the_build(tmp_path, capsys):
+    assert packed(tmp_path, {"a": "", "b": "", "c": "", ".git/info/exclude": "bin\\\n!\nb", ".componentignore": "bin\\\nc"}) == ["a"]
+    assert "which match nothing: bin\\\n" in capsys.readouterr().err

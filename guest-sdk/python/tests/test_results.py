@@ -1,11 +1,12 @@
 """A hit equals a miss, and both equal what was computed."""
 
 import threading
-from collections import defaultdict, namedtuple
+from collections import Counter, defaultdict, namedtuple
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
+from enum import Enum
 from http import HTTPStatus
 from typing import Any, TypedDict
 
@@ -212,3 +213,18 @@ def test_local_named_tuple_is_stored_plain():
     local = namedtuple("Local", "a")
     with pytest.warns(RuntimeWarning, match="`type=`"):
         assert cache.get_or_compute("a", lambda: local(1)) == cache.get("a") == [1]
+
+
+class Grade(str, Enum):
+    GOOD = "a"
+
+
+@pytest.mark.parametrize(
+    ("wanted", "value", "plain"),
+    [(Grade, Grade.GOOD, "a"), (HTTPStatus, HTTPStatus.OK, 200), (Counter, Counter("a"), {"a": 1}), (defaultdict[str, int], defaultdict(int), {})],
+)
+def test_subclass_of_plain_data_is_cached_and_needs_its_type_to_stay(plain_cache, wanted, value, plain):
+    with pytest.warns(RuntimeWarning, match="StrEnum its value"):
+        untyped = [plain_cache.get_or_compute("a", compute) for compute in (lambda: value, never)]
+    typed = [plain_cache.get_or_compute("b", compute, type=wanted) for compute in (lambda: value, never)]
+    assert repr(untyped + typed) == repr([plain, plain, value, value])

@@ -88,3 +88,22 @@ def test_exact_form_of_typescript_is_read_at_any_depth():
     tag = cbor2.CBORTag
     stored = [cbor2.undefined, tag(259, {"a": tag(258, [tag(64, b"a")])}), tag(999, [cbor2.undefined])]
     assert decode(TYPESCRIPT + encode(stored)) == [None, {"a": {b"a"}}, tag(999, [None])]
+
+
+@pytest.mark.parametrize("start", [b"", TYPESCRIPT])
+@pytest.mark.parametrize(
+    ("stored", "value"),
+    [
+        *((text, Decimal(text)) for text in ("1.50", "1E+3", "-Infinity", "NaN")),
+        *((text, datetime.fromisoformat(text)) for text in ("2026-01-02T00:00:00", "2026-01-02T03:04:05.000006", "2026-01-02T03:04:05+05:30")),
+        (["a", 1], ("a", 1)),
+        ([1], frozenset({1})),
+        ({"a": 2}, Counter("aa")),
+        ({(1, 2): 1}, Counter([(1, 2)])),
+        ({"b": 1, "a": 2}, OrderedDict(b=1, a=2)),
+        (b"a", bytearray(b"a")),
+    ],
+)
+def test_type_restores_an_exact_value_that_another_language_writes_back(start, stored, value):
+    assert repr(decode(start + encode(stored), type(value))) == repr(value)
+    assert repr(decode(start + encode([stored]), list[type(value) | None])) == repr([value])

@@ -87,7 +87,8 @@ def _result(cache: str, computed: _Computed) -> Any:
         hint = f". If it has classes, {remedy}" if computed.is_refused and is_exact(computed.data) else ""
         _warn_once(cache, "is not stored", f"{computed.error}{hint}")
     elif computed.simplified is not None:
-        _warn_once(cache, "comes back changed", f"it is stored without its classes, so that a tuple becomes a list. To keep them, {remedy}")
+        change = "a tuple becomes a list, and an IntEnum or StrEnum its value"
+        _warn_once(cache, "comes back changed", f"it is stored without its classes, so that {change}. To keep them, {remedy}")
         return computed.simplified[0]
     return computed.value
 

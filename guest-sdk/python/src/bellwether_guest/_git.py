@@ -7,14 +7,14 @@ import os
 import subprocess
 from pathlib import Path
 
-from pathspec import GitIgnoreSpec
+from ._patterns import Patterns
 
 
 class Ignored:
     def __init__(self, root: Path) -> None:
         self._top = next((folder for folder in (root, *root.parents) if (folder / ".git").exists()), root)
         self._fold = str.lower if _git(self._top, "config", "--bool", "core.ignoreCase") == "true" else str
-        self._patterns = functools.cache(lambda file: GitIgnoreSpec.from_lines(map(self._fold, read_lines(file))))
+        self._patterns = functools.cache(lambda file: Patterns(map(self._fold, read_lines(file))))
         self._local_lists, self._tracked = functools.cache(_local_lists), functools.cache(_tracked)
 
     def __contains__(self, path: Path) -> bool:
@@ -32,9 +32,7 @@ class Ignored:
         return False
 
     def _check(self, file: Path, folder: Path, path: Path) -> bool | None:
-        found, of_parent = (self._patterns(file).check_file(self._fold(pattern_name(step, folder))) for step in (path, path.parent))
-        # pathspec also applies a folder's pattern to all within it, but that folder has been judged.
-        return found.include if folder == path.parent or found.index != of_parent.index else None
+        return self._patterns(file).ignores(self._fold(pattern_name(path, folder)))
 
 
 def read_lines(file: Path) -> list[str]:

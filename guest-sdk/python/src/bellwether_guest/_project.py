@@ -12,6 +12,7 @@ from pathlib import Path
 from pathspec import GitIgnoreSpec
 
 from ._git import Ignored, pattern_name, read_lines
+from ._patterns import is_pattern
 from ._private_keys import has_private_key
 
 # Names of files and folders that often have secrets, in lower case.
@@ -57,7 +58,8 @@ class _Project:
         self.keys: list[str] = []
         self.unlisted: list[Path] = []
         lines = read_lines(root / ".componentignore")
-        self._own = GitIgnoreSpec.from_lines(lines)
+        _report("warning: correct these lines of .componentignore, which match nothing", (line for line in lines if not is_pattern(line)))
+        self._own = GitIgnoreSpec.from_lines(filter(is_pattern, lines))
         # A pattern or a parent folder is not enough to add a secret.
         self._named = {root / line[1:].strip().strip("/") for line in lines if line.startswith("!")}
         self._data = None if data is None else GitIgnoreSpec.from_lines(line[1:] if line.startswith("./") else line for line in data)

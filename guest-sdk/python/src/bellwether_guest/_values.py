@@ -117,7 +117,10 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
 
 
 def encode_simplified(value: object, wanted: Any) -> tuple[bytes, Any] | None:
-    """`encode_computed` without the exact form. Nothing if a dataclass or an enum would become something else, which no caller expects."""
+    """`encode_computed` without the exact form. Nothing if a dataclass or an enum would become something else, which no caller expects.
+
+    An enum that is also a number or a text does become its value: the two are equal, and released programs rely on its being cached.
+    """
     given, restored = Counter[type](), Counter[type]()
     try:
         plain = encode(value, met=given)
