@@ -6,7 +6,7 @@ import { Tagged, Token, Tokenizer, Type } from "cborg";
 import { DecodeError, EncodeError } from "./errors";
 import { hasPrivateFields, privateReaders } from "./private-fields";
 import { OBJECT_TAG, PYTHON_EXACT, plainOfPython } from "./python-form";
-import { DATE_TAG, SET_TAG, isShared, sharedBignum, sharedDate, sharedSet, textOfDate, timeOfText } from "./shared-tags";
+import { DATE_TAG, SET_TAG, isShared, sharedDate, sharedSet, textOfDate, timeOfText } from "./shared-tags";
 import { isWellFormed, textOf } from "./text";
 import { UUID_TAG, Uuid } from "./uuid";
 
@@ -33,6 +33,9 @@ const SIMPLE = Object.assign(new Type(Type.negint.major, "simple", true), { majo
 const MAX_DEPTH = 128;
 
 const TAG = { date: DATE_TAG, bignum: 2, negativeBignum: 3, arrayBuffer: 64, set: SET_TAG, map: 259 };
+
+/** The tags that are read as types of JavaScript in the plain form too. */
+const SHARED_TAGS = [TAG.date, TAG.set, TAG.bignum, TAG.negativeBignum];
 
 /**
  * The start of version 1 of the exact form: `[simple(0), 29(0), "typescript", 1, …`, and the value follows. Older readers fail on it, where
@@ -73,11 +76,13 @@ export interface Encoded {
   change: string | undefined;
   /** The first instance whose data is in private fields, with the remedy. */
   hiddenData: string | undefined;
-  /** Whether the numbers of a typed array have become bytes. */
-  losesNumbers: boolean;
-  /** The first date, set or large integer that the program has made. Released readers would take its plain form for a `Tagged`. */
+  /** The first typed array whose numbers have become bytes, with the remedy. */
+  lostNumbers: string | undefined;
+  /** Whether a `Tagged` of a date, a set or a large integer is in the exact form, from which it is read as only that type. */
+  losesTagged: boolean;
+  /** The first large integer, or date or set that the program has made. Released readers would take its plain form for a `Tagged`. */
   ownTag: string | undefined;
-  /** Whether it has one that was read from the plain form, so that its readers know such tags. */
+  /** Whether it has a date or a set that was read from the plain form, so that its readers know such tags. */
   hasSharedTag: boolean;
 }
 
@@ -116,12 +121,26 @@ export function hasExactForm(cbor: Uint8Array): boolean {
   return EXACT.every((byte, at) => cbor[at] === byte);
 }
 
+export function hasPythonForm(cbor: Uint8Array): boolean {
+  return PYTHON_EXACT.every((byte, at) => cbor[at] === byte);
+}
+
+/** Whether an entry has a date, a set or a large integer outside the exact form of this SDK, so that its readers know such tags. */
+export function holdsSharedTag(cbor: Uint8Array): boolean {
+  const tags = new Set<number>();
+  if (!hasExactForm(cbor)) decodeWith(() => itemOfEntry(cbor), false, (tag) => void tags.add(tag));
+  return SHARED_TAGS.some((tag) => tags.has(tag));
+}
+
+function itemOfEntry(cbor: Uint8Array): unknown {
+  const read = (start: number): unknown => cborg.decode(ownBytes(cbor).subarray(start), DECODING);
+  return hasPythonForm(cbor) ? plainOfPython(read(PYTHON_EXACT.length)) : read(hasExactForm(cbor) ? EXACT.length : 0);
+}
+
 /** The value of an entry, in any form. It refuses an exact one that a serializer has made plain, where it should have failed. */
 export function decode(cbor: Uint8Array, dates?: DateTexts): unknown {
-  const [isExact, isOfPython] = [hasExactForm(cbor), PYTHON_EXACT.every((byte, at) => cbor[at] === byte)];
-  const read = (start: number): unknown => cborg.decode(ownBytes(cbor).subarray(start), DECODING);
-  const item = () => (isOfPython ? plainOfPython(read(PYTHON_EXACT.length)) : read(isExact ? EXACT.length : 0));
-  const value = decodeWith(item, isExact, (tag, content) => valueOfTag(tag, content, isExact, dates));
+  const isExact = hasExactForm(cbor);
+  const value = decodeWith(() => itemOfEntry(cbor), isExact, (tag, content) => valueOfTag(tag, content, isExact, dates));
   if (!isExact && Array.isArray(value) && value.length === 5 && value[2] === "typescript" && value[3] === 1 && value[0] === null) {
     throw new DecodeError("the serializer of the cache has dropped the types of a value: store plain data");
   }
@@ -142,7 +161,14 @@ export function ownBytes(bytes: ArrayBufferView): Uint8Array {
 
 /** Turns a value into the tokens of cborg, whose own conversion gives many types the same form. */
 class Encoder {
-  readonly notes: Omit<Encoded, "cbor"> = { change: undefined, hiddenData: undefined, losesNumbers: false, ownTag: undefined, hasSharedTag: false };
+  readonly notes: Omit<Encoded, "cbor"> = {
+    change: undefined,
+    hiddenData: undefined,
+    lostNumbers: undefined,
+    losesTagged: false,
+    ownTag: undefined,
+    hasSharedTag: false,
+  };
   readonly #purpose: Purpose;
   readonly #dates: DateTexts | undefined;
   /** The prototype whose source was searched last. Rows tend to have one class. */
@@ -180,8 +206,7 @@ class Encoder {
   #bigint(value: bigint, depth: number): Tokens {
     const [isNegative, size] = value < 0n ? [true, -1n - value] : [false, value];
     const isLarge = size >= 2n ** 64n;
-    if (isLarge && isShared(value)) this.notes.hasSharedTag = true;
-    else if (isLarge) this.#needTags("a bigint of over 64 bits");
+    if (isLarge) this.#needTags("a bigint of over 64 bits");
     const hasTag = isLarge || (Number.isSafeInteger(Number(value)) && this.#isKept("a bigint", "a number"));
     if (!hasTag) return new Token(isNegative ? Type.negint : Type.uint, value);
     const hex = size.toString(16);
@@ -237,7 +262,7 @@ class Encoder {
       if (tag === undefined) return undefined;
       // The same bytes are other numbers in another type, and so other content.
       const hasTag = this.#purpose === "content" || this.#isKept(`of the type ${type}`, "a Uint8Array");
-      if (!hasTag && type !== "Uint8ClampedArray") this.notes.losesNumbers = true;
+      if (!hasTag && type !== "Uint8ClampedArray") this.notes.lostNumbers ??= this.#describe(`of the type ${type}, which is read as a Uint8Array`, RESTORE);
       return hasTag ? this.#tagged(tag, ownBytes(value), depth) : new Token(Type.bytes, ownBytes(value));
     }
     if (!["ArrayBuffer", "Date", "Map", "Set"].includes(type)) return undefined;
@@ -309,7 +334,12 @@ class Encoder {
 
   #givenTag({ tag, value }: { tag: number; value: unknown }, depth: number): Tokens {
     const isOfType = tag === TAG.date ? textOfDate(new Date(timeOfText(value))) === value : Object.values(TAG).includes(tag) || TYPED_ARRAYS.has(tag);
-    if (isOfType && this.#purpose === "exact") this.#refuse(`a Tagged with the tag ${tag}, which is read as another type`, "give that type");
+    if (isOfType && this.#purpose === "exact") {
+      const loss: [string, string] = [`a Tagged with the tag ${tag}, which is read as another type`, "give that type"];
+      if (!SHARED_TAGS.includes(tag)) this.#refuse(...loss);
+      this.notes.losesTagged = true;
+      this.#lose(...loss);
+    }
     return this.#tagged(tag, value, depth);
   }
 
@@ -454,8 +484,7 @@ function valueOfTag(tag: number, item: unknown, isExact: boolean, dates: DateTex
   if (tag === UUID_TAG && item.length === 16) return new Uuid(item);
   if (tag === TAG.bignum || tag === TAG.negativeBignum) {
     const size = BigInt(`0x0${Array.from(item, (digit) => digit.toString(16).padStart(2, "0")).join("")}`);
-    const value = tag === TAG.bignum ? size : -1n - size;
-    return isExact ? value : sharedBignum(value);
+    return tag === TAG.bignum ? size : -1n - size;
   }
   if (!isExact) return undefined;
   if (tag === TAG.arrayBuffer) return item.slice().buffer;

@@ -1,4 +1,4 @@
-// The dates, sets and large integers that are read from the plain form, and that are written back as they came.
+// The dates and sets that are read from the plain form, and that are written back as they came.
 //
 // Released versions read them as `Tagged`. For the code that expects this, such a `Date` or `Set` also passes for one.
 
@@ -7,15 +7,10 @@ import { Tagged } from "cborg";
 export const DATE_TAG = 0;
 export const SET_TAG = 258;
 
-const MAX_BIGNUMS = 1024;
-
 /** RFC 3339. */
 const DATE = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;
 
 const shared = new WeakSet<object>();
-
-/** A bigint cannot carry a mark, so the latest ones are known by their values. */
-const bignums = new Set<bigint>();
 
 Object.defineProperty(Tagged, Symbol.hasInstance, {
   configurable: true,
@@ -25,8 +20,8 @@ Object.defineProperty(Tagged, Symbol.hasInstance, {
 });
 
 /** Whether it was read from the plain form. */
-export function isShared(value: object | bigint): boolean {
-  return typeof value === "bigint" ? bignums.has(value) : shared.has(value);
+export function isShared(value: object): boolean {
+  return shared.has(value);
 }
 
 /** `undefined` for a date that is invalid, or whose year has more than four digits. */
@@ -69,14 +64,6 @@ export function sharedSet(items: unknown[]): Set<unknown> {
     return items;
   };
   return share(set, SET_TAG, get, (given) => ((items = given as unknown[]), get()));
-}
-
-export function sharedBignum(value: bigint): bigint {
-  // A set keeps the order of insertion, so the first is the one that was read least recently.
-  bignums.delete(value);
-  const [oldest = value] = bignums.add(value);
-  if (bignums.size > MAX_BIGNUMS) bignums.delete(oldest);
-  return value;
 }
 
 function share<T extends object>(object: T, tag: number, get: () => unknown, set: (value: unknown) => unknown): T {

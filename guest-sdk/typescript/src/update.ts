@@ -34,15 +34,15 @@ export interface Step {
 export function update<T, R>(target: Target, values: Values<T>, compute: (value: T | undefined) => R, guard: Guard | undefined): R {
   if (typeof compute !== "function") throw invalid("`update` got no function: give one that returns the new value");
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
-  const { result, encoded } = commit(target, (stored) => {
+  const { result, encoded, stored } = commit(target, (stored) => {
     const dates: DateTexts = new Map();
     const result = compute(stored && values.read(stored, dates));
     checkResult(result, stored);
     const encoded = result === KEEP || result === DELETE ? undefined : values.writeGiven(result, stored, dates);
     if (guard !== undefined) checkHeld(guard);
-    return { result, encoded, change: encoded ? { tag: "set", val: encoded.cbor } : { tag: result === KEEP ? "keep" : "delete" } };
+    return { result, encoded, stored, change: encoded ? { tag: "set", val: encoded.cbor } : { tag: result === KEEP ? "keep" : "delete" } };
   });
-  if (encoded !== undefined) values.warnOf(encoded);
+  if (encoded !== undefined) values.warnOf(encoded, stored);
   return result;
 }
 

@@ -2,7 +2,8 @@
 //
 // The plain form is the one that all languages and released versions share. The exact form is for values that the plain one would change.
 
-import { type DateTexts, type Encoded, Float, Tagged, decode, encodeValue, hasExactForm } from "./cbor";
+import { type DateTexts, type Encoded, Float, Tagged, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag, ownBytes } from "./cbor";
+import { crc32 } from "./crc32";
 import { DecodeError, EncodeError } from "./errors";
 import { privateReaders } from "./private-fields";
 import { isShared } from "./shared-tags";
@@ -15,8 +16,12 @@ export interface Written<T> extends Encoded {
   isExact: boolean;
 }
 
-/** The names of the caches that have warned of a change. */
-const warned = new Set<string>();
+/** The names of the caches that have warned, for each kind of change, so that a harmless one does not hide the others. */
+const warned = { change: new Set<string>(), numbers: new Set<string>(), python: new Set<string>() };
+
+const PYTHON_TYPES_LOST =
+  "has updated a value of Python without its types, so a Decimal or a naive datetime is now a text, and a tuple a list: " +
+  "let Python's readers name their `type`";
 
 /** Writes and reads the values of one cache. */
 export class Values<T> {
@@ -49,13 +54,13 @@ export class Values<T> {
    */
   writeGiven(value: unknown, replaced?: Uint8Array, dates?: DateTexts): Encoded {
     const plain = encodeValue(value, "plain", dates);
-    if (this.#needsExact(plain, replaced)) return this.#unchanged(value, encodeValue(value, "exact", dates));
+    if (this.#needsExact(plain, replaced)) return this.#unchanged(value, this.#exact(value, dates));
     if (this.#isAlwaysPlain) return { ...plain, change: undefined };
-    if ((plain.hiddenData !== undefined || plain.losesNumbers) && !this.#comesBack(value, plain)) {
-      if (plain.hiddenData !== undefined) this.#refuse(plain.hiddenData);
-      const exact = this.#takesAny() ? encodeValue(value, "exact", dates) : plain;
-      // A `parse` may expect the bytes.
-      return this.#parse === undefined || this.#comesBack(value, exact) ? exact : plain;
+    if (plain.hiddenData !== undefined && !this.#comesBack(value, plain)) this.#refuse(plain.hiddenData);
+    if (plain.lostNumbers !== undefined && !this.#restoresNumbers(value, plain)) {
+      const exact = this.#takesAny() ? this.#exact(value, dates) : undefined;
+      if (exact === undefined || !this.#prefersNumbers(value, exact, plain)) return { ...plain, change: plain.lostNumbers };
+      return this.#comesBack(value, exact) ? { ...exact, change: undefined } : exact;
     }
     return this.#parse === undefined ? plain : { ...plain, change: undefined };
   }
@@ -73,11 +78,11 @@ export class Values<T> {
     try {
       exact = encodeValue(value, "exact");
     } catch (error) {
-      // A `Tagged` of a date or a set has no exact form, and released versions have stored it.
+      // A `Tagged` with the tag of a type has no exact form, and released versions have stored it.
       if (plain === undefined) throw error;
       return plain;
     }
-    return this.#unchanged(value, exact);
+    return exact.losesTagged && plain !== undefined ? plain : this.#unchanged(value, exact);
   }
 
   /** For a serializer that has refused the exact form. It gets no further tags, because it might change them without a word. */
@@ -88,17 +93,32 @@ export class Values<T> {
   }
 
   /** Tells the author of a stored value that comes back changed. Once is enough, because the program may well expect that. */
-  warnOf({ change }: Encoded): void {
-    if (change === undefined || warned.has(this.#cache)) return;
-    warned.add(this.#cache);
-    console.warn(`the cache ${JSON.stringify(this.#cache)} stores a value that comes back changed: ${change}`);
+  warnOf({ change, lostNumbers }: Encoded, replaced?: Uint8Array): void {
+    if (change !== undefined) this.#warnOnce(change === lostNumbers ? "numbers" : "change", `stores a value that comes back changed: ${change}`);
+    if (replaced !== undefined && hasPythonForm(replaced) && !this.#isAlwaysPlain) this.#warnOnce("python", PYTHON_TYPES_LOST);
   }
 
-  /** Whether its dates, sets or large integers need the exact form. A value that was read in the plain form stays in it, for its other readers. */
+  #warnOnce(kind: keyof typeof warned, text: string): void {
+    if (warned[kind].has(this.#cache)) return;
+    warned[kind].add(this.#cache);
+    console.warn(`the cache ${JSON.stringify(this.#cache)} ${text}`);
+  }
+
+  /** The exact form of a value that has a plain one. */
+  #exact(value: unknown, dates: DateTexts | undefined): Encoded {
+    try {
+      return encodeValue(value, "exact", dates);
+    } catch (error) {
+      if (!(error instanceof EncodeError)) throw error;
+      throw new EncodeError(`${error.message}. To store the plain form, use \`new Cache(${JSON.stringify(this.#cache)}, { plain: true })\``, { cause: error });
+    }
+  }
+
+  /** Whether its dates, sets or large integers need the exact form. A value that had some in the plain form stays in it, for its other readers. */
   #needsExact({ ownTag, hasSharedTag, change }: Encoded, replaced?: Uint8Array): boolean {
     if (ownTag === undefined) return false;
     if (!this.#takesAny()) throw new EncodeError(ownTag);
-    const wasPlain = replaced === undefined ? hasSharedTag : !hasExactForm(replaced);
+    const wasPlain = replaced === undefined ? hasSharedTag : holdsSharedTag(replaced);
     return !this.#isAlwaysPlain && !(wasPlain && change === undefined);
   }
 
@@ -120,6 +140,22 @@ export class Values<T> {
   #comesBack(given: unknown, encoded: Encoded): boolean {
     try {
       return this.#parse !== undefined && this.#readBack(given, encoded).change === undefined;
+    } catch {
+      return false;
+    }
+  }
+
+  /** A `parse` may expect the bytes of typed arrays, as released versions gave them. */
+  #prefersNumbers(given: unknown, exact: Encoded, plain: Encoded): boolean {
+    return this.#parse === undefined || this.#restoresNumbers(given, exact) || (this.#comesBack(given, exact) && !this.#comesBack(given, plain));
+  }
+
+  /** Whether `parse` returns all typed arrays of the given value, whatever becomes of the rest. */
+  #restoresNumbers(given: unknown, { cbor }: Encoded): boolean {
+    if (this.#parse === undefined) return false;
+    try {
+      const read = new Set(typedArraysOf(this.read(cbor)));
+      return typedArraysOf(given).every((array) => read.has(array));
     } catch {
       return false;
     }
@@ -156,6 +192,19 @@ function keepsTypes(given: unknown, read: unknown): boolean {
     if (typeof key !== "string" || !isWellFormed(key) || !Object.prototype.propertyIsEnumerable.call(given, key)) return false;
     return Array.isArray(given) ? /^\d+$/.test(key) : !(given instanceof Map || given instanceof Set || given instanceof Date);
   });
+}
+
+/** The type and the checksum of each. */
+function typedArraysOf(value: unknown, seen = new Set<object>()): string[] {
+  if (typeof value !== "object" || value === null || seen.has(value)) return [];
+  seen.add(value);
+  if (ArrayBuffer.isView(value)) {
+    const type = Object.prototype.toString.call(value);
+    // These hold bytes, which every form keeps.
+    return /Uint8|DataView/.test(type) ? [] : [`${type} ${crc32(ownBytes(value))}`];
+  }
+  const parts: unknown[] = value instanceof Map || value instanceof Set ? [...value] : Object.values(value);
+  return parts.flatMap((part) => typedArraysOf(part, seen));
 }
 
 function keepsPrivateData(given: object, read: object): boolean {

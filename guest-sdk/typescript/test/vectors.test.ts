@@ -7,7 +7,7 @@ import * as template from "../../../cli/templates/typescript/serializer/src/stag
 import rows from "../../../wit/values.json";
 import { attempt } from "../src/calls";
 import { decode, decodeItem, encodeItem } from "../src/cbor";
-import { Cache, Tagged, Uuid } from "../src/index";
+import { Cache, KEEP, Tagged, Uuid } from "../src/index";
 import { store } from "../src/memory/store";
 import { checkValue } from "../src/memory/values";
 import { PYTHON_EXACT } from "../src/python-form";
@@ -61,7 +61,8 @@ const order = { due: new Tagged(0, PRECISE), sizes: new Tagged(258, [1]), id: ne
 test("plain value is written back as it came, also if `parse` copies it", async () => {
   for (const value of [order, ...Object.values(order)]) {
     await cache.set("key", value);
-    await cache.set("key", await cache.get("key"));
+    // A bigint alone does not tell `set` where it came from.
+    await new Cache("values", { plain: value === order.id }).set("key", await cache.get("key"));
     await cache.update("key", (read) => read);
     await new Cache("values", { parse: structuredClone }).update("key", (read) => read);
     assert.deepEqual(readByReleased(), value);
@@ -77,6 +78,55 @@ test("plain value stays plain when its dates and sets change", async () => {
   assert.deepEqual(readByReleased(), { ...order, due: start, paid: start, sizes: new Tagged(258, [1, 2]) });
   read.due.setTime(NaN);
   await assert.rejects(cache.set("key", read), /`value.due` is a Date that is invalid/);
+});
+
+test("released readers get no tag in a value that had none", async () => {
+  const id = decode(encodeItem(order.id));
+  for (const value of [{ due: new Date(0) }, new Set([1]), id, { id, due: new Date(0) }]) {
+    for (const write of [() => cache.update("key", () => value), () => cache.set("key", value)]) {
+      await cache.set("key", { n: 1 });
+      await write();
+      assert.throws(readByReleased, { name: "DecodeError" });
+      assert.deepEqual(await cache.get("key"), value);
+    }
+  }
+});
+
+test("update warns once that it drops the types of Python", async (t) => {
+  const { mock } = t.mock.method(console, "warn", () => undefined);
+  await cache.set("key", 0);
+  for (const [result, warnings] of [[KEEP, 0], ["2.5", 1], ["3.5", 1]]) {
+    stored().cbor = Buffer.concat([PYTHON_EXACT, encodeItem(new Tagged(27, ["decimal.Decimal", "1.5"]))]);
+    await cache.update("key", () => result);
+    assert.equal(mock.callCount(), warnings);
+  }
+  assert.match(String(mock.calls[0].arguments), /Python's readers name their `type`/);
+});
+
+test("typed array beside a Tagged keeps its numbers, or the error names `plain`", async (t) => {
+  t.mock.method(console, "warn", () => undefined);
+  const f = Float32Array.of(1);
+  await cache.set("key", { f, s: order.sizes });
+  assert.deepEqual(await cache.get("key"), { f, s: new Set([1]) });
+  await assert.rejects(cache.set("key", { f, s: new Tagged(64, Uint8Array.of(1)) }), /`value.s`.*plain: true/);
+});
+
+test("typed array beside an instance keeps its numbers through `parse`, or the warning names it", async (t) => {
+  const { mock } = t.mock.method(console, "warn", () => undefined);
+  class Point {
+    x = 1;
+  }
+  const value = { point: new Point(), f: Float32Array.of(1, 2, 3, 4) };
+  const through = async (convert: (f: Uint8Array) => unknown) => {
+    const cache = new Cache("parsed", { parse: (read) => ({ ...(read as object), f: convert((read as { f: Uint8Array }).f) }) });
+    await cache.set("key", value);
+    return (await cache.get("key"))?.f;
+  };
+  assert.deepEqual(await through((f) => f), value.f);
+  assert.deepEqual(await through((f) => Float32Array.from(f)), value.f);
+  assert.deepEqual(await through((bytes) => new Float32Array(Uint8Array.from(bytes).buffer)), value.f);
+  await through((f) => [...f]);
+  assert.match(String(mock.calls.at(-1)?.arguments), /`value.f` is of the type Float32Array/);
 });
 
 test("date and set serve the code that expects a Tagged", async (t) => {
