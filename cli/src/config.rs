@@ -1,13 +1,13 @@
 //! `bellwether config`: checks configurations, and helps editors to do so.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bellwether::config::Config;
 use clap::{Args, Subcommand};
 
-use crate::failure::Failure;
-use crate::output;
+use crate::failure::{Failure, status};
 use crate::settings::Settings;
+use crate::{output, serve};
 
 /// Checks a configuration, or prints what can be in one.
 #[derive(Debug, Args)]
@@ -32,25 +32,38 @@ enum Action {
 
 /// Checks a configuration, its stages, and the components of its guests.
 ///
-/// It needs neither the store nor its password, but pulls components from their registries. The exit status is 78 if the configuration cannot be used.
+/// It pulls, compiles and starts the components as `serve` does, but needs neither the store nor its password. The exit status is 78 if the configuration cannot be used.
 #[derive(Debug, Args)]
 struct Check {
     /// The configuration. By default the one of --config.
     file: Option<PathBuf>,
+
+    /// Also refuses a file without routes, as `serve` without a component does.
+    #[arg(long)]
+    serve: bool,
 }
 
 /// Performs [`Options`].
 pub(crate) async fn config(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     match &options.action {
-        Action::Check(Check { file }) => {
+        Action::Check(Check { file, serve }) => {
             let Some(file) = file.as_ref().or(settings.config()) else {
                 return Err(Failure::usage("there is no configuration to check: name its file"));
             };
-            Box::pin(Settings::check(file.clone())).await?;
+            Box::pin(serve::check_config(&settings.with_config(file.clone()), *serve)).await.map_err(|why| refusal(file, why))?;
             output::line(&format!("{} is valid", file.display()))?;
         }
         Action::Sample => output::bytes(Config::sample().as_bytes())?,
         Action::Schema => output::line(&Config::schema())?,
     }
     Ok(0)
+}
+
+/// A registry that is down is no fault of the file.
+fn refusal(file: &Path, why: Failure) -> Failure {
+    if why.status() == status::UNAVAILABLE {
+        return why;
+    }
+    let (file, why) = (file.display().to_string(), why.to_string());
+    Failure::new(status::CONFIG, if why.contains(&file) { why } else { format!("{file}: {why}") })
 }

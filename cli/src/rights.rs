@@ -8,7 +8,7 @@ use clap::Args;
 use crate::failure::Failure;
 
 /// What a guest sees of the machine.
-#[derive(Args)]
+#[derive(Default, Args)]
 pub(crate) struct Rights {
     /// Lets the guest read a directory, under the same path or another.
     #[arg(long, value_name = "HOST[::GUEST]")]

@@ -8,7 +8,7 @@ use bellwether::guest::Grant;
 use bellwether::oci::Reference;
 use bellwether::runtime::{CallLimits, ComponentDigest, ComponentInfo, ComponentSource, FetchedComponent, GuestPolicy};
 use bellwether::store::StoreBuilder;
-use bellwether::store::address::{Address, Credentials, CredentialsProvider, password_of};
+use bellwether::store::address::{Credentials, CredentialsProvider, password_of};
 use bellwether::{Runtime, RuntimeBuilder, Tenant};
 use clap::{ArgAction, Args};
 
@@ -39,7 +39,7 @@ const PASSWORD: &str = "BELLWETHER_PASSWORD";
 const LOCK_PASSWORD: &str = "BELLWETHER_LOCK_PASSWORD";
 
 /// The options of every command.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Settings {
     /// The store of locks and caches, for example `redis://localhost`; `bellwether --help` lists all forms.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "URL", env = "BELLWETHER_STORE", hide_env_values = true)]
@@ -88,21 +88,25 @@ impl Settings {
     /// # Errors
     /// For an invalid configuration, component or store.
     pub(crate) async fn runtime(&self, stages: &Stages) -> Result<Runtime, Failure> {
-        Box::pin(self.runtime_for(self.read_config()?, stages, 0)).await
+        Box::pin(self.runtime_of_guests(self.read_config()?, stages, 0, |store| store.lazy(true))).await
     }
 
-    /// The same for a configuration that has been read, and with a pool for this many instances.
+    /// The runtime for a server, with a pool for this many instances. It needs a store at once only if that has `lazy = false`.
     ///
     /// # Errors
     /// As [`Settings::runtime`].
     pub(crate) async fn runtime_for(&self, config: Option<Config>, stages: &Stages, instances: u32) -> Result<Runtime, Failure> {
+        self.runtime_of_guests(config, stages, instances, StoreBuilder::lazy_by_default).await
+    }
+
+    /// The same in memory, to try a configuration. It needs neither the stores nor their passwords.
+    ///
+    /// # Errors
+    /// As [`Settings::runtime`].
+    pub(crate) async fn trial_runtime(&self, config: Option<Config>, stages: &Stages) -> Result<Runtime, Failure> {
         let config = config.map(|config| self.with_addresses(config));
-        let (store, lock_store) = (self.store(config.as_ref())?, self.lock_store(config.as_ref())?);
-        let mut builder = self.builder(config, stages)?.store(store.lazy(true));
-        if let Some(store) = lock_store {
-            builder = builder.lock_store(store.lazy(true));
-        }
-        self.build(builder.pooled_instances(instances), stages).await
+        config.iter().try_for_each(Config::check_stores).map_err(|why| self.blame(stages, why))?;
+        self.build(self.builder(config, stages)?.pooled_instances(0), stages).await
     }
 
     /// The runtime for a command that works only on caches.
@@ -212,27 +216,25 @@ impl Settings {
         Ok(builder.fetch(ComponentSource::from(component).pin(pin)).await?)
     }
 
-    /// Checks a configuration with its stages and guests, but without its store and its passwords.
-    ///
-    /// # Errors
-    /// For anything that would keep a command from using it.
-    pub(crate) async fn check(file: PathBuf) -> Result<(), Failure> {
-        let config = load(&file)?;
-        let invalid = |why: Error| Failure::new(status::CONFIG, format!("{}: {why}", file.display()));
-        // Users and parameters can depend on settings that are left out here.
-        for url in config.store_url().into_iter().chain(config.lock_store_url()).filter(|url| !url.contains(['@', '?'])) {
-            Address::parse(url).map_err(invalid)?;
+    /// The same options with another configuration.
+    pub(crate) fn with_config(&self, file: PathBuf) -> Self {
+        Self { config: Some(file), ..self.clone() }
+    }
+
+    async fn runtime_of_guests(
+        &self,
+        config: Option<Config>,
+        stages: &Stages,
+        instances: u32,
+        adjust: fn(StoreBuilder) -> StoreBuilder,
+    ) -> Result<Runtime, Failure> {
+        let config = config.map(|config| self.with_addresses(config));
+        let (store, lock_store) = (self.store(config.as_ref())?, self.lock_store(config.as_ref())?);
+        let mut builder = self.builder(config, stages)?.store(adjust(store));
+        if let Some(store) = lock_store {
+            builder = builder.lock_store(adjust(store));
         }
-        let guests: Vec<_> = config.guests().map(ConfiguredGuest::source).collect();
-        let builder = registries::for_user(config.into_builder_in_memory());
-        for guest in guests {
-            builder
-                .fetch(guest)
-                .await
-                .map_err(|why| if matches!(why, Error::Unavailable(_)) { why.into() } else { invalid(why) })?;
-        }
-        let settings = Self { config: Some(file), ..Self::default() };
-        settings.build(builder, &Stages::default()).await.map(drop)
+        self.build(builder.pooled_instances(instances), stages).await
     }
 
     async fn runtime_of_locks(&self, adjust: fn(StoreBuilder) -> StoreBuilder) -> Result<Runtime, Failure> {

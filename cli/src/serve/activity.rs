@@ -33,6 +33,7 @@ pub(super) struct Activity {
     is_http1: AtomicBool,
     /// Neither is set before the first request.
     is_http2: AtomicBool,
+    has_stalled: AtomicBool,
 }
 
 impl Activity {
@@ -44,6 +45,12 @@ impl Activity {
             let waits = self.waiting.load(Relaxed) > 0 || self.open.load(Relaxed) == 0;
             still = if self.has_moved.swap(false, Relaxed) || !waits { 0 } else { still + 1 };
         }
+        self.has_stalled.store(true, Relaxed);
+    }
+
+    /// Whether [`Activity::stalled`] has returned.
+    pub(super) fn has_stalled(&self) -> bool {
+        self.has_stalled.load(Relaxed)
     }
 
     /// Returns when the connection can be closed without crossing a request: after this time without one. HTTP/2 need not wait,

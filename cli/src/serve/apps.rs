@@ -1,6 +1,7 @@
 //! All guests that are served, from the start through each reload.
 //!
 //! A reload first loads and checks everything beside what is served. Only then does it change anything, and that part cannot fail.
+//! A start and a check load their guests by the same function, so that all three accept the same configurations.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -9,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::config::FixedSettings;
+use bellwether::config::{Config, FixedSettings, HttpConfig};
 use bellwether::runtime::PreparedStages;
 use bellwether::{Runtime, Tenant};
 use futures_util::future::{join_all, select_all};
@@ -18,7 +19,7 @@ use super::guest::{self, Guest};
 use super::plan::Plan;
 use super::routes::Routes;
 use super::server::Server;
-use super::{Options, reload_metrics};
+use super::{Options, reload_metrics, systemd};
 use crate::failure::Failure;
 use crate::output;
 use crate::settings::Settings;
@@ -34,6 +35,7 @@ pub(super) struct Apps<'a> {
     /// `http.listen` as it was at the start.
     pub(super) listen: Option<SocketAddr>,
     fixed: FixedSettings,
+    http: HttpConfig,
     guests: BTreeMap<String, Guest>,
     /// Guests and builds that a reload has replaced, until their requests have ended.
     retired: Vec<(String, Guest)>,
@@ -56,14 +58,27 @@ impl<'a> Apps<'a> {
         let config = settings.read_config()?;
         let plan = Plan::new(settings, config.as_ref(), options)?;
         let runtime = settings.runtime_for(config, &options.stages, POOLED_INSTANCES).await?;
-        let mut guests = BTreeMap::new();
-        for (name, planned) in plan.guests {
-            guests.insert(name, Guest::load(planned, &runtime, options).await?);
-        }
-        let routes = Routes::new(&plan.http, &guests, &runtime, options)?;
+        let started = Self::load(settings, options, runtime, plan).await?;
         reload_metrics::start();
-        let (listen, fixed) = (plan.http.listen, plan.fixed);
-        Ok((Self { settings, options, runtime, listen, fixed, guests, retired: Vec::new() }, routes))
+        Ok(started)
+    }
+
+    /// The same without a store, for a runtime that serves nothing.
+    pub(super) async fn try_start(
+        settings: &'a Settings,
+        config: Option<Config>,
+        options: &'a Options,
+    ) -> Result<Runtime, Failure> {
+        let plan = Plan::new(settings, config.as_ref(), options)?;
+        let runtime = settings.trial_runtime(config, &options.stages).await?;
+        Ok(Self::load(settings, options, runtime, plan).await?.0.runtime)
+    }
+
+    async fn load(settings: &'a Settings, options: &'a Options, runtime: Runtime, plan: Plan) -> Result<(Self, Routes), Failure> {
+        let (listen, fixed, http) = (plan.http.listen, plan.fixed.clone(), plan.http.clone());
+        let empty = Self { settings, options, runtime, listen, fixed, http, guests: BTreeMap::new(), retired: Vec::new() };
+        let (guests, routes) = Box::pin(empty.prepare_guests(&plan, &mut Vec::new())).await?;
+        Ok((Self { guests, ..empty }, routes))
     }
 
     /// Reloads on each request to do so, and follows the components for `--watch`. Returns when the terminal is closed.
@@ -85,6 +100,7 @@ impl<'a> Apps<'a> {
     }
 
     async fn reload(&mut self, server: &Server) {
+        systemd::reloading();
         sweep(&mut self.retired).await;
         let mut new_tenants = Vec::new();
         match self.prepare(&mut new_tenants).await {
@@ -92,7 +108,9 @@ impl<'a> Apps<'a> {
             Err(why) => {
                 join_all(new_tenants.iter().map(Tenant::remove)).await;
                 reload_metrics::failed();
-                output::warn(&format!("the configuration was not reloaded, and nothing has changed: {why}"));
+                let status = format!("the configuration was not reloaded, and nothing has changed: {why}");
+                output::warn(&status);
+                systemd::reload_failed(&status);
             }
         }
     }
@@ -102,9 +120,29 @@ impl<'a> Apps<'a> {
         let Self { settings, options, runtime, .. } = self;
         let config = settings.read_config()?;
         let plan = Plan::new(settings, config.as_ref(), options)?;
+        let unapplied = self.fixed.changed_in(&plan.fixed).join(", ");
+        // One of them may be what a component needs, such as a larger `code.max_size`.
+        let explain = |why: Failure| match unapplied.as_str() {
+            "" => why,
+            names => Failure::new(why.status(), format!("{why} (tried without the settings that need a restart: {names})")),
+        };
         // Only its stages are used, so the variables that an edited file names for its store need not exist.
-        let builder = config.map_or_else(Runtime::builder, bellwether::config::Config::into_builder_in_memory);
-        let stages = runtime.prepare_stages(&options.stages.choose(builder)?).await?;
+        let builder = config.map_or_else(Runtime::builder, Config::into_builder_in_memory);
+        let stages = runtime.prepare_stages(&options.stages.choose(builder)?).await.map_err(|why| explain(why.into()))?;
+        let (guests, routes) = self.prepare_guests(&plan, new_tenants).await.map_err(explain)?;
+        // The running process says nothing about these settings, and the next start must not be the first to refuse them.
+        if !unapplied.is_empty() {
+            Box::pin(Self::try_start(settings, settings.read_config()?, options)).await?.shutdown_within(Duration::ZERO).await;
+        }
+        Ok(Prepared { plan, stages, guests, routes })
+    }
+
+    async fn prepare_guests(
+        &self,
+        plan: &Plan,
+        new_tenants: &mut Vec<Tenant>,
+    ) -> Result<(BTreeMap<String, Guest>, Routes), Failure> {
+        let Self { options, runtime, .. } = self;
         let mut guests = BTreeMap::new();
         for (name, planned) in plan.guests.clone() {
             let present = self.guests.get(&name);
@@ -112,14 +150,16 @@ impl<'a> Apps<'a> {
             let tenant = if let Some(known) = present.or_else(retired) {
                 Arc::clone(known.tenant())
             } else {
-                let new = guest::add_tenant(&planned, runtime).map_err(|why| guest::refused_setting(&planned, why))?;
+                let is_start = self.guests.is_empty();
+                let refused = |why| if is_start { Failure::from(why) } else { guest::refused_setting(&planned, why) };
+                let new = guest::add_tenant(&planned, runtime).map_err(refused)?;
                 new_tenants.push(new.clone());
                 Arc::new(new)
             };
             guests.insert(name, Guest::prepare(planned, tenant, present, runtime, options).await?);
         }
         let routes = Routes::new(&plan.http, &guests, runtime, options)?;
-        Ok(Prepared { plan, stages, guests, routes })
+        Ok((guests, routes))
     }
 
     fn apply(&mut self, Prepared { plan, stages, guests, routes }: Prepared, server: &Server) {
@@ -147,7 +187,13 @@ impl<'a> Apps<'a> {
             output::warn(&format!("these settings need a restart: {}", unapplied.join(", ")));
         }
         let list = |what, all: &[String]| if all.is_empty() { String::new() } else { format!("; {what}: {}", all.join(", ")) };
-        output::note(&format!("reloaded the configuration{}{}", list("removed", &removed), list("new or changed", &changed)));
+        let mut http = plan.http;
+        http.listen = self.listen;
+        let of_http = if std::mem::replace(&mut self.http, http) == self.http { "" } else { "; [http] has changed" };
+        let status =
+            format!("reloaded the configuration{of_http}{}{}", list("removed", &removed), list("new or changed", &changed));
+        output::note(&status);
+        systemd::ready(&(status + &list("these settings need a restart", &unapplied)));
     }
 }
 

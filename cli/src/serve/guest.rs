@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use bellwether::config::ConfiguredGuest;
 use bellwether::error::{Error, Invalid};
 use bellwether::oci::Reference;
 use bellwether::runtime::{Capture, ComponentSource, FetchedComponent, GuestPolicy, GuestRun, HttpGuest, Output};
@@ -37,13 +38,7 @@ pub(super) struct Guest {
 type Version = Option<(SystemTime, u64)>;
 
 impl Guest {
-    pub(super) async fn load(plan: PlannedGuest, runtime: &Runtime, options: &Options) -> Result<Self, Failure> {
-        let (read, tenant) = (version(&plan.file), Arc::new(add_tenant(&plan, runtime)?));
-        let handler = load_handler(&tenant, &plan, plan.source.clone(), options).await?;
-        Ok(Self { tenant, handler, plan, read })
-    }
-
-    /// Loads what a reload is to serve, and changes nothing that is served. The result has the handler of `present` if the
+    /// Loads what is to be served, and changes nothing that is served. The result has the handler of `present` if the
     /// component is the same, and its policy applies after [`Guest::apply_policy`].
     pub(super) async fn prepare(
         mut plan: PlannedGuest,
@@ -62,7 +57,9 @@ impl Guest {
         }
         tenant.check_policy(&plan.policy).map_err(|why| refused_setting(&plan, why))?;
         // The build has to start within its new limits, which its own tenant does not have yet. This also keeps its code compiled.
-        let _tried = try_start(tenant.id(), &plan, component.clone(), runtime).await.map_err(|why| of_guest(&plan, why))?;
+        let _tried = try_start(tenant.id(), &plan, component.clone(), runtime)
+            .await
+            .map_err(|why| of_guest(plan.configured.as_ref(), why))?;
         let handler = match kept {
             Some(handler) => handler,
             None => load_handler(&tenant, &plan, ComponentSource::from(component).without_trial_start(), options).await?,
@@ -157,10 +154,11 @@ async fn try_start(name: &str, plan: &PlannedGuest, component: FetchedComponent,
 }
 
 /// Names the guest, because several can have the same component.
-fn of_guest(plan: &PlannedGuest, why: Error) -> Failure {
-    match &plan.configured {
-        Some(guest) => Failure::new(status::CONFIG, format!("the guest {}: {why}", guest.name())),
-        None => why.into(),
+pub(super) fn of_guest(guest: Option<&ConfiguredGuest>, why: Error) -> Failure {
+    let why = Failure::from(why);
+    match guest {
+        Some(guest) => Failure::new(why.status(), format!("the guest {}: {why}", guest.name())),
+        None => why,
     }
 }
 

@@ -11,6 +11,7 @@ use rustix::process::Signal;
 use tokio::net::TcpListener;
 
 use self::apps::Apps;
+pub(crate) use self::check::check_config;
 use self::server::Server;
 use crate::failure::Failure;
 use crate::http_cache::CacheOptions;
@@ -26,14 +27,17 @@ mod access_log;
 mod activity;
 mod apps;
 mod capacity;
+mod check;
 mod forwarded;
 mod guest;
 mod plan;
 mod reload_metrics;
 mod request_metrics;
+mod request_record;
 mod request_trace;
 mod routes;
 mod server;
+mod systemd;
 
 /// Serves HTTP with guests: WebAssembly components that handle requests and use locks and caches.
 ///
@@ -47,7 +51,7 @@ mod server;
 /// guests, stages and quotas that the configuration has now. If it has an error, nothing changes.
 ///
 /// Traces are exported if `OTEL_EXPORTER_OTLP_ENDPOINT` names a collector.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Options {
     /// The component: a .wasm file, a reference (`oci://REGISTRY/NAME:TAG`), or the name of a guest in the configuration.
@@ -151,12 +155,15 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     let listener = TcpListener::bind(listen).await.map_err(cannot)?;
     let address = listener.local_addr().map_err(cannot)?;
     let server = Server::start(listener, connections, routes, readiness, options);
-    output::note(&format!("listening on http://{address}"));
+    let status = format!("listening on http://{address}");
+    output::note(&status);
+    systemd::ready(&status);
     // The other signals come from a terminal, so there is no load balancer to wait for.
     let is_rollout = tokio::select! {
         () = Box::pin(apps.follow(&server, &mut reloads)) => false,
         signal = signals.next() => signal == Signal::TERM,
     };
+    systemd::stopping();
     let delay = server.routes().shutdown_delay;
     if is_rollout && !delay.is_zero() {
         server.leave();

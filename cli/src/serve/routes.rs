@@ -14,13 +14,14 @@ use tower_layer::Layer as _;
 use super::Options;
 use super::guest::Guest;
 use crate::failure::Failure;
+use crate::metrics::Digests;
 
 /// How long a client can stand still, if nothing else is said.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The routes, and the other settings of the server.
 pub(super) struct Routes {
-    apps: Vec<App>,
+    apps: Vec<Arc<App>>,
     pub(super) trusted_proxies: Vec<TrustedProxy>,
     pub(super) idle_timeout: Duration,
     pub(super) shutdown_delay: Duration,
@@ -29,6 +30,8 @@ pub(super) struct Routes {
 /// A guest that answers the requests of a route.
 pub(super) struct App {
     route: HttpRoute,
+    /// The route's path in traces.
+    pub(super) path: String,
     /// The guest's name in metrics.
     pub(super) name: Arc<str>,
     pub(super) guest: Arc<HttpGuest>,
@@ -48,7 +51,8 @@ impl Routes {
             let Some(guest) = guests.get(route.guest()).map(Guest::handler) else { continue };
             let open = |name| options.cache.open(runtime, config, name);
             let cached = route.cache().map(open).transpose()?.map(|cache| cache.layer(HttpGuest::clone(guest)));
-            apps.push(App { name: route.guest().into(), guest: Arc::clone(guest), cached, route: route.clone() });
+            let (name, guest) = (route.guest().into(), Arc::clone(guest));
+            apps.push(Arc::new(App { route: route.clone(), path: route.path(), name, guest, cached }));
         }
         Ok(Self {
             apps,
@@ -58,8 +62,12 @@ impl Routes {
         })
     }
 
+    pub(super) fn digests(&self) -> Digests {
+        self.apps.iter().map(|app| (Arc::clone(&app.name), app.guest.digest())).collect()
+    }
+
     /// The guest that answers this request.
-    pub(super) fn find<B>(&self, request: &Request<B>) -> Option<&App> {
+    pub(super) fn find<B>(&self, request: &Request<B>) -> Option<&Arc<App>> {
         let header = || request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
         let host = request.uri().authority().map(http::uri::Authority::as_str).or_else(header).unwrap_or_default();
         let path = request.uri().path();

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
 use http_body_util::{BodyExt as _, Full};
@@ -16,9 +16,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tower_service::Service as _;
 use tracing::Instrument as _;
 
-use super::access_log::{AccessLog, AnyBody, LoggedBody};
+use super::access_log::AccessLog;
 use super::activity::{Activity, Watched, WatchedStream};
 use super::forwarded::Peer;
+use super::request_record::{AnyBody, RecordedBody, RequestRecord};
 use super::routes::Routes;
 use super::{Options, request_metrics, request_trace};
 use crate::listen::next_connection;
@@ -68,6 +69,9 @@ impl Server {
             http,
             draining,
         });
+        // Weak, because the access log writes its last lines when the server is dropped.
+        let shown = Arc::downgrade(&server);
+        server.readiness.show_digests(move || shown.upgrade().map(|server| server.routes().digests()).unwrap_or_default());
         tokio::spawn(Arc::clone(&server).accept(listener, connections, of_listener));
         server
     }
@@ -134,7 +138,10 @@ impl Server {
             };
             tokio::select! {
                 biased;
-                served = serving => drop(served.inspect_err(|why| tracing::debug!(%client, "a connection ended: {why}"))),
+                served = serving => if let Err(why) = served {
+                    request_metrics::count_if_malformed(&*why);
+                    tracing::debug!(%client, "a connection ended: {why}");
+                },
                 () = activity.stalled(idle_timeout) => tracing::debug!(%client, "a client stood still for {idle_timeout:?}"),
             }
             drop(place);
@@ -157,41 +164,46 @@ fn close(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
     queued.into_iter().filter_map(|(stream, client)| Some((of_tokio(stream).ok()?, client))).collect()
 }
 
+type Answer = Response<Watched<RecordedBody>>;
+
 impl Connection {
-    async fn answer(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Watched<LoggedBody>>, Infallible> {
-        let (Server { access_log, has_metrics, readiness, .. }, routes) = (&*self.server, self.server.routes());
-        let (began, is_http1) = (has_metrics.then(Instant::now), request.version() != Version::HTTP_2);
+    /// The record begins before the future, which hyper drops unpolled if the client has left already.
+    fn answer(self: Arc<Self>, mut request: Request<Incoming>) -> impl Future<Output = Result<Answer, Infallible>> {
+        let (Server { access_log, has_metrics, .. }, routes) = (&*self.server, self.server.routes());
+        let is_http1 = request.version() != Version::HTTP_2;
         let client = self.peer.mark(&mut request, &routes.trusted_proxies);
-        let (span, trace) = request_trace::begin(&mut request);
-        let mut log = access_log.as_ref().map(|log| log.entry(client, &request, trace));
+        let app = routes.find(&request).cloned();
+        let (span, trace) = request_trace::begin(&mut request, client, app.as_ref().map(|app| app.path.as_str()));
+        let log = access_log.as_ref().map(|log| log.entry(client, &request, trace));
+        let mut record = (*has_metrics || log.is_some() || !span.is_disabled()).then(|| {
+            let guest = app.as_ref().map(|app| Arc::clone(&app.name)).unwrap_or_default();
+            Box::new(RequestRecord::new(guest, log, span.clone(), Arc::clone(&self.activity)))
+        });
         let (request, watch) = self.activity.begin(request);
-        let app = routes.find(&request);
-        let mut response = match app {
-            None => no_route(),
-            Some(app) => match &app.cached {
-                None => {
-                    // Boxed, because it is large, and each hit of a cache would copy it too.
-                    let response = Box::pin(app.guest.handle(request)).instrument(span.clone()).await;
-                    response.map(|body| body.map_err(Into::into).boxed_unsync())
-                }
-                Some(cached) => {
-                    let response = span.in_scope(|| cached.clone().call(request)).instrument(span.clone()).await?;
-                    response.map(http_body_util::BodyExt::boxed_unsync)
-                }
-            },
-        };
-        request_trace::end(&span, response.status());
-        if is_http1 && !readiness.is_ready() {
-            // This fails only for a head with 32,768 headers.
-            let _ = response.headers_mut().try_insert(header::CONNECTION, HeaderValue::from_static("close"));
+        async move {
+            let mut response = match &app {
+                None => no_route(),
+                Some(app) => match &app.cached {
+                    None => {
+                        // Boxed, because it is large, and each hit of a cache would copy it too.
+                        let response = Box::pin(app.guest.handle(request)).instrument(span.clone()).await;
+                        response.map(|body| body.map_err(Into::into).boxed_unsync())
+                    }
+                    Some(cached) => {
+                        let response = span.in_scope(|| cached.clone().call(request)).instrument(span.clone()).await?;
+                        response.map(http_body_util::BodyExt::boxed_unsync)
+                    }
+                },
+            };
+            if is_http1 && !self.server.readiness.is_ready() {
+                // This fails only for a head with 32,768 headers.
+                let _ = response.headers_mut().try_insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            if let Some(record) = &mut record {
+                record.respond(&response);
+            }
+            Ok(response.map(|body| watch.over(RecordedBody { body, record })))
         }
-        if let Some(log) = &mut log {
-            log.status = response.status().as_u16();
-        }
-        if let Some(began) = began {
-            request_metrics::count(app.map(|app| &app.name), response.status(), began.elapsed());
-        }
-        Ok(response.map(|body| watch.over(LoggedBody { body, log, span })))
     }
 }
 

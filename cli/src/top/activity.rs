@@ -115,6 +115,7 @@ impl Samples<'_> {
 pub(super) struct Activity {
     /// HTTP requests, and those of them with a status from 500.
     pub(super) requests: f64,
+    /// With the requests whose clients have given up.
     pub(super) server_errors: f64,
     /// The reads of all caches.
     pub(super) reads: Reads,
@@ -147,7 +148,8 @@ impl Activity {
         }
         Self {
             requests: rates.sum("http_requests_total", |_| true),
-            server_errors: rates.sum("http_requests_total", |series| series.label("status").starts_with('5')),
+            server_errors: rates
+                .sum("http_requests_total", |series| series.label("status").starts_with('5') || series.label("status") == "499"),
             reads,
             lock_waits: Waits::of(rates, "lock_wait_seconds"),
             cache_waits: Waits::of(rates, "cache_wait_seconds"),

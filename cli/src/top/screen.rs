@@ -163,7 +163,7 @@ fn all_tiles(history: &History) -> [Tile; 5] {
     if fallbacks.graph.values.iter().flatten().any(|rate| *rate > 0.0) {
         fallbacks.graph.colour = Color::Red;
     }
-    let errors = now.map(|now| format!("5xx {}", per_second(now.server_errors)));
+    let errors = now.map(|now| format!("failed {}", per_second(now.server_errors)));
     [
         hits,
         waits("Lock wait p99", Color::Yellow, |activity| activity.lock_waits),

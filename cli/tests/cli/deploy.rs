@@ -140,6 +140,10 @@ fn cause_everything(service: &mut Service, redis: &mut Server, lock_metrics: u16
     // The first waits for the lock, and the second for the first one's response.
     let waiting = [(); 2].map(|()| http_request(&service.listen, "/wait/busy").unwrap());
     service.reload();
+    until("a response breaks off", || {
+        let _ = http_get(&service.listen, "/trap-later");
+        scrape(service.metrics).contains("bellwether_http_incomplete_responses_total")
+    });
     service.cause("bellwether_cache_writes_total", "/count/home");
     service.cause("bellwether_tenant_refusals_total", "/count/trial");
     until("both waits are long", || scrape(service.metrics).lines().filter(|line| line.contains("_long_waits{")).count() >= 2);
@@ -183,7 +187,7 @@ fn prometheus_has_data_for_every_query_of_the_dashboard_and_every_metric_of_the_
 
     let alerts = deployed("prometheus/alerts.yml");
     let words = alerts.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    let metrics: Vec<_> = words.filter(|word| word.starts_with("bellwether_")).collect();
+    let metrics: Vec<_> = words.filter(|word| word.starts_with("bellwether_") || word.starts_with("process_")).collect();
     assert!(!metrics.is_empty());
     for metric in metrics {
         prometheus.labels(metric);

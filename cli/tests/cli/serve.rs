@@ -20,6 +20,7 @@ mod http_cache;
 mod outgoing;
 mod reloads;
 mod rollouts;
+mod signals_of_trouble;
 mod traces;
 
 /// A program that serves, until this is dropped.
@@ -165,7 +166,7 @@ fn serve_answers_requests_and_ends_without_losing_any() {
     assert_eq!(body(&waiting.join().unwrap()), "waited");
     terminate(&two);
     let log = finish(one).stdout;
-    assert!(log.contains("\"GET /count/home HTTP/1.1\" 200 1 ") && log.contains(" 00-"), "{log}");
+    assert!(log.contains("\"GET /count/home HTTP/1.1\" 200 1 ") && log.lines().all(|line| line.ends_with(" -")), "{log}");
     finish(two);
 }
 

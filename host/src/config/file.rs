@@ -87,9 +87,8 @@ pub(super) struct Store {
     pub(super) sentinel_password_file: Option<PathBuf>,
     /// As `password_command`, for Sentinels.
     pub(super) sentinel_password_command: Option<Vec<String>>,
-    /// Whether a program can start while its store cannot be reached.
-    #[serde(default)]
-    pub(super) lazy: bool,
+    /// Whether a program can start while its store cannot be reached. By default `serve` can. `run` always can.
+    pub(super) lazy: Option<bool>,
     /// The start of the names of all locks and caches in the store.
     pub(super) prefix: Option<String>,
     /// The label of this program as a lock holder, shown by `bellwether locks`: one word of at most 64 characters without `@`.

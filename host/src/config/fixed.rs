@@ -5,8 +5,8 @@ use std::fmt;
 
 use toml::{Table, Value};
 
-/// The tables of which a runtime takes everything when it is built.
-const TABLES: [&str; 8] = ["store", "lock_store", "lock", "cache", "caches", "code", "registries", "metrics"];
+/// What a reload reads again. All else needs a restart, so that a table that is added to the format cannot be forgotten here.
+const RELOADED: [&str; 5] = ["version", "stage", "guest", "guests", "http"];
 
 /// The settings of a configuration that apply only when a process starts. Guests, routes and the builds of stages are not among them.
 #[derive(Clone, Default)]
@@ -20,7 +20,7 @@ pub struct FixedSettings {
 impl FixedSettings {
     pub(super) fn of(file: &Table) -> Self {
         let mut fixed = Self::default();
-        for (name, value) in file.iter().filter(|(name, _)| TABLES.contains(&name.as_str())) {
+        for (name, value) in file.iter().filter(|(name, _)| !RELOADED.contains(&name.as_str())) {
             fixed.add(name.clone(), value);
         }
         if let Some(listen) = file.get("http").and_then(|http| http.get("listen")) {
@@ -34,7 +34,10 @@ impl FixedSettings {
 
     fn add(&mut self, name: String, value: &Value) {
         match value {
-            Value::Table(table) => table.iter().for_each(|(field, value)| self.add(format!("{name}.{field}"), value)),
+            // Even an empty table has an effect: it allows a registry.
+            Value::Table(table) if !table.is_empty() || !name.starts_with("registries.") => {
+                table.iter().for_each(|(field, value)| self.add(format!("{name}.{field}"), value));
+            }
             value => drop(self.values.insert(name, value.clone())),
         }
     }

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use crate::error::{Error, Invalid};
 
 /// The table `[http]`: the settings of `bellwether serve`.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HttpConfig {
     /// The address to listen on.
@@ -34,7 +34,7 @@ pub struct HttpConfig {
 }
 
 /// A table `[http.caches.NAME]`: the options of an HTTP cache. `None` is the default.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HttpCacheConfig {
     /// The largest body that is stored, in bytes.
@@ -131,6 +131,12 @@ impl HttpRoute {
     #[must_use]
     pub fn with_cache(self, cache: Option<String>) -> Self {
         Self { cache, ..self }
+    }
+
+    /// The path at and below which it matches, such as `/` or `/shop`.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("/{}", self.path.join("/"))
     }
 
     /// The name of the guest.

@@ -125,6 +125,15 @@ impl Config {
         self.lock_store.as_ref()?.url()
     }
 
+    /// Checks the addresses and time-outs of the stores, without a connection and without the environment.
+    ///
+    /// # Errors
+    /// As [`StoreBuilder::open`] for these settings.
+    pub fn check_stores(&self) -> Result<(), Error> {
+        self.store.check()?;
+        self.lock_store.iter().try_for_each(|store| store.check())
+    }
+
     /// Uses another store, and does not read its address from the environment. If the configuration has an address, its user and password
     /// belong to that store, and are not used for the other one. A store for locks alone stays.
     #[must_use]

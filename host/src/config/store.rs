@@ -23,7 +23,8 @@ impl ConfiguredStore {
         if store.url.is_some() && store.url_env.is_some() {
             return Err(Refused::Field("url_env", "excludes `url`: keep one of them"));
         }
-        let builder = StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(store)).lazy(store.lazy);
+        let builder = StoreBuilder::new(store.url.as_deref().unwrap_or("memory:")).options(store_options(store));
+        let builder = store.lazy.into_iter().fold(builder, StoreBuilder::lazy);
         Ok(Self { builder, url_env: store.url_env.clone(), secrets })
     }
 
@@ -47,6 +48,11 @@ impl ConfiguredStore {
     pub(super) fn at(self, address: String) -> Self {
         let secrets = if self.secrets.of_named_store { Secrets::default() } else { self.secrets };
         Self { builder: self.builder.at(address), url_env: None, secrets }
+    }
+
+    pub(super) fn check(&self) -> Result<(), Error> {
+        // The program may get a password from elsewhere.
+        self.builder.clone().checked_address(true).map(drop)
     }
 
     pub(super) fn builder(&self) -> Result<StoreBuilder, Error> {

@@ -45,6 +45,7 @@ pub struct StoreBuilder {
     url: String,
     pub(super) options: StoreOptions,
     pub(super) lazy: bool,
+    is_lazy_stated: bool,
     pub(super) user: Option<String>,
     pub(super) credentials: Option<CredentialsProvider>,
     pub(super) sentinel_user: Option<String>,
@@ -60,6 +61,7 @@ impl StoreBuilder {
             url: url.into(),
             options: StoreOptions::default(),
             lazy: false,
+            is_lazy_stated: false,
             user: None,
             credentials: None,
             sentinel_user: None,
@@ -103,8 +105,23 @@ impl StoreBuilder {
     /// Whether to open the store even if it cannot be reached yet. It is then connected in the background as soon as it answers. Wrong
     /// addresses, credentials and certificates are still errors. By default an unreachable store is an error.
     pub fn lazy(mut self, lazy: bool) -> Self {
-        self.lazy = lazy;
+        (self.lazy, self.is_lazy_stated) = (lazy, true);
         self
+    }
+
+    /// Makes the store [lazy](StoreBuilder::lazy), unless an earlier call or the configuration has said otherwise.
+    pub fn lazy_by_default(mut self) -> Self {
+        self.lazy |= !self.is_lazy_stated;
+        self
+    }
+
+    /// Checks all that needs no server.
+    pub(crate) fn checked_address(&mut self, has_password: bool) -> Result<Address, Error> {
+        let (address, security) = Address::parse_whole(&self.url, self.user.as_deref(), has_password)?;
+        self.security = Some(security);
+        Millis::new("connect timeout", self.options.connect_timeout)?;
+        Millis::new("response timeout", self.options.response_timeout)?;
+        Ok(address)
     }
 
     /// Sets the source of the password, for an address without one: [`Credentials`](super::address::Credentials), a file, a command or a
@@ -144,12 +161,8 @@ impl StoreBuilder {
     /// # Errors
     /// [`Error::Invalid`] for a malformed address or time-out, or a password file that cannot be read; [`Error::Unavailable`] for a
     /// store that cannot be reached in time or refuses the credentials.
-    #[cfg_attr(not(feature = "redis"), allow(unused_mut, reason = "a store in memory needs no more"))]
     pub async fn open(mut self) -> Result<Arc<dyn Store>, Error> {
-        let (address, security) = Address::parse_whole(&self.url, self.user.as_deref(), self.credentials.is_some())?;
-        self.security = Some(security);
-        Millis::new("connect timeout", self.options.connect_timeout)?;
-        Millis::new("response timeout", self.options.response_timeout)?;
+        let address = self.checked_address(self.credentials.is_some())?;
         // Started now, because a thread inherits its priority, and the first holder may be a guest with a low one.
         super::renewal_thread::runtime();
         match address {

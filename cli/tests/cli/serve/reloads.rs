@@ -6,6 +6,8 @@ use std::sync::mpsc::{Receiver, channel};
 use super::*;
 use crate::support::{PROGRAM, has};
 
+mod decisions;
+
 /// A server in a folder with `app.wasm` and its configuration.
 struct Reloading {
     serving: Serving,

@@ -156,6 +156,17 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 sleep(Duration::from_millis(millis.parse().unwrap()));
                 respond(out, b"awake");
             }
+            ["compute", millis] => {
+                let end = std::time::Instant::now() + Duration::from_millis(millis.parse().unwrap());
+                while std::time::Instant::now() < end {}
+                respond(out, b"done");
+            }
+            ["hang-later"] => {
+                let response = OutgoingResponse::new(Fields::new());
+                let _body = response.body().unwrap();
+                ResponseOutparam::set(out, Ok(response));
+                sleep(Duration::from_hours(1));
+            }
             ["hungry"] => respond(out, &std::hint::black_box(vec![1; 1 << 30])),
             ["nothing"] => {}
             ["trap"] => panic!("on purpose"),

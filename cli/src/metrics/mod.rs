@@ -1,10 +1,12 @@
 //! `--metrics`: serves the metrics of locks and caches to Prometheus while the program runs, and answers probes.
+//!
+//! The endpoints have a thread of their own, so that they do not wait behind the work of the program.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::Args;
@@ -16,11 +18,17 @@ use hyper_util::rt::TokioIo;
 use metrics::{describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Handle};
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 
+pub(crate) use self::process::Digests;
+use self::progress::Progress;
 use crate::failure::Failure;
 use crate::listen::{address, next_connection};
+
+mod process;
+mod progress;
 
 const READY: &str = "bellwether_ready";
 
@@ -28,7 +36,7 @@ const READY: &str = "bellwether_ready";
 const CONNECTIONS: usize = 32;
 
 /// The option of commands that may run for a long time.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Metrics {
     /// Serves metrics of locks and caches for Prometheus at `http://ADDRESS/metrics` while the program runs. ADDRESS is HOST:PORT, for example
     /// `127.0.0.1:9464`. `/health` is there too, and for `serve` also `/ready`. Access is not restricted.
@@ -70,31 +78,54 @@ impl Metrics {
     fn start(&self, readiness: Option<Readiness>) -> Result<(), Failure> {
         let Some(address) = self.metrics else { return Ok(()) };
         let cannot = |why: &dyn Display| Failure::system(&format!("cannot serve metrics on {address}"), why);
-        let listener = std::net::TcpListener::bind(address)
-            .and_then(|listener| listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener)))
-            .map_err(|why| cannot(&format!("{why}: give --metrics another address")))?;
+        let listener = std::net::TcpListener::bind(address);
+        let listener = listener.map_err(|why| cannot(&format!("{why}: give --metrics another address")))?;
         let builder = PrometheusBuilder::new().set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &BUCKETS);
         let recorder = builder.and_then(PrometheusBuilder::install_recorder).map_err(|why| cannot(&why))?;
-        tokio::spawn(keep_up(recorder.clone()));
-        tokio::spawn(Endpoints { recorder, readiness }.accept(listener));
-        Ok(())
+        let (workers, (report, started)) = (Handle::current(), std::sync::mpsc::channel());
+        let endpoints = Endpoints { recorder, readiness, progress: Progress::default() };
+        let serve = move || {
+            // Pages are rendered one at a time, so that scrapes cannot take more than one core.
+            Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?.block_on(async {
+                let listener = listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener))?;
+                let _ = report.send(());
+                tokio::spawn(keep_up(endpoints.recorder.clone()));
+                tokio::spawn(endpoints.progress.clone().watch(workers, progress::PAUSE));
+                endpoints.accept(listener).await;
+                std::io::Result::Ok(())
+            })
+        };
+        let thread = std::thread::Builder::new().name("bellwether-probes".to_owned()).spawn(serve).map_err(|why| cannot(&why))?;
+        started
+            .recv()
+            .map_err(|ended| thread.join().ok().and_then(Result::err).map_or_else(|| cannot(&ended), |why| cannot(&why)))
     }
 }
 
-/// Whether a server wants requests. Clones share it.
+/// Whether a server wants requests, and with which builds it answers them. Clones share it.
 ///
 /// The store has no part in it: all processes share the store, so its outage would leave a load balancer without any of them.
 #[derive(Clone, Default)]
-pub(crate) struct Readiness(Arc<AtomicBool>);
+pub(crate) struct Readiness {
+    is_ready: Arc<AtomicBool>,
+    digests: Arc<OnceLock<ReadDigests>>,
+}
+
+type ReadDigests = Box<dyn Fn() -> Digests + Send + Sync>;
 
 impl Readiness {
     pub(crate) fn set(&self, is_ready: bool) {
         gauge!(READY).set(u8::from(is_ready));
-        self.0.store(is_ready, SeqCst);
+        self.is_ready.store(is_ready, SeqCst);
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        self.0.load(SeqCst)
+        self.is_ready.load(SeqCst)
+    }
+
+    /// Each scrape calls the function from now on.
+    pub(crate) fn show_digests(&self, read: impl Fn() -> Digests + Send + Sync + 'static) {
+        self.digests.get_or_init(|| Box::new(read));
     }
 }
 
@@ -102,6 +133,7 @@ impl Readiness {
 struct Endpoints {
     recorder: PrometheusHandle,
     readiness: Option<Readiness>,
+    progress: Progress,
 }
 
 impl Endpoints {
@@ -125,14 +157,24 @@ impl Endpoints {
 
     async fn answer(self, request: Request<Incoming>) -> Result<Response<String>, JoinError> {
         let (status, text) = match (request.uri().path(), self.readiness.as_ref().map(Readiness::is_ready)) {
+            ("/health", _) | ("/ready", Some(_)) if self.progress.has_stopped() => {
+                (StatusCode::SERVICE_UNAVAILABLE, "no progress".to_owned())
+            }
             ("/health", _) | ("/ready", Some(true)) => (StatusCode::OK, "OK".to_owned()),
             ("/ready", Some(false)) => (StatusCode::SERVICE_UNAVAILABLE, "not ready".to_owned()),
-            _ => (StatusCode::OK, spawn_blocking(move || self.recorder.render()).await?),
+            _ => (StatusCode::OK, spawn_blocking(move || self.page()).await?),
         };
         let mut response = Response::new(text);
         *response.status_mut() = status;
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
         Ok(response)
+    }
+
+    fn page(&self) -> String {
+        let mut page = self.recorder.render();
+        let read_digests = self.readiness.as_ref().and_then(|readiness| readiness.digests.get());
+        process::append(&mut page, &read_digests.map(|read| read()).unwrap_or_default());
+        page
     }
 }
 
@@ -140,6 +182,7 @@ impl Endpoints {
 async fn keep_up(recorder: PrometheusHandle) {
     loop {
         sleep(Duration::from_secs(5)).await;
-        recorder.run_upkeep();
+        let recorder = recorder.clone();
+        let _ = spawn_blocking(move || recorder.run_upkeep()).await;
     }
 }

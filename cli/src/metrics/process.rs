@@ -1,0 +1,48 @@
+//! The series that describe the process at the moment of a scrape.
+//!
+//! They do not pass through the recorder. Its counters have no fractions, and it would keep the digests of former builds.
+
+use std::fmt::{Display, Write as _};
+use std::sync::Arc;
+
+use bellwether::runtime::ComponentDigest;
+use metrics_exporter_prometheus::formatting::sanitize_label_value;
+
+/// The names of guests, and the digests of the builds that they serve.
+pub(crate) type Digests = std::collections::BTreeMap<Arc<str>, ComponentDigest>;
+
+/// Adds the series to a page of metrics.
+pub(super) fn append(page: &mut String, guests: &Digests) {
+    let process = metrics_process::collector::collect();
+    let seconds = process.cpu_seconds_total.map(|seconds| ("", seconds));
+    family(page, "process_cpu_seconds_total", "counter", "processor time in the program and in the system", seconds);
+    // The collector gives 0 for no limit.
+    let limit = |limit: Option<u64>| limit.filter(|limit| *limit > 0);
+    for (name, help, value) in [
+        ("process_open_fds", "open file descriptors", process.open_fds),
+        ("process_max_fds", "the limit of open file descriptors", limit(process.max_fds)),
+        ("process_resident_memory_bytes", "memory in use", process.resident_memory_bytes),
+        ("process_virtual_memory_bytes", "address space in use", process.virtual_memory_bytes),
+        ("process_virtual_memory_max_bytes", "the limit of address space", limit(process.virtual_memory_max_bytes)),
+        ("process_start_time_seconds", "the start of the process in Unix time", process.start_time_seconds),
+        ("process_threads", "threads", process.threads),
+    ] {
+        family(page, name, "gauge", help, value.map(|value| ("", value)));
+    }
+    let version = concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}");
+    family(page, "bellwether_build_info", "gauge", "the version of the program", [(version, 1)]);
+    let labels = |name, digest| format!("{{guest=\"{}\",digest=\"sha256:{digest}\"}}", sanitize_label_value(name));
+    let guests = guests.iter().map(|(name, digest)| (labels(name, digest), 1));
+    family(page, "bellwether_guest_info", "gauge", "the build that new requests get", guests);
+}
+
+/// Each series has its labels in braces, and its value.
+fn family(page: &mut String, name: &str, kind: &str, help: &str, series: impl IntoIterator<Item = (impl Display, impl Display)>) {
+    // Writing to a string cannot fail.
+    for (index, (labels, value)) in series.into_iter().enumerate() {
+        if index == 0 {
+            let _ = writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}");
+        }
+        let _ = writeln!(page, "{name}{labels} {value}");
+    }
+}

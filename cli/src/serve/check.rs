@@ -1,0 +1,44 @@
+//! `config check`: a start of `serve` that has no store and does not listen.
+
+use bellwether::Runtime;
+use bellwether::config::ConfiguredGuest;
+use bellwether::error::Error;
+use bellwether::runtime::{ComponentInfo, ComponentKind};
+
+use super::Options;
+use super::apps::Apps;
+use super::guest::of_guest;
+use crate::failure::Failure;
+use crate::settings::Settings;
+
+/// Checks the configuration of `settings`. Unless it `is_for_serve`, it needs no routes.
+///
+/// # Errors
+/// For anything that would keep a command from using it.
+pub(crate) async fn check_config(settings: &Settings, is_for_serve: bool) -> Result<(), Failure> {
+    let Some(config) = settings.read_config()? else { return Ok(()) };
+    let (options, routes) = (Options::default(), &config.http().routes);
+    let has_route = |guest: &ConfiguredGuest| routes.iter().any(|route| route.guest() == guest.name());
+    let others: Vec<_> = config.guests().filter(|guest| !has_route(guest)).cloned().collect();
+    let runtime = if is_for_serve || !routes.is_empty() {
+        Apps::try_start(settings, Some(config), &options).await?
+    } else {
+        settings.trial_runtime(Some(config), &options.stages).await?
+    };
+    for guest in others {
+        load_alone(&runtime, &guest).await.map_err(|why| of_guest(Some(&guest), why))?;
+    }
+    Ok(())
+}
+
+/// Loads a guest without a route, as `run NAME` or `serve NAME` would.
+async fn load_alone(runtime: &Runtime, guest: &ConfiguredGuest) -> Result<(), Error> {
+    let component = runtime.fetch(guest.source()).await?;
+    let (info, tenant) = (ComponentInfo::read(component.clone())?, guest.tenant(runtime)?);
+    match info.kind() {
+        ComponentKind::HttpHandler { .. } => tenant.load_http(component).await.map(drop),
+        // Only its platform can link a plugin.
+        ComponentKind::Plugin => Ok(()),
+        _ => tenant.load(component).await.map(drop),
+    }
+}
