@@ -207,3 +207,125 @@ tests:
             exp_annotations:
               summary: "10% of the requests for shop fail on bad."
               description: "The guest traps, times out, or has too many requests at once. See the log."
+
+  - name: a few clients always leave
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_http_requests_total{instance="bad",guest="shop",status="499"}', values: 0+90x20 }
+      - { series: 'bellwether_http_requests_total{instance="bad",guest="shop",status="200"}', values: 0+10x20 }
+      - { series: 'bellwether_http_requests_total{instance="good",guest="shop",status="499"}', values: 0+1x20 }
+      - { series: 'bellwether_http_requests_total{instance="good",guest="shop",status="200"}', values: 0+90x20 }
+    alert_rule_test:
+      - alertname: BellwetherClientsGiveUp
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { instance: bad, guest: shop, severity: warning }
+            exp_annotations:
+              summary: "90% of the clients of shop leave bad without a response."
+              description: "The guest hangs, or takes longer than the proxy in front waits. Set `timeout` below that of the proxy."
+
+  - name: a few responses always break off
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_http_incomplete_responses_total{instance="bad",guest="shop",ended_by="client"}', values: 0+90x20 }
+      - { series: 'bellwether_http_requests_total{instance="bad",guest="shop",status="200"}', values: 0+100x20 }
+      - { series: 'bellwether_http_incomplete_responses_total{instance="good",guest="shop",ended_by="client"}', values: 0+1x20 }
+      - { series: 'bellwether_http_requests_total{instance="good",guest="shop",status="200"}', values: 0+100x20 }
+    alert_rule_test:
+      - alertname: BellwetherResponsesIncomplete
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { instance: bad, guest: shop, severity: warning }
+            exp_annotations:
+              summary: "90% of the responses of shop break off on bad."
+              description: "The guest fails or hangs after its response has begun. See the log."
+
+  - name: a short peak of instances is no alert
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_budget_used{instance="bad",resource="mappings"}', values: 90x20 }
+      - { series: 'bellwether_budget_capacity{instance="bad",resource="mappings"}', values: 100x20 }
+      - { series: 'bellwether_budget_used{instance="good",resource="mappings"}', values: 10x12 99x3 }
+      - { series: 'bellwether_budget_capacity{instance="good",resource="mappings"}', values: 100x20 }
+    alert_rule_test:
+      - alertname: BellwetherBudgetNearlySpent
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { instance: bad, resource: mappings, severity: warning }
+            exp_annotations:
+              summary: "bad uses 90% of its budget of mappings."
+              description: "Further calls will wait, and then fail. Add processes, or raise the limit of the system."
+
+  - name: refusals for lack of room have to last
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_budget_refusals_total{instance="bad"}', values: 0+3x20 }
+      - { series: 'bellwether_budget_refusals_total{instance="good"}', values: 0x13 9x5 }
+    alert_rule_test:
+      - alertname: BellwetherBudgetRefusesCalls
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { instance: bad, severity: warning }
+            exp_annotations:
+              summary: "bad keeps refusing calls, because it has no room for their instances."
+              description: "The budget of the process, or a tenant's share of it, is spent. Look for calls that hang."
+
+  - name: missed scrapes hide no new event, and repeat no old one
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_lock_lost_total{instance="bad",reason="gone"}', values: 1x19 stale _x9 2x9 }
+      - { series: 'bellwether_cache_errors_total{instance="bad",cache="pages",stage="corrupt"}', values: 1x19 stale _x9 2x9 }
+      - { series: 'up{instance="bad"}', values: 1x19 0x9 1x9 }
+      - { series: 'process_start_time_seconds{instance="bad"}', values: 0x19 stale _x9 0x9 }
+      - { series: 'bellwether_lock_lost_total{instance="good",reason="gone"}', values: 1x19 stale _x9 1x9 }
+      - { series: 'bellwether_cache_errors_total{instance="good",cache="pages",stage="corrupt"}', values: 1x19 stale _x9 1x9 }
+      - { series: 'up{instance="good"}', values: 1x19 0x9 1x9 }
+      - { series: 'process_start_time_seconds{instance="good"}', values: 0x19 stale _x9 0x9 }
+    alert_rule_test:
+      - { alertname: BellwetherLockLost, eval_time: 31m, exp_alerts: *LockLost }
+      - { alertname: BellwetherLockLost, eval_time: 37m }
+      - { alertname: BellwetherCacheEntryCorrupt, eval_time: 31m, exp_alerts: *CacheEntryCorrupt }
+      - { alertname: BellwetherCacheEntryCorrupt, eval_time: 37m }
+
+  - name: an event counts although the former process had one too
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_lock_lost_total{instance="bad",reason="gone"}', values: 1x9 stale _x19 1x9 }
+      - { series: 'bellwether_cache_errors_total{instance="bad",cache="pages",stage="corrupt"}', values: 1x9 stale _x19 1x9 }
+      - { series: 'up{instance="bad"}', values: 1x40 }
+      - { series: 'process_start_time_seconds{instance="bad"}', values: 0x9 600x30 }
+    alert_rule_test:
+      - { alertname: BellwetherLockLost, eval_time: 31m, exp_alerts: *LockLost }
+      - { alertname: BellwetherLockLost, eval_time: 37m }
+      - { alertname: BellwetherCacheEntryCorrupt, eval_time: 31m, exp_alerts: *CacheEntryCorrupt }
+      - { alertname: BellwetherCacheEntryCorrupt, eval_time: 37m }
+
+  - name: an event counts before the first scrape after a restart
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_lock_lost_total{instance="bad",reason="gone"}', values: 1x40 }
+      - { series: 'bellwether_cache_errors_total{instance="bad",cache="pages",stage="corrupt"}', values: 1x40 }
+      - { series: 'up{instance="bad"}', values: 1x40 }
+      - { series: 'process_start_time_seconds{instance="bad"}', values: 0x29 1790x10 }
+    alert_rule_test:
+      - { alertname: BellwetherLockLost, eval_time: 31m, exp_alerts: *LockLost }
+      - { alertname: BellwetherLockLost, eval_time: 37m }
+      - { alertname: BellwetherCacheEntryCorrupt, eval_time: 31m, exp_alerts: *CacheEntryCorrupt }
+      - { alertname: BellwetherCacheEntryCorrupt, eval_time: 37m }
+
+  - name: a new Prometheus reports only new events
+    interval: 1m
+    input_series:
+      - { series: 'bellwether_lock_lost_total{instance="bad",reason="gone"}', values: _x30 1x9 }
+      - { series: 'bellwether_cache_errors_total{instance="bad",cache="pages",stage="corrupt"}', values: _x30 1x9 }
+      - { series: 'up{instance="bad"}', values: _x29 1x10 }
+      - { series: 'process_start_time_seconds{instance="bad"}', values: _x29 0x10 }
+      - { series: 'bellwether_lock_lost_total{instance="good",reason="gone"}', values: _x29 1x10 }
+      - { series: 'bellwether_cache_errors_total{instance="good",cache="pages",stage="corrupt"}', values: _x29 1x10 }
+      - { series: 'up{instance="good"}', values: _x29 1x10 }
+      - { series: 'process_start_time_seconds{instance="good"}', values: _x29 0x10 }
+    alert_rule_test:
+      - { alertname: BellwetherLockLost, eval_time: 31m, exp_alerts: *LockLost }
+      - { alertname: BellwetherLockLost, eval_time: 37m }
+      - { alertname: BellwetherCacheEntryCorrupt, eval_time: 31m, exp_alerts: *CacheEntryCorrupt }
+      - { alertname: BellwetherCacheEntryCorrupt, eval_time: 37m }

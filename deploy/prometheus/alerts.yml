@@ -1,7 +1,9 @@
 # Alerts for processes that serve the metrics of bellwether. `promtool test rules alerts.test.yml` tests them.
 #
-# A counter appears with its first event, which `increase` cannot see. So the rules for single events also ask whether the counter
-# is new: `X unless X offset 5m`.
+# A counter appears with its first event, which `increase` cannot see. So the rules for single events have three more parts:
+# - The counter was missing in a recent scrape that succeeded.
+# - Its process has just started.
+# - It differs from its last known value, as after missed scrapes. An old process that is scraped for the first time is left out.
 groups:
   - name: bellwether-locks
     rules:
@@ -9,7 +11,16 @@ groups:
         expr: |
           sum without (reason) (
             increase(bellwether_lock_lost_total[5m]) > 0
-            or (bellwether_lock_lost_total > 0 unless bellwether_lock_lost_total offset 5m)
+            or (
+              bellwether_lock_lost_total > 0
+              and count_over_time(bellwether_lock_lost_total[5m]) < ignoring (reason) group_left sum_over_time(up[5m])
+            )
+            or (bellwether_lock_lost_total > 0 and ignoring (reason) time() - process_start_time_seconds < 300)
+            or (
+              bellwether_lock_lost_total > 0
+              unless bellwether_lock_lost_total == last_over_time(bellwether_lock_lost_total[1d] offset 5m)
+              unless ignoring (reason) (process_start_time_seconds unless last_over_time(process_start_time_seconds[1d] offset 5m))
+            )
           )
         labels:
           severity: critical
@@ -67,7 +78,16 @@ groups:
       - alert: BellwetherCacheEntryCorrupt
         expr: |
           increase(bellwether_cache_errors_total{stage="corrupt"}[5m]) > 0
-          or (bellwether_cache_errors_total{stage="corrupt"} > 0 unless bellwether_cache_errors_total offset 5m)
+          or (
+            bellwether_cache_errors_total{stage="corrupt"} > 0
+            and count_over_time(bellwether_cache_errors_total{stage="corrupt"}[5m]) < ignoring (cache, stage) group_left sum_over_time(up[5m])
+          )
+          or (bellwether_cache_errors_total{stage="corrupt"} > 0 and ignoring (cache, stage) time() - process_start_time_seconds < 300)
+          or (
+            bellwether_cache_errors_total{stage="corrupt"} > 0
+            unless bellwether_cache_errors_total{stage="corrupt"} == last_over_time(bellwether_cache_errors_total{stage="corrupt"}[1d] offset 5m)
+            unless ignoring (cache, stage) (process_start_time_seconds unless last_over_time(process_start_time_seconds[1d] offset 5m))
+          )
         labels:
           severity: warning
         annotations:
@@ -135,3 +155,45 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests for {{ $labels.guest }} fail on {{ $labels.instance }}."
           description: "The guest traps, times out, or has too many requests at once. See the log."
+
+      - alert: BellwetherClientsGiveUp
+        expr: |
+          sum without (status) (rate(bellwether_http_requests_total{status="499"}[5m]))
+          / sum without (status) (rate(bellwether_http_requests_total[5m])) > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the clients of {{ $labels.guest }} leave {{ $labels.instance }} without a response."
+          description: "The guest hangs, or takes longer than the proxy in front waits. Set `timeout` below that of the proxy."
+
+      - alert: BellwetherResponsesIncomplete
+        expr: |
+          sum without (ended_by) (rate(bellwether_http_incomplete_responses_total[5m]))
+          / sum without (status) (rate(bellwether_http_requests_total[5m])) > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the responses of {{ $labels.guest }} break off on {{ $labels.instance }}."
+          description: "The guest fails or hangs after its response has begun. See the log."
+
+  - name: bellwether-instances
+    rules:
+      - alert: BellwetherBudgetNearlySpent
+        expr: bellwether_budget_used / bellwether_budget_capacity > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its budget of {{ $labels.resource }}."
+          description: "Further calls will wait, and then fail. Add processes, or raise the limit of the system."
+
+      - alert: BellwetherBudgetRefusesCalls
+        expr: rate(bellwether_budget_refusals_total[2m]) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing calls, because it has no room for their instances."
+          description: "The budget of the process, or a tenant's share of it, is spent. Look for calls that hang."
