@@ -9,7 +9,7 @@ use xshell::cmd;
 use crate::steps::Steps;
 use crate::{components, system_packages, templates};
 
-/// Measures figures and prints each beside its raw reference of the same run.
+/// Measures figures and prints each beside its raw reference of the same run, and its goal.
 ///
 /// Builds everything optimised first. Machines are noisy: compare the ratios, which meet the same machine, and not the absolute
 /// values of two runs.
@@ -20,7 +20,7 @@ pub(crate) struct Options {
     /// Prints the figures of this case only, or of all that begin so if it ends in `*`. Can be repeated.
     #[arg(long = "case", value_name = "NAME")]
     cases: Vec<String>,
-    /// Prints a line of JSON for each figure: case, value, unit, reference, ratio, n.
+    /// Prints a line of JSON for each figure: case, value, unit, reference, ratio, n, goal, missed.
     #[arg(long)]
     json: bool,
     /// How often each measurement is repeated: 7 times if this is not said, and for 30 expiries of herds.
@@ -45,7 +45,7 @@ enum What {
     Http,
     /// What it costs to load a component in Python or TypeScript. The first time this builds three in each language.
     Load,
-    /// What a lock costs beside a bare SET NX, a hand-over beside a BLPOP, and both beside other libraries.
+    /// What a lock costs beside a bare SET NX, a hand-off beside a BLPOP, and both beside other libraries.
     Lock,
 }
 

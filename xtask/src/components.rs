@@ -13,7 +13,7 @@ pub(crate) const EXAMPLES: [&str; 6] =
     ["example-crowd", "example-licences", "example-backup", "example-msgpack", "example-lz4", "example-tenant"];
 
 /// The packages under `tests/bench/components`, and those that the bench shares with tests, examples and users.
-pub(crate) const BENCH: [&str; 12] = [
+pub(crate) const BENCH: [&str; 13] = [
     "bench-stage",
     "bench-guest",
     "bench-blocking",
@@ -24,6 +24,7 @@ pub(crate) const BENCH: [&str; 12] = [
     "test-http",
     "example-loyalty",
     "example-msgpack",
+    "example-rmp",
     "example-tickets",
     "stage-zstd",
 ];

@@ -54,14 +54,39 @@ impl Figure {
         Self { detail: Some(detail.into()), ..self }
     }
 
+    /// `None` without a goal, and for one that only a reader can judge.
+    fn is_missed(&self) -> Option<bool> {
+        let words: Vec<_> = self.goal.split(' ').collect();
+        let (relation, bound, measured) = match words[..] {
+            [bound] => ("exactly", bound, self.value),
+            [relation, bound] => (relation, bound, self.value),
+            [relation, bound, "×"] => (relation, bound, self.ratio),
+            [relation, bound, unit] if unit == self.unit => (relation, bound, self.value),
+            [relation, bound, unit, "more"] if unit == self.unit => (relation, bound, self.value - self.reference),
+            [relation, bound, "ms"] if self.unit == "µs" => (relation, bound, self.value / 1000.0),
+            _ => return None,
+        };
+        let order = measured.partial_cmp(&bound.replace(',', "").parse().ok()?)?;
+        Some(match relation {
+            "≤" => order.is_gt(),
+            "≥" => order.is_lt(),
+            _ => order.is_ne(),
+        })
+    }
+
     /// Prints the figure as a line of JSON or of text.
     pub(crate) fn print(&self, json: bool) -> anyhow::Result<()> {
         if json {
-            println!("{}", serde_json::to_string(self)?);
+            let mut line = serde_json::to_value(self)?;
+            line["missed"] = self.is_missed().into();
+            println!("{line}");
         } else {
             let Self { case, value, unit, reference, ratio, n, against, goal, detail } = self;
             let of = detail.as_ref().map(|detail| format!("; {detail}")).unwrap_or_default();
-            println!("{case:<34} {value:>10.3} {unit:<6} {ratio:>6.2} × {reference:>10.3} ({against}; n = {n}; goal {goal}{of})");
+            let mark = if self.is_missed() == Some(true) { ", MISSED" } else { "" };
+            println!(
+                "{case:<34} {value:>10.3} {unit:<6} {ratio:>6.2} × {reference:>10.3} ({against}; n = {n}; goal {goal}{mark}{of})"
+            );
         }
         Ok(())
     }
@@ -128,4 +153,17 @@ pub(crate) async fn each(calls: usize, mut subject: impl AsyncFnMut() -> anyhow:
         times.push(start.elapsed());
     }
     Ok(times)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn figure_is_compared_with_its_goal_in_the_unit_of_that() {
+        let is_missed = |goal| Figure::new("case", "µs", (3000.0, 2000.0), 1).goal(goal).is_missed();
+        assert_eq!(["≤ 1.4 ×", "≥ 2 ×", "≤ 2 ms", "≤ 999 µs more", "0"].map(is_missed), [Some(true); 5]);
+        assert_eq!(["≤ 1.5 ×", "≥ 1 ×", "≤ 3,000 µs", "≤ 1000 µs more", "exactly 3000"].map(is_missed), [Some(false); 5]);
+        assert_eq!(["", "none", "≤ 1 ×, and the computation"].map(is_missed), [None; 3]);
+    }
 }

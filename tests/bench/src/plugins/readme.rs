@@ -8,8 +8,10 @@ use tokio::process::Command;
 use crate::measure::Figure;
 use crate::report::Report;
 
-/// The name, the callers, the reuse, and the goal.
-const CASES: [(&str, usize, u32, &str); 4] = [
+/// The name, the callers, the reuse, and the goal. Only the `whole` cases have the serializer and the deadline.
+const CASES: [(&str, usize, u32, &str); 6] = [
+    ("plugin-readme-whole", 1, 1, "none"),
+    ("plugin-readme-whole-64", 64, 1, "none"),
     ("plugin-readme", 1, 1, "≥ 0.55 ×"),
     ("plugin-readme-64", 64, 1, "≥ 0.4 ×"),
     ("plugin-readme-reuse", 1, 128, "≥ 0.7 ×"),
@@ -27,6 +29,9 @@ pub(crate) async fn run(url: &str, plugin: &Path, rounds: usize, report: &mut Re
         let mut command = Command::new(&service);
         command.arg(url).arg(plugin).args(["plugin", "floor", "native"]);
         command.args([format!("--callers={callers}"), format!("--reuse={reuse}"), format!("--rounds={rounds}")]);
+        if case.contains("-whole") {
+            command.arg("--serializer").arg(plugin.with_file_name("example_rmp.wasm"));
+        }
         let output = command.output().await.with_context(|| format!("cannot start {}", service.display()))?;
         ensure!(output.status.success(), "the service has failed: {}", String::from_utf8_lossy(&output.stderr));
         let [ours, floor, native]: [f64; 3] = serde_json::from_slice(&output.stdout)?;

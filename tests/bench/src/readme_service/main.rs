@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 use bellwether::guest::Grant;
-use bellwether::runtime::{GuestPolicy, Plugin, Runtime, TenantQuotas};
+use bellwether::runtime::{CallLimits, GuestPolicy, Plugin, Runtime, StageOptions, TenantQuotas};
 use bellwether::{Cache, Locks};
 use clap::{Parser, ValueEnum};
 use futures_util::future::try_join_all;
@@ -44,6 +44,9 @@ struct Args {
     reuse: u32,
     #[arg(long)]
     rounds: usize,
+    /// The component `example-rmp`. With it, the tenant is exactly that of the README.
+    #[arg(long)]
+    serializer: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -70,9 +73,15 @@ struct Native {
 async fn main() -> Result<()> {
     let args = Args::parse();
     let runtime = Runtime::builder().store(&args.store).build().await?;
-    // The quotas are counted, but not reached. The README's own would be what is measured.
-    let quotas = TenantQuotas::default().cores(64.0).memory(1 << 30);
-    let tenant = runtime.tenant("theatre", GuestPolicy::default().grant(Grant::all()).tenant_quotas(quotas).reuse(args.reuse))?;
+    let policy = GuestPolicy::default().grant(Grant::all()).reuse(args.reuse);
+    let tenant = if let Some(serializer) = &args.serializer {
+        let tenant = runtime.tenant("theatre", policy.call_limits(CallLimits::default().deadline(Duration::from_secs(5))))?;
+        tenant.add_stage("msgpack", serializer, StageOptions::default().by_default(true)).await?;
+        tenant
+    } else {
+        // The quotas are counted, but not reached. The tenant is another one, because its entries have another format.
+        runtime.tenant("cinema", policy.tenant_quotas(TenantQuotas::default().cores(64.0).memory(1 << 30)))?
+    };
     let open = |name| runtime.caches().cache(name).open();
     let native = Arc::new(Native { locks: runtime.locks(), prices: open("prices")?, sales: open("sales")? });
     let floor = BareHost::new(&args.plugin, &native, args.reuse).map_err(|why| anyhow!("{why:#}"))?;
