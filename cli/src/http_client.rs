@@ -13,7 +13,7 @@ pub(crate) fn builder(needs_tls: bool) -> ClientBuilder {
 }
 
 /// The innermost error. The outer ones only say that a request has failed.
-pub(crate) fn cause(error: &reqwest::Error) -> String {
-    let chain = std::iter::successors(Some(error as &dyn Error), |&error| error.source());
+pub(crate) fn cause(error: &dyn Error) -> String {
+    let chain = std::iter::successors(Some(error), |&error| error.source());
     chain.last().map(ToString::to_string).unwrap_or_default()
 }

@@ -37,6 +37,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for Json
         let mut own = String::new();
         context.format_fields(Writer::new(&mut own), event)?;
         add(&own);
+        // These only instruct the exporter of spans.
+        fields.retain(|name, _| !name.starts_with("otel."));
         fields.insert("target".to_owned(), event.metadata().target().into());
         writer.write_str(&line(*event.metadata().level(), in_trace(fields, event.parent())))
     }

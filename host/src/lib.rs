@@ -91,6 +91,8 @@ mod rate;
 mod recorders;
 #[cfg(feature = "component")]
 pub mod runtime;
+#[doc(hidden)]
+pub mod spans;
 pub mod stage;
 pub mod store;
 #[cfg(test)]

@@ -2,30 +2,32 @@
 //!
 //! Without an export and without a log in JSON, none of this is installed, and spans cost one comparison each.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use http::{HeaderMap, HeaderName, HeaderValue};
-use opentelemetry::Context;
-use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator as _};
+use bellwether::spans;
 use opentelemetry::trace::{SpanContext, TraceContextExt as _, TracerProvider as _};
-use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
 use tracing::field::Empty;
 use tracing::level_filters::LevelFilter;
 use tracing::span::Id;
 use tracing::{Metadata, Span};
-use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
+pub(crate) use self::context::{add_headers, continue_request, traceparent};
 use self::export::Export;
+use self::variables::Variables;
 use crate::args::Command;
+use crate::output;
 
+mod collector;
+mod context;
 mod export;
+mod settings;
+mod variables;
 
 static ARE_EXPORTED: AtomicBool = AtomicBool::new(false);
 
@@ -38,11 +40,14 @@ pub(crate) struct Traces {
 impl Traces {
     /// `None` if the environment asks for no export, and the log needs no ids.
     pub(crate) fn start(log_needs_ids: bool) -> Option<Self> {
-        if let Some(export) = Export::start() {
+        let read = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
+        let variables = Variables { read: &read, warn: &output::warn };
+        if let Some(export) = Export::start(variables) {
+            context::IS_PROPAGATED.store(settings::propagates(variables), Relaxed);
             ARE_EXPORTED.store(true, Relaxed);
             return Some(Self { provider: export.provider().clone(), export: Some(export) });
         }
-        let only_ids = || SdkTracerProvider::builder().with_sampler(Sampler::AlwaysOff).build();
+        let only_ids = || export::provider_with(Sampler::AlwaysOff).build();
         log_needs_ids.then(|| Self { provider: only_ids(), export: None })
     }
 
@@ -81,9 +86,8 @@ pub(crate) fn command_span(command: &Command) -> Span {
     if !command.runs_guests() || matches!(command, Command::Serve(_)) {
         return Span::none();
     }
-    let span = tracing::debug_span!("command", process.exit.code = Empty, otel.status_code = Empty);
-    let inherited = |name: &str| Some((name.to_ascii_lowercase(), std::env::var(name).ok()?));
-    continue_trace(&span, &["TRACEPARENT", "TRACESTATE"].into_iter().filter_map(inherited).collect::<HashMap<_, _>>());
+    let span = tracing::debug_span!("command", process.exit.code = Empty, "error.type" = Empty, otel.status_code = Empty);
+    context::continue_process(&span);
     span
 }
 
@@ -91,22 +95,7 @@ pub(crate) fn command_span(command: &Command) -> Span {
 pub(crate) fn record_exit(span: &Span, status: u8) {
     span.record("process.exit.code", i64::from(status));
     if status != 0 {
-        span.record("otel.status_code", "error");
-    }
-}
-
-/// Makes a new span a part of its caller's trace. Without a valid `traceparent`, the span begins a trace.
-pub(crate) fn continue_trace(span: &Span, of_caller: &dyn Extractor) {
-    if !span.is_disabled() {
-        // This fails if only the log has the span.
-        let _ = span.set_parent(TraceContextPropagator::new().extract_with_context(&Context::new(), of_caller));
-    }
-}
-
-/// Names the current span as the parent of a request. A span that is not exported would leave a gap in the trace.
-pub(crate) fn add_headers(headers: &mut HeaderMap) {
-    if are_exported() {
-        TraceContextPropagator::new().inject(&mut Headers(headers));
+        spans::fail(span, &status.to_string());
     }
 }
 
@@ -118,17 +107,4 @@ pub(crate) fn ids(span: Option<&Id>) -> Option<SpanContext> {
         span.scope().find_map(|span| tracing_opentelemetry::get_otel_context(&span.id(), dispatch))
     })?;
     Some(context.span().span_context().clone()).filter(SpanContext::is_valid)
-}
-
-/// Unlike the injector of OpenTelemetry, this sends no empty `tracestate`, and does not panic if the map is full.
-struct Headers<'a>(&'a mut HeaderMap);
-
-impl Injector for Headers<'_> {
-    fn set(&mut self, name: &str, value: String) {
-        let Ok(name) = HeaderName::try_from(name) else { return };
-        match HeaderValue::try_from(value) {
-            Ok(value) if !value.is_empty() => drop(self.0.try_insert(name, value)),
-            _ => drop(self.0.remove(name)),
-        }
-    }
 }

@@ -49,7 +49,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tracing::Instrument as _;
 
 use self::budget::metered_store::MeteredStore;
 use self::budget::read_memory::{ReadMemory, TenantReadMemory};
@@ -71,6 +70,7 @@ use self::update::turns::KeyTurns;
 use crate::account::Account;
 use crate::error::{Error, Limit, StageKind, limited};
 use crate::names::{Prefix, entry_prefix};
+use crate::spans::{self, step_span};
 use crate::stage::Stages;
 use crate::store::Store;
 
@@ -414,11 +414,11 @@ impl Cache {
         operation: Operation,
         call: impl Future<Output = Result<T, Error>> + 'a,
     ) -> impl Future<Output = Result<T, Error>> + 'a {
-        self.inner.metrics.timed(operation, call).instrument(self.span(operation))
+        spans::in_span(self.span(operation), self.inner.metrics.timed(operation, call))
     }
 
     fn span(&self, operation: Operation) -> tracing::Span {
-        tracing::debug_span!("cache", cache = self.name(), operation = operation.name(), tenant = self.tenant())
+        step_span!(DEBUG, "cache", cache = self.name(), operation = operation.name(), tenant = self.tenant())
     }
 
     /// A typed value as the CBOR that this cache's serializer gets.

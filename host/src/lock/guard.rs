@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
-use tracing::Instrument;
 
 use super::background::release_and_hand_off;
 use super::lease::held::HeldState;
@@ -17,6 +16,7 @@ use super::quorum::RenewalWaiter;
 use super::{LossReport, MultiGuard};
 use crate::clock::Millis;
 use crate::error::{Error, Invalid, LossReason};
+use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, ReleaseOutcome, Reply, check_adoptable};
 
 /// A held lock. Dropping it releases the lock in the background, on the runtime where it was acquired. If that runtime is gone,
@@ -182,9 +182,14 @@ impl Guard {
         let held = &self.held;
         let hold_span = held.give_up(LossReason::Released)?;
         let _unless_settled = ReleaseOnDrop { held };
-        let span = tracing::debug_span!(parent: &hold_span, "release", lock = self.name(), fence = self.fence());
+        let span = step_span!(DEBUG, parent: &hold_span, "release", lock = self.name(), fence = self.fence());
+        spans::in_span(span, self.release_in_store()).await
+    }
+
+    async fn release_in_store(&self) -> Result<(), Error> {
+        let held = &self.held;
         let has_gap = held.has_gap(held.shared.queues.store()).await?;
-        match release_and_hand_off(&held.shared.queues, &held.lock, &held.token, None).instrument(span).await? {
+        match release_and_hand_off(&held.shared.queues, &held.lock, &held.token, None).await? {
             ReleaseOutcome::Now | ReleaseOutcome::Passed { .. } | ReleaseOutcome::Before if !has_gap => {
                 held.mark_released();
                 Ok(())

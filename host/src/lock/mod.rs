@@ -53,6 +53,7 @@ use self::wait_reason::RetryError;
 use crate::error::{Error, Invalid};
 use crate::long_wait::{MentionedNames, watch};
 use crate::names::{KeyPrefixes, LockKeys, LockMode, Prefix};
+use crate::spans::{self, ErrorType as _, step_span};
 use crate::store::{Store, Token};
 use crate::weak_set::WeakSet;
 
@@ -279,9 +280,9 @@ impl Lock {
         if let Some(member) = &self.member {
             return self.owner.while_open(Box::pin(member.acquire(self, wait)).as_mut()).await;
         }
-        self.owner.charge(1)?;
         let labels = self.labels();
-        let span = tracing::debug_span!(
+        let span = step_span!(
+            DEBUG,
             "acquire",
             tenant = self.owner.label(),
             lock = self.name(),
@@ -289,10 +290,13 @@ impl Lock {
             access = labels.access(),
             kind = labels.kind()
         );
+        self.owner.charge(1).inspect_err(|why| spans::fail(&span, why.error_type()))?;
         let waiting = metrics::AcquireTimer::begin(labels);
-        let (waiter, acquire) = (LockWaiter { first: self, others: &[] }, pin!(acquire::acquire(self, wait).instrument(span)));
+        let (waiter, acquire) =
+            (LockWaiter { first: self, others: &[] }, pin!(acquire::acquire(self, wait).instrument(span.clone())));
         let outcome = self.owner.while_open(pin!(watch(waiter, waiting.began(), acquire))).await;
         waiting.end(&outcome);
+        spans::record(&span, &outcome);
         outcome
     }
 

@@ -24,6 +24,7 @@ use crate::clock::{Millis, Wait, after};
 use crate::error::{Error, Invalid, Limit, LossReason};
 use crate::long_wait::watch;
 use crate::names::{LockKeys, LockMode};
+use crate::spans::{self, ErrorType as _, step_span};
 use crate::store::{AcquireRequest, AttemptAll, Token};
 
 /// The most names that one lock can have.
@@ -85,16 +86,17 @@ impl MultiLock {
     pub async fn acquire(&self, wait: Wait) -> Result<Option<MultiGuard>, Error> {
         let Some((first, others)) = self.locks.split_first() else { return Err(Invalid::NoNames.into()) };
         let (labels, names) = (first.labels(), self.locks.len());
-        first.owner.charge(names)?;
         let (tenant, lock) = (first.owner.label(), first.name());
-        let span = tracing::debug_span!("acquire", tenant, lock, "type" = labels.lock_type(), kind = labels.kind(), names);
+        let span = step_span!(DEBUG, "acquire", tenant, lock, "type" = labels.lock_type(), kind = labels.kind(), names);
+        first.owner.charge(names).inspect_err(|why| spans::fail(&span, why.error_type()))?;
         let waiting = metrics::AcquireTimer::begin(labels);
         let store = first.shared.queues.store();
         let limit = &TimeLimit::new(wait, store, Instant::now());
-        let acquire = pin!(acquire(&self.locks, limit).instrument(span));
+        let acquire = pin!(acquire(&self.locks, limit).instrument(span.clone()));
         let acquire = pin!(limit.bound(store, acquire));
         let outcome = first.owner.while_open(pin!(watch(LockWaiter { first, others }, waiting.began(), acquire))).await;
         waiting.end(&outcome);
+        spans::record(&span, &outcome);
         outcome
     }
 

@@ -20,6 +20,7 @@ use super::unknown_imports::UnknownImports;
 use super::{ComponentDigest, ComponentInfo, ComponentSource, Plugins, Tenant, accepted, check, linker};
 use crate::engine::CompiledComponent;
 use crate::error::Error;
+use crate::spans;
 
 /// A compiled guest. Clones share the code.
 #[derive(Clone)]
@@ -145,7 +146,11 @@ impl Guest {
             }
             end
         };
-        let end = self.loaded.run(turn, Box::pin(running)).await;
+        let span = self.loaded.span();
+        let end = self.loaded.run_in(span.clone(), turn, Box::pin(running)).await;
+        if end.as_ref().is_ok_and(|status| !status.success()) {
+            spans::fail(&span, "exit_status");
+        }
         tracing::debug!(tenant = self.loaded.account().label(), guest = self.name(), ?end, "a guest ended");
         end
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::{Instrument as _, Span};
@@ -28,6 +29,7 @@ use crate::engine::Places;
 use crate::engine::budget::{Amount, BUDGET, Purpose, Share};
 use crate::error::TenantClosed;
 use crate::guest::BellwetherView as _;
+use crate::spans::{self, step_span};
 
 /// The name and the tenant of a compiled component. Clones share them.
 #[derive(Clone)]
@@ -215,7 +217,18 @@ impl Loaded {
         turn: Turn,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> impl Future<Output = Result<R, GuestError>> {
-        metrics::counted(self.run_uncounted(turn, work))
+        self.run_in(self.span(), turn, work)
+    }
+
+    /// The same for a caller that has more to record in the [`Loaded::span`].
+    pub(super) fn run_in<R: Send + 'static>(
+        &self,
+        span: Span,
+        turn: Turn,
+        work: BoxFuture<'static, Result<R, GuestError>>,
+    ) -> impl Future<Output = Result<R, GuestError>> {
+        let unfinished = Unfinished(Some(span.clone()));
+        metrics::counted(self.drive(span, turn, work)).inspect(move |end| unfinished.end(end))
     }
 
     /// The same for what metrics do not count as a run, such as a start in advance.
@@ -224,19 +237,28 @@ impl Loaded {
         turn: Turn,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> impl Future<Output = Result<R, GuestError>> {
+        let span = self.span();
+        self.drive(span.clone(), turn, work).inspect(move |end| spans::record(&span, end))
+    }
+
+    fn drive<R: Send + 'static>(
+        &self,
+        span: Span,
+        turn: Turn,
+        work: BoxFuture<'static, Result<R, GuestError>>,
+    ) -> impl Future<Output = Result<R, GuestError>> {
         let (deadline, is_measured) = (turn.deadline, !turn.call.meters.is_empty());
-        let work = Charged::new(&self.tenant, &self.name, turn, work).instrument(self.span());
+        let work = Charged::new(&self.tenant, &self.name, turn, work).instrument(span);
         let running = Run::new(Box::pin(work), Arc::clone(&self.moves), self.tenant.runtime.ending_guests.clone());
         until(&self.name, deadline, is_measured, running)
     }
 
-    fn span(&self) -> Span {
+    pub(super) fn span(&self) -> Span {
         let (kind, guest) = (self.kind, &*self.name);
         // A filter that lets a warning pass also has to keep the span that names its tenant.
-        self.account().label().map_or_else(
-            || tracing::debug_span!("guest", kind, guest),
-            |tenant| tracing::warn_span!("guest", tenant, kind, guest),
-        )
+        self.account()
+            .label()
+            .map_or_else(|| step_span!(DEBUG, "guest", kind, guest), |tenant| step_span!(WARN, "guest", tenant, kind, guest))
     }
 
     pub(super) fn closed(&self, why: TenantClosed) -> GuestError {
@@ -263,6 +285,25 @@ impl Loaded {
             state.code.component.correct_offsets(text, why);
         }
         error
+    }
+}
+
+/// The span of a run. A run that is dropped has failed, as that of a handler which does not respond in time.
+struct Unfinished(Option<Span>);
+
+impl Unfinished {
+    fn end<R>(mut self, end: &Result<R, GuestError>) {
+        if let Some(span) = self.0.take() {
+            spans::record(&span, end);
+        }
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let Some(span) = &self.0 {
+            spans::fail(span, "cancelled");
+        }
     }
 }
 

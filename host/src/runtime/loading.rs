@@ -16,6 +16,7 @@ use crate::component_info::ComponentDigest;
 use crate::engine::check_for_thread;
 use crate::error::Error;
 use crate::oci::Registries;
+use crate::spans::{self, step_span};
 use crate::weak_map::WeakMap;
 
 /// How many files are read at once. Until its digest is known, each has a copy of its own.
@@ -146,9 +147,11 @@ impl Tenant {
 
     /// Waits for a load until the tenant is closed.
     pub(super) async fn while_loading<T>(&self, load: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        let span = tracing::info_span!("load", tenant = self.state.account.label());
+        let span = step_span!(INFO, "load", tenant = self.state.account.label());
         // The box keeps the futures of all public loads small.
-        self.state.account.while_open(Box::pin(load).instrument(span)).await?
+        let loaded = self.state.account.while_open(Box::pin(load).instrument(span.clone())).await.map_err(Error::from).flatten();
+        spans::record(&span, &loaded);
+        loaded
     }
 }
 

@@ -10,6 +10,7 @@ use futures_util::FutureExt as _;
 
 use super::error::GuestError;
 use crate::recorders::{Metric, to_recorders};
+use crate::spans::ErrorType;
 
 const RUNNING: &str = "bellwether_guests_running";
 const STARTS: &str = "bellwether_guest_starts_total";
@@ -65,16 +66,22 @@ impl Running {
     }
 
     fn end(mut self, why: Option<&GuestError>) {
-        self.end = match why {
-            None => RETURNED,
-            Some(GuestError::Trapped { .. } | GuestError::Platform { .. }) => "trapped",
-            Some(GuestError::Memory { .. }) => "memory",
-            Some(GuestError::Deadline { .. } | GuestError::ProcessorTime { .. }) => "deadline",
-            Some(GuestError::Output { .. }) => "output",
-            Some(GuestError::Start { .. } | GuestError::NoRoom { .. } | GuestError::Directory { .. }) => "start",
-            Some(GuestError::Quota { .. } | GuestError::TooDeep { .. }) => "quota",
-            Some(GuestError::Closed { .. } | GuestError::Withdrawn { .. }) => "closed",
-        };
+        self.end = why.map_or(RETURNED, ErrorType::error_type);
+    }
+}
+
+/// Spans and the label `end` have the same words.
+impl ErrorType for GuestError {
+    fn error_type(&self) -> &'static str {
+        match self {
+            Self::Trapped { .. } | Self::Platform { .. } => "trapped",
+            Self::Memory { .. } => "memory",
+            Self::Deadline { .. } | Self::ProcessorTime { .. } => "deadline",
+            Self::Output { .. } => "output",
+            Self::Start { .. } | Self::NoRoom { .. } | Self::Directory { .. } => "start",
+            Self::Quota { .. } | Self::TooDeep { .. } => "quota",
+            Self::Closed { .. } | Self::Withdrawn { .. } => "closed",
+        }
     }
 }
 

@@ -18,6 +18,9 @@ use serde_json::Value;
 
 use super::*;
 
+mod conventions;
+mod export;
+
 /// The span of the caller, in all traces.
 const CALLER: &str = "00f067aa0ba902b7";
 
@@ -69,13 +72,13 @@ impl Collector {
 
     /// Waits for the end of a trace, and returns the names of its spans with those of their ancestors.
     fn paths(&self, trace: &str) -> Vec<String> {
-        until("the trace has ended", || self.spans(trace).iter().any(|span| ["request", "command"].contains(&&*span.name)));
+        until("the trace has ended", || self.spans(trace).iter().any(|span| ["request", "command"].contains(&step(span))));
         let spans = self.spans(trace);
         let path = |span| {
             let parent = |span: &&Span| spans.iter().find(|other| other.span_id == span.parent_span_id);
             let line: Vec<_> = std::iter::successors(Some(span), parent).collect();
             assert!([CALLER, ""].contains(&&*hex(&line.last().unwrap().parent_span_id)), "{span:?} has no parent");
-            line.iter().rev().map(|span| &*span.name).collect::<Vec<_>>().join(" ")
+            line.iter().rev().map(|span| step(span)).collect::<Vec<_>>().join(" ")
         };
         let mut paths: Vec<_> = spans.iter().map(path).collect();
         paths.sort();
@@ -84,11 +87,20 @@ impl Collector {
 
     fn span(&self, trace: &str, name: &str) -> Span {
         self.paths(trace);
-        self.spans(trace).into_iter().find(|span| span.name == name).expect(name)
+        self.spans(trace).into_iter().find(|span| step(span) == name).expect(name)
     }
 
     fn all_as_text(&self) -> String {
         format!("{:?}", self.received.lock().unwrap())
+    }
+}
+
+/// The name of a span in the log. Those of HTTP are exported under their method.
+fn step(span: &Span) -> &str {
+    match span.kind() {
+        SpanKind::Server => "request",
+        SpanKind::Client => "outgoing_request",
+        _ => &span.name,
     }
 }
 
@@ -173,7 +185,7 @@ fn trace_ends_although_its_instance_keeps_a_released_guard() {
     // The requests keep the instance from ending.
     until("the trace has ended", || {
         serving.get("/served", "");
-        collector.spans(&trace(1)).iter().any(|span| span.name == "request")
+        collector.spans(&trace(1)).iter().any(|span| step(span) == "request")
     });
     let [hold, request] = ["hold", "request"].map(|name| collector.span(&trace(1), name));
     assert!(hold.end_time_unix_nano <= request.end_time_unix_nano);

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
-use tracing::Instrument as _;
 
 use super::driver::{Outcome, Request};
 use super::rules::Purpose;
@@ -12,6 +11,7 @@ use crate::cache::metrics::Operation;
 use crate::cache::{Cache, Key, Ttl};
 use crate::cbor;
 use crate::error::{Error, Invalid};
+use crate::spans;
 use crate::stage::one_build;
 
 impl Cache {
@@ -177,7 +177,11 @@ impl Cache {
     pub(in crate::cache) async fn get_joined(&self, keys: &[KeyParts<'_>]) -> Result<Vec<Result<Outcome<Bytes>, Error>>, Error> {
         let request = Request { is_guest: true, max_bytes: usize::MAX, ..self.request(Purpose::JoinedGet, as_cbor) };
         let began = Instant::now();
-        let outcomes = one_build(self.read_list(keys, &request)).instrument(self.span(Operation::Get)).await?;
+        let span = self.span(Operation::Get);
+        let outcomes = spans::in_span(span.clone(), one_build(self.read_list(keys, &request))).await?;
+        if let Some(failed) = outcomes.iter().find(|outcome| outcome.is_err()) {
+            spans::record(&span, failed);
+        }
         let took = began.elapsed();
         for outcome in outcomes.iter().filter(|outcome| !matches!(outcome, Ok(Outcome::Busy))) {
             self.inner.metrics.record(Operation::Get, took, outcome.as_ref().err());

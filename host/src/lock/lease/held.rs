@@ -25,6 +25,7 @@ use crate::lock::quorum::{ConfirmTarget, ConfirmTime, Quorum, RenewalWaiter, con
 use crate::lock::wait_queue::TokenInUse;
 use crate::lock::{Lock, Shared, metrics};
 use crate::names::LockKeys;
+use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, Renewal, Route, Store, Token};
 
 /// How late the notification of a grant may arrive at most.
@@ -109,7 +110,8 @@ impl HeldState {
                 schedule_entry: None,
                 end_notices: Vec::new(),
                 in_use,
-                span: tracing::debug_span!(
+                span: step_span!(
+                    DEBUG,
                     "hold",
                     tenant = lock.owner.label(),
                     lock = lock.name(),
@@ -547,6 +549,7 @@ impl HeldState {
                 let (why, now) = (LossReport::new(why, state.renewal_failures.as_ref(), state.has_restarted), Instant::now());
                 let without_answer = state.renewal_failures.as_ref().map(|failures| failures.duration(now));
                 tracing::warn!(parent: &span, tenant = self.owner.label(), lock, fence, %why, ?without_answer, "lost");
+                spans::fail(&span, "lost");
             }
         }
     }

@@ -24,6 +24,7 @@ use crate::error::{Error, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::lock::quorum::RenewalWaiter;
 use crate::lock::{Shared, metrics};
 use crate::migrating_task::{self, MigratingTask};
+use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, Route, Store};
 
 /// The guards to renew.
@@ -188,8 +189,12 @@ async fn renew_at(store: &dyn Store, mut due: DueRenewals) {
     }
     due.sent = Some(sent);
     let routes: Vec<_> = due.guards.iter().map(|held| held.route(store)).collect();
-    let span = tracing::debug_span!("renew", guards = renewals.len());
-    let answers = store.renew_at_least(&renewals).instrument(span).await;
+    let span = step_span!(DEBUG, "renew", guards = renewals.len());
+    let answers = store.renew_at_least(&renewals).instrument(span.clone()).await;
+    if let Some(failed) = answers.iter().find(|answer| answer.is_err()) {
+        spans::record(&span, failed);
+    }
+    drop(span);
     // A store that returns fewer answers than there were requests has not answered the rest.
     let missing = || {
         let why = UnavailableReason::Failed("no answer to a renewal".to_owned());

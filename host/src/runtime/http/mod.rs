@@ -59,6 +59,7 @@ use crate::clock::after;
 use crate::component_info::ComponentInfo;
 use crate::engine::CompiledComponent;
 use crate::error::Error;
+use crate::spans::{self, ErrorType as _, step_span};
 
 mod body;
 mod handler;
@@ -223,12 +224,20 @@ impl HttpGuest {
         B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Send + 'static,
     {
         let (tenant, guest) = (self.0.loaded.account().label(), self.name());
-        let span =
-            tracing::debug_span!("http", tenant, guest, method = request.method().as_str(), status = tracing::field::Empty);
-        let response = self.answer(request).instrument(span.clone()).await.unwrap_or_else(|refusal| {
-            tracing::warn!(tenant, guest, status = refusal.status.as_u16(), "{}", refusal.why);
-            refusal.into_response()
-        });
+        let span = step_span!(DEBUG, "http", tenant, guest, method = request.method().as_str(), status = tracing::field::Empty);
+        let response = match self.answer(request).instrument(span.clone()).await {
+            Ok(response) => {
+                if response.status().as_u16() >= 500 {
+                    spans::fail(&span, response.status().as_str());
+                }
+                response
+            }
+            Err(refusal) => {
+                tracing::warn!(tenant, guest, status = refusal.status.as_u16(), "{}", refusal.why);
+                spans::fail(&span, refusal.error.as_ref().map_or(refusal.status.as_str(), |why| why.error_type()));
+                refusal.into_response()
+            }
+        };
         span.record("status", response.status().as_u16());
         response
     }

@@ -12,6 +12,7 @@ use super::instance::{Blueprint, Instance, MOVED};
 use super::pool::{Lease, Pool};
 use crate::account::Account;
 use crate::error::StageFault;
+use crate::spans::{self, step_span};
 use crate::stage::MaybeReady;
 
 /// The largest input, in bytes, that a stage processes on the caller's thread.
@@ -140,7 +141,7 @@ impl Caller {
         may_move: bool,
     ) -> Result<C::Output, StageFault> {
         self.check()?;
-        let _span = tracing::debug_span!("stage", stage = stage.name, tenant = self.label()).entered();
+        let span = step_span!(DEBUG, "stage", stage = stage.name, tenant = self.label()).entered();
         let _measured = self.account.as_deref().and_then(Account::measure);
         let answer = lease.run(stage, may_move, |instance| {
             let called = call.run(stage, instance);
@@ -151,6 +152,10 @@ impl Caller {
         });
         if matches!(answer, Err(StageFault::Deadline(time)) if time != MOVED) && self.pool.slowness.count_deadline() {
             self.log_slowness(stage);
+        }
+        // A call that moves to another thread begins again there.
+        if !matches!(answer, Err(StageFault::Deadline(MOVED))) {
+            spans::record(&span, &answer);
         }
         answer
     }

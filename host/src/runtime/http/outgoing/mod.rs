@@ -171,6 +171,7 @@ async fn send(
     let request = Request::from_parts(head, RequestBody::wrap(body, upload.clone(), Arc::clone(&open)));
     match (attempt(&pools.shared, request, options, &upload, &open).await, again) {
         (Err(Error::ConnectionTerminated), Some(head)) if !upload.has_content() => {
+            trace::record_resend();
             attempt(&pools.single_use, Request::from_parts(head, WasiBody::default()), options, &Upload::default(), &open).await
         }
         (answer, _) => answer,
@@ -270,7 +271,7 @@ impl WasiHttpHooks for Outgoing {
         }
         Box::new(async move {
             let sent = Box::into_pin(sending).instrument(span.clone()).await;
-            trace::record(&span, sent.as_ref().map(|(response, _)| response.status()));
+            trace::record(&span, sent.as_ref().map(|(response, _)| response));
             sent
         })
     }
