@@ -1,43 +1,16 @@
 //! What this program adds to the library's registries: Docker's credentials, and a progress bar.
 
-use std::io;
+mod docker;
 
 use bellwether::RuntimeBuilder;
-use bellwether::oci::{Login, Reference};
-use docker_credential::{CredentialRetrievalError, DockerCredential};
+use bellwether::oci::Reference;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-
-use crate::output;
 
 /// The user writes every reference of this program. So any registry is allowed, unless the configuration lists some.
 pub(crate) fn for_user(builder: RuntimeBuilder) -> RuntimeBuilder {
     let registries = builder.get_registries().clone();
     let lists_none = registries.listed().next().is_none();
-    builder.registries(registries.allow_unlisted(lists_none).proxies_from_env(true).logins(docker_login).on_download(progress))
-}
-
-/// What `docker login` has stored, in its configuration or with a helper program.
-#[allow(clippy::unnecessary_wraps, reason = "the library takes a function that can fail")]
-fn docker_login(host: &str) -> io::Result<Option<Login>> {
-    let server = if host == "docker.io" { "https://index.docker.io/v1/" } else { host };
-    let why = match docker_credential::get_credential(server) {
-        Ok(DockerCredential::UsernamePassword(user, password)) => return Ok(Some(Login::new(user, password))),
-        Ok(DockerCredential::IdentityToken(_)) => "they are an identity token: log in with a password or an access token",
-        Err(CredentialRetrievalError::HelperFailure { stdout, .. }) if stdout.contains("credentials not found") => {
-            return Ok(None);
-        }
-        // What a helper prints can contain a secret.
-        Err(CredentialRetrievalError::HelperFailure { .. } | CredentialRetrievalError::HelperCommunicationError) => {
-            "their helper program fails"
-        }
-        Err(CredentialRetrievalError::MalformedHelperResponse | CredentialRetrievalError::CredentialDecodingError) => {
-            "they are malformed: run `docker login` again"
-        }
-        Err(_) => return Ok(None),
-    };
-    // Public components need none, so the transfer goes on.
-    output::note(&format!("Docker's credentials for {host} are not used, as {why}"));
-    Ok(None)
+    builder.registries(registries.allow_unlisted(lists_none).proxies_from_env(true).logins(docker::login).on_download(progress))
 }
 
 /// A bar on stderr, if that is a terminal. It disappears when it is dropped.

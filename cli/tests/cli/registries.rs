@@ -1,5 +1,7 @@
 //! `push`, references in place of files, and pins.
 
+mod logins;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -174,4 +176,10 @@ fn oras_exchanges_components_both_ways() {
     user.write("wasm.json", &config);
     oras(&["push", &theirs, "--config", "wasm.json:application/vnd.wasm.config.v0+json", "app.wasm:application/wasm"]);
     assert_eq!(user.run(&["run", "--sha256", &sha256(guest.path()), &format!("oci://{theirs}")]).ok(), "");
+}
+
+#[test]
+#[ignore = "needs oras, which `cargo xtask release-check oras` installs"]
+fn oras_accepts_and_refuses_the_same_logins() {
+    logins::compare_with_oras();
 }

@@ -59,8 +59,8 @@ pub enum RegistryFault {
     /// The transfer took longer than its limit.
     #[error("was not transferred within {}: try again, or raise `transfer_time`", show_time(*.0))]
     TimedOut(Duration),
-    /// The answer is not that of a working registry.
-    #[error("cannot be transferred ({0}): check the registry's address and `plain_http`, and the system's certificates")]
+    /// The answer is not that of a working registry. The text has the cause and its remedy.
+    #[error("cannot be transferred: {0}")]
     Failed(String),
 }
 

@@ -15,7 +15,11 @@
 //! ```
 
 #[cfg(feature = "oci")]
+mod auth;
+#[cfg(feature = "oci")]
 mod cache;
+#[cfg(feature = "oci")]
+mod faults;
 #[cfg(feature = "oci")]
 mod layout;
 #[cfg(feature = "oci")]
@@ -27,6 +31,8 @@ mod reference;
 mod registries;
 #[cfg(feature = "oci")]
 mod session;
+#[cfg(feature = "oci")]
+mod transport;
 
 #[cfg(feature = "oci")]
 pub(crate) use pull::Puller;

@@ -3,12 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use oci_client::RegistryOperation;
 use tokio::sync::OnceCell;
 
 use super::cache::{Kind, RepositoryCache};
 use super::layout::{Layer, MAX_MANIFEST};
-use super::session::Session;
+use super::session::{Direction, Session};
 use super::{Reference, Registries, Registry};
 use crate::blocking::blocking;
 use crate::component_info::{ComponentDigest, ComponentInfo};
@@ -69,23 +68,24 @@ impl Pull {
     /// Asks the registry.
     pub(crate) async fn download(self) -> Result<(Bytes, ComponentDigest), Error> {
         let time = self.shared.registries.transfer_time;
-        let ended = tokio::time::timeout(time, self.transfer()).await;
+        let ended = tokio::time::timeout(time, Box::pin(self.transfer())).await;
         ended.unwrap_or_else(|_| Err(self.reference.error(RegistryFault::TimedOut(time))))
     }
 
     async fn transfer(&self) -> Result<(Bytes, ComponentDigest), Error> {
         let Self { shared, registry, reference, .. } = self;
-        let session = Session::open(registry, reference, RegistryOperation::Pull).await.map_err(|why| reference.error(why))?;
+        let opened = Session::open(registry.clone(), reference, Direction::Pull, shared.registries.transfer_time).await;
+        let mut session = opened.map_err(|why| reference.error(why))?;
         let manifest = session.get_manifest().await.map_err(|why| reference.error(why))?;
         let parsed = manifest.clone();
         let layer = self.on_thread(move |this| this.layer(&parsed)).await?;
         let download = shared.downloads.join((reference.registry().to_owned(), reference.repository().to_owned(), layer));
-        let bytes = download.get_or_try_init(|| self.component(&session, layer)).await?;
+        let bytes = download.get_or_try_init(|| self.component(&mut session, layer)).await?;
         self.on_thread(move |this| this.keep(Kind::Manifest, ComponentDigest::of(&manifest), &manifest)).await?;
         Ok((bytes.clone(), layer.digest))
     }
 
-    async fn component(&self, session: &Session, layer: Layer) -> Result<Bytes, Error> {
+    async fn component(&self, session: &mut Session, layer: Layer) -> Result<Bytes, Error> {
         let cached =
             self.on_thread(move |this| Ok(this.cache()?.and_then(|cache| cache.get(Kind::Component, layer.digest, layer.size))));
         if let Some(bytes) = cached.await? {

@@ -1,10 +1,9 @@
 //! Uploads a component.
 
 use bytes::Bytes;
-use oci_client::RegistryOperation;
 
 use super::layout::{Layer, describe};
-use super::session::Session;
+use super::session::{Direction, Session};
 use super::{Reference, Registries};
 use crate::blocking::blocking;
 use crate::component_info::{ComponentDigest, ComponentInfo};
@@ -31,7 +30,7 @@ impl Registries {
         let (config, manifest) = describe(reference.name(), Layer { digest, size: wasm.len() as u64 }, &info);
         let pinned = reference.pinned_to(ComponentDigest::of(&manifest));
         let upload = async {
-            let session = Session::open(&registry, reference, RegistryOperation::Push).await?;
+            let mut session = Session::open(registry, reference, Direction::Push, self.transfer_time).await?;
             session.put_blob(ComponentDigest::of(&config), config.into()).await?;
             session.put_blob(digest, wasm).await?;
             session.put_manifest(manifest.into()).await

@@ -68,7 +68,8 @@ impl Registries {
     }
 
     /// Sets the source of credentials for registries without a [login](Registry::login) of their own. It gets the registry's host
-    /// for each transfer, on a thread that may block. The text of its errors must not contain a secret.
+    /// in each transfer that is asked for a login, on a thread that may block. After an error, the transfer goes on without
+    /// credentials, and a refusal names that error. So its text must not contain a secret.
     pub fn logins(self, find: impl Fn(&str) -> io::Result<Option<Login>> + Send + Sync + 'static) -> Self {
         Self { logins: Some(Arc::new(find)), ..self }
     }
@@ -167,8 +168,7 @@ impl Registry {
         self.login_from(move || Ok(login.clone()))
     }
 
-    /// The same for credentials that change. `read` is called for each transfer, on a thread that may block. The
-    /// text of its errors must not contain a secret.
+    /// The same for credentials that change. `read` is called as the function of [`Registries::logins`] is.
     pub fn login_from(self, read: impl Fn() -> io::Result<Login> + Send + Sync + 'static) -> Self {
         Self { logins: Some(Arc::new(move |_| read().map(Some))), ..self }
     }
@@ -190,17 +190,36 @@ impl fmt::Debug for Registry {
     }
 }
 
-/// A user of a registry, with a password or an access token.
-#[derive(Clone, PartialEq, Eq)]
+/// A user of a registry, with a password or an access token. The default is empty, for a login that has only one of the
+/// other tokens.
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Login {
     pub(super) user: String,
     pub(super) password: String,
+    pub(super) identity_token: String,
+    pub(super) registry_token: String,
 }
 
 impl Login {
     /// Neither text is encoded.
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
-        Self { user: user.into(), password: password.into() }
+        Self { user: user.into(), password: password.into(), ..Self::default() }
+    }
+
+    /// Sets a refresh token of OAuth 2, which the registry's host for tokens gets in place of the password.
+    #[must_use]
+    pub fn identity_token(self, token: impl Into<String>) -> Self {
+        Self { identity_token: token.into(), ..self }
+    }
+
+    /// Sets a bearer token that the registry itself accepts. Its host for tokens is then not asked.
+    #[must_use]
+    pub fn registry_token(self, token: impl Into<String>) -> Self {
+        Self { registry_token: token.into(), ..self }
+    }
+
+    pub(super) fn has_password(&self) -> bool {
+        !(self.user.is_empty() && self.password.is_empty())
     }
 }
 
@@ -228,7 +247,7 @@ mod tests {
 
     #[test]
     fn registries_show_no_password() {
-        let login = Login::new("ann", "secret");
+        let login = Login::new("ann", "secret").identity_token("secret").registry_token("secret");
         let registries = Registries::default().with(Registry::new("a.example").unwrap().login(login.clone()));
         let refused = Registry::new("ann:secret@a.example").unwrap_err();
         assert!(!format!("{login:?} {registries:?} {refused:?}").contains("secret"));

@@ -1,196 +1,163 @@
-//! The requests of one pull or push, which `oci-client` sends.
-//!
-//! That client follows a registry to its host for tokens and to its storage. So a listed registry is trusted to name those.
+//! The requests of one pull or push, as the OCI distribution specification has them.
 
-use std::error::Error as StdError;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{FutureExt as _, StreamExt as _};
-use http::HeaderValue;
-use oci_client::client::{ClientConfig, ClientProtocol};
-use oci_client::errors::{OciDistributionError, OciErrorCode};
-use oci_client::secrets::RegistryAuth;
-use oci_client::{Client, RegistryOperation};
+use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
+use http::{Method, StatusCode};
+use reqwest::{RequestBuilder, Response, Url};
 
-use super::layout::{ACCEPTED, Layer, MANIFEST};
+use super::auth::{Auth, Challenge};
+use super::layout::{ACCEPTED, Layer, MANIFEST, MAX_MANIFEST};
+use super::reference::parse_digest;
 use super::registries::Progress;
-use super::{Reference, Registry};
+use super::transport::{self, Body, Transport};
+use super::{Reference, Registry, faults};
 use crate::blocking::blocking;
 use crate::component_info::ComponentDigest;
 use crate::error::RegistryFault;
 
-const CONNECT_TIME: Duration = Duration::from_secs(10);
+/// The most bytes of an error response that are read.
+const MAX_ERROR: u64 = 64 << 10;
 
-/// The client refuses a proxy with this scheme before it opens a socket. If it is built with SOCKS, the name does not resolve.
-const UNUSABLE_SCHEME: &str = "socks5h";
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Pull,
+    Push,
+}
 
-/// The most characters of a registry's own text in an error.
-const MAX_TEXT: usize = 300;
-
-/// A client that has logged in for one repository. It is not kept, because it would keep a token for every name that tenants pull.
+/// A client for one repository. It is not kept, because it would keep a token for every name that tenants pull.
 pub(super) struct Session {
-    client: Client,
-    auth: RegistryAuth,
-    image: oci_client::Reference,
+    transport: Transport,
+    auth: Auth,
+    /// The registry's `/v2/`.
+    root: Url,
+    reference: Reference,
+    direction: Direction,
 }
 
 impl Session {
-    pub(super) async fn open(registry: &Registry, reference: &Reference, to: RegistryOperation) -> Result<Self, RegistryFault> {
-        let registry = registry.clone();
-        // The system's certificates and the credentials are read from files.
-        let (client, auth) = blocking(move || Ok((client(&registry)?, auth(&registry)?))).await?;
-        let (host, repository) = (reference.registry().to_owned(), reference.repository().to_owned());
-        let image = match reference.manifest {
-            Some(digest) => oci_client::Reference::with_digest(host, repository, format!("sha256:{digest}")),
-            None => oci_client::Reference::with_tag(host, repository, reference.tag().to_owned()),
-        };
-        let token = request(client.auth(&image, &auth, to)).await?;
-        if token.is_some_and(|token| HeaderValue::from_str(&token).is_err()) {
-            return Err(RegistryFault::Failed("its token is malformed".to_owned()));
-        }
-        Ok(Self { client, auth, image })
+    /// Sends nothing yet.
+    pub(super) async fn open(
+        registry: Registry,
+        reference: &Reference,
+        direction: Direction,
+        transfer_time: Duration,
+    ) -> Result<Self, RegistryFault> {
+        let scheme = if registry.is_plain() { "http" } else { "https" };
+        let host = if reference.registry() == "docker.io" { "index.docker.io" } else { reference.registry() };
+        let root = Url::parse(&format!("{scheme}://{host}/v2/")).map_err(|_| RegistryFault::Malformed("has an invalid host"))?;
+        let actions = if direction == Direction::Push { "pull,push" } else { "pull" };
+        let auth = Auth::new(registry.clone(), format!("repository:{}:{actions}", reference.repository()), transfer_time);
+        let transport = blocking(move || Transport::new(registry)).await?;
+        Ok(Self { transport, auth, root, reference: reference.clone(), direction })
     }
 
     /// It has the digest of the reference, if that has one.
-    pub(super) async fn get_manifest(&self) -> Result<Bytes, RegistryFault> {
-        Ok(request(self.client.pull_manifest_raw(&self.image, &self.auth, &ACCEPTED)).await?.0)
+    pub(super) async fn get_manifest(&mut self) -> Result<Bytes, RegistryFault> {
+        let response = self.send(Method::GET, self.manifest_url(), &|get| get.header(ACCEPT, ACCEPTED.join(", "))).await?;
+        let announced = response.headers().get("docker-content-digest").and_then(|digest| parse_digest(digest.to_str().ok()?));
+        let manifest = transport::read(response, MAX_MANIFEST, drop).await?;
+        let manifest = manifest.ok_or_else(|| RegistryFault::NoComponent("its manifest has more than 4 MiB".to_owned()))?;
+        match self.reference.manifest.or(announced) {
+            Some(digest) => verified(manifest, digest).await,
+            None => Ok(manifest),
+        }
     }
 
     /// The result has the digest of the layer. Only that is asked for, so the `urls` of a manifest are never used.
-    pub(super) async fn get_blob(&self, layer: Layer, mut progress: Option<Progress>) -> Result<Bytes, RegistryFault> {
-        let (digest, mut bytes) = (format!("sha256:{}", layer.digest), Vec::new());
-        let mut chunks = request(self.client.pull_blob_stream(&self.image, digest.as_str())).await?;
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|why| match why.get_ref() {
-                Some(cause) if cause.is::<oci_client::errors::DigestError>() => RegistryFault::Damaged,
-                _ => RegistryFault::Unreachable(root_cause(&why)),
-            })?;
-            let size = (bytes.len() + chunk.len()) as u64;
-            if size > layer.size {
-                return Err(RegistryFault::Damaged);
+    pub(super) async fn get_blob(&mut self, layer: Layer, progress: Option<Progress>) -> Result<Bytes, RegistryFault> {
+        let response = self.send(Method::GET, self.url(&format!("blobs/sha256:{}", layer.digest)), &|get| get).await?;
+        let bytes = transport::read(response, layer.size, progress.unwrap_or_else(|| Box::new(drop))).await?;
+        verified(bytes.ok_or(RegistryFault::Damaged)?, layer.digest).await
+    }
+
+    /// In one part, because not all registries take several.
+    pub(super) async fn put_blob(&mut self, digest: ComponentDigest, bytes: Bytes) -> Result<(), RegistryFault> {
+        let begun = self.send(Method::POST, self.url("blobs/uploads/"), &|post| post.header(CONTENT_LENGTH, 0)).await?;
+        let mut url = transport::location(&begun)?;
+        url.query_pairs_mut().append_pair("digest", &format!("sha256:{digest}"));
+        self.put(url, "application/octet-stream", bytes).await
+    }
+
+    pub(super) async fn put_manifest(&mut self, manifest: Bytes) -> Result<(), RegistryFault> {
+        self.put(self.manifest_url(), MANIFEST, manifest).await
+    }
+
+    async fn put(&mut self, url: Url, media_type: &str, bytes: Bytes) -> Result<(), RegistryFault> {
+        match self.send(Method::PUT, url, &|put| put.header(CONTENT_TYPE, media_type).body(bytes.clone())).await?.status() {
+            StatusCode::CREATED => Ok(()),
+            other => Err(faults::misbehaves(format!("it answers an upload with the status {other}, not 201"))),
+        }
+    }
+
+    /// Returns a successful response. Any request can be challenged: a registry can be partly public, and a token can expire.
+    async fn send(
+        &mut self,
+        method: Method,
+        url: Url,
+        complete: &(dyn Fn(RequestBuilder) -> RequestBuilder + Sync),
+    ) -> Result<Response, RegistryFault> {
+        let request = |this: &Self| {
+            let request = complete(this.transport.request(method.clone(), url.clone()));
+            if this.is_registry(&url) { this.auth.authorize(request) } else { request }
+        };
+        let mut response = self.transport.send(request(self), Body::Ordinary).await?;
+        if let Some(challenge) = self.find_challenge(&response).await {
+            self.auth.answer(challenge, &self.transport).await?;
+            response = self.transport.send(request(self), Body::Ordinary).await?;
+        }
+        if response.status().is_success() { Ok(response) } else { Err(self.fault(response).await) }
+    }
+
+    async fn find_challenge(&self, response: &Response) -> Option<Challenge> {
+        // The challenge of another host could name any receiver for the credentials.
+        let of = |response: &Response| Challenge::of(response.headers()).filter(|_| self.is_registry(response.url()));
+        if !matches!(response.status().as_u16(), 401 | 403 | 404) {
+            return None;
+        }
+        match of(response) {
+            // Some registries hide their repositories from strangers, and ask for a login only at their root.
+            None if !self.auth.was_challenged() => {
+                of(&self.transport.send(self.transport.request(Method::GET, self.root.clone()), Body::Ordinary).await.ok()?)
             }
-            bytes.extend_from_slice(&chunk);
-            if let Some(report) = &mut progress {
-                report(size);
-            }
+            found => found,
         }
-        Ok(bytes.into())
     }
 
-    pub(super) async fn put_blob(&self, digest: ComponentDigest, bytes: Bytes) -> Result<(), RegistryFault> {
-        request(self.client.push_blob(&self.image, bytes, &format!("sha256:{digest}"))).await.map(drop)
-    }
-
-    pub(super) async fn put_manifest(&self, manifest: Bytes) -> Result<(), RegistryFault> {
-        request(self.client.push_manifest_raw(&self.image, manifest, HeaderValue::from_static(MANIFEST))).await.map(drop)
-    }
-}
-
-fn client(registry: &Registry) -> Result<Client, RegistryFault> {
-    crate::crypto_provider::install();
-    let mut config = ClientConfig {
-        protocol: if registry.is_plain() { ClientProtocol::Http } else { ClientProtocol::Https },
-        // Not all registries take a blob in several parts.
-        use_monolithic_push: true,
-        connect_timeout: Some(CONNECT_TIME),
-        user_agent: concat!("bellwether/", env!("CARGO_PKG_VERSION")),
-        ..ClientConfig::default()
-    };
-    choose_proxies(&mut config, registry);
-    match catch_unwind(AssertUnwindSafe(|| Client::try_from(config))) {
-        Ok(Ok(client)) => Ok(client),
-        Ok(Err(why)) => Err(RegistryFault::Failed(root_cause(&why))),
-        Err(_) => Err(RegistryFault::Failed("TLS cannot be set up".to_owned())),
-    }
-}
-
-/// Keeps a registry from referring to plain HTTP, by which its password would travel unencrypted. The client has no setting for
-/// that, so it gets a proxy for plain HTTP that it cannot use. With any proxy of its own, it ignores those of the environment.
-fn choose_proxies(config: &mut ClientConfig, registry: &Registry) {
-    let variable = |names: &[&str]| names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
-    config.no_proxy = match (registry.plain_http, registry.is_plain()) {
-        (Some(true), _) if registry.uses_proxies => return,
-        (Some(true), _) => Some("*,0.0.0.0/0,::/0".to_owned()),
-        (_, true) => Some("localhost,127.0.0.0/8,::1".to_owned()),
-        (_, false) => {
-            config.https_proxy =
-                variable(&["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"]).filter(|_| registry.uses_proxies);
-            config.https_proxy.as_ref().and_then(|_| variable(&["NO_PROXY", "no_proxy"]))
+    async fn fault(&self, response: Response) -> RegistryFault {
+        let status = response.status();
+        if !self.is_registry(response.url()) && status != StatusCode::NOT_FOUND {
+            return faults::of_other_host(status, response.url());
         }
-    };
-    config.http_proxy = Some(format!("{UNUSABLE_SCHEME}://unused.invalid"));
-}
-
-fn auth(registry: &Registry) -> Result<RegistryAuth, RegistryFault> {
-    let login = registry.read_login().map_err(|why| RegistryFault::Refused(format!("the credentials cannot be read: {why}")))?;
-    Ok(login.map_or(RegistryAuth::Anonymous, |login| RegistryAuth::Basic(login.user, login.password)))
-}
-
-/// The client panics at some answers, such as a malformed location for an upload.
-async fn request<T>(sent: impl Future<Output = Result<T, OciDistributionError>>) -> Result<T, RegistryFault> {
-    let ended = AssertUnwindSafe(Box::pin(sent)).catch_unwind().await;
-    ended.map_err(|_| RegistryFault::Failed("its answer is malformed".to_owned()))?.map_err(fault)
-}
-
-/// No text has a URL, because that of a storage can contain a signature.
-fn fault(error: OciDistributionError) -> RegistryFault {
-    use OciDistributionError as Oci;
-    use OciErrorCode as Code;
-
-    match error {
-        Oci::DigestError(_) => RegistryFault::Damaged,
-        Oci::UnauthorizedError { .. } => of_status(401),
-        Oci::ServerError { code, .. } => of_status(code),
-        // The client does not tell the status.
-        Oci::AuthenticationFailure(_) => RegistryFault::Refused("its host for tokens denies one, or is overloaded".to_owned()),
-        Oci::RegistryError { envelope, .. } => {
-            match envelope.errors.first().map(|error| (&error.code, shortened(&error.message))) {
-                Some((Code::ManifestUnknown | Code::NameUnknown | Code::BlobUnknown | Code::NotFound, _)) => {
-                    RegistryFault::NotFound
-                }
-                Some((Code::Unauthorized | Code::Denied, text)) => RegistryFault::Refused(text),
-                Some((Code::Toomanyrequests, text)) => RegistryFault::Unreachable(text),
-                other => RegistryFault::Failed(other.map_or_else(|| "it gives no reason".to_owned(), |(_, text)| text)),
-            }
+        let body = transport::read(response, MAX_ERROR, drop).await.ok().flatten().unwrap_or_default();
+        match faults::of_registry(status, &body, &self.auth.describe()) {
+            RegistryFault::NotFound if self.direction == Direction::Push => faults::failed(
+                format!("it answers an upload with the status {status}"),
+                "create the repository in the registry, or correct the reference",
+            ),
+            fault => fault,
         }
-        Oci::RequestError(why) if why.is_connect() && root_cause(&why).contains(UNUSABLE_SCHEME) => {
-            RegistryFault::Failed("it refers to a host with plain HTTP".to_owned())
+    }
+
+    fn is_registry(&self, url: &Url) -> bool {
+        url.origin() == self.root.origin()
+    }
+
+    fn manifest_url(&self) -> Url {
+        match self.reference.manifest {
+            Some(digest) => self.url(&format!("manifests/sha256:{digest}")),
+            None => self.url(&format!("manifests/{}", self.reference.tag())),
         }
-        Oci::RequestError(why) => {
-            let why = why.without_url();
-            let is_lasting = why.is_builder() || why.is_redirect() || causes(&why).any(<dyn StdError>::is::<rustls::Error>);
-            if is_lasting { RegistryFault::Failed(root_cause(&why)) } else { RegistryFault::Unreachable(root_cause(&why)) }
-        }
-        // Its text can repeat a part of the token.
-        Oci::RegistryTokenDecodeError(_) => RegistryFault::Failed("its token is malformed".to_owned()),
-        other => RegistryFault::Failed(root_cause(&other)),
+    }
+
+    fn url(&self, path: &str) -> Url {
+        let mut url = self.root.clone();
+        url.set_path(&format!("/v2/{}/{path}", self.reference.repository()));
+        url
     }
 }
 
-fn of_status(status: u16) -> RegistryFault {
-    let text = format!("it answers with the status {status}");
-    match status {
-        401 | 403 => RegistryFault::Refused(text),
-        404 => RegistryFault::NotFound,
-        408 | 429 | 500.. => RegistryFault::Unreachable(text),
-        _ => RegistryFault::Failed(text),
-    }
-}
-
-/// An error and its sources. The `source` of an I/O error would skip the error within it.
-fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
-    std::iter::successors(Some(error), |&error| match error.downcast_ref::<std::io::Error>() {
-        Some(error) => error.get_ref().map(|within| within as &(dyn StdError + 'static)),
-        None => error.source(),
-    })
-}
-
-fn root_cause(error: &(dyn StdError + 'static)) -> String {
-    shortened(&causes(error).last().unwrap_or(error).to_string())
-}
-
-fn shortened(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).take(MAX_TEXT).collect()
+async fn verified(bytes: Bytes, digest: ComponentDigest) -> Result<Bytes, RegistryFault> {
+    blocking(move || if ComponentDigest::of(&bytes) == digest { Ok(bytes) } else { Err(RegistryFault::Damaged) }).await
 }

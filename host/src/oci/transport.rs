@@ -1,0 +1,140 @@
+//! Sends the requests of a transfer: follows redirects, repeats what a busy server refuses, and decides where secrets can go.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
+use http::{Method, Uri};
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Request, RequestBuilder, Response, Url};
+
+use super::reference::Host;
+use super::{Registry, faults};
+use crate::error::RegistryFault;
+
+const CONNECT_TIME: Duration = Duration::from_secs(10);
+const MAX_REDIRECTS: usize = 10;
+const MAX_RETRIES: u32 = 5;
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(3);
+
+/// Whether the body of a request can follow a redirect to another host. The header `Authorization` never does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Body {
+    Ordinary,
+    Secret,
+}
+
+pub(super) struct Transport {
+    client: Client,
+    registry: Registry,
+}
+
+impl Transport {
+    /// This blocks the thread, because it reads the system's certificates.
+    pub(super) fn new(registry: Registry) -> Result<Self, RegistryFault> {
+        crate::crypto_provider::install();
+        let build = || match builder(&registry).build() {
+            // A small container has no certificates, and plain HTTP needs none.
+            Err(_) if registry.is_plain() => builder(&registry).tls_certs_only([]).build(),
+            built => built,
+        };
+        let why = match catch_unwind(AssertUnwindSafe(build)) {
+            Ok(Ok(client)) => return Ok(Self { client, registry }),
+            Ok(Err(why)) => faults::root_cause(&why),
+            Err(_) => "TLS cannot be set up".to_owned(),
+        };
+        Err(faults::failed(why, "check the system's certificates, or SSL_CERT_FILE"))
+    }
+
+    pub(super) fn request(&self, method: Method, url: Url) -> RequestBuilder {
+        self.client.request(method, url)
+    }
+
+    /// Returns the first response that is no redirect.
+    pub(super) async fn send(&self, request: RequestBuilder, body: Body) -> Result<Response, RegistryFault> {
+        let mut request = request.build().map_err(|_| faults::misbehaves("it names a malformed address"))?;
+        for _ in 0..=MAX_REDIRECTS {
+            if request.url().scheme() == "http" && !self.allows_plain(request.url()) {
+                let why = format!("it refers to a host with plain HTTP, {}", faults::host(request.url()));
+                return Err(faults::failed(why, "have the registry name an address with https"));
+            }
+            let response = self.send_with_retries(&request).await?;
+            if !matches!(response.status().as_u16(), 301..=303 | 307 | 308) {
+                return Ok(response);
+            }
+            let next = location(&response)?;
+            if next.origin() != request.url().origin() {
+                if body == Body::Secret {
+                    return Err(faults::misbehaves(format!("it redirects the identity token to {}", faults::host(&next))));
+                }
+                request.headers_mut().remove(AUTHORIZATION);
+            }
+            *request.url_mut() = next;
+        }
+        Err(faults::misbehaves("it redirects too often"))
+    }
+
+    /// Every request can be repeated, because content is named by its digest.
+    async fn send_with_retries(&self, request: &Request) -> Result<Response, RegistryFault> {
+        let mut retries = 0;
+        loop {
+            let copy = request.try_clone().ok_or_else(|| faults::misbehaves("a request cannot be repeated"))?;
+            let response = self.client.execute(copy).await.map_err(|why| faults::of_connection(why, request.url()))?;
+            if retries == MAX_RETRIES || !faults::is_busy(response.status()) {
+                return Ok(response);
+            }
+            let asked = response.headers().get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
+            tokio::time::sleep(asked.map_or(FIRST_PAUSE * (1 << retries), Duration::from_secs).min(MAX_PAUSE)).await;
+            retries += 1;
+        }
+    }
+
+    /// Without this rule, a registry could make its password travel unencrypted.
+    fn allows_plain(&self, url: &Url) -> bool {
+        let host = url.host_str().unwrap_or_default();
+        match (self.registry.plain_http, self.registry.is_plain()) {
+            (Some(true), _) => true,
+            (_, true) => Host::parse(host).is_some_and(|host| host.is_loopback()),
+            (_, false) => self.registry.uses_proxies && is_exempt_from_proxy(host),
+        }
+    }
+}
+
+fn builder(registry: &Registry) -> ClientBuilder {
+    let builder = Client::builder().redirect(Policy::none()).connect_timeout(CONNECT_TIME);
+    let builder = builder.user_agent(concat!("bellwether/", env!("CARGO_PKG_VERSION")));
+    if registry.uses_proxies { builder } else { builder.no_proxy() }
+}
+
+/// Whether the environment has a proxy, and `NO_PROXY` names this host as one of the user's own network.
+fn is_exempt_from_proxy(host: &str) -> bool {
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"].into_iter().any(is_set) && {
+        let exempt = ["NO_PROXY", "no_proxy"].into_iter().find(|name| is_set(name)).and_then(|name| std::env::var(name).ok());
+        let matcher = Matcher::builder().all("http://unused.invalid").no(exempt.unwrap_or_default()).build();
+        format!("http://{host}/").parse::<Uri>().is_ok_and(|uri| matcher.intercept(&uri).is_none())
+    }
+}
+
+/// Where a response sends its client next.
+pub(super) fn location(response: &Response) -> Result<Url, RegistryFault> {
+    let named = response.headers().get(LOCATION).and_then(|location| response.url().join(location.to_str().ok()?).ok());
+    named.ok_or_else(|| faults::misbehaves(format!("its answer with the status {} names no valid location", response.status())))
+}
+
+/// The body, or `None` if it has more than `max` bytes. `report` gets the number of bytes so far.
+pub(super) async fn read(mut response: Response, max: u64, mut report: impl FnMut(u64)) -> Result<Option<Bytes>, RegistryFault> {
+    let mut bytes = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(|why| faults::of_connection(why, response.url()))? {
+        let size = (bytes.len() + chunk.len()) as u64;
+        if size > max {
+            return Ok(None);
+        }
+        bytes.extend_from_slice(&chunk);
+        report(size);
+    }
+    Ok(Some(bytes.into()))
+}
