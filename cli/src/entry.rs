@@ -1,6 +1,8 @@
 //! `bellwether get`, `set`, `increment`, `touch`, `delete` and `ttl`: one entry of a cache.
 
-use std::io::{IsTerminal, stdin, stdout};
+mod input;
+
+use std::io::{IsTerminal, stdout};
 use std::time::Duration;
 
 use bellwether::Runtime;
@@ -8,8 +10,9 @@ use bellwether::cache::{Cache, Key, Lifetime, Peeked};
 use bellwether::clock::millis;
 use clap::Args;
 use serde_json::json;
-use tokio::io::AsyncReadExt;
 
+pub(crate) use self::input::read_stdin;
+use self::input::{Form, Input};
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
 use crate::stages::Stages;
@@ -65,6 +68,9 @@ pub(crate) struct Get {
 ///
 /// The value is JSON, unless --text, --raw or --cbor says otherwise. Objects keep the order of their keys. A byte order mark, which Windows
 /// writes before text, is removed, except with --raw.
+///
+/// Reading stops with the exit status 73 once the value, as CBOR, is over the cache's `max_value` (16 MiB by default), or standard input
+/// is over 512 MiB.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  bellwether set prices apple '{\"eur\": 1.20}' --expire 10m\n  bellwether set greetings en --text hello\n  curl -s https://example.com/rates.json | bellwether set rates today -\n  bellwether set --raw thumbnails cat.png < cat.png\n  bellwether set pages home '\"<h1>\"' --tag user:42 --tag news"
@@ -140,23 +146,6 @@ pub(crate) struct Touch {
     /// Prints an object with `found`.
     #[arg(long)]
     json: bool,
-}
-
-/// The form of a value that is not JSON.
-#[derive(Debug, Args)]
-#[group(multiple = false)]
-struct Form {
-    /// The value is plain text, not JSON.
-    #[arg(long)]
-    text: bool,
-
-    /// The value is raw bytes, not JSON.
-    #[arg(long)]
-    raw: bool,
-
-    /// The value is CBOR, on standard input.
-    #[arg(long)]
-    cbor: bool,
 }
 
 /// Deletes an entry, or all entries whose keys match a pattern.
@@ -244,9 +233,10 @@ fn print(value: &Json) -> Result<(), Failure> {
 /// Performs [`Set`].
 pub(crate) async fn set(settings: &Settings, command: &Set) -> Result<u8, Failure> {
     let content = content(command.entry.content.as_deref())?;
-    let value = encode(&command.form, input(command).await?)?;
+    let input = Input::begin(command.form, command.value.as_deref()).await?;
     let cache = open(settings, &command.entry.cache, &command.entry.stages).await?;
     let cache = cache.with_tags(&command.tags)?;
+    let value = input.finish(cache.limits().value_bytes).await?;
     let stored = if command.if_absent {
         cache.set_cbor_if_absent(&named(&command.entry.key, content.as_deref())?, value.into(), command.expire).await?
     } else {
@@ -352,9 +342,9 @@ pub(crate) fn open_in(runtime: &Runtime, name: &str, stages: &Stages) -> Result<
 
 fn content(json: Option<&str>) -> Result<Option<Vec<u8>>, Failure> {
     let Some(json) = json else { return Ok(None) };
-    let content = value::from_json(json.as_bytes().to_vec())
+    let content = value::cbor_of_json(json.as_bytes().to_vec())
         .map_err(|why| Failure::usage(format!("--content cannot be used as JSON ({why}): quote text twice, as '\"text\"'")))?;
-    value::to_cbor(&content).map(Some).map_err(Failure::usage)
+    Ok(Some(content))
 }
 
 fn named<'a>(key: &'a str, content: Option<&[u8]>) -> Result<Key<'a>, Failure> {
@@ -362,61 +352,4 @@ fn named<'a>(key: &'a str, content: Option<&[u8]>) -> Result<Key<'a>, Failure> {
         Some(content) => Key::with_cbor_content(key, content)?,
         None => Key::from(key),
     })
-}
-
-/// The value to store, from the argument or standard input.
-async fn input(command: &Set) -> Result<Vec<u8>, Failure> {
-    let Form { text, raw, cbor } = command.form;
-    match command.value.as_deref() {
-        Some("-") if text || raw => {
-            // This has always been a value here, but in most programs, and with JSON, it means standard input.
-            if !stdin().is_terminal() {
-                output::note("the value is \"-\" itself: leave VALUE out to read standard input");
-            }
-            Ok(b"-".to_vec())
-        }
-        None | Some("-") => read_value().await,
-        Some(_) if cbor => Err(Failure::usage("--cbor takes its value from standard input: leave VALUE out")),
-        Some(value) => Ok(value.as_bytes().to_vec()),
-    }
-}
-
-/// Reads a value from standard input.
-async fn read_value() -> Result<Vec<u8>, Failure> {
-    // The limit of a Redis server for one value.
-    const MAX_SIZE: u64 = 512 << 20;
-    let bytes = read_stdin(MAX_SIZE + 1).await?;
-    if bytes.len() as u64 > MAX_SIZE {
-        return Err(Failure::new(status::LIMIT, "the value on standard input is larger than 512 MiB, the limit of every store"));
-    }
-    Ok(bytes)
-}
-
-/// Reads at most `limit` bytes from standard input.
-pub(crate) async fn read_stdin(limit: u64) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    let read = tokio::io::stdin().take(limit).read_to_end(&mut bytes).await;
-    read.map_err(|why| Failure::new(status::NO_INPUT, format!("cannot read standard input: {why}")))?;
-    Ok(bytes)
-}
-
-/// Converts the input to CBOR.
-fn encode(form: &Form, input: Vec<u8>) -> Result<Vec<u8>, Failure> {
-    let encoded = if form.cbor {
-        return Ok(input);
-    } else if form.raw {
-        value::to_cbor(&ciborium::Value::Bytes(input))
-    } else if form.text {
-        let text = value::from_text(input)
-            .map_err(|why| Failure::usage(format!("the value is not text ({why}): give --raw for bytes")))?;
-        value::to_cbor(&text)
-    } else {
-        let json = value::from_json(input).map_err(|why| {
-            Failure::usage(format!(
-                "the value cannot be used as JSON ({why}): give --text for text, --raw for bytes, --cbor for other values"
-            ))
-        })?;
-        value::to_cbor(&json)
-    };
-    encoded.map_err(Failure::usage)
 }

@@ -1,11 +1,17 @@
 //! Conversion between CBOR values and text: JSON where possible, otherwise the diagnostic notation of RFC 8949, section 8.
 
+mod json_reader;
+mod text_reader;
+
 use std::collections::HashSet;
 use std::fmt::Write;
 
 use bellwether::cbor::{plain_form, split_exact};
 use ciborium::Value;
 use serde::{Serialize, Serializer};
+
+pub(crate) use self::json_reader::{JsonFault, json_to_cbor};
+pub(crate) use self::text_reader::as_utf8;
 
 /// Reads one CBOR item.
 ///
@@ -34,38 +40,25 @@ pub(crate) fn from_text(bytes: Vec<u8>) -> Result<String, String> {
 /// Reads JSON. The keys of an object keep their order.
 ///
 /// # Errors
-/// Says what is wrong with it. An integer of over 64 bits is refused, as it would become a float and lose digits. An object with a key twice
-/// is refused, as one of the values would be lost.
+/// As [`cbor_of_json`].
 pub(crate) fn from_json(bytes: Vec<u8>) -> Result<Value, String> {
+    from_cbor(&cbor_of_json(bytes)?)
+}
+
+/// Converts a whole JSON text.
+///
+/// # Errors
+/// Says what is wrong with it: see [`json_to_cbor`].
+pub(crate) fn cbor_of_json(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     let text = from_text(bytes)?;
     if text.trim().is_empty() {
         return Err("it is empty".into());
     }
-    let value: Value = serde_json::from_str(&text).map_err(|why| why.to_string())?;
-    // Parsed JSON can fail this check only by a repeated key.
-    if !is_json(&value) {
-        return Err("an object has a key twice".into());
-    }
-    let too_long =
-        |number: &&str| !number.contains(['.', 'e', 'E']) && number.parse::<u64>().is_err() && number.parse::<i64>().is_err();
-    match numbers(&text).find(too_long) {
-        Some(number) => Err(format!("the integer {number} has over 64 bits and would lose digits")),
-        None => Ok(value),
-    }
-}
-
-/// The numbers in a JSON text.
-fn numbers(json: &str) -> impl Iterator<Item = &str> {
-    let mut within_text = false;
-    let mut escaped = false;
-    let outside = move |c: char| {
-        let part = !within_text && (c.is_ascii_digit() || matches!(c, '-' | '+' | '.' | 'e' | 'E'));
-        within_text ^= c == '"' && !escaped;
-        escaped = c == '\\' && !escaped;
-        !part
-    };
-    // `true` and `false` leave an `e`, which is no number.
-    json.split(outside).filter(|part| part.contains(|c: char| c.is_ascii_digit()))
+    json_to_cbor(&mut text.as_bytes(), usize::MAX).map_err(|fault| match fault {
+        JsonFault::TooLarge => "it is too large".to_owned(),
+        JsonFault::Invalid(why) => why,
+        JsonFault::Unreadable(why) => why.to_string(),
+    })
 }
 
 /// Writes one CBOR item.
@@ -224,6 +217,19 @@ mod tests {
         let json = Json::object([("found", true.into()), ("due", Json::new(read(r#"{"b":[1]}"#).unwrap()).unwrap())]);
         assert_eq!(json.text(false), r#"{"found":true,"due":{"b":[1]}}"#);
         assert_eq!(json.text(true), "{\n  \"found\": true,\n  \"due\": {\n    \"b\": [\n      1\n    ]\n  }\n}");
+    }
+
+    /// The digest of `--content` depends on these bytes.
+    #[test]
+    fn json_becomes_the_shortest_cbor_and_fits_a_limit_of_exactly_its_size() {
+        for count in [0, 23, 24, 256, 65_536] {
+            let keys = (0..count).map(|key| format!("\"{key}\":[-{key}]")).collect::<Vec<_>>().join(",");
+            let text =
+                format!(r#"[{{{keys}}}, [{}], 1.5, 0.1, 1E+30, null, false, "\ud83d\ude00\\u"]"#, vec!["0"; count].join(","));
+            let cbor = to_cbor(&serde_json::from_str::<Value>(&text).unwrap()).unwrap();
+            assert_eq!(json_to_cbor(&mut text.as_bytes(), cbor.len()).unwrap(), cbor);
+            assert!(matches!(json_to_cbor(&mut text.as_bytes(), cbor.len() - 1), Err(JsonFault::TooLarge)));
+        }
     }
 
     #[test]

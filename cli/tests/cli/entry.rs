@@ -1,8 +1,11 @@
 //! `get`, `set`, `delete` and `ttl` on a real server.
 
+use std::io::Write as _;
+use std::process::Stdio;
+
 use serde_json::{Value, json};
 
-use crate::support::{feed, on};
+use crate::support::{bellwether, feed, finish, on};
 
 #[test]
 fn json_value_is_returned_unchanged() {
@@ -221,5 +224,40 @@ fn get_shows_each_value_of_the_table() {
         let cbor: Vec<_> = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
         assert!(feed(&redis.url(), &["set", "c", "k", "--cbor"], &cbor).status.success());
         assert_eq!(on(&redis.url(), &["get", "c", "k"]).ok().trim(), row["shell"]);
+    }
+}
+
+fn config_with_max_value(size: &str) -> tempfile::NamedTempFile {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    write!(file, "version = 1\n[cache]\nmax_value = '{size}'").unwrap();
+    file
+}
+
+#[test]
+fn set_stops_reading_at_the_limit_of_its_cache() {
+    let (redis, config) = (crate::support::redis(), config_with_max_value("64KiB"));
+    let json = [("[", "0,"), ("[", "[],"), ("{", r#""a":1,"#), ("\"", "a"), ("{\"", r"\n"), ("0.", "1")].map(|text| ("-", text));
+    for (form, (start, part)) in json.into_iter().chain(["--raw", "--text", "--cbor"].map(|form| (form, ("", "a")))) {
+        let mut set = bellwether(&["set", "c", "k", form, "--store", &redis.url()]);
+        let mut set = set.env("BELLWETHER_CONFIG", config.path()).stdin(Stdio::piped()).spawn().unwrap();
+        let written = set.stdin.take().unwrap().write_all((start.to_owned() + &part.repeat(4 << 20)).as_bytes());
+        assert!(finish(set).failed(73).contains("max_value") && written.is_err(), "{form} {start}{part}");
+    }
+}
+
+#[test]
+fn set_stores_a_value_that_fits_however_long_its_text_is() {
+    let (redis, config) = (crate::support::redis(), config_with_max_value("1MiB"));
+    let (letters, mixed) = ("a".repeat(200_000), "😀abc".repeat(120_000));
+    let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect();
+    for (form, input, value) in [
+        ("-", format!("\u{feff}{}\"a\"", " ".repeat(2 << 20)).into_bytes(), "a"),
+        ("-", format!("\"{}\"", letters.replace('a', r"\u0061")).into_bytes(), &letters),
+        ("-", utf16(&format!("\"{mixed}\""), u16::to_le_bytes), &mixed),
+        ("--text", utf16(&mixed, u16::to_be_bytes), &mixed),
+    ] {
+        let set = feed(&redis.url(), &["set", "c", "k", form, "--config", config.path().to_str().unwrap()], &input);
+        assert!(set.status.success(), "{set:?}");
+        assert_eq!(on(&redis.url(), &["get", "c", "k", "--raw"]).ok(), value);
     }
 }
