@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::select_all;
-use rustix::process::{Signal, getpid, kill_process};
+use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 use rustix::termios::tcsetpgrp;
 use tokio::time::{Instant, sleep_until};
 
@@ -93,7 +93,18 @@ impl Job {
         self.due.is_none()
     }
 
-    /// Stops this program, and returns when it is continued.
+    /// Whether the stopped command waits for a terminal that it will never get.
+    ///
+    /// The system does not let PID 1 stop itself. So no shell learns that the job needs the terminal, and renewals would go on for ever.
+    pub(crate) fn is_stuck(&self, command: &Running) -> bool {
+        let was_passed_on = self.asked.is_some() && command.group().is_some();
+        getpid().is_init()
+            && !was_passed_on
+            && matches!(command.stopped_by(), Some(Signal::TTIN | Signal::TTOU))
+            && self.terminal.as_ref().is_some_and(|terminal| !is_in_foreground(terminal))
+    }
+
+    /// Stops this program, and returns when it is continued. As PID 1, it returns at once.
     pub(crate) fn stop(&mut self, command: &Running) {
         if command.group().is_some() {
             // Some of its processes may have ignored the first signal.
@@ -111,6 +122,10 @@ impl Job {
             let _ = tcsetpgrp(terminal, group);
         }
         command.send(Signal::CONT);
+        if getpid().is_init() && command.group().is_none() {
+            // The terminal has also stopped the processes that the command started, and no shell continues them.
+            let _ = kill_current_process_group(Signal::CONT);
+        }
     }
 }
 

@@ -22,6 +22,9 @@ use crate::{output, time};
 /// Why it is unknown whether the lock was released, if the store has not said anything else.
 pub(super) const NO_ANSWER: &str = "the store has not answered";
 
+const NO_TERMINAL: &str = "the command was ended, because it waits for the terminal, which this program cannot give it as PID 1: \
+    redirect the command's input, or start an interactive shell in the PID namespace first";
+
 /// Runs the command, then releases the lock.
 pub(super) async fn run(held: Hold, locks: &Locks, options: &Options, signals: &mut Signals) -> Result<u8, Failure> {
     let since = Instant::now();
@@ -126,6 +129,10 @@ async fn supervise(held: &Hold, options: &Options, signals: &mut Signals) -> Res
             signal = others.next() => relay.take(signal),
             signal = relay.next() => command.send(signal),
             event = job.event() => if job.must_stop(event, &command) {
+                if job.is_stuck(&command) {
+                    command.end(options.grace).await;
+                    return Err(Failure::new(status::SYSTEM, NO_TERMINAL));
+                }
                 suspend(&mut job, &command, held).await;
             },
         }

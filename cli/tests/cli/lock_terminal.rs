@@ -127,3 +127,22 @@ fn background_command_that_reads_continues_in_the_foreground() {
     ]);
     assert!(shown.contains("hello"), "{shown}");
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn pid_1_ends_a_command_that_is_stopped_at_the_terminal_and_releases_the_lock() {
+    use std::io::Write as _;
+
+    let is_allowed =
+        |unshare: &&str| Command::new("sh").args(["-c", &format!("{unshare} true")]).output().is_ok_and(|it| it.status.success());
+    let Some(unshare) = ["unshare --pid --kill-child", "unshare --pid --kill-child --map-root-user"].into_iter().find(is_allowed)
+    else {
+        // The harness would capture `eprint!`.
+        std::io::stderr().write_all(b"\nnote: a test is left out, because `unshare --pid` is refused here\n").unwrap();
+        return;
+    };
+    for command in ["cat", "sh -c 'stty sane; true'"] {
+        let shown = at_terminal(&[&format!("{unshare} LOCK job -- {command}; LOCK job -n -- echo \"free after $?\"; exit\n")]);
+        assert!(shown.contains("as PID 1") && shown.contains("free after 71"), "{shown}");
+    }
+}
