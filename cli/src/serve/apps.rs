@@ -103,7 +103,7 @@ impl<'a> Apps<'a> {
         systemd::reloading();
         sweep(&mut self.retired).await;
         let mut new_tenants = Vec::new();
-        match self.prepare(&mut new_tenants).await {
+        match Box::pin(self.prepare(&mut new_tenants)).await {
             Ok(prepared) => self.apply(prepared, server),
             Err(why) => {
                 join_all(new_tenants.iter().map(Tenant::remove)).await;

@@ -21,7 +21,7 @@ pub(crate) async fn check_config(settings: &Settings, is_for_serve: bool) -> Res
     let has_route = |guest: &ConfiguredGuest| routes.iter().any(|route| route.guest() == guest.name());
     let others: Vec<_> = config.guests().filter(|guest| !has_route(guest)).cloned().collect();
     let runtime = if is_for_serve || !routes.is_empty() {
-        Apps::try_start(settings, Some(config), &options).await?
+        Box::pin(Apps::try_start(settings, Some(config), &options)).await?
     } else {
         settings.trial_runtime(Some(config), &options.stages).await?
     };

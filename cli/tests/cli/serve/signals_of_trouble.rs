@@ -74,7 +74,6 @@ fn metrics_show_the_process_and_its_version() {
 fn probes_overtake_the_requests_of_a_busy_worker() {
     let (mut command, port) = with_metrics(&["--timeout", "1h"]);
     let serving = Serving::of(command.env("TOKIO_WORKER_THREADS", "1"));
-    let answered = || sum(port, "bellwether_http_requests_total", "");
     // The requests arrive together, and each is too short to be moved off the worker.
     let mut clients: Vec<_> = (0..500).map(|_| TcpStream::connect(&serving.address).unwrap()).collect();
     serving.get("/hello", "");
@@ -83,8 +82,8 @@ fn probes_overtake_the_requests_of_a_busy_worker() {
         client.write_all(b"GET /compute/3 HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
     }
     signal(&serving.child, Signal::CONT);
-    for path in ["/health", "/ready"].repeat(3) {
+    for path in ["/health", "/ready", "/metrics"].repeat(5) {
         assert!(http_get(&format!("127.0.0.1:{port}"), path).unwrap().contains(" 200 "));
     }
-    assert!(answered() < 500, "the probes have waited for all requests");
+    assert!(sum(port, "bellwether_guest_starts_total", "") < 500, "the probes have waited until all requests had begun");
 }
