@@ -127,7 +127,8 @@ Exit statuses:
   71   the operating system refused a request
   73   a value or key exceeds its limit, a quota is spent, or the store is full
   75   the lock was still held by another when the wait was over, or changed
-       hands before it could be broken; `take` was refused
+       hands before it could be broken; `take` was refused; the replicas did not
+       confirm a quorum lock
   77   the configuration forbids it
   78   invalid configuration
   79   the lock was lost while the command ran

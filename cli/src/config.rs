@@ -38,7 +38,7 @@ struct Check {
     /// The configuration. By default the one of --config.
     file: Option<PathBuf>,
 
-    /// Also refuses a file without routes, as `serve` without a component does.
+    /// Checks just what `serve` loads: the file needs a route, and guests without one are left out.
     #[arg(long)]
     serve: bool,
 }
@@ -50,7 +50,9 @@ pub(crate) async fn config(settings: &Settings, options: &Options) -> Result<u8,
             let Some(file) = file.as_ref().or(settings.config()) else {
                 return Err(Failure::usage("there is no configuration to check: name its file"));
             };
-            Box::pin(serve::check_config(&settings.with_config(file.clone()), *serve)).await.map_err(|why| refusal(file, why))?;
+            Box::pin(serve::check_config(&settings.for_checking(file.clone()), *serve))
+                .await
+                .map_err(|why| refusal(file, why))?;
             output::line(&format!("{} is valid", file.display()))?;
         }
         Action::Sample => output::bytes(Config::sample().as_bytes())?,

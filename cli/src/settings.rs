@@ -39,7 +39,7 @@ const PASSWORD: &str = "BELLWETHER_PASSWORD";
 const LOCK_PASSWORD: &str = "BELLWETHER_LOCK_PASSWORD";
 
 /// The options of every command.
-#[derive(Debug, Clone, Default, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Settings {
     /// The store of locks and caches, for example `redis://localhost`; `bellwether --help` lists all forms.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "URL", env = "BELLWETHER_STORE", hide_env_values = true)]
@@ -216,9 +216,9 @@ impl Settings {
         Ok(builder.fetch(ComponentSource::from(component).pin(pin)).await?)
     }
 
-    /// The same options with another configuration.
-    pub(crate) fn with_config(&self, file: PathBuf) -> Self {
-        Self { config: Some(file), ..self.clone() }
+    /// The options to check a file with. Those that override its settings would hide their faults.
+    pub(crate) fn for_checking(&self, file: PathBuf) -> Self {
+        Self { config: Some(file), trap_unknown_imports: self.trap_unknown_imports, ..Self::default() }
     }
 
     async fn runtime_of_guests(

@@ -105,13 +105,10 @@ impl Form {
 }
 
 /// Reads at most `limit` bytes from standard input.
-///
-/// # Errors
-/// Also if these are more than [`MAX_INPUT`], because an endless input would use up the memory.
 pub(crate) async fn read_stdin(limit: u64) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    tokio::io::stdin().take(limit.min(MAX_INPUT + 1)).read_to_end(&mut bytes).await.map_err(|why| unreadable(&why))?;
-    if bytes.len() as u64 > MAX_INPUT { Err(too_much_input()) } else { Ok(bytes) }
+    tokio::io::stdin().take(limit).read_to_end(&mut bytes).await.map_err(|why| unreadable(&why))?;
+    Ok(bytes)
 }
 
 fn too_much_input() -> Failure {

@@ -11,7 +11,7 @@ use super::guest::of_guest;
 use crate::failure::Failure;
 use crate::settings::Settings;
 
-/// Checks the configuration of `settings`. Unless it `is_for_serve`, it needs no routes.
+/// Checks the configuration of `settings`. Unless it `is_for_serve`, it needs no routes, and all its guests count.
 ///
 /// # Errors
 /// For anything that would keep a command from using it.
@@ -19,7 +19,7 @@ pub(crate) async fn check_config(settings: &Settings, is_for_serve: bool) -> Res
     let Some(config) = settings.read_config()? else { return Ok(()) };
     let (options, routes) = (Options::default(), &config.http().routes);
     let has_route = |guest: &ConfiguredGuest| routes.iter().any(|route| route.guest() == guest.name());
-    let others: Vec<_> = config.guests().filter(|guest| !has_route(guest)).cloned().collect();
+    let others: Vec<_> = config.guests().filter(|guest| !is_for_serve && !has_route(guest)).cloned().collect();
     let runtime = if is_for_serve || !routes.is_empty() {
         Box::pin(Apps::try_start(settings, Some(config), &options)).await?
     } else {

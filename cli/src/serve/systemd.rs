@@ -33,9 +33,22 @@ fn ready_with(errno: u32, status: &str) {
 }
 
 fn notify(states: &[NotifyState<'_>]) {
-    if let Err(why) = sd_notify::notify(states) {
+    if let Err(why) = send(states) {
         output::warn(&format!(
             "cannot notify the service manager: {why}: set NOTIFY_SOCKET to the path of its socket, or unset it"
         ));
     }
+}
+
+fn send(states: &[NotifyState<'_>]) -> std::io::Result<()> {
+    // The library takes every name for a path.
+    #[cfg(target_os = "linux")]
+    if let Some(name) = std::env::var("NOTIFY_SOCKET").unwrap_or_default().strip_prefix('@') {
+        use std::os::linux::net::SocketAddrExt as _;
+        use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+        let message: String = states.iter().map(|state| state.to_string() + "\n").collect();
+        return UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &SocketAddr::from_abstract_name(name)?).map(drop);
+    }
+    sd_notify::notify(states)
 }

@@ -90,9 +90,15 @@ fn refusal(status: StatusCode) -> Option<String> {
     Some(format!("it answers {status}{remedy}"))
 }
 
-/// Other redirects drop the body, so a page for logging in would seem to have taken the spans.
+/// Other redirects drop the body, so a page for logging in would seem to have taken the spans. Another host would get the
+/// secrets among the headers.
 fn redirect(attempt: Attempt<'_>) -> Action {
-    if matches!(attempt.status().as_u16(), 307 | 308) { Policy::default().redirect(attempt) } else { attempt.stop() }
+    let is_same_host = attempt.previous().iter().all(|url| url.host_str() == attempt.url().host_str());
+    if is_same_host && matches!(attempt.status().as_u16(), 307 | 308) {
+        Policy::default().redirect(attempt)
+    } else {
+        attempt.stop()
+    }
 }
 
 fn with_tls(variables: Variables<'_>) -> Result<ClientBuilder, String> {

@@ -291,12 +291,11 @@ impl Lock {
             kind = labels.kind()
         );
         self.owner.charge(1).inspect_err(|why| spans::fail(&span, why.error_type()))?;
-        let waiting = metrics::AcquireTimer::begin(labels);
-        let (waiter, acquire) =
-            (LockWaiter { first: self, others: &[] }, pin!(acquire::acquire(self, wait).instrument(span.clone())));
+        let (waiting, step) = (metrics::AcquireTimer::begin(labels), spans::RunningStep::of(&span));
+        let (waiter, acquire) = (LockWaiter { first: self, others: &[] }, pin!(acquire::acquire(self, wait).instrument(span)));
         let outcome = self.owner.while_open(pin!(watch(waiter, waiting.began(), acquire))).await;
         waiting.end(&outcome);
-        spans::record(&span, &outcome);
+        step.end(&outcome);
         outcome
     }
 

@@ -89,14 +89,14 @@ impl MultiLock {
         let (tenant, lock) = (first.owner.label(), first.name());
         let span = step_span!(DEBUG, "acquire", tenant, lock, "type" = labels.lock_type(), kind = labels.kind(), names);
         first.owner.charge(names).inspect_err(|why| spans::fail(&span, why.error_type()))?;
-        let waiting = metrics::AcquireTimer::begin(labels);
+        let (waiting, step) = (metrics::AcquireTimer::begin(labels), spans::RunningStep::of(&span));
         let store = first.shared.queues.store();
         let limit = &TimeLimit::new(wait, store, Instant::now());
-        let acquire = pin!(acquire(&self.locks, limit).instrument(span.clone()));
+        let acquire = pin!(acquire(&self.locks, limit).instrument(span));
         let acquire = pin!(limit.bound(store, acquire));
         let outcome = first.owner.while_open(pin!(watch(LockWaiter { first, others }, waiting.began(), acquire))).await;
         waiting.end(&outcome);
-        spans::record(&span, &outcome);
+        step.end(&outcome);
         outcome
     }
 

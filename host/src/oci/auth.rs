@@ -87,6 +87,14 @@ impl Auth {
         !matches!(self.credentials, Credentials::Unread)
     }
 
+    pub(super) fn has_no_credentials(&self) -> bool {
+        matches!(self.credentials, Credentials::Missing)
+    }
+
+    pub(super) fn has_unreadable_credentials(&self) -> bool {
+        matches!(self.credentials, Credentials::Unreadable(_))
+    }
+
     /// Adds the answer to the latest challenge. The request has to be one for the registry itself.
     pub(super) fn authorize(&self, request: RequestBuilder) -> RequestBuilder {
         match &self.answer {
@@ -99,7 +107,7 @@ impl Auth {
     /// Prepares the answer for the following requests.
     pub(super) async fn answer(&mut self, challenge: Challenge, transport: &Transport) -> Result<(), RegistryFault> {
         if !self.was_challenged() {
-            self.credentials = self.read_credentials().await;
+            self.credentials = self.read_credentials().await?;
         }
         let login = if let Credentials::Found(login) = &self.credentials { login.clone() } else { Login::default() };
         self.answer = Some(match challenge {
@@ -128,12 +136,15 @@ impl Auth {
         }
     }
 
-    async fn read_credentials(&self) -> Credentials {
+    async fn read_credentials(&self) -> Result<Credentials, RegistryFault> {
         let registry = self.registry.clone();
         match tokio::time::timeout(self.read_time, blocking(move || registry.read_login())).await {
-            Ok(Ok(login)) => login.map_or(Credentials::Missing, Credentials::Found),
-            Ok(Err(why)) => Credentials::Unreadable(why.to_string()),
-            Err(_) => Credentials::Unreadable(format!("their helper or file has not answered in {}", show_time(self.read_time))),
+            Ok(Ok(login)) => Ok(login.map_or(Credentials::Missing, Credentials::Found)),
+            Ok(Err(why)) => Ok(Credentials::Unreadable(why.to_string())),
+            Err(_) => {
+                let time = show_time(self.read_time);
+                Err(RegistryFault::Unreachable(format!("the helper or file with its credentials has not answered in {time}")))
+            }
         }
     }
 

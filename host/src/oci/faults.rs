@@ -22,7 +22,7 @@ pub(super) fn misbehaves(cause: impl Display) -> RegistryFault {
 
 /// Whether the same request can succeed later.
 pub(super) fn is_busy(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 408 | 429 | 500..)
+    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504 | 506..)
 }
 
 /// An error response of the registry itself. `login` says which credentials the request had.

@@ -104,8 +104,13 @@ impl Session {
         };
         let mut response = self.transport.send(request(self), Body::Ordinary).await?;
         if let Some(challenge) = self.find_challenge(&response).await {
-            self.auth.answer(challenge, &self.transport).await?;
-            response = self.transport.send(request(self), Body::Ordinary).await?;
+            match self.auth.answer(challenge, &self.transport).await {
+                Ok(()) => response = self.transport.send(request(self), Body::Ordinary).await?,
+                // The request itself has needed no login, so its repository may be public, and lack only the tag.
+                Err(RegistryFault::Refused(_))
+                    if response.status() == StatusCode::NOT_FOUND && self.auth.has_no_credentials() => {}
+                Err(fault) => return Err(fault),
+            }
         }
         if response.status().is_success() { Ok(response) } else { Err(self.fault(response).await) }
     }
@@ -132,6 +137,10 @@ impl Session {
         }
         let body = transport::read(response, MAX_ERROR, drop).await.ok().flatten().unwrap_or_default();
         match faults::of_registry(status, &body, &self.auth.describe()) {
+            // A registry may hide a repository from strangers.
+            RegistryFault::NotFound if self.auth.has_unreadable_credentials() && self.direction != Direction::Push => {
+                RegistryFault::Refused(format!("it answers with the status {status}; {}", self.auth.describe()))
+            }
             RegistryFault::NotFound if self.direction == Direction::Push => faults::failed(
                 format!("it answers an upload with the status {status}"),
                 "create the repository in the registry, or correct the reference",

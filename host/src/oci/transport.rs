@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
-use http::{Method, Uri};
+use http::{Method, StatusCode, Uri};
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Request, RequestBuilder, Response, Url};
@@ -66,6 +66,9 @@ impl Transport {
                 return Ok(response);
             }
             let next = location(&response)?;
+            if response.status() == StatusCode::SEE_OTHER && request.method() != Method::HEAD {
+                (*request.method_mut(), *request.body_mut()) = (Method::GET, None);
+            }
             if next.origin() != request.url().origin() {
                 if body == Body::Secret {
                     return Err(faults::misbehaves(format!("it redirects the identity token to {}", faults::host(&next))));

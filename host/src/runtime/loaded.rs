@@ -227,8 +227,8 @@ impl Loaded {
         turn: Turn,
         work: BoxFuture<'static, Result<R, GuestError>>,
     ) -> impl Future<Output = Result<R, GuestError>> {
-        let unfinished = Unfinished(Some(span.clone()));
-        metrics::counted(self.drive(span, turn, work)).inspect(move |end| unfinished.end(end))
+        let step = spans::RunningStep::of(&span);
+        metrics::counted(self.drive(span, turn, work)).inspect(move |end| step.end(end))
     }
 
     /// The same for what metrics do not count as a run, such as a start in advance.
@@ -285,25 +285,6 @@ impl Loaded {
             state.code.component.correct_offsets(text, why);
         }
         error
-    }
-}
-
-/// The span of a run. A run that is dropped has failed, as that of a handler which does not respond in time.
-struct Unfinished(Option<Span>);
-
-impl Unfinished {
-    fn end<R>(mut self, end: &Result<R, GuestError>) {
-        if let Some(span) = self.0.take() {
-            spans::record(&span, end);
-        }
-    }
-}
-
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        if let Some(span) = &self.0 {
-            spans::fail(span, "cancelled");
-        }
     }
 }
 

@@ -48,7 +48,39 @@ pub(crate) fn in_span<'a, T>(
     span: Span,
     step: impl Future<Output = Result<T, Error>> + 'a,
 ) -> impl Future<Output = Result<T, Error>> + 'a {
-    step.instrument(span.clone()).inspect(move |outcome| record(&span, outcome))
+    let running = RunningStep::of(&span);
+    step.instrument(span).inspect(move |outcome| running.end(outcome))
+}
+
+/// Marks the span of a step that is dropped before its end. After a deadline, that shows which step has hung.
+pub(crate) struct RunningStep(Option<Span>);
+
+impl RunningStep {
+    #[inline]
+    pub(crate) fn of(span: &Span) -> Self {
+        Self((!span.is_disabled()).then(|| span.clone()))
+    }
+
+    pub(crate) fn end<T>(mut self, outcome: &Result<T, impl ErrorType>) {
+        if let Some(span) = self.0.take() {
+            record(&span, outcome);
+        }
+    }
+
+    /// For a caller that records the outcome itself.
+    #[cfg(feature = "http")]
+    pub(crate) fn end_unrecorded(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for RunningStep {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(span) = &self.0 {
+            fail(span, "cancelled");
+        }
+    }
 }
 
 /// An error with a class, by which tools group failures.

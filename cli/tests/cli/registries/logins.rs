@@ -141,6 +141,14 @@ fn registry_error_names_its_cause_and_no_secret() {
 }
 
 #[test]
+fn registry_that_lacks_a_tag_is_not_blamed_on_the_login_unless_that_is_unreadable() {
+    let gated = Gated::start();
+    let pull = |repository, config| gated.run(gated.user.command(&["inspect", &gated.reference(repository)]), config);
+    pull("public:typo", "{}").failed(127);
+    assert!(pull("bearer-public:typo", "{").failed(69).contains("404 Not Found; the credentials cannot be read"));
+}
+
+#[test]
 fn registry_credentials_go_to_no_other_host() {
     let gated = Gated::start();
     for (repository, config, cause) in [

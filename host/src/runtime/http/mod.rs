@@ -225,6 +225,7 @@ impl HttpGuest {
     {
         let (tenant, guest) = (self.0.loaded.account().label(), self.name());
         let span = step_span!(DEBUG, "http", tenant, guest, method = request.method().as_str(), status = tracing::field::Empty);
+        let step = spans::RunningStep::of(&span);
         let response = match self.answer(request).instrument(span.clone()).await {
             Ok(response) => {
                 if response.status().as_u16() >= 500 {
@@ -238,6 +239,7 @@ impl HttpGuest {
                 refusal.into_response()
             }
         };
+        step.end_unrecorded();
         span.record("status", response.status().as_u16());
         response
     }

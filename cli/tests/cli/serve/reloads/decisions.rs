@@ -42,8 +42,11 @@ fn check_start_and_reload_refuse_the_same_files() {
         let start = server.run_beside(&["serve", "--listen", "127.0.0.1:0"]);
         assert!(start.status != 0 && start.stderr.contains(told), "{start:?}");
     }
-    server.write("bellwether.toml", "version = 1\nguests.job.component = 'half.wasm'");
+    server.write("bellwether.toml", format!("version = 1\n{valid}[guests.job]\ncomponent = 'half.wasm'"));
+    server.run_beside(&["config", "check", "--serve"]).ok();
     assert!(server.run_beside(&["config", "check"]).failed(78).contains("the guest job"));
+    server.write("bellwether.toml", "version = 1\nstore.url = 'mysql://localhost'");
+    server.run_beside(&["config", "check", "--store", "memory:"]).failed(78);
 }
 
 #[test]
@@ -85,6 +88,19 @@ fn service_manager_is_told_of_readiness_reloads_and_the_end() {
     }
     terminate(&serving.child);
     assert!(next().starts_with("STOPPING=1\n"));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn service_manager_can_have_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt as _;
+
+    let name = format!("bellwether-test-{}", std::process::id());
+    let manager = UnixDatagram::bind_addr(&std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    manager.set_read_timeout(Some(Duration::from_mins(1))).unwrap();
+    let (_serving, mut message) = (Serving::of(Serving::command(&[]).env("NOTIFY_SOCKET", format!("@{name}"))), [0; 8]);
+    manager.recv(&mut message).unwrap();
+    assert_eq!(&message, b"READY=1\n");
 }
 
 fn sha256(file: &std::path::Path) -> String {

@@ -86,7 +86,7 @@ fn span_of_a_handler_that_is_given_up_is_marked() {
     let client = serving.send("GET", "/wait/busy", &traceparent(1));
     until("the guest waits for the lock", || !redis.command::<Vec<String>>(&["PUBSUB", "CHANNELS"]).unwrap().is_empty());
     drop(client);
-    assert_eq!(failures(&collector, 1), "guest=cancelled request=client_closed");
+    assert_eq!(failures(&collector, 1), "acquire=cancelled guest=cancelled http=cancelled request=client_closed");
 }
 
 #[test]

@@ -20,6 +20,7 @@ use crate::clock::after;
 use crate::guest::PolicySource as _;
 use crate::runtime::tenant::LivePolicy;
 use crate::runtime::{GuestPolicy, Tenant};
+use crate::spans::RunningStep;
 
 mod bodies;
 mod client;
@@ -270,7 +271,9 @@ impl WasiHttpHooks for Outgoing {
             return sending;
         }
         Box::new(async move {
+            let step = RunningStep::of(&span);
             let sent = Box::into_pin(sending).instrument(span.clone()).await;
+            step.end_unrecorded();
             trace::record(&span, sent.as_ref().map(|(response, _)| response));
             sent
         })
