@@ -26,14 +26,6 @@ pub enum GuestError {
         /// The stack at the trap, one line for each frame; empty if unknown.
         backtrace: String,
     },
-    /// A function of the platform has ended the guest with a [`PlatformError`]. [`GuestError::platform_error`] gives it its type.
-    #[error("the guest {guest:?} was stopped by a function of the platform: {error}")]
-    Platform {
-        /// The guest's name.
-        guest: String,
-        /// What the function has returned.
-        error: PlatformError,
-    },
     /// The guest requested more memory than its limit, and then trapped or could not start. A guest can continue after such a refusal, so
     /// `message` says what ended it.
     #[error(
@@ -89,14 +81,6 @@ pub enum GuestError {
         /// The cause.
         why: String,
     },
-    /// The process had no room for an instance within the tenant's `wait` and the call's deadline. Nothing of the guest has run.
-    #[error("the guest {guest:?} could not be started: {why}")]
-    NoRoom {
-        /// The guest's name.
-        guest: String,
-        /// What is missing.
-        why: NoRoom,
-    },
     /// The guest has ended, and some of its output could not be written.
     #[error("the output of the guest {guest:?} could not be written: {why}")]
     Output {
@@ -130,6 +114,22 @@ pub enum GuestError {
         guest: String,
         /// The cause.
         why: TenantClosed,
+    },
+    /// A function of the platform has ended the guest with a [`PlatformError`]. [`GuestError::platform_error`] gives it its type.
+    #[error("the guest {guest:?} was stopped by a function of the platform: {error}")]
+    Platform {
+        /// The guest's name.
+        guest: String,
+        /// What the function has returned.
+        error: PlatformError,
+    },
+    /// The process had no room for an instance within the tenant's `wait` and the call's deadline. Nothing of the guest has run.
+    #[error("the guest {guest:?} could not be started: {why}")]
+    NoRoom {
+        /// The guest's name.
+        guest: String,
+        /// What is missing.
+        why: NoRoom,
     },
 }
 
