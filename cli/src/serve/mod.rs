@@ -86,7 +86,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     concurrency: Option<u32>,
 
-    /// How many requests an instance serves, one after the other. More than 1 is several times as fast, but a request can then find in
+    /// How many requests an instance serves, one after the other. More than 1 is faster, but a request can then find in
     /// memory what earlier ones have left there. By default the guest's `reuse` in the configuration, or else 1.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     reuse: Option<u32>,
