@@ -1,6 +1,9 @@
 //! A single Redis server.
 
+use std::io::{self, ErrorKind, Read, Write as _};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use redis::IntoConnectionInfo;
@@ -11,6 +14,9 @@ use crate::wait::until;
 
 /// The distance between the port of a cluster node and that of its bus.
 pub const BUS: u16 = 10_000;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Options for starting a server.
 #[derive(Debug, Clone, Default)]
@@ -199,21 +205,31 @@ impl Server {
         }
         let address = redis::ConnectionAddr::Tcp("127.0.0.1".into(), self.plain_port()).into_connection_info()?;
         let client = redis::Client::open(address.set_redis_settings(login))?;
-        let connection = uninterrupted(|| Ok(client.get_connection_with_timeout(std::time::Duration::from_secs(2))?))?;
-        connection.set_read_timeout(Some(std::time::Duration::from_secs(5)))?;
+        let connection = uninterrupted(|| Ok(client.get_connection_with_timeout(CONNECT_TIMEOUT)?))?;
+        connection.set_read_timeout(Some(READ_TIMEOUT))?;
         Ok(connection)
     }
 
-    /// Runs a command, given as words, and returns its reply. The command is sent again if a signal interrupts the wait for that.
+    /// Runs a command, given as words, and returns its reply.
     ///
     /// # Errors
     /// If the server cannot be reached, returns an error, or sends a reply of another type.
     pub fn command<T: redis::FromRedisValue>(&self, words: &[&str]) -> Result<T> {
-        let mut command = redis::Cmd::new();
-        for word in words {
-            command.arg(word);
+        self.send_once(words).with_context(|| format!("{words:?} to port {}", self.port))
+    }
+
+    /// A [`redis::Connection`] discards the reply after a signal, and a command such as `CLUSTER FAILOVER` cannot be repeated.
+    fn send_once<T: redis::FromRedisValue>(&self, words: &[&str]) -> Result<T> {
+        let mut stream = TcpStream::connect_timeout(&([127, 0, 0, 1], self.plain_port()).into(), CONNECT_TIMEOUT)?;
+        stream.set_read_timeout(Some(READ_TIMEOUT))?;
+        let mut ask = |words: &[&str]| {
+            stream.write_all(&redis::Cmd::new().arg(words).get_packed_command())?;
+            redis::Parser::new().parse_value(UninterruptedReader(&stream))?.extract_error()
+        };
+        if let Some(password) = &self.options.password {
+            ask(&["AUTH", password])?;
         }
-        uninterrupted(|| Ok(command.query(&mut self.connection()?)?)).with_context(|| format!("{words:?} to port {}", self.port))
+        Ok(redis::from_redis_value(ask(words)?)?)
     }
 
     /// Returns a number from `INFO`.
@@ -295,6 +311,20 @@ fn uninterrupted<T>(call: impl Fn() -> Result<T>) -> Result<T> {
         match call() {
             Err(why) if why.to_string().contains("Interrupted system call") => {}
             result => return result,
+        }
+    }
+}
+
+/// Continues a read that a signal has interrupted.
+struct UninterruptedReader<'a>(&'a TcpStream);
+
+impl Read for UninterruptedReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.0.read(buffer) {
+                Err(why) if why.kind() == ErrorKind::Interrupted => {}
+                result => return result,
+            }
         }
     }
 }

@@ -16,6 +16,7 @@ mod cache_tags;
 mod clocks;
 mod connections;
 mod fuzz_corpus;
+mod harness;
 mod herd;
 mod http_cache;
 mod lock_quorum;
