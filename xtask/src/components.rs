@@ -29,6 +29,9 @@ pub(crate) const BENCH: [&str; 13] = [
     "stage-zstd",
 ];
 
+/// The variable that names a folder with the components of tests.
+pub(crate) const BUILT: &str = "BELLWETHER_TEST_COMPONENTS";
+
 /// How they are built; see the workspace's `Cargo.toml`.
 const PROFILE: &str = "component";
 
@@ -74,7 +77,7 @@ pub(crate) fn build_for_tests(steps: &Steps) -> Result<()> {
 
 /// The variable that tells a test where [`build_for_tests`] has put the components, so that it need not call cargo.
 pub(crate) fn built_for_tests(steps: &Steps) -> (&'static str, PathBuf) {
-    ("BELLWETHER_TEST_COMPONENTS", steps.target().join(WASM).join("debug"))
+    (BUILT, steps.target().join(WASM).join("debug"))
 }
 
 fn size(file: &Path) -> Result<u64> {

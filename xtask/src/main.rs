@@ -71,6 +71,7 @@ enum Chore {
     ReleaseCheck(release_check::Options),
     /// Checks that programs which were written for a release still compile, and that its applications run with the present SDKs.
     Compatibility,
+    ReleasedTests(compatibility::released_tests::Options),
     Systems(systems::Options),
     Quick(quick::Options),
     Redis(redis::Options),
@@ -101,6 +102,7 @@ fn main() -> anyhow::Result<()> {
         Chore::Lint => steps.finish(lint::run(&steps), false),
         Chore::ReleaseCheck(options) => release_check::run(&steps, &options),
         Chore::Compatibility => steps.finish(compatibility::run(&steps), false),
+        Chore::ReleasedTests(options) => steps.finish(compatibility::released_tests::run(&steps, &options), false),
         Chore::Systems(options) => steps.finish(systems::run(&steps, &options), false),
         Chore::Quick(options) => quick::run(&steps, &options),
         Chore::Bench(options) => bench::run(&steps, &options),

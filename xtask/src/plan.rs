@@ -12,6 +12,8 @@ pub(crate) enum Check {
     Compatibility,
     /// Released applications run with the present SDKs.
     ReleasedApplications,
+    /// The last release's own tests pass on the present library and program.
+    ReleasedTests,
     /// Two minutes of faults, with a fixed seed.
     Chaos,
     /// A part of the search for late requests.
@@ -83,6 +85,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["docs/", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "RELEASING.md", "SECURITY.md"], &[]),
         (&["host/", "guest-sdk/src/"], &[Semver, Rustdoc, PackagesAlone, PackedPackages, OtherSystems]),
         (&["host/"], &[Soak, Dashboard, BenchPeers]),
+        (&["host/", "cli/", "tests/released/"], &[ReleasedTests]),
         (&["cli/"], &[PackagesAlone, PackedPackages, Dashboard]),
         (&["examples/", "stages/", "tests/"], &[Rustdoc]),
         (&["host/src/store/", "host/src/lock/", "host/src/names", "host/src/envelope", "tests/tests/all/"], &[OtherServers]),

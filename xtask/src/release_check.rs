@@ -5,6 +5,7 @@ use clap::Args;
 use xshell::cmd;
 
 use crate::background::Job;
+use crate::compatibility::released_tests;
 use crate::plan::{Check, Plan};
 use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
@@ -114,6 +115,7 @@ fn work_of(check: Check) -> Work {
         | Check::CComponents
         | Check::ThreeLanguages => Work::Language,
         Check::ReleasedApplications => Work::Alone(compatibility::applications),
+        Check::ReleasedTests => Work::Alone(|steps| released_tests::run(steps, &released_tests::Options::default())),
         Check::Search => Work::Alone(|steps| chaos::check_search(steps, "the short search", &["--short", "--pairs", "2"])),
         Check::FullSearch => Work::Alone(|steps| chaos::check_search(steps, "the full search", &[])),
         Check::Soak => Work::Alone(soak::check),

@@ -1,7 +1,8 @@
 //! Programs that were written for a release still compile and run.
 //!
-//! Three checks complete each other. The programs of each release use much of the API, with its types. cargo-semver-checks sees every
-//! public item, but does not compare types. Only applications that run show a change of behaviour.
+//! Four checks complete each other. The programs of each release use much of the API, with its types. cargo-semver-checks sees every
+//! public item, but does not compare types. Only code that runs shows a change of behaviour: applications for the SDKs, and a
+//! release's own tests for the library and the program.
 
 use anyhow::Result;
 use xshell::cmd;
@@ -11,12 +12,13 @@ use crate::steps::{Steps, all};
 mod applications;
 mod breaks;
 mod python;
+pub(crate) mod released_tests;
 mod rust;
 mod types;
 mod typescript;
 
 /// The commits of the releases, the newest first.
-const RELEASES: [&str; 4] = ["4282f13", "6000e5e", "85c1061", "d172a53"];
+const RELEASES: [&str; 5] = ["9bb1756e", "4282f13", "6000e5e", "85c1061", "d172a53"];
 
 /// Runs the chore.
 pub(crate) fn run(steps: &Steps) -> Result<()> {

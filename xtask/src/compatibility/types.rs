@@ -14,7 +14,7 @@ use crate::toolchain::{self, WASM};
 
 /// What is left out of a release. Without their manifests, no program can find the release's own library and SDK. Without the Python SDK,
 /// the program's build script embeds no SDKs.
-const LEFT_OUT: [&str; 4] = [":!Cargo.toml", ":!host/Cargo.toml", ":!guest-sdk/Cargo.toml", ":!guest-sdk/python"];
+pub(super) const LEFT_OUT: [&str; 4] = [":!Cargo.toml", ":!host/Cargo.toml", ":!guest-sdk/Cargo.toml", ":!guest-sdk/python"];
 
 /// The packages of a release that may use the library or the SDK, as the starts of their manifests' paths.
 const PROGRAMS: [&str; 9] = [
@@ -125,17 +125,22 @@ fn adapt_manifest(mut manifest: Table, release: &str, root: &Path, package: &str
         manifest.insert("lib".into(), toml::toml! { name = library }.into());
     }
     section(&mut manifest, "package")?.extend(toml::toml! { autolib = false autobins = false autotests = false });
+    adapt_dependencies(release, root, &mut manifest);
+    Ok(manifest)
+}
+
+/// Lets a released package use the present library.
+pub(super) fn adapt_dependencies(release: &str, root: &Path, manifest: &mut Table) {
     // Old names are deprecated on purpose.
     manifest.insert("lints".into(), toml::toml! { [rust] deprecated = "allow" }.into());
     for kind in ["dependencies", "dev-dependencies"] {
         if let Some(Value::Table(dependencies)) = manifest.get_mut(kind) {
-            adapt_dependencies(release, root, dependencies);
+            adapt_table(release, root, dependencies);
         }
     }
-    Ok(manifest)
 }
 
-fn adapt_dependencies(release: &str, root: &Path, dependencies: &mut Table) {
+fn adapt_table(release: &str, root: &Path, dependencies: &mut Table) {
     // Some packages name the library by its path.
     if let Some(path) = dependencies.get_mut("bellwether").and_then(|library| library.get_mut("path")) {
         *path = root.with_file_name(MEMBERS).join("host").display().to_string().into();

@@ -14,6 +14,8 @@ use crate::steps::Steps;
 use crate::templates::KINDS;
 
 const SDK: &str = "guest-sdk/typescript";
+/// Where the released cases find the present SDK. It is as deep as [`SDK`], because they also import files of the repository.
+const CASES: &str = "present/sdk";
 const TEMPLATES: &str = "cli/templates/typescript";
 
 pub(super) fn run(steps: &Steps) -> Result<()> {
@@ -23,7 +25,7 @@ pub(super) fn run(steps: &Steps) -> Result<()> {
         prepare(steps, release, &root)?;
         let _there = shell.push_dir(&root);
         // The other tests of a released SDK use its private modules, or need a host.
-        let mut tests = vec![root.join("test/memory.test.ts")];
+        let mut tests = vec![root.join(CASES).join("test/memory.test.ts")];
         for kind in KINDS {
             let sources = shell.read_dir(format!("{TEMPLATES}/{kind}/src"))?;
             tests.extend(sources.into_iter().filter(|file| file.to_string_lossy().ends_with(".test.ts")));
@@ -45,10 +47,10 @@ fn prepare(steps: &Steps, release: &str, root: &Path) -> Result<()> {
     let shell = steps.shell();
     // npm would keep an earlier copy of the SDK, which has the same version.
     shell.remove_path(root)?;
-    extract(steps, release, &[TEMPLATES, SDK], root)?;
+    extract(steps, release, &[TEMPLATES, SDK, "tests/languages"], root)?;
     // The cases import the SDK as `../src`.
-    extract(steps, &format!("{release}:{SDK}"), &["test"], root)?;
-    symlink("node_modules/bellwether-guest/src", root.join("src"))?;
+    extract(steps, &format!("{release}:{SDK}"), &["test"], &root.join(CASES))?;
+    symlink(root.join("node_modules/bellwether-guest/src"), root.join(CASES).join("src"))?;
     // Within the folder of the released SDK, the name of the package means that SDK.
     for place in [root, &root.join(SDK)] {
         shell.copy_file("tests/released/values.ts", place)?;
