@@ -93,7 +93,7 @@ impl Policies {
 impl PoliciesGuard<'_> {
     /// Adds a policy for some guests.
     pub(super) fn add(&self, policy: GuestPolicy) -> Arc<LivePolicy> {
-        let live = LivePolicy::new(policy.clone(), Some(GivenPolicy { own: policy, of_tenant: self.of_tenant.current() }));
+        let live = LivePolicy::new(policy.clone(), Some(GivenPolicy::new(policy, &self.of_tenant.current())));
         self.of_guests.insert(Arc::downgrade(&live));
         live
     }
@@ -101,11 +101,11 @@ impl PoliciesGuard<'_> {
     /// Replaces one of the policies. If it is the tenant's own, the others follow.
     pub(super) fn replace(&self, live: &LivePolicy, policy: GuestPolicy) {
         if let Some(given) = &live.given {
-            *lock(given) = GivenPolicy { own: policy.clone(), of_tenant: self.of_tenant.current() };
+            *lock(given) = GivenPolicy::new(policy.clone(), &self.of_tenant.current());
         } else {
             for other in self.of_guests.members() {
                 if let Some(given) = &other.given {
-                    other.publish(lock(given).under(&policy));
+                    other.publish(lock(given).follow(&policy));
                 }
             }
         }

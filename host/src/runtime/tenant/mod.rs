@@ -212,6 +212,7 @@ impl Tenant {
     ///
     /// They never gain from a [change](Tenant::set_policy) of the tenant's policy. While the tenant lacks a lock, lock class, cache,
     /// directory or host that it has now, they keep of that kind only what the tenant has. A limit that is lower than now applies to them too.
+    /// If the tenant gets one of their rights or limits later and loses it again, they lose it as well.
     ///
     /// # Errors
     /// [`Invalid::TenantSetting`] if the policy has another prefix or other quotas than the tenant.

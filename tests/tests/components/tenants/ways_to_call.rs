@@ -132,14 +132,19 @@ async fn variable_has_only_the_value_that_was_set_last() {
 }
 
 #[tokio::test]
-async fn change_of_a_policy_that_is_undone_leaves_no_trace() {
-    let with_memory = |grant, mib: u64| GuestPolicy::default().grant(grant).call_limits(CallLimits::default().memory(mib << 20));
-    let usual = with_memory(Grant::none(), 16);
+async fn change_of_a_policy_that_is_undone_takes_only_what_the_tenant_loses() {
+    let policy = |caches: &[&str], mib: u64| {
+        let grant = Grant { caches: bellwether::guest::Names::matching(caches).unwrap(), ..Grant::none() };
+        GuestPolicy::default().grant(grant).call_limits(CallLimits::default().memory(mib << 20))
+    };
+    let usual = policy(&["pages"], 16);
     let tenant = runtime().await.tenant("shop", usual.clone()).unwrap();
-    let guest = Kind::Plugin.load(&tenant.with_policy(with_memory(Grant::all(), 64)).unwrap()).await.unwrap();
-    for meanwhile in [with_memory(Grant::none(), 8), with_memory(Grant::all(), 24)] {
+    let guest = Kind::Plugin.load(&tenant.with_policy(policy(&["export*", "billing"], 64)).unwrap()).await.unwrap();
+    for meanwhile in [policy(&[], 8), policy(&["pages", "beta*"], 24), policy(&["pages", "billing"], 16)] {
+        guest.answers("set billing key value", "ok").await;
         tenant.set_policy(meanwhile).unwrap();
         tenant.set_policy(usual.clone()).unwrap();
-        guest.answers("set pages key value; allocate 32", "ok").await;
+        guest.answers("set exports key value; allocate 32", "ok").await;
     }
+    guest.is_refused("set billing key value", &["not granted"]).await;
 }
