@@ -1,7 +1,8 @@
-//! Lists the files that `bellwether new` writes, so that the program has them without its sources.
+//! Lists the files that `bellwether new` writes, so that the program has them without its sources. It also names the build.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{env, fs, io};
 
 use syn::punctuated::Punctuated;
@@ -25,6 +26,8 @@ fn main() -> io::Result<()> {
     let (package, out) = (folder("CARGO_MANIFEST_DIR")?, folder("OUT_DIR")?);
     let checkout = package.parent().and_then(Path::file_name).unwrap_or_default();
     println!("cargo::rustc-env=CHECKOUT_NAME={}", checkout.display());
+    let commit = commit(&package).map(|commit| format!(" ({commit:.8})")).unwrap_or_default();
+    println!("cargo::rustc-env=VERSION_AND_COMMIT={}{commit}", env!("CARGO_PKG_VERSION"));
     let mut code = constant("TEMPLATES", &files(&package.join("templates"), &[""])?);
     // A published program has no SDKs beside it. Its projects get the published ones.
     let has_sdks = package.join("../guest-sdk/python").exists();
@@ -42,6 +45,24 @@ fn main() -> io::Result<()> {
         code += &constant(name, &sdk);
     }
     fs::write(out.join("embedded.rs"), code)
+}
+
+/// The commit of a packed crate or of a checkout.
+fn commit(package: &Path) -> Option<String> {
+    if let Ok(packed) = fs::read_to_string(package.join(".cargo_vcs_info.json")) {
+        return Some(packed.split_once("\"sha1\"")?.1.split('"').nth(1)?.to_owned());
+    }
+    // A copy of the sources can be inside the repository of another project.
+    let root = package.parent().filter(|root| root.join(".git").exists())?;
+    let git = |args: &[&str]| {
+        let ended = Command::new("git").arg("rev-parse").args(args).current_dir(root).output().ok()?;
+        ended.status.success().then(|| String::from_utf8_lossy(&ended.stdout).trim().to_owned())
+    };
+    let files = git(&["--git-path", "HEAD", "--git-path", "logs/HEAD"])?;
+    for file in files.lines().map(|file| root.join(file)).filter(|file| file.exists()) {
+        println!("cargo::rerun-if-changed={}", file.display());
+    }
+    git(&["HEAD"])
 }
 
 /// A path with `/` within a folder, and the file.

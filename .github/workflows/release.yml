@@ -35,7 +35,7 @@ jobs:
       - run: cargo build --locked --profile dist --package bellwether-cli
       - name: Check that the tag names this version
         if: github.ref_type == 'tag'
-        run: test "$(target/dist/bellwether --version)" = "bellwether ${GITHUB_REF_NAME#v}"
+        run: test "$(target/dist/bellwether --version | cut -d ' ' -f 1,2)" = "bellwether ${GITHUB_REF_NAME#v}"
       - run: .ci/archive target/dist/bellwether ${{ matrix.target }} target/archives
       - uses: actions/setup-python@v6
         with:

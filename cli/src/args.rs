@@ -14,7 +14,8 @@ use crate::{
 /// Guests are components that import the interfaces `lock` and `cache`. The shell commands use the same names and stages: `get` prints
 /// what a guest stored, and `lock` waits for a lock that a guest holds.
 #[derive(Debug, Parser)]
-#[command(name = "bellwether", version, arg_required_else_help = true, propagate_version = true, after_help = EXAMPLES, after_long_help = LONG)]
+#[command(name = "bellwether", version = env!("VERSION_AND_COMMIT"))]
+#[command(arg_required_else_help = true, propagate_version = true, after_help = EXAMPLES, after_long_help = LONG)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) settings: Settings,

@@ -27,7 +27,7 @@ pub(crate) struct Options {
 
 /// Performs [`Options`].
 pub(crate) async fn inspect(settings: &Settings, options: &Options) -> Result<u8, Failure> {
-    let component = settings.fetch(&options.file, None).await?;
+    let component = settings.fetch_any_size(&options.file).await?;
     let (digest, info) = (component.digest(), ComponentInfo::read(component)?);
     let refusal = settings.refusal(&info);
     if options.json {

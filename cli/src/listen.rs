@@ -11,6 +11,14 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     found.next().ok_or_else(|| "it has no address: write HOST:PORT".to_owned())
 }
 
+/// Listens with the longest queue that the system allows. A client that finds the queue full tries again only after a second.
+pub(crate) fn bind(address: SocketAddr) -> std::io::Result<std::net::TcpListener> {
+    let listener = std::net::TcpListener::bind(address)?;
+    socket2::SockRef::from(&listener).listen(i32::MAX)?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}
+
 /// Waits for a client. Can be dropped without losing one.
 pub(crate) async fn next_connection(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {

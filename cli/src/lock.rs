@@ -37,7 +37,8 @@ pub(crate) mod wait;
 ///
 /// If the lock is lost while the command runs, for example because the store was unavailable for longer than the lease, the
 /// command gets SIGTERM, after --grace SIGKILL, and the exit status is 79. Processes that the command started get the same
-/// signals, unless they have a process group of their own or the command runs in the foreground of a terminal.
+/// signals, unless they have a process group of their own or the command runs in the foreground of a terminal. The next holder
+/// can start during the grace, unless you give --within-lease.
 ///
 /// If the command succeeds but the store does not confirm the release, the exit status is 69: the lock may stay held until its lease
 /// ends, and standard error says why.
@@ -85,9 +86,15 @@ pub(crate) struct Options {
     #[command(flatten)]
     wait: WaitOptions,
 
-    /// If the lock is lost, how long the command has between SIGTERM and SIGKILL.
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = time::parse, allow_hyphen_values = true)]
-    grace: Duration,
+    /// If the lock is lost, how long the command has between SIGTERM and SIGKILL. By default 5s, and with --within-lease at most a
+    /// third of the lease.
+    #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
+    grace: Option<Duration>,
+
+    /// If renewals fail, ends the command before the lease runs out, so that it does not run beside the next holder. It gets SIGKILL
+    /// when a twentieth of the lease is left, and SIGTERM --grace before that.
+    #[arg(long)]
+    within_lease: bool,
 
     /// The holder's label in `bellwether locks`: a word of at most 64 characters. The default is HOST:PID of this program.
     #[arg(long, value_name = "LABEL", value_parser = label)]
@@ -106,6 +113,15 @@ impl Options {
     fn lock(&self, lease: Duration) -> LockOptions {
         let kind = if self.quorum.is_some() { Kind::Quorum } else { Kind::Simple };
         LockOptions { kind, ..options_with_lease(lease) }
+    }
+
+    fn grace(&self) -> Duration {
+        self.grace.unwrap_or(self.max_grace().min(GRACE))
+    }
+
+    /// A renewal is due after a third of the lease, and needs time to succeed before the grace begins.
+    fn max_grace(&self) -> Duration {
+        if self.within_lease { self.lease / 3 } else { Duration::MAX }
     }
 
     fn mode(&self) -> Mode {
@@ -140,6 +156,7 @@ Examples:
   bellwether lock nightly -- ./backup.sh --full
   bellwether lock deploy --no-wait -E 0 -- ./deploy.sh     does nothing if another runs it
   bellwether lock mail -n -E 0 --at-least 30s -- ./send    runs once if all machines start it
+  bellwether lock import --within-lease -- ./import.sh     ends in time if the store is cut off
   bellwether lock data --shared -- ./report.sh             together with other readers, not with writers
   bellwether lock encoder --permits 4 -- ./encode.sh       four at a time
   bellwether lock stock --and till -- ./count.sh           both locks, or none
@@ -150,6 +167,8 @@ To hold a lock across several commands, use `bellwether acquire`, `extend` and `
 
 /// The pause between attempts is at least a millisecond, and has to be shorter than the lease.
 const MIN_LEASE: Duration = Duration::from_millis(2);
+
+const GRACE: Duration = Duration::from_secs(5);
 
 /// Reads a lease.
 pub(crate) fn lease(text: &str) -> Result<Duration, String> {
@@ -167,6 +186,11 @@ pub(crate) fn label(text: &str) -> Result<Holder, String> {
 
 /// Runs the command.
 pub(crate) async fn lock(settings: &Settings, options: &Options) -> Result<u8, Failure> {
+    if options.grace() > options.max_grace() {
+        return Err(Failure::usage(
+            "--within-lease needs a lease of at least three times --grace: raise --lease, or lower --grace",
+        ));
+    }
     let mut signals = Signals::listen()?;
     options.metrics.serve()?;
     let mut locks = tokio::select! {

@@ -37,7 +37,7 @@ Examples:
 pub(crate) async fn push(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     // Not by clap, whose error would repeat a password in the text.
     let reference: Reference = options.reference.parse()?;
-    let component = settings.fetch(&options.file, None).await?;
+    let component = settings.fetch_any_size(&options.file).await?;
     let (builder, _) = settings.components()?;
     let pinned =
         builder.get_registries().push(&options.file.display().to_string(), component.bytes().clone(), &reference).await?;

@@ -2,15 +2,13 @@
 
 mod docker;
 
-use bellwether::RuntimeBuilder;
-use bellwether::oci::Reference;
+use bellwether::oci::{Reference, Registries};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 /// The user writes every reference of this program. So any registry is allowed, unless the configuration lists some.
-pub(crate) fn for_user(builder: RuntimeBuilder) -> RuntimeBuilder {
-    let registries = builder.get_registries().clone();
+pub(crate) fn for_user(registries: Registries) -> Registries {
     let lists_none = registries.listed().next().is_none();
-    builder.registries(registries.allow_unlisted(lists_none).proxies_from_env(true).logins(docker::login).on_download(progress))
+    registries.allow_unlisted(lists_none).proxies_from_env(true).logins(docker::login).on_download(progress)
 }
 
 /// A bar on stderr, if that is a terminal. It disappears when it is dropped.

@@ -84,7 +84,7 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
         let runtime = settings.runtime(&options.stages).await?;
         let guest = load(settings, &runtime, options).await?;
         let stdin = if options.repeat.get() > 1 && !io::stdin().is_terminal() {
-            Input::Bytes(entry::read_stdin(u64::MAX).await?.into())
+            Input::Bytes(entry::read_stdin().await?.into())
         } else {
             Input::Inherit
         };

@@ -6,7 +6,9 @@ use bellwether::config::{Config, ConfiguredGuest, HttpConfig};
 use bellwether::error::{Error, Invalid};
 use bellwether::guest::Grant;
 use bellwether::oci::Reference;
-use bellwether::runtime::{CallLimits, ComponentDigest, ComponentInfo, ComponentSource, FetchedComponent, GuestPolicy};
+use bellwether::runtime::{
+    CallLimits, CompileLimits, ComponentDigest, ComponentInfo, ComponentSource, FetchedComponent, GuestPolicy,
+};
 use bellwether::store::StoreBuilder;
 use bellwether::store::address::{Credentials, CredentialsProvider, password_of};
 use bellwether::{Runtime, RuntimeBuilder, Tenant};
@@ -211,9 +213,24 @@ impl Settings {
     /// If it cannot be read or pulled, or has another digest than `pin`.
     pub(crate) async fn fetch(&self, component: &Path, pin: Option<ComponentDigest>) -> Result<FetchedComponent, Failure> {
         stages::check(component)?;
-        // A file needs nothing of the configuration, which may be invalid.
-        let builder = if Reference::is_meant_by(component) { self.components()?.0 } else { Runtime::builder() };
+        // An invalid configuration is reported later, if the command needs it for more than the limit of a file.
+        let builder = match self.components() {
+            Err(_) if !Reference::is_meant_by(component) => Runtime::builder(),
+            found => found?.0,
+        };
         Ok(builder.fetch(ComponentSource::from(component).pin(pin)).await?)
+    }
+
+    /// The same for a command that compiles nothing, so that `max_size` does not apply to a file.
+    ///
+    /// # Errors
+    /// As [`Settings::fetch`].
+    pub(crate) async fn fetch_any_size(&self, component: &Path) -> Result<FetchedComponent, Failure> {
+        if Reference::is_meant_by(component) {
+            return self.fetch(component, None).await;
+        }
+        stages::check(component)?;
+        Ok(Runtime::builder().compile_limits(CompileLimits::default().size(u64::MAX)).fetch(component).await?)
     }
 
     /// The options to check a file with. Those that override its settings would hide their faults.
@@ -234,7 +251,14 @@ impl Settings {
         if let Some(store) = lock_store {
             builder = builder.lock_store(adjust(store));
         }
-        self.build(builder.pooled_instances(instances), stages).await
+        match Box::pin(builder.pooled_instances(instances).build()).await {
+            // A lazy store would have waited for this to pass.
+            Err(why @ Error::Unavailable(_)) if why.is_transient() && why.registry().is_none() => {
+                let remedy = "the configuration has `lazy = false` for this store: remove that line to start while it is down";
+                Err(Failure::new(status::UNAVAILABLE, format!("{why}; {remedy}")))
+            }
+            built => self.checked(built, stages),
+        }
     }
 
     async fn runtime_of_locks(&self, adjust: fn(StoreBuilder) -> StoreBuilder) -> Result<Runtime, Failure> {
@@ -247,7 +271,11 @@ impl Settings {
     }
 
     async fn build(&self, builder: RuntimeBuilder, stages: &Stages) -> Result<Runtime, Failure> {
-        let runtime = Box::pin(builder.build()).await.map_err(|why| self.blame(stages, why))?;
+        self.checked(Box::pin(builder.build()).await, stages)
+    }
+
+    fn checked(&self, built: Result<Runtime, Error>, stages: &Stages) -> Result<Runtime, Failure> {
+        let runtime = built.map_err(|why| self.blame(stages, why))?;
         // These calls send nothing to the store. They find errors that every name of a cache or lock would cause, while it is known which
         // setting causes them.
         match runtime.caches().cache(PROBE).open() {
@@ -324,7 +352,8 @@ impl Settings {
 
     /// Applies `--trap-unknown-imports`, and what this program knows about registries.
     pub(crate) fn with_options(&self, builder: RuntimeBuilder) -> RuntimeBuilder {
-        let builder = registries::for_user(builder);
+        let registries = registries::for_user(builder.get_registries().clone());
+        let builder = builder.registries(registries);
         if self.trap_unknown_imports { builder.trap_unknown_imports(true) } else { builder }
     }
 }

@@ -64,8 +64,6 @@ mod compat;
 mod component_info;
 #[cfg(feature = "component")]
 pub mod config;
-#[cfg(any(feature = "redis", feature = "http", feature = "oci"))]
-mod crypto_provider;
 #[cfg(feature = "component")]
 mod engine;
 #[doc(hidden)]
@@ -78,6 +76,8 @@ pub mod glob;
 pub mod guest;
 #[cfg(feature = "http-cache")]
 pub mod http_cache;
+#[doc(hidden)]
+pub mod limited_read;
 pub mod lock;
 mod long_wait;
 mod migrating_task;
@@ -101,6 +101,9 @@ mod test_log;
 mod test_recorder;
 #[doc(hidden)]
 pub mod text;
+#[cfg(any(feature = "redis", feature = "http", feature = "oci"))]
+#[doc(hidden)]
+pub mod tls;
 #[doc(hidden)]
 pub mod units;
 #[cfg(feature = "component")]

@@ -22,7 +22,7 @@ pub(crate) fn check(steps: &Steps) -> Result<()> {
         Ok(())
     };
     let Some(program) = conda::tool(steps, "cargo-deny", VERSION)? else {
-        let why = format!("cargo-deny is missing: run `cargo install cargo-deny`, or {}", conda::NO_INSTALLER);
+        let why = format!("cargo-deny is missing: run `cargo install --locked cargo-deny`, or {}", conda::NO_INSTALLER);
         return skip(&[LICENCES, ADVISORIES], &why);
     };
     // Building fetches only what this system needs, but the check reads the manifests of all.

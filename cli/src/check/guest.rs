@@ -53,7 +53,7 @@ pub(super) async fn check_program(
     report: &mut Report,
 ) -> Result<(), Failure> {
     let env = options.rights.env()?;
-    let stdin = if io::stdin().is_terminal() { Vec::new() } else { read_stdin(u64::MAX).await? };
+    let stdin = if io::stdin().is_terminal() { Vec::new() } else { read_stdin().await? };
     let stdin = Input::Bytes(stdin.into());
     check(settings, options, fetched, report, async |tenant: &Tenant, wasm: ComponentSource, stdout, stderr| {
         let guest = tenant.load(wasm).await?;

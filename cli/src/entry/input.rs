@@ -50,7 +50,7 @@ impl Input {
                 }
                 b"-".to_vec()
             }
-            None | Some("-") => match read_stdin(HEAD).await? {
+            None | Some("-") => match read_at_most(HEAD).await? {
                 head if head.len() as u64 == HEAD => return Ok(Self::Begun(form, head)),
                 all => all,
             },
@@ -104,8 +104,12 @@ impl Form {
     }
 }
 
-/// Reads at most `limit` bytes from standard input.
-pub(crate) async fn read_stdin(limit: u64) -> Result<Vec<u8>, Failure> {
+/// Reads all of standard input, for a guest that gets it more than once.
+pub(crate) async fn read_stdin() -> Result<Vec<u8>, Failure> {
+    Some(read_at_most(MAX_INPUT + 1).await?).filter(|bytes| bytes.len() as u64 <= MAX_INPUT).ok_or_else(too_much_input)
+}
+
+async fn read_at_most(limit: u64) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     tokio::io::stdin().take(limit).read_to_end(&mut bytes).await.map_err(|why| unreadable(&why))?;
     Ok(bytes)

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use bellwether::Error;
+use bellwether::error::{Error, LossReason};
 use bellwether::lock::{Guard, LockOptions, Locks};
 use rustix::process::Signal;
 use tokio::task::spawn_blocking;
@@ -123,28 +123,48 @@ async fn supervise(held: &Hold, options: &Options, signals: &mut Signals) -> Res
         tokio::select! {
             biased;
             // Nobody knows which came first if this program was stopped, so the loss counts.
-            why = held.lost() => break why,
+            why = held.lost() => break Some(why),
             ended = command.ended() => return held.loss().map_or(ended.map(child::exit_status), |loss| Err(lost(&loss))),
+            () = grace_begins(held, options), if options.within_lease => break None,
             signal = signals.next() => relay.take(signal),
             signal = others.next() => relay.take(signal),
             signal = relay.next() => command.send(signal),
             event = job.event() => if job.must_stop(event, &command) {
                 if job.is_stuck(&command) {
-                    command.end(options.grace).await;
+                    command.end(options.grace()).await;
                     return Err(Failure::new(status::SYSTEM, NO_TERMINAL));
                 }
                 suspend(&mut job, &command, held).await;
             },
         }
     };
-    let failure = held.loss().map_or_else(|| lost(&why), |loss| lost(&loss));
+    let (state, failure) = if let Some(why) = why {
+        (format!("is lost ({why})"), held.loss().map_or_else(|| lost(&why), |loss| lost(&loss)))
+    } else {
+        let cause = "its lease was not renewed in time: check the store, or raise --lease";
+        ("is about to expire".to_owned(), lost(&cause))
+    };
     // A terminal can hold this up, and the command has to end all the same.
-    let text = format!("the lock {:?} is lost ({why}); ending the command", options.name);
+    let text = format!("the lock {:?} {state}; ending the command", options.name);
     let note = spawn_blocking(move || output::note(&text));
-    command.end(options.grace).await;
+    // This program may have been held up itself, so less than the whole grace can be left.
+    let is_urgent = options.within_lease && why.is_none_or(|why| why == LossReason::Expired);
+    command.end(if is_urgent { until_kill(held, options).min(options.grace()) } else { options.grace() }).await;
     drop(job);
     let _ = note.await;
     Err(failure)
+}
+
+/// How long the command can run within the lease. The margin is for a busy machine, on which a signal takes its time.
+fn until_kill(held: &Hold, options: &Options) -> Duration {
+    held.valid_for().saturating_sub(options.lease / 20)
+}
+
+/// Waits until only the grace is left of that time.
+async fn grace_begins(held: &Hold, options: &Options) {
+    while let Some(time) = until_kill(held, options).checked_sub(options.grace()).filter(|time| !time.is_zero()) {
+        tokio::time::sleep(time).await;
+    }
 }
 
 /// Stops this program beside its stopped command. Afterwards the command goes on only if the lock is still held.

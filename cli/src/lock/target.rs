@@ -311,6 +311,15 @@ impl Hold {
         }
     }
 
+    /// How long the lease lasts without another renewal.
+    pub(crate) fn valid_for(&self) -> Duration {
+        let left = match &self.guards {
+            Guards::One(guard) => guard.valid_for(),
+            Guards::Several(guards) => guards.valid_for(),
+        };
+        left.unwrap_or(Duration::MAX)
+    }
+
     /// How the lock was lost, and why its renewals failed; `None` while it is held.
     pub(crate) fn loss(&self) -> Option<LossReport> {
         match &self.guards {

@@ -78,7 +78,7 @@ impl Metrics {
     fn start(&self, readiness: Option<Readiness>) -> Result<(), Failure> {
         let Some(address) = self.metrics else { return Ok(()) };
         let cannot = |why: &dyn Display| Failure::system(&format!("cannot serve metrics on {address}"), why);
-        let listener = std::net::TcpListener::bind(address);
+        let listener = crate::listen::bind(address);
         let listener = listener.map_err(|why| cannot(&format!("{why}: give --metrics another address")))?;
         let builder = PrometheusBuilder::new().set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &BUCKETS);
         let recorder = builder.and_then(PrometheusBuilder::install_recorder).map_err(|why| cannot(&why))?;
@@ -87,7 +87,7 @@ impl Metrics {
         let serve = move || {
             // Pages are rendered one at a time, so that scrapes cannot take more than one core.
             Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?.block_on(async {
-                let listener = listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener))?;
+                let listener = TcpListener::from_std(listener)?;
                 let _ = report.send(());
                 tokio::spawn(keep_up(endpoints.recorder.clone()));
                 tokio::spawn(endpoints.progress.clone().watch(workers, progress::PAUSE));

@@ -2,6 +2,7 @@
 //!
 //! A reload first loads and checks everything beside what is served. Only then does it change anything, and that part cannot fail.
 //! A start and a check load their guests by the same function, so that all three accept the same configurations.
+//! Only a reload refuses a missing directory, because it has a working configuration to keep.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -35,6 +36,8 @@ pub(super) struct Apps<'a> {
     /// `http.listen` as it was at the start.
     pub(super) listen: Option<SocketAddr>,
     fixed: FixedSettings,
+    /// The same settings as the last reload has found them.
+    last_read: FixedSettings,
     http: HttpConfig,
     guests: BTreeMap<String, Guest>,
     /// Guests and builds that a reload has replaced, until their requests have ended.
@@ -76,7 +79,17 @@ impl<'a> Apps<'a> {
 
     async fn load(settings: &'a Settings, options: &'a Options, runtime: Runtime, plan: Plan) -> Result<(Self, Routes), Failure> {
         let (listen, fixed, http) = (plan.http.listen, plan.fixed.clone(), plan.http.clone());
-        let empty = Self { settings, options, runtime, listen, fixed, http, guests: BTreeMap::new(), retired: Vec::new() };
+        let empty = Self {
+            settings,
+            options,
+            runtime,
+            listen,
+            last_read: fixed.clone(),
+            fixed,
+            http,
+            guests: BTreeMap::new(),
+            retired: Vec::new(),
+        };
         let (guests, routes) = Box::pin(empty.prepare_guests(&plan, &mut Vec::new())).await?;
         Ok((Self { guests, ..empty }, routes))
     }
@@ -120,7 +133,7 @@ impl<'a> Apps<'a> {
         let Self { settings, options, runtime, .. } = self;
         let config = settings.read_config()?;
         let plan = Plan::new(settings, config.as_ref(), options)?;
-        let unapplied = self.fixed.changed_in(&plan.fixed).join(", ");
+        let unapplied = self.unapplied(&plan).join(", ");
         // One of them may be what a component needs, such as a larger `code.max_size`.
         let explain = |why: Failure| match unapplied.as_str() {
             "" => why,
@@ -128,7 +141,8 @@ impl<'a> Apps<'a> {
         };
         // Only its stages are used, so the variables that an edited file names for its store need not exist.
         let builder = config.map_or_else(Runtime::builder, Config::into_builder_in_memory);
-        let stages = runtime.prepare_stages(&options.stages.choose(builder)?).await.map_err(|why| explain(why.into()))?;
+        let builder = options.stages.choose(settings.with_options(builder))?.fetch_stages().await?;
+        let stages = runtime.prepare_stages(&builder).await.map_err(|why| explain(why.into()))?;
         let (guests, routes) = self.prepare_guests(&plan, new_tenants).await.map_err(explain)?;
         // The running process says nothing about these settings, and the next start must not be the first to refuse them.
         if !unapplied.is_empty() {
@@ -143,27 +157,33 @@ impl<'a> Apps<'a> {
         new_tenants: &mut Vec<Tenant>,
     ) -> Result<(BTreeMap<String, Guest>, Routes), Failure> {
         let Self { options, runtime, .. } = self;
-        let mut guests = BTreeMap::new();
+        let (mut guests, is_start) = (BTreeMap::new(), self.guests.is_empty());
         for (name, planned) in plan.guests.clone() {
             let present = self.guests.get(&name);
             let retired = || self.retired.iter().find(|(retired, _)| *retired == name).map(|(_, guest)| guest);
             let tenant = if let Some(known) = present.or_else(retired) {
                 Arc::clone(known.tenant())
             } else {
-                let is_start = self.guests.is_empty();
                 let refused = |why| if is_start { Failure::from(why) } else { guest::refused_setting(&planned, why) };
                 let new = guest::add_tenant(&planned, runtime).map_err(refused)?;
                 new_tenants.push(new.clone());
                 Arc::new(new)
             };
-            guests.insert(name, Guest::prepare(planned, tenant, present, runtime, options).await?);
+            guests.insert(name, Guest::prepare(planned, tenant, present, is_start, runtime, options).await?);
         }
         let routes = Routes::new(&plan.http, &guests, runtime, options)?;
         Ok((guests, routes))
     }
 
+    /// The changed settings that need a restart.
+    fn unapplied(&self, plan: &Plan) -> Vec<String> {
+        self.fixed.changed_in(&plan.fixed).into_iter().filter(|name| !is_of_registries(name)).collect()
+    }
+
     fn apply(&mut self, Prepared { plan, stages, guests, routes }: Prepared, server: &Server) {
         let mut changed: Vec<_> = stages.names().map(|name| format!("the stage {name}")).collect();
+        let last_read = std::mem::replace(&mut self.last_read, plan.fixed.clone());
+        changed.extend(last_read.changed_in(&plan.fixed).into_iter().filter(|name| is_of_registries(name)));
         stages.apply();
         let mut former = std::mem::replace(&mut self.guests, guests);
         for (name, guest) in &self.guests {
@@ -180,7 +200,7 @@ impl<'a> Apps<'a> {
         let removed: Vec<_> = removed.map(|name| format!("the guest {name}")).collect();
         self.retired.extend(former);
 
-        let unapplied = self.fixed.changed_in(&plan.fixed);
+        let unapplied = self.unapplied(&plan);
         self.fixed.add_stages_of(&plan.fixed);
         reload_metrics::applied(unapplied.len());
         if !unapplied.is_empty() {
@@ -195,6 +215,11 @@ impl<'a> Apps<'a> {
         output::note(&status);
         systemd::ready(&(status + &list("these settings need a restart", &unapplied)));
     }
+}
+
+/// These are fixed for a runtime, but each plan pulls with its own.
+fn is_of_registries(setting: &str) -> bool {
+    setting.starts_with("registries.") || setting == "code.transfer_time"
 }
 
 /// There is always at least one guest.

@@ -7,9 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bellwether::config::ConfiguredGuest;
-use bellwether::error::{Error, Invalid};
+use bellwether::error::{Error, Invalid, RegistryFault};
+use bellwether::guest::Directory;
 use bellwether::oci::Reference;
-use bellwether::runtime::{Capture, ComponentSource, FetchedComponent, GuestPolicy, GuestRun, HttpGuest, Output};
+use bellwether::runtime::{
+    Capture, ComponentDigest, ComponentSource, FetchedComponent, GuestPolicy, GuestRun, HttpGuest, Output,
+};
 use bellwether::{Runtime, Tenant};
 use futures_util::FutureExt as _;
 
@@ -24,6 +27,9 @@ const WATCH: Duration = Duration::from_millis(300);
 /// How often it asks a registry.
 const WATCH_REGISTRY: Duration = Duration::from_secs(5);
 
+/// The longest pause between pulls that fail, unless the registry asks for more.
+const MAX_PAUSE: Duration = Duration::from_mins(10);
+
 /// A guest, and where its component came from.
 pub(super) struct Guest {
     /// Shared with the builds that have come before and after this one.
@@ -33,6 +39,8 @@ pub(super) struct Guest {
     plan: PlannedGuest,
     /// The file's version when it was last read.
     read: Version,
+    /// The same for a tag: the last manifest that was pulled.
+    manifest: Option<ComponentDigest>,
 }
 
 type Version = Option<(SystemTime, u64)>;
@@ -44,6 +52,7 @@ impl Guest {
         mut plan: PlannedGuest,
         tenant: Arc<Tenant>,
         present: Option<&Self>,
+        is_start: bool,
         runtime: &Runtime,
         options: &Options,
     ) -> Result<Self, Failure> {
@@ -51,20 +60,23 @@ impl Guest {
         keep_prefix(&mut plan, &policy)?;
         let read = version(&plan.file);
         let component = runtime.fetch(plan.source.clone()).await?;
+        let manifest = component.manifest_digest();
+        let known: &[_] = if is_start || present.is_some() { &policy.grant.directories } else { &[] };
+        let usable = without_missing_directories(tenant.id(), &plan.policy, known);
         let kept = present.map(Self::handler).filter(|handler| handler.digest() == component.digest()).cloned();
         if let Some(handler) = kept.clone().filter(|_| plan.policy == *policy) {
-            return Ok(Self { tenant, handler, plan, read });
+            return Ok(Self { tenant, handler, plan, read, manifest });
         }
-        tenant.check_policy(&plan.policy).map_err(|why| refused_setting(&plan, why))?;
+        tenant.check_policy(&usable).map_err(|why| refused_setting(&plan, why))?;
         // The build has to start within its new limits, which its own tenant does not have yet. This also keeps its code compiled.
-        let _tried = try_start(tenant.id(), &plan, component.clone(), runtime)
+        let _tried = try_start(tenant.id(), usable, component.clone(), runtime)
             .await
             .map_err(|why| of_guest(plan.configured.as_ref(), why))?;
         let handler = match kept {
             Some(handler) => handler,
             None => load_handler(&tenant, &plan, ComponentSource::from(component).without_trial_start(), options).await?,
         };
-        Ok(Self { tenant, handler, plan, read })
+        Ok(Self { tenant, handler, plan, read, manifest })
     }
 
     /// False if its tenant has that policy already. Its idle instances then stay.
@@ -92,27 +104,48 @@ impl Guest {
 
     /// Replaces its build whenever its component has changed.
     pub(super) async fn watch(&mut self, runtime: &Runtime) -> Infallible {
-        if Reference::is_meant_by(&self.plan.file) { self.watch_registry(runtime).await } else { self.watch_file().await }
+        match self.plan.file.to_string_lossy().parse::<Reference>() {
+            Ok(reference) if reference.is_pinned() || self.plan.is_pinned => std::future::pending().await,
+            Ok(reference) => Box::pin(self.watch_registry(&reference, runtime)).await,
+            Err(_) => self.watch_file().await,
+        }
     }
 
-    async fn watch_registry(&self, runtime: &Runtime) -> Infallible {
-        // A build that is refused, or an outage, is reported once.
-        let (mut seen, mut has_failed) = (None, false);
+    async fn watch_registry(&mut self, reference: &Reference, runtime: &Runtime) -> Infallible {
+        let (mut pause, mut has_failed) = (WATCH_REGISTRY, false);
         loop {
-            tokio::time::sleep(WATCH_REGISTRY).await;
-            let fetched = runtime.fetch(self.plan.source.clone()).await;
-            let is_reported = std::mem::replace(&mut has_failed, fetched.is_err());
-            match fetched {
-                Ok(component) => {
-                    let digest = Some(component.digest());
-                    if std::mem::replace(&mut seen, digest) != digest && component.digest() != self.handler.digest() {
-                        self.report(self.handler.replace_async(component).await);
-                    }
-                }
-                Err(why) if !is_reported => self.report(Err(why)),
-                Err(_) => {}
+            tokio::time::sleep(pause).await;
+            let (ended, next_pause) = match self.plan.registries.resolve(reference).await {
+                // Each attempt counts as a pull, even if the download then fails.
+                Ok(manifest) if Some(manifest) != self.manifest => (self.pull(manifest, runtime).await, MAX_PAUSE.min(pause * 2)),
+                resolved => (resolved.map(drop), WATCH_REGISTRY),
+            };
+            pause = match &ended {
+                Ok(()) => WATCH_REGISTRY,
+                Err(why) => why.registry().and_then(|error| error.retry_after).unwrap_or_default().max(next_pause),
+            };
+            // An outage is reported once.
+            if !std::mem::replace(&mut has_failed, ended.is_err()) && has_failed {
+                self.report(ended);
             }
         }
+    }
+
+    /// Serves what a tag has moved to. An error is worth another attempt, and a build that is refused is not.
+    async fn pull(&mut self, manifest: ComponentDigest, runtime: &Runtime) -> Result<(), Error> {
+        let fetched = runtime.fetch(self.plan.source.clone()).await;
+        // The tag may have moved again.
+        let manifest = fetched.as_ref().map_or(Some(manifest), FetchedComponent::manifest_digest);
+        match fetched {
+            Ok(component) if component.digest() == self.handler.digest() => {}
+            Ok(component) => self.report(self.handler.replace_async(component).await),
+            Err(why) => match why.registry().map(|error| &error.why) {
+                Some(RegistryFault::NoComponent(_) | RegistryFault::TooLarge { .. }) => self.report(Err(why)),
+                _ => return Err(why),
+            },
+        }
+        self.manifest = manifest;
+        Ok(())
     }
 
     fn report(&self, replaced: Result<(), Error>) {
@@ -144,10 +177,22 @@ pub(super) fn add_tenant(plan: &PlannedGuest, runtime: &Runtime) -> Result<Tenan
     settings::add_tenant(runtime, &plan.file, plan.configured.as_ref(), plan.policy.clone())
 }
 
+/// The policy to try a build with. A directory can be mounted later, so one that is `known` to the tenant only causes a warning.
+fn without_missing_directories(guest: &str, policy: &GuestPolicy, known: &[Directory]) -> GuestPolicy {
+    let mut policy = policy.clone();
+    for missing in policy.grant.directories.extract_if(.., |directory| known.contains(directory) && !directory.host.is_dir()) {
+        output::warn(&format!(
+            "the calls of the guest {guest} fail while {} is no directory: create or mount it",
+            missing.host.display()
+        ));
+    }
+    policy
+}
+
 /// Starts a build once within the planned limits. A load would accept it untried while all instances are in use, and a replacement
 /// does not.
-async fn try_start(name: &str, plan: &PlannedGuest, component: FetchedComponent, runtime: &Runtime) -> Result<HttpGuest, Error> {
-    let tenant = runtime.unlisted_tenant(name, plan.policy.clone())?;
+async fn try_start(name: &str, policy: GuestPolicy, component: FetchedComponent, runtime: &Runtime) -> Result<HttpGuest, Error> {
+    let tenant = runtime.unlisted_tenant(name, policy)?;
     let handler = tenant.load_http(ComponentSource::from(component.clone()).without_trial_start()).await?;
     handler.replace_async(component).await?;
     Ok(handler)

@@ -15,7 +15,7 @@ pub(crate) use self::check::check_config;
 use self::server::Server;
 use crate::failure::Failure;
 use crate::http_cache::CacheOptions;
-use crate::listen::address;
+use crate::listen::{address, bind};
 use crate::metrics::Metrics;
 use crate::rights::Rights;
 use crate::settings::Settings;
@@ -152,7 +152,7 @@ pub(crate) async fn serve(settings: &Settings, options: &Options) -> Result<u8, 
     let cannot = |why: std::io::Error| {
         Failure::system(&format!("cannot listen on {listen}"), &format!("{why}: give --listen another address"))
     };
-    let listener = TcpListener::bind(listen).await.map_err(cannot)?;
+    let listener = bind(listen).and_then(TcpListener::from_std).map_err(cannot)?;
     let address = listener.local_addr().map_err(cannot)?;
     let server = Server::start(listener, connections, routes, readiness, options);
     let status = format!("listening on http://{address}");

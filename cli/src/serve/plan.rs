@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bellwether::config::{Config, ConfiguredGuest, FixedSettings, HttpConfig, HttpRoute};
+use bellwether::oci::Registries;
 use bellwether::runtime::{CallLimits, ComponentSource, GuestPolicy};
 
 use super::{Options, capacity};
 use crate::failure::Failure;
 use crate::settings::{self, Settings};
-use crate::{output, run};
+use crate::{output, registries, run};
 
 pub(super) struct Plan {
     /// With the routes that are served.
@@ -25,6 +26,8 @@ pub(super) struct PlannedGuest {
     pub(super) configured: Option<ConfiguredGuest>,
     pub(super) file: PathBuf,
     pub(super) source: ComponentSource,
+    pub(super) is_pinned: bool,
+    pub(super) registries: Registries,
     pub(super) policy: GuestPolicy,
 }
 
@@ -41,17 +44,22 @@ impl Plan {
             return Err(Failure::usage(why));
         }
         let concurrency = concurrency(&http, options);
+        let registries = registries::for_user(config.map(Config::registries).cloned().unwrap_or_default());
         let mut guests = BTreeMap::new();
         for name in names {
             let component = options.component.as_deref().unwrap_or(Path::new(name));
             let configured = settings.guest_in(config, component)?;
             let file = configured.as_ref().map_or(component, ConfiguredGuest::component).to_owned();
-            let source = run::source(&file, configured.as_ref(), options.sha256)?;
+            let source = run::source(&file, configured.as_ref(), options.sha256)?.registries(registries.clone());
+            let is_pinned = options.sha256.or(configured.as_ref().and_then(ConfiguredGuest::sha256)).is_some();
             let policy = settings::policy_of(config, configured.as_ref());
             let limits = with_http_limits(policy.get_call_limits(), &http, options).http_concurrency(concurrency);
             let reuse = options.reuse.unwrap_or(policy.reuse);
             let policy = options.rights.extend(policy).call_limits(limits).reuse(reuse);
-            guests.insert(name.to_owned(), PlannedGuest { configured, file, source, policy });
+            guests.insert(
+                name.to_owned(),
+                PlannedGuest { configured, file, source, is_pinned, registries: registries.clone(), policy },
+            );
         }
         Ok(Self { http, guests, fixed: config.map(Config::fixed_settings).cloned().unwrap_or_default() })
     }

@@ -78,8 +78,9 @@ impl Scraper {
             }
         }
         let needs_tls = addresses.iter().any(|address| address.0.scheme() == "https");
+        let client = http_client::builder(needs_tls).map_err(|why| Failure::system("cannot read metrics", &why))?;
         // Prometheus does not use the proxies of the environment either.
-        let client = http_client::builder(needs_tls).timeout(TIMEOUT).no_proxy().redirect(Policy::none());
+        let client = client.timeout(TIMEOUT).no_proxy().redirect(Policy::none());
         let client = client.build().map_err(|why| Failure::system("cannot read metrics", &cause(&why)))?;
         Ok(Self { client, addresses })
     }

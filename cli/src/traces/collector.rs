@@ -4,11 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use bellwether::tls::Trust;
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, StatusCode};
 use opentelemetry_http::{HttpClient, HttpError};
 use reqwest::redirect::{Action, Attempt, Policy};
-use reqwest::{Certificate, ClientBuilder, Identity, Url};
+use reqwest::{ClientBuilder, Url};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::settings;
 use super::variables::{Variables, of_otlp};
@@ -27,7 +30,7 @@ pub(super) struct Collector {
 
 impl Collector {
     pub(super) fn new(variables: Variables<'_>, endpoint: &Url, timeout: Duration) -> Result<Self, String> {
-        let client = if endpoint.scheme() == "https" { with_tls(variables)? } else { http_client::builder(false) };
+        let client = if endpoint.scheme() == "https" { with_tls(variables)? } else { http_client::builder(false)? };
         let client = reqwest::blocking::ClientBuilder::from(client).timeout(timeout).redirect(Policy::custom(redirect));
         Ok(Self {
             client: client.build().map_err(|why| http_client::cause(&why))?,
@@ -104,20 +107,28 @@ fn redirect(attempt: Attempt<'_>) -> Action {
 fn with_tls(variables: Variables<'_>) -> Result<ClientBuilder, String> {
     let read = |name: &str| {
         let path = variables.text(name)?;
-        let content = std::fs::read(&path).map_err(|why| format!("{name} names a file that cannot be read: {why}"));
+        let content =
+            bellwether::limited_read::text_file(&path).map_err(|why| format!("{name} names a file that cannot be read: {why}"));
         Some(content.map(|pem| (pem, name.to_owned())))
     };
     let file = |setting| of_otlp(setting, read).transpose();
-    let mut client = http_client::builder(true);
-    if let Some((pem, name)) = file("CERTIFICATE")? {
-        let trusted = Certificate::from_pem_bundle(&pem).ok().filter(|all| !all.is_empty());
-        client = client.tls_certs_only(trusted.ok_or_else(|| format!("{name} must name a file with certificates as PEM"))?);
-    }
+    let certificates =
+        |pem: &[u8]| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().ok().filter(|all| !all.is_empty());
+    let trust = match file("CERTIFICATE")? {
+        Some((pem, name)) => certificates(&pem)
+            .and_then(|all| Trust::of(all).ok())
+            .ok_or_else(|| format!("{name} must name a file with certificates as PEM"))?,
+        None => http_client::system_trust()?,
+    };
     match (file("CLIENT_CERTIFICATE")?, file("CLIENT_KEY")?) {
-        (None, None) => Ok(client),
-        (Some((chain, of_chain)), Some((key, of_key))) => Identity::from_pem(&[chain, key].join(&b'\n'))
-            .map(|identity| client.identity(identity))
-            .map_err(|_| format!("{of_chain} and {of_key} must name a certificate and its unencrypted key as PEM")),
+        (None, None) => http_client::with_tls(trust, None),
+        (Some((chain, of_chain)), Some((key, of_key))) => {
+            let pem = [chain, key].join(&b'\n');
+            match certificates(&pem).zip(PrivateKeyDer::pem_slice_iter(&pem).map_while(Result::ok).last()) {
+                None => Err(format!("{of_chain} and {of_key} must name a certificate and its unencrypted key as PEM")),
+                identity => http_client::with_tls(trust, identity),
+            }
+        }
         (Some((_, name)), None) => Err(format!("{name} also needs OTEL_EXPORTER_OTLP_CLIENT_KEY")),
         (None, Some((_, name))) => Err(format!("{name} also needs OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE")),
     }

@@ -144,3 +144,27 @@ fn entry_of_another_program_is_reported_as_corrupt() {
     redis.command::<()>(&["SET", "cache:c:k", "foreign"]).unwrap();
     assert!(on(&redis.url(), &["get", "c", "k"]).failed(65).contains("cache:c:k"));
 }
+
+#[test]
+fn input_without_an_end_is_refused_at_its_limit() {
+    let guest = crate::run::guest("i32.const 0");
+    for (command, told) in [
+        ("run /dev/zero", "max_size"),
+        ("check /dev/zero", "max_size"),
+        ("compile /dev/zero", "max_size"),
+        ("serve /dev/zero", "max_size"),
+        ("run $1 --serializer /dev/zero", "max_size"),
+        ("inspect /dev/zero", "is not WebAssembly"),
+        ("config check /dev/zero", "larger than 64 MiB"),
+        ("check $1 --world /dev/zero", "larger than 64 MiB"),
+        ("locks --store redis://127.0.0.1:1 --password-file /dev/zero", "larger than 64 MiB"),
+        ("locks --store rediss://127.0.0.1:1?ca=/dev/zero", "larger than 64 MiB"),
+        ("run $1 --repeat 2 </dev/zero", "larger than 512 MiB"),
+    ] {
+        // The limit protects the machine from a program that reads on.
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &format!("ulimit -d 6000000; exec \"$0\" {command}"), crate::support::PROGRAM]);
+        let ended = shell.arg(guest.path()).output().unwrap();
+        assert!(!ended.status.success() && String::from_utf8_lossy(&ended.stderr).contains(told), "{command}: {ended:?}");
+    }
+}

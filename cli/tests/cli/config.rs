@@ -221,3 +221,32 @@ fn password_can_come_from_file_or_environment() {
         assert!(complaint.contains(hint) && !complaint.contains(PASSWORD), "{hint:?} in {complaint}");
     }
 }
+
+#[test]
+fn configured_password_goes_to_the_configured_address_however_that_is_given() {
+    let redis = Server::start_with(ServerOptions { password: Some("sesame".into()), ..ServerOptions::default() }).unwrap();
+    let (directory, url) = (tempfile::tempdir().unwrap(), format!("redis://127.0.0.1:{}", redis.port()));
+    std::fs::write(directory.path().join("password"), "\u{feff}sesame\r\n\r\n").unwrap();
+    for (table, variable) in [("store", "BELLWETHER_STORE"), ("lock_store", "BELLWETHER_LOCK_STORE")] {
+        for (address, status) in [
+            (format!("url_env = '{variable}'"), 0),
+            (format!("url = '{url}'"), 0),
+            ("url = 'memory:'".to_owned(), 0),
+            ("url = 'redis://127.0.0.1:1'".to_owned(), 69),
+            ("url_env = 'ANOTHER_STORE'".to_owned(), 69),
+        ] {
+            let config = write(directory.path(), &format!("version = 1\n[{table}]\n{address}\npassword_file = 'password'"));
+            let ended = finish(bellwether(&["locks", "--config", &config]).env(variable, &url).spawn().unwrap());
+            assert_eq!(ended.status, status, "{address}: {ended:?}");
+        }
+    }
+}
+
+#[test]
+fn compile_fails_if_the_cache_has_not_kept_the_code() {
+    let (directory, guest, stage) = (tempfile::tempdir().unwrap(), crate::run::guest("i32.const 0"), component("example-tenant"));
+    let config = write(directory.path(), "version = 1\n[code]\ndirectory = 'code'\ncache_size = 100");
+    for file in [guest.path(), &stage] {
+        assert!(run(&["compile", file.to_str().unwrap(), "--config", &config]).failed(78).contains("has not kept the code"));
+    }
+}

@@ -119,3 +119,13 @@ fn closed_output_pipe_is_no_failure() {
     let ended = child.wait_with_output().unwrap();
     assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
 }
+
+#[test]
+fn version_names_the_commit_of_a_checkout() {
+    let version = run(&["--version"]).ok();
+    let rest = version.strip_prefix(concat!("bellwether ", env!("CARGO_PKG_VERSION"))).expect(&version);
+    let commit = rest.trim_matches([' ', '(', ')', '\n']);
+    if !commit.is_empty() || std::path::Path::new("../.git").exists() {
+        assert!(std::process::Command::new("git").args(["cat-file", "-e", commit]).status().unwrap().success(), "{version}");
+    }
+}

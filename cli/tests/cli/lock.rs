@@ -272,3 +272,25 @@ pub(crate) fn signal(child: &std::process::Child, name: &str) {
     let sent = std::process::Command::new("kill").args(["-s", name, &child.id().to_string()]).status().expect("kill is there");
     assert!(sent.success());
 }
+
+#[test]
+fn command_within_the_lease_has_ended_before_the_next_holder_starts() {
+    let (redis, log) = (redis(), tempfile::NamedTempFile::new().unwrap());
+    let (proxy, file) = (bellwether_tests::Proxy::start(redis.port()).unwrap(), log.path().display());
+    let script = format!("trap 'echo asked >>{file}' TERM; echo ready; while :; do echo first >>{file}; sleep 0.02; done");
+    let store = format!("redis://127.0.0.1:{}", proxy.port());
+    let mut holder = start_holding(&store, &redis, &["job", "--lease", "9s", "--within-lease"], &script);
+    begun(&mut holder);
+    proxy.delay(Duration::from_mins(1));
+    on(&redis.url(), &lock(&["job", "-E", "0"], &format!("echo next >>{file}"))).ok();
+    assert!(finish(holder).failed(79).contains("was not renewed in time"));
+    let log = std::fs::read_to_string(&log).unwrap();
+    assert!(log.contains("asked\nfirst\n") && log.ends_with("next\n"), "{log}");
+}
+
+#[test]
+fn command_within_the_lease_outlasts_it_while_renewals_succeed() {
+    let redis = redis();
+    on(&redis.url(), &lock(&["job", "--and", "other", "--lease", "6s", "--within-lease"], "sleep 7")).ok();
+    assert!(on(&redis.url(), &lock(&["job", "--within-lease", "--grace", "11s"], "true")).failed(2).contains("raise --lease"));
+}

@@ -1,6 +1,7 @@
 //! `push`, references in place of files, and pins.
 
 mod logins;
+mod pulls;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

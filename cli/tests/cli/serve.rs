@@ -24,7 +24,7 @@ mod signals_of_trouble;
 mod traces;
 
 /// A program that serves, until this is dropped.
-struct Serving {
+pub(crate) struct Serving {
     child: Child,
     address: String,
     notes: Option<JoinHandle<Vec<String>>>,
@@ -41,7 +41,7 @@ impl Serving {
         bellwether(&[&["serve", guest.to_str().unwrap(), "--listen", "127.0.0.1:0"], args].concat())
     }
 
-    fn of(command: &mut Command) -> Self {
+    pub(crate) fn of(command: &mut Command) -> Self {
         let (child, address, notes) = listening(command);
         Self { child, address, notes: Some(notes) }
     }

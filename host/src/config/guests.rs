@@ -54,7 +54,7 @@ impl ConfiguredGuest {
     /// # Errors
     /// [`Invalid::Component`] for a file that cannot be read or has another digest.
     pub fn read(&self) -> Result<Wasm, Error> {
-        self.source().read().map(Wasm::from).map_err(|why| match why {
+        self.source().read(u64::MAX).map(Wasm::from).map_err(|why| match why {
             // Programs expect this variant here.
             Error::Invalid(Invalid::WrongDigest(wrong)) => {
                 Error::from(Invalid::Component { why: wrong.why(), name: wrong.name }).of_tenant(&self.name)

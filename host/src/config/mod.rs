@@ -52,7 +52,10 @@ impl Config {
     pub fn load(path: impl AsRef<Path>) -> Result<Self, Error> {
         let path = path.as_ref();
         let what = path.display().to_string();
-        match std::fs::read(path).map_err(|why| why.to_string()).and_then(|file| decode(file).map_err(|why| why.to_string())) {
+        match crate::limited_read::text_file(path)
+            .map_err(|why| why.to_string())
+            .and_then(|file| decode(file).map_err(|why| why.to_string()))
+        {
             Ok(text) => read(&text, &what, path.parent().unwrap_or(Path::new(""))),
             Err(why) => Err(Invalid::Config { what, why: format!("cannot be read: {why}") }.into()),
         }
@@ -101,6 +104,11 @@ impl Config {
         &self.http
     }
 
+    /// The registries that it lists, or that its components name.
+    pub fn registries(&self) -> &crate::oci::Registries {
+        self.runtime.get_registries()
+    }
+
     /// The settings that apply only when a process starts, to compare them with those of an edited file.
     #[must_use]
     pub fn fixed_settings(&self) -> &FixedSettings {
@@ -134,8 +142,8 @@ impl Config {
         self.lock_store.iter().try_for_each(|store| store.check())
     }
 
-    /// Uses another store, and does not read its address from the environment. If the configuration has an address, its user and password
-    /// belong to that store, and are not used for the other one. A store for locks alone stays.
+    /// Uses another store, and does not read its address from the environment. If the configuration names a server, its user and password
+    /// are used only for that same address. A store for locks alone stays.
     #[must_use]
     pub fn with_store(self, address: impl Into<String>) -> Self {
         Self { store: self.store.at(address.into()), ..self }

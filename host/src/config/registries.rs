@@ -9,7 +9,7 @@ use super::file;
 use super::units::Time;
 use crate::error::{Error, Invalid};
 use crate::oci::{Login, Reference, Registries, Registry};
-use crate::store::address::password_of;
+use crate::store::address::{password_of, read_password};
 
 pub(super) fn registries(
     tables: BTreeMap<String, file::Registry>,
@@ -64,7 +64,7 @@ fn with_settings(mut registry: Registry, table: file::Registry, resolve: &dyn Fn
             login(&user, &name, std::env::var(&name).map_err(|_| io::Error::other("this variable is not set, or is not UTF-8")))
         })),
         (Some(user), None, Some(file)) => {
-            Ok(registry.login_from(move || login(&user, &file.display(), std::fs::read_to_string(&file))))
+            Ok(registry.login_from(move || login(&user, &file.display(), read_password(&file).map_err(io::Error::other))))
         }
         (None, ..) => Err(Refused::Field("user", "is missing: a password needs one")),
         (Some(_), ..) => Err(Refused::Field("user", "needs one password: give either `password_env` or `password_file`")),

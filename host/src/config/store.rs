@@ -19,7 +19,9 @@ pub(super) struct ConfiguredStore {
 
 impl ConfiguredStore {
     pub(super) fn of(store: &file::Store, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, Refused> {
-        let secrets = secrets(store, store.url.is_some() || store.url_env.is_some(), resolve)?;
+        // A store in memory, as in the sample, takes no password. So that is meant for an address from elsewhere.
+        let names_server = store.url.as_ref().is_some_and(|url| !url.trim_start().starts_with("memory:"));
+        let secrets = secrets(store, names_server || store.url_env.is_some(), resolve)?;
         if store.url.is_some() && store.url_env.is_some() {
             return Err(Refused::Field("url_env", "excludes `url`: keep one of them"));
         }
@@ -44,9 +46,11 @@ impl ConfiguredStore {
         self.url_env.is_none().then(|| self.builder.url())
     }
 
-    /// Another store with the same settings, but without the secrets that belong to this one's address.
+    /// The same settings with this address. Another server does not get the secrets that belong to the configured one.
     pub(super) fn at(self, address: String) -> Self {
-        let secrets = if self.secrets.of_named_store { Secrets::default() } else { self.secrets };
+        let own = self.url_env.as_ref().map_or_else(|| Ok(self.builder.url().to_owned()), std::env::var);
+        let is_same = own.is_ok_and(|own| own.trim() == address.trim());
+        let secrets = if self.secrets.of_named_store && !is_same { Secrets::default() } else { self.secrets };
         Self { builder: self.builder.at(address), url_env: None, secrets }
     }
 

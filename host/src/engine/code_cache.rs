@@ -151,9 +151,9 @@ impl CodeFile<'_> {
     pub(super) fn read<T>(&self, load: impl FnOnce(&[u8]) -> wasmtime::Result<T>) -> Option<T> {
         let path = self.path();
         let contents = std::fs::read(&path).ok()?;
-        let verified = contents.split_first_chunk().filter(|(checksum, code)| **checksum == self.checksum(code));
+        let verified = self.verified(&contents);
         let loaded =
-            verified.ok_or_else(|| wasmtime::Error::msg("it is damaged")).and_then(|(_, code)| load(&zstd::decode_all(code)?));
+            verified.ok_or_else(|| wasmtime::Error::msg("it is damaged")).and_then(|code| load(&zstd::decode_all(code)?));
         let loaded =
             loaded.inspect_err(|why| tracing::warn!(file = %path.display(), "cached code is compiled again: {why:#}")).ok()?;
         self.cache.folder.touch(&path);
@@ -171,6 +171,14 @@ impl CodeFile<'_> {
         if let Err(why) = written {
             tracing::warn!("compiled code is not cached, so the next start compiles it again: {why:#}");
         }
+    }
+
+    pub(super) fn is_intact(&self) -> bool {
+        std::fs::read(self.path()).is_ok_and(|contents| self.verified(&contents).is_some())
+    }
+
+    fn verified<'a>(&self, contents: &'a [u8]) -> Option<&'a [u8]> {
+        contents.split_first_chunk().and_then(|(checksum, code)| (*checksum == self.checksum(code)).then_some(code))
     }
 
     fn path(&self) -> PathBuf {

@@ -9,8 +9,8 @@ use wasmtime::{FrameInfo, Module, WasmBacktrace};
 use super::budget::{Amount, Share};
 use super::part::Part;
 use super::split::{Move, Needs, import_name};
-use super::{Footprint, INSTANCES, MEMORIES};
-use crate::error::NoRoom;
+use super::{Footprint, INSTANCES, MEMORIES, OpenCodeCache};
+use crate::error::{NoRoom, SystemResource};
 
 const IMAGE_ATTEMPTS: usize = 3;
 
@@ -32,7 +32,7 @@ impl CompiledComponent {
     pub(super) fn admit(self, draw: impl Fn(Amount) -> Result<Share, NoRoom>) -> Result<Self, NoRoom> {
         self.component.admit(&draw)?;
         self.modules.iter().try_for_each(|module| module.admit(&draw))?;
-        self.create_images();
+        self.create_images()?;
         Ok(self)
     }
 
@@ -50,19 +50,33 @@ impl CompiledComponent {
 
     /// Creates the images of its memories, which the first instance would do otherwise.
     ///
-    /// Linux can refuse to seal an image while the kernel still uses one of its new pages, so a failure is tried again. A lasting one, such
-    /// as a lack of file descriptors, is reported when an instance starts.
-    fn create_images(&self) {
+    /// Linux can refuse to seal an image while the kernel still uses one of its new pages, so a failure is tried again.
+    fn create_images(&self) -> Result<(), NoRoom> {
         let create = || {
             self.initialize_copy_on_write_image()?;
             self.modules.iter().try_for_each(|module| module.code.initialize_copy_on_write_image())
         };
         for _ in 0..IMAGE_ATTEMPTS {
             match create() {
-                Ok(()) => return,
+                Ok(()) => return Ok(()),
                 Err(why) => tracing::debug!("the image of a memory was not created: {why:#}"),
             }
         }
+        Err(NoRoom { resource: SystemResource::Descriptors, is_share: false })
+    }
+
+    /// Whether a later start would find all its code.
+    pub(crate) fn is_in(&self, cache: &OpenCodeCache) -> bool {
+        let mut digests = self.modules.iter().map(|module| module.digest).chain([self.component.digest]);
+        digests.all(|digest| cache.file_for(self.engine(), digest).is_intact())
+    }
+
+    /// Notes that its code had moved within the file before it was compiled.
+    pub(super) fn after_moves(mut self, earlier: Vec<Move>) -> Self {
+        for Move { before, .. } in &mut self.moves {
+            *before = earlier.iter().find_map(|code| code.offset_before(None, *before)).unwrap_or(*before);
+        }
+        if self.is_split() { self } else { Self { moves: earlier, ..self } }
     }
 
     /// If it is, all modules that it imports are its own.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use wasmtime::{Enabled, Engine, PoolingAllocationConfig};
 
 use super::budget::{Amount, BUDGET, Purpose, Share, counts_unused_memory};
-use super::{CompiledComponent, PartCompiler, Target};
+use super::{CompiledComponent, PartCompiler, Target, huge_pages};
 
 /// The tables of a place, and for guests its stacks. A place has one memory.
 const PER_PLACE: u32 = 4;
@@ -45,9 +45,10 @@ impl MemoryPool {
             return None;
         }
         let stacks = if target == Target::Guest { PER_PLACE } else { 0 };
-        let tables = Amount::BYTE * (TABLE * size_of::<usize>()) as u64 * PER_PLACE.into();
+        let table_bytes = (TABLE * size_of::<usize>()) as u64 * u64::from(PER_PLACE);
         let need = |size: u32| {
-            (Amount::MEMORY + Amount::IMAGE + tables) * with_spare(size).into() + Amount::STACK * stacks.into() * size.into()
+            (Amount::MEMORY + Amount::IMAGE + Amount::BYTE * table_bytes) * with_spare(size).into()
+                + Amount::STACK * stacks.into() * size.into()
         };
         let mut sizes = std::iter::successors(Some(wanted), |size| Some(size / 2)).take_while(|size| *size > 0);
         let (size, share) = sizes.find_map(|size| Some((size, BUDGET.try_draw(Purpose::Pool, need(size)).ok()?)))?;
@@ -65,7 +66,9 @@ impl MemoryPool {
             .table_keep_resident(KEPT / 16)
             .pagemap_scan(Enabled::Auto)
             .max_unused_warm_slots(size);
-        let engine = Engine::new(target.config().allocation_strategy(pool));
+        let engine = huge_pages::avoid(table_bytes * u64::from(with_spare(size)), || {
+            Engine::new(target.config().allocation_strategy(pool))
+        });
         let engine =
             engine.inspect_err(|why| tracing::info!("instances have no pool, so they start more slowly: {why:#}")).ok()?;
         Some(Arc::new(Self {

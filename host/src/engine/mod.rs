@@ -10,7 +10,9 @@ mod compiled;
 mod config;
 mod epoch_ticker;
 mod footprint;
+mod huge_pages;
 mod idle;
+mod images;
 mod memory_pool;
 mod part;
 mod part_compiler;
@@ -33,7 +35,7 @@ pub(crate) use replaceable::Replaceable;
 pub(crate) use shared_code::SharedCode;
 pub(crate) use threads::check_for_thread;
 pub use trial::{CompileLimits, compiler_process};
-pub(crate) use trial::{compile_within, needs_trial};
+pub(crate) use trial::{compile_within, needs_trial, too_large};
 
 /// Whether wasmtime refused a copy out of an instance as too large. It has no public type for this error.
 pub(crate) fn out_of_hostcall_fuel(error: &wasmtime::Error) -> bool {

@@ -2,7 +2,6 @@
 
 use std::sync::OnceLock;
 
-use wasmparser::{Parser, Payload, WasmFeatures};
 use wasmtime::component::Component;
 use wasmtime::{Engine, Module, Result};
 
@@ -68,7 +67,7 @@ impl<T: MachineCode> Part<T> {
         let cached = file.as_ref().and_then(|file| file.read(|bytes| unsafe { T::from_bytes(engine, bytes) }));
         let compile = || T::compile(engine, wasm).inspect(|code| file.iter().for_each(|file| file.write(code.to_bytes())));
         let code = cached.map_or_else(compile, Ok)?;
-        let images = if engine.get_memory_init_cow() { images(wasm) } else { 0 };
+        let images = if engine.get_memory_init_cow() { super::images::count(wasm) } else { 0 };
         Ok(Self { code, digest, images, share: OnceLock::new() })
     }
 
@@ -88,19 +87,4 @@ impl<T: MachineCode> Part<T> {
         }
         Ok(())
     }
-}
-
-/// How many of its memories have data. The image of each takes a file descriptor.
-fn images(wasm: &[u8]) -> u64 {
-    let (mut parser, mut memories, mut images) = (Parser::new(0), 0, 0);
-    parser.set_features(WasmFeatures::all());
-    for payload in parser.parse_all(wasm).map_while(Result::ok) {
-        match payload {
-            Payload::Version { .. } => memories = 0,
-            Payload::MemorySection(section) => memories = section.count(),
-            Payload::DataSection(section) => images += u64::from(memories.min(section.count())),
-            _ => {}
-        }
-    }
-    images
 }

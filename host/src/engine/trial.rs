@@ -17,16 +17,16 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use super::Target;
-use super::budget::{BUDGET, Purpose};
+use super::budget::{Amount, BUDGET, Purpose};
 use super::code_cache::{CodeCache, OpenCodeCache};
 use super::compiled::CompiledComponent;
 use super::part_compiler::{PartCompiler, try_out};
 use super::shared_code::{CodeDigest, digest};
 use super::split::Splitting;
+use super::{Target, images};
 use crate::clock::millis;
 use crate::component_info::ComponentDigest;
-use crate::error::{Error, Invalid};
+use crate::error::{Error, Invalid, Limit, NoRoom, SystemResource};
 use crate::own_files::{self, FileError, Replace};
 
 /// The limits of the compiler for one component, and of the code that is kept of all.
@@ -131,9 +131,29 @@ pub(crate) fn compile_within(
     compiler: &PartCompiler,
     tenant: Option<u64>,
 ) -> Result<CompiledComponent, Error> {
-    let component =
-        compile(limits, name, wasm, digest, compiler).map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
-    Ok(component.admit(|need| BUDGET.draw(Purpose::Code { tenant }, need))?)
+    let (unusable, purpose) = (|why| Error::from(Invalid::Component { name: name.to_owned(), why }), Purpose::Code { tenant });
+    if wasm.len() as u64 > limits.size {
+        return Err(unusable(too_large(Some(wasm.len() as u64), limits.size)));
+    }
+    let load = |wasm, digest| {
+        Ok(compile(limits, name, wasm, digest, compiler).map_err(unusable)?.admit(|need| BUDGET.draw(purpose, need))?)
+    };
+    if !compiler.engine().get_memory_init_cow() || BUDGET.try_draw(purpose, Amount::DESCRIPTOR * images::count(wasm)).is_ok() {
+        match load(wasm, digest) {
+            // Others have taken the descriptors during the compilation.
+            Err(Error::Limit(Limit::NoRoom(NoRoom { resource: SystemResource::Descriptors, .. }))) => {}
+            loaded => return loaded,
+        }
+    }
+    let Some(changed) = images::turn_off(wasm) else { return load(wasm, digest) };
+    tracing::info!(component = name, "file descriptors are scarce, so its instances copy their data: raise `ulimit -n`");
+    Ok(load(&changed, ComponentDigest::of(&changed))?.after_moves(images::moves(wasm, &changed)))
+}
+
+/// Continues a sentence about a component. The size of a pipe is not known.
+pub(crate) fn too_large(size: Option<u64>, max: u64) -> String {
+    let has = size.map_or_else(|| "more bytes".to_owned(), |size| format!("{size} bytes, more"));
+    format!("has {has} than the {max} that may be compiled: {}, or make it smaller", raise("max_size", "size"))
 }
 
 /// An error continues a sentence about the component.
@@ -145,14 +165,6 @@ fn compile(
     compiler: &PartCompiler,
 ) -> Result<CompiledComponent, String> {
     let (target, code_cache) = (compiler.target, compiler.cache());
-    let size = wasm.len() as u64;
-    if size > limits.size {
-        return Err(format!(
-            "has {size} bytes, more than the {} that may be compiled: {}, or make it smaller",
-            limits.size,
-            raise("max_size", "size")
-        ));
-    }
     let known = KnownComponent::of(digest.as_bytes(), target, code_cache);
     let is_known = known.as_ref().is_some_and(KnownComponent::is_known);
     let has_trial = !is_known && CAN_COMPILE.load(Relaxed);

@@ -10,7 +10,7 @@ use crate::units::show_time;
 
 /// A component that could not be pulled from a registry, or pushed to one: see [`Error::registry`].
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
-#[error("the component {reference:?}{} {why}", OfTenant(tenant.as_deref()))]
+#[error("the component {reference:?}{} {why}{}", OfTenant(tenant.as_deref()), show_pause(*retry_after))]
 #[non_exhaustive]
 pub struct RegistryError {
     /// The reference.
@@ -19,6 +19,12 @@ pub struct RegistryError {
     pub tenant: Option<String>,
     /// What happened.
     pub why: RegistryFault,
+    /// How long the registry has asked to be left alone, by `Retry-After`.
+    pub retry_after: Option<Duration>,
+}
+
+fn show_pause(pause: Option<Duration>) -> String {
+    pause.map(|pause| format!("; the registry asks for a pause of {}", show_time(pause))).unwrap_or_default()
 }
 
 /// Why a component could not be pulled or pushed.
@@ -73,7 +79,7 @@ impl RegistryFault {
 
     /// The error of a reference in this registry.
     pub(crate) fn of(self, registry: &str, reference: String) -> Error {
-        let error = Box::new(RegistryError { reference, tenant: None, why: self });
+        let error = Box::new(RegistryError { reference, tenant: None, why: self, retry_after: None });
         match error.why {
             Self::Malformed(_) | Self::NotFound | Self::NoComponent(_) | Self::Damaged => Invalid::Registry(error).into(),
             Self::NotListed(_) => Denied::Registry(error).into(),

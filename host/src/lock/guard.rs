@@ -121,6 +121,14 @@ impl Guard {
         })
     }
 
+    /// How long the lease lasts at least if no renewal succeeds any more, by the local clock. It sends nothing, so work can stop in
+    /// time while the store is away. Zero once the lock is lost; `None` for a lock without a lease.
+    #[must_use]
+    pub fn valid_for(&self) -> Option<Duration> {
+        let now = Instant::now();
+        self.held.check_lease(now).map_or(Some(now), |lease| lease.ends()).map(|end| end.saturating_duration_since(now))
+    }
+
     /// Asks the store whether this guard still holds the lock.
     ///
     /// # Errors

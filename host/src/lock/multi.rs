@@ -178,6 +178,12 @@ impl MultiGuard {
         Ok(left.into_iter().flatten().min())
     }
 
+    /// The shortest [`Guard::valid_for`] of its locks.
+    #[must_use]
+    pub fn valid_for(&self) -> Option<Duration> {
+        self.guards.iter().filter_map(Guard::valid_for).min()
+    }
+
     /// Asks the store whether this guard still holds all of the locks.
     ///
     /// # Errors

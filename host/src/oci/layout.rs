@@ -48,8 +48,58 @@ struct Descriptor {
     size: u64,
 }
 
-impl Layer {
+/// An index lists manifests, usually one for each platform.
+#[derive(Deserialize)]
+struct Index {
+    manifests: Vec<IndexEntry>,
+}
+
+#[derive(Deserialize)]
+struct IndexEntry {
+    digest: String,
+    platform: Option<Platform>,
+    #[serde(rename = "artifactType")]
+    artifact_type: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Platform {
+    architecture: String,
+    os: String,
+}
+
+/// What a manifest or an index leads to.
+pub(super) enum Content {
+    Component(Layer),
+    Manifest(ComponentDigest),
+}
+
+impl Content {
     pub(super) fn of(manifest: &[u8]) -> Result<Self, RegistryFault> {
+        let Ok(Index { manifests }) = serde_json::from_slice(manifest) else { return Layer::of(manifest).map(Self::Component) };
+        // Among equal entries, the specification chooses the first.
+        let best = manifests.iter().filter_map(|entry| Some((entry.rank()?, parse_digest(&entry.digest)?))).min_by_key(|it| it.0);
+        let (_, digest) = best.ok_or_else(|| RegistryFault::NoComponent("its index has no manifest for wasm".to_owned()))?;
+        Ok(Self::Manifest(digest))
+    }
+}
+
+impl IndexEntry {
+    /// The lowest is the most likely to be a component. `None` for containers and their attestations.
+    fn rank(&self) -> Option<u8> {
+        match &self.platform {
+            Some(platform) if !platform.architecture.starts_with("wasm") => None,
+            Some(platform) if ["wasip2", "wasip3"].contains(&&*platform.os) => Some(0),
+            Some(_) => Some(1),
+            None if self.artifact_type.as_ref().is_some_and(|kind| kind.contains("wasm")) => Some(2),
+            None => Some(3),
+        }
+    }
+}
+
+impl Layer {
+    fn of(manifest: &[u8]) -> Result<Self, RegistryFault> {
         let refuse = |why: &str| RegistryFault::NoComponent(why.to_owned());
         if manifest.len() as u64 > MAX_MANIFEST {
             return Err(refuse("its manifest has more than 4 MiB"));

@@ -35,6 +35,6 @@ mod session;
 mod transport;
 
 #[cfg(feature = "oci")]
-pub(crate) use pull::Puller;
+pub(crate) use pull::{Pulled, Puller};
 pub use reference::Reference;
 pub use registries::{Login, Registries, Registry};

@@ -7,7 +7,7 @@ use super::session::{Direction, Session};
 use super::{Reference, Registries};
 use crate::blocking::blocking;
 use crate::component_info::{ComponentDigest, ComponentInfo};
-use crate::error::{Error, Invalid, RegistryFault};
+use crate::error::{Error, Invalid};
 
 impl Registries {
     /// Uploads a component under the tag of a reference, and returns the reference that names it by digest. `name` appears in errors
@@ -29,14 +29,13 @@ impl Registries {
         let (info, digest) = blocking(read).await.map_err(refuse)?;
         let (config, manifest) = describe(reference.name(), Layer { digest, size: wasm.len() as u64 }, &info);
         let pinned = reference.pinned_to(ComponentDigest::of(&manifest));
-        let upload = async {
-            let mut session = Session::open(registry, reference, Direction::Push, self.transfer_time).await?;
-            session.put_blob(ComponentDigest::of(&config), config.into()).await?;
-            session.put_blob(digest, wasm).await?;
-            session.put_manifest(manifest.into()).await
+        let upload = async |session: &mut Session| {
+            let failed = |why| reference.error(why);
+            session.put_blob(ComponentDigest::of(&config), config.into()).await.map_err(failed)?;
+            session.put_blob(digest, wasm).await.map_err(failed)?;
+            session.put_manifest(manifest.into()).await.map_err(failed)
         };
-        let ended = tokio::time::timeout(self.transfer_time, Box::pin(upload)).await;
-        ended.unwrap_or(Err(RegistryFault::TimedOut(self.transfer_time))).map_err(|why| reference.error(why))?;
+        Session::run(registry, reference, Direction::Push, self.transfer_time, upload).await?;
         Ok(pinned)
     }
 }

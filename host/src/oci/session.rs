@@ -15,7 +15,7 @@ use super::transport::{self, Body, Transport};
 use super::{Reference, Registry, faults};
 use crate::blocking::blocking;
 use crate::component_info::ComponentDigest;
-use crate::error::RegistryFault;
+use crate::error::{Error, RegistryFault, Unavailable, UnavailableReason};
 
 /// The most bytes of an error response that are read.
 const MAX_ERROR: u64 = 64 << 10;
@@ -37,8 +37,27 @@ pub(super) struct Session {
 }
 
 impl Session {
+    /// Runs one transfer within its time.
+    pub(super) async fn run<T>(
+        registry: Registry,
+        reference: &Reference,
+        direction: Direction,
+        time: Duration,
+        transfer: impl AsyncFnOnce(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let whole = async {
+            let mut session = Self::open(registry, reference, direction, time).await.map_err(|why| reference.error(why))?;
+            let mut ended = transfer(&mut session).await;
+            if let Err(Error::Unavailable(Unavailable { why: UnavailableReason::Registry(error), .. })) = &mut ended {
+                error.retry_after = session.transport.retry_after.take();
+            }
+            ended
+        };
+        tokio::time::timeout(time, Box::pin(whole)).await.unwrap_or_else(|_| Err(reference.error(RegistryFault::TimedOut(time))))
+    }
+
     /// Sends nothing yet.
-    pub(super) async fn open(
+    async fn open(
         registry: Registry,
         reference: &Reference,
         direction: Direction,
@@ -49,17 +68,31 @@ impl Session {
         let root = Url::parse(&format!("{scheme}://{host}/v2/")).map_err(|_| RegistryFault::Malformed("has an invalid host"))?;
         let actions = if direction == Direction::Push { "pull,push" } else { "pull" };
         let auth = Auth::new(registry.clone(), format!("repository:{}:{actions}", reference.repository()), transfer_time);
-        let transport = blocking(move || Transport::new(registry)).await?;
+        let end = crate::clock::after(tokio::time::Instant::now(), transfer_time);
+        let transport = blocking(move || Transport::new(registry, end)).await?;
         Ok(Self { transport, auth, root, reference: reference.clone(), direction })
     }
 
-    /// It has the digest of the reference, if that has one.
-    pub(super) async fn get_manifest(&mut self) -> Result<Bytes, RegistryFault> {
-        let response = self.send(Method::GET, self.manifest_url(), &|get| get.header(ACCEPT, ACCEPTED.join(", "))).await?;
-        let announced = response.headers().get("docker-content-digest").and_then(|digest| parse_digest(digest.to_str().ok()?));
+    /// The digest of the manifest that the tag names now. Registries count only GET as a pull.
+    pub(super) async fn resolve(&mut self) -> Result<ComponentDigest, RegistryFault> {
+        match self.send(Method::HEAD, self.manifest_url(None), &accept_manifests).await.map(|head| announced_digest(&head)) {
+            Ok(Some(digest)) => Ok(digest),
+            Err(fault) if fault.is_transient() => Err(fault),
+            // Not every registry takes HEAD or names the digest, and only a body has the reason for a refusal.
+            Ok(None) | Err(_) => {
+                let manifest = self.get_manifest(None).await?;
+                blocking(move || Ok(ComponentDigest::of(&manifest))).await
+            }
+        }
+    }
+
+    /// The manifest with this digest, or else that of the tag.
+    pub(super) async fn get_manifest(&mut self, digest: Option<ComponentDigest>) -> Result<Bytes, RegistryFault> {
+        let response = self.send(Method::GET, self.manifest_url(digest), &accept_manifests).await?;
+        let announced = announced_digest(&response);
         let manifest = transport::read(response, MAX_MANIFEST, drop).await?;
         let manifest = manifest.ok_or_else(|| RegistryFault::NoComponent("its manifest has more than 4 MiB".to_owned()))?;
-        match self.reference.manifest.or(announced) {
+        match digest.or(announced) {
             Some(digest) => verified(manifest, digest).await,
             None => Ok(manifest),
         }
@@ -81,7 +114,7 @@ impl Session {
     }
 
     pub(super) async fn put_manifest(&mut self, manifest: Bytes) -> Result<(), RegistryFault> {
-        self.put(self.manifest_url(), MANIFEST, manifest).await
+        self.put(self.manifest_url(None), MANIFEST, manifest).await
     }
 
     async fn put(&mut self, url: Url, media_type: &str, bytes: Bytes) -> Result<(), RegistryFault> {
@@ -153,8 +186,8 @@ impl Session {
         url.origin() == self.root.origin()
     }
 
-    fn manifest_url(&self) -> Url {
-        match self.reference.manifest {
+    fn manifest_url(&self, digest: Option<ComponentDigest>) -> Url {
+        match digest {
             Some(digest) => self.url(&format!("manifests/sha256:{digest}")),
             None => self.url(&format!("manifests/{}", self.reference.tag())),
         }
@@ -165,6 +198,14 @@ impl Session {
         url.set_path(&format!("/v2/{}/{path}", self.reference.repository()));
         url
     }
+}
+
+fn accept_manifests(request: RequestBuilder) -> RequestBuilder {
+    request.header(ACCEPT, ACCEPTED.join(", "))
+}
+
+fn announced_digest(response: &Response) -> Option<ComponentDigest> {
+    parse_digest(response.headers().get("docker-content-digest")?.to_str().ok()?)
 }
 
 async fn verified(bytes: Bytes, digest: ComponentDigest) -> Result<Bytes, RegistryFault> {

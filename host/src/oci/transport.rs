@@ -1,7 +1,7 @@
 //! Sends the requests of a transfer: follows redirects, repeats what a busy server refuses, and decides where secrets can go.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
+use std::sync::OnceLock;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
@@ -9,16 +9,20 @@ use http::{Method, StatusCode, Uri};
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Request, RequestBuilder, Response, Url};
+use tokio::time::Instant;
 
 use super::reference::Host;
 use super::{Registry, faults};
 use crate::error::RegistryFault;
+use crate::tls::{self, Trust};
 
 const CONNECT_TIME: Duration = Duration::from_secs(10);
 const MAX_REDIRECTS: usize = 10;
 const MAX_RETRIES: u32 = 5;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(3);
+
+/// A registry that asks for more is probably wrong, and must not stop updates for good.
+const MAX_PAUSE: Duration = Duration::from_hours(24);
 
 /// Whether the body of a request can follow a redirect to another host. The header `Authorization` never does.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,23 +34,26 @@ pub(super) enum Body {
 pub(super) struct Transport {
     client: Client,
     registry: Registry,
+    /// When the transfer has to end.
+    end: Instant,
+    /// The pause that a server asked for when the transfer gave up.
+    pub(super) retry_after: OnceLock<Duration>,
 }
 
 impl Transport {
     /// This blocks the thread, because it reads the system's certificates.
-    pub(super) fn new(registry: Registry) -> Result<Self, RegistryFault> {
-        crate::crypto_provider::install();
-        let build = || match builder(&registry).build() {
+    pub(super) fn new(registry: Registry, end: Instant) -> Result<Self, RegistryFault> {
+        tls::install_provider();
+        let failed = |why: String| faults::failed(why, "check the system's certificates, or SSL_CERT_FILE");
+        let trust = match Trust::of_system() {
+            Err(why) if !registry.is_plain() => return Err(failed(format!("it {why}"))),
             // A small container has no certificates, and plain HTTP needs none.
-            Err(_) if registry.is_plain() => builder(&registry).tls_certs_only([]).build(),
-            built => built,
+            trust => trust.unwrap_or_default(),
         };
-        let why = match catch_unwind(AssertUnwindSafe(build)) {
-            Ok(Ok(client)) => return Ok(Self { client, registry }),
-            Ok(Err(why)) => faults::root_cause(&why),
-            Err(_) => "TLS cannot be set up".to_owned(),
-        };
-        Err(faults::failed(why, "check the system's certificates, or SSL_CERT_FILE"))
+        let config = tls::client(trust).map_err(|why| failed(why.to_string()))?.with_no_client_auth();
+        let client =
+            builder(&registry).tls_backend_preconfigured(config).build().map_err(|why| failed(faults::root_cause(&why)))?;
+        Ok(Self { client, registry, end, retry_after: OnceLock::new() })
     }
 
     pub(super) fn request(&self, method: Method, url: Url) -> RequestBuilder {
@@ -86,11 +93,17 @@ impl Transport {
         loop {
             let copy = request.try_clone().ok_or_else(|| faults::misbehaves("a request cannot be repeated"))?;
             let response = self.client.execute(copy).await.map_err(|why| faults::of_connection(why, request.url()))?;
-            if retries == MAX_RETRIES || !faults::is_busy(response.status()) {
+            if !faults::is_busy(response.status()) {
                 return Ok(response);
             }
-            let asked = response.headers().get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
-            tokio::time::sleep(asked.map_or(FIRST_PAUSE * (1 << retries), Duration::from_secs).min(MAX_PAUSE)).await;
+            let asked = response.headers().get(RETRY_AFTER).and_then(|value| pause_of(value.to_str().ok()?, SystemTime::now()));
+            if retries == MAX_RETRIES || asked.is_some_and(|pause| pause >= self.end.saturating_duration_since(Instant::now())) {
+                if let Some(pause) = asked.filter(|pause| !pause.is_zero()) {
+                    self.retry_after.get_or_init(|| pause);
+                }
+                return Ok(response);
+            }
+            tokio::time::sleep(asked.unwrap_or(FIRST_PAUSE * (1 << retries))).await;
             retries += 1;
         }
     }
@@ -104,6 +117,12 @@ impl Transport {
             (_, false) => self.registry.uses_proxies && is_exempt_from_proxy(host),
         }
     }
+}
+
+/// Reads `Retry-After`, which has seconds or a date.
+fn pause_of(value: &str, now: SystemTime) -> Option<Duration> {
+    let until_date = || Some(httpdate::parse_http_date(value).ok()?.duration_since(now).ok()?.as_secs() + 1);
+    value.parse().ok().or_else(until_date).map(|seconds| Duration::from_secs(seconds).min(MAX_PAUSE))
 }
 
 fn builder(registry: &Registry) -> ClientBuilder {

@@ -59,7 +59,7 @@ impl ComponentInfo {
     /// [`Invalid::Component`] for a file that cannot be read, is no WebAssembly, or is damaged outside of its code.
     pub fn read(wasm: impl Into<Wasm>) -> Result<Self, Error> {
         let wasm = wasm.into();
-        Self::parse(&wasm.read()?).map_err(|why| Invalid::Component { name: wasm.name(), why }.into())
+        Self::parse(&wasm.read(u64::MAX)?).map_err(|why| Invalid::Component { name: wasm.name(), why }.into())
     }
 
     /// Why this version cannot use it, and what to change; `None` if it accepts the component. The text continues a sentence about it. Only

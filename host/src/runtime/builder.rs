@@ -226,6 +226,7 @@ impl RuntimeBuilder {
     ///
     /// It is no limit: further instances, and those that do not fit, start on demand. Each instance finds its memory fresh. A free
     /// place keeps up to 1 MiB. All pools of a process together take at most a quarter of its mappings and its address space.
+    /// A process with less than 32 TiB of free addresses has no pool.
     pub fn pooled_instances(mut self, instances: u32) -> Self {
         self.pooled_instances = Some(instances);
         self

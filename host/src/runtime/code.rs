@@ -16,7 +16,7 @@ use crate::error::{Error, Invalid};
 
 /// The engine of guests, and the imports that they can use.
 pub(super) struct Code {
-    compile_limits: CompileLimits,
+    pub(super) compile_limits: CompileLimits,
     compiler: PartCompiler,
     pub(super) linkers: Linkers,
     pub(super) unknown_imports: UnknownImports,
@@ -91,7 +91,7 @@ impl Code {
         imports: Option<&PlatformLinkers>,
         tenant: Option<u64>,
     ) -> Result<Arc<Build<E>>, Error> {
-        let (name, bytes) = (wasm.name(), wasm.read()?);
+        let (name, bytes) = (wasm.name(), wasm.read(self.compile_limits.size)?);
         let unusable = |why| Invalid::Component { name: name.clone(), why };
         // Only linking shows what a platform has added.
         E::examine(&bytes, if imports.is_some() { UnknownImports::Trap } else { self.unknown_imports }).map_err(unusable)?;

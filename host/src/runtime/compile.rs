@@ -1,5 +1,6 @@
 //! Fills the code cache, for example while an image is built, so that programs which start later compile nothing.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::check::Command;
@@ -7,7 +8,7 @@ use super::code::Code;
 use super::unknown_imports::UnknownImports;
 use super::{CodeCache, CompileLimits, RuntimeBuilder, Wasm};
 use crate::component_info::{ComponentInfo, ComponentKind};
-use crate::engine::{Target, needs_trial};
+use crate::engine::{CompiledComponent, Target, needs_trial};
 use crate::error::{Error, Invalid};
 use crate::stage::component::{StageEngine, StageEngineOptions, StageLimits};
 
@@ -57,10 +58,10 @@ impl Compiler {
     /// Compiles a guest, a handler, a plugin or a stage, and checks it as far as that is possible without its platform. This blocks the thread.
     ///
     /// # Errors
-    /// [`Invalid::Component`] if it cannot be used.
+    /// [`Invalid::Component`] if it cannot be used, and [`Invalid::Config`] if the cache has not kept its code.
     pub fn compile(&mut self, wasm: impl Into<Wasm>) -> Result<Compiled, Error> {
         let wasm = wasm.into();
-        let bytes = wasm.read()?;
+        let bytes = wasm.read(self.guests.compile_limits.size)?;
         let wasm = Wasm::named(wasm.name(), bytes.clone());
         let info = ComponentInfo::read(wasm.clone())?;
         let kind = info.kind();
@@ -69,12 +70,15 @@ impl Compiler {
         }
         let is_new = needs_trial(&bytes, Target::Guest, self.guests.cache());
         let (began, hits) = (Instant::now(), self.guests.cache_hits());
-        match info.refusal_with(self.guests.unknown_imports) {
+        let code = match info.refusal_with(self.guests.unknown_imports) {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),
-            None if matches!(kind, ComponentKind::Guest { .. }) => drop(self.guests.build::<Command>(&wasm, None, None)?),
+            None if matches!(kind, ComponentKind::Guest { .. }) => {
+                Arc::clone(&self.guests.build::<Command>(&wasm, None, None)?.code)
+            }
             // Only the platform knows what a plugin exports and imports.
-            None => drop(self.guests.compile(&wasm.name(), &bytes, None)?),
-        }
+            None => self.guests.compile(&wasm.name(), &bytes, None)?,
+        };
+        self.check_kept(&wasm.name(), &code.component)?;
         let was_cached = !is_new && self.guests.cache_hits() > hits;
         Ok(Compiled { kind, was_cached, took: began.elapsed() })
     }
@@ -84,15 +88,25 @@ impl Compiler {
     /// # Errors
     /// As [`Compiler::compile`].
     pub fn compile_stage(&mut self, name: &str, wasm: impl Into<Wasm>, mut limits: StageLimits) -> Result<Compiled, Error> {
-        let bytes = wasm.into().read()?;
+        let bytes = wasm.into().read(self.guests.compile_limits.size)?;
         let is_new = needs_trial(&bytes, Target::Stage { has_images: true }, self.guests.cache());
         let (began, hits) = (Instant::now(), self.stages.code_cache_hits());
         // A fresh stage has the same code. It would load it twice, and the second time from the cache.
         limits.fresh = false;
         let code = self.stages.code_for(None, name, &bytes, &limits)?;
+        self.check_kept(name, code.component())?;
         self.stages.start(None, name, &bytes, code, limits, None)?;
         let was_cached = !is_new && self.stages.code_cache_hits() > hits;
         Ok(Compiled { kind: ComponentKind::Stage, was_cached, took: began.elapsed() })
+    }
+
+    /// A load only warns of a cache that takes no code, but keeping the code is all that this compiler is for.
+    fn check_kept(&self, name: &str, component: &CompiledComponent) -> Result<(), Error> {
+        if self.guests.cache().is_some_and(|cache| component.is_in(cache)) {
+            return Ok(());
+        }
+        let why = format!("has not kept the code of {name:?}: make room on its disk, make it writable, or raise `cache_size`");
+        Err(Invalid::Config { what: "the code cache".to_owned(), why }.into())
     }
 }
 

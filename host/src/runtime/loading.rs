@@ -32,6 +32,7 @@ pub(super) struct Loader {
     compilers: Arc<Semaphore>,
     new_code: WeakMap<CodeKey, NewCode>,
     readers: Semaphore,
+    max_size: u64,
     /// The loads of a roll-out wait for the compiler with one copy of the component.
     fetched: WeakMap<ComponentDigest, OnceLock<Bytes>>,
     #[cfg(feature = "oci")]
@@ -105,7 +106,7 @@ impl Runtime {
     /// or verify its signature, and then load exactly these bytes.
     ///
     /// # Errors
-    /// [`Invalid::Component`](crate::error::Invalid::Component) for a file that cannot be read,
+    /// [`Invalid::Component`](crate::error::Invalid::Component) for a file that cannot be read or is too large to be compiled,
     /// [`Invalid::WrongDigest`](crate::error::Invalid::WrongDigest), and those of [`Error::registry`].
     pub async fn fetch(&self, source: impl Into<ComponentSource>) -> Result<FetchedComponent, Error> {
         self.inner.loader.fetch(&OwnTurns::default(), source.into()).await
@@ -162,6 +163,7 @@ impl Loader {
             compilers: Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(4))),
             new_code: WeakMap::default(),
             readers: Semaphore::new(READERS),
+            max_size: limits.size,
             fetched: WeakMap::default(),
             #[cfg(feature = "oci")]
             puller: crate::oci::Puller::new(registries.clone(), code_cache.clone(), limits.clone()),
@@ -171,22 +173,27 @@ impl Loader {
     /// Reads or pulls a component, and checks its pin.
     pub(super) async fn fetch(&self, own: &OwnTurns, source: ComponentSource) -> Result<FetchedComponent, Error> {
         check_for_thread()?;
+        let max_size = self.max_size;
         if source.is_in_memory() {
-            return own.work(move || source.read()).await;
+            return own.work(move || source.read(max_size)).await;
         }
         #[cfg(feature = "oci")]
         if let Some(reference) = source.wasm.reference()? {
-            let (name, pull) = (reference.to_string(), self.puller.prepare(reference, source.pin)?);
+            let (name, pull) = (
+                reference.to_string(),
+                self.puller.prepare(reference, source.pin, source.registries.map(|own| Arc::new(own.0.clone())))?,
+            );
             let cached = pull.clone();
-            let (bytes, digest) = if let Some(cached) = self.read(own, move || cached.find_in_cache()).await? {
-                cached
-            } else {
-                let _turn = own.download.lock().await;
-                Box::pin(pull.download()).await?
-            };
-            return Ok(self.shared(FetchedComponent { name, bytes, digest }));
+            let crate::oci::Pulled { bytes, digest, manifest } =
+                if let Some(cached) = self.read(own, move || cached.find_in_cache()).await? {
+                    cached
+                } else {
+                    let _turn = own.download.lock().await;
+                    Box::pin(pull.download()).await?
+                };
+            return Ok(self.shared(FetchedComponent { name, bytes, digest, manifest }));
         }
-        self.read(own, move || source.read()).await.map(|component| self.shared(component))
+        self.read(own, move || source.read(max_size)).await.map(|component| self.shared(component))
     }
 
     async fn read<T: Send + 'static>(
@@ -203,7 +210,7 @@ impl Loader {
     fn shared(&self, component: FetchedComponent) -> FetchedComponent {
         let shared = self.fetched.join(component.digest);
         shared.get_or_init(|| component.bytes);
-        FetchedComponent { name: component.name, bytes: Bytes::from_owner(SharedBytes(shared)), digest: component.digest }
+        FetchedComponent { bytes: Bytes::from_owner(SharedBytes(shared)), ..component }
     }
 
     /// Runs `work`, which compiles a component unless `in_use` finds its code.

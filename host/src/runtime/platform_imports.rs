@@ -26,8 +26,8 @@ impl Runtime {
     /// Such a function can await a call of another guest, also if it is an `async func`. It can end its guest with a
     /// [`PlatformError`](super::PlatformError).
     ///
-    /// A clone of `imports` fills the linker of the [pool](super::RuntimeBuilder::pooled_instances). So create the state of your
-    /// functions outside of it, in an `Arc`.
+    /// **`imports` runs twice,** because the [pool](super::RuntimeBuilder::pooled_instances) has a linker of its own. State that is
+    /// created inside it would exist twice. So create the state of your functions outside of it, in an `Arc`.
     ///
     /// ```
     /// use bellwether::runtime::{GuestPolicy, Host, Runtime};

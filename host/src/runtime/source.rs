@@ -1,13 +1,19 @@
 //! Where a component comes from, and the check of its pin.
 
 use std::fmt;
+use std::fs::File;
+use std::io::Read as _;
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::component_info::ComponentDigest;
+use crate::engine::{CompileLimits, too_large};
 use crate::error::{Error, Invalid, WrongDigest};
-use crate::oci::Reference;
+use crate::limited_read;
+use crate::oci::{Reference, Registries};
 
 /// A component: a file, a [reference](Reference) to one in a registry, or bytes with a name for errors.
 #[derive(Clone)]
@@ -44,7 +50,8 @@ impl Wasm {
         }
     }
 
-    pub(super) fn read(&self) -> Result<Bytes, Error> {
+    /// A file is refused as soon as it is known to have more than `max` bytes.
+    pub(super) fn read(&self, max: u64) -> Result<Bytes, Error> {
         if self.reference()?.is_some() {
             let why = if cfg!(feature = "oci") {
                 "is in a registry, and this call cannot wait for one: give it the result of `fetch`, or load it with a tenant"
@@ -54,12 +61,23 @@ impl Wasm {
             return Err(Invalid::Component { name: self.name(), why: why.to_owned() }.into());
         }
         match self {
-            Self::File(path) => match std::fs::read(path) {
-                Ok(bytes) => Ok(bytes.into()),
-                Err(why) => Err(Invalid::Component { name: self.name(), why: format!("cannot be read: {why}") }.into()),
-            },
+            Self::File(path) => Ok(read_file(path, max).map_err(|why| Invalid::Component { name: self.name(), why })?.into()),
             Self::Bytes { bytes, .. } => Ok(bytes.clone()),
         }
+    }
+}
+
+/// An error continues a sentence about the component.
+fn read_file(path: &Path, max: u64) -> Result<Vec<u8>, String> {
+    let unreadable = |why| format!("cannot be read: {why}");
+    let (file, mut head) = (File::open(path).map_err(unreadable)?, Vec::new());
+    (&file).take(4).read_to_end(&mut head).map_err(unreadable)?;
+    // A caller that compiles nothing has no limit. A file of another kind is read only to tell the user what it is.
+    let most = if head == b"\0asm" { max } else { max.min(CompileLimits::default().size) };
+    match limited_read::rest(&file, head, most).map_err(unreadable)? {
+        Some(bytes) => Ok(bytes),
+        None if most < max => Err("is not WebAssembly: check that this is the right file".to_owned()),
+        None => Err(too_large(file.metadata().ok().map(|file| file.len()).filter(|size| *size > max), max)),
     }
 }
 
@@ -147,6 +165,9 @@ pub struct ComponentSource {
     pub(super) wasm: Wasm,
     pub(super) pin: Option<ComponentDigest>,
     pub(super) has_trial_start: bool,
+    /// No state of the library is behind the functions in there, which a panic could leave broken.
+    #[cfg_attr(not(feature = "oci"), allow(dead_code, reason = "only pulls read it"))]
+    pub(super) registries: Option<Arc<AssertUnwindSafe<Registries>>>,
 }
 
 impl ComponentSource {
@@ -163,22 +184,28 @@ impl ComponentSource {
         Self { has_trial_start: false, ..self }
     }
 
+    /// Pulls it with these registries and logins instead of the runtime's, such as those of a configuration that was read again.
+    #[must_use]
+    pub fn registries(self, registries: Registries) -> Self {
+        Self { registries: Some(Arc::new(AssertUnwindSafe(registries))), ..self }
+    }
+
     pub(super) fn is_in_memory(&self) -> bool {
         matches!(self.wasm, Wasm::Bytes { .. })
     }
 
     /// This blocks the thread.
-    pub(crate) fn read(&self) -> Result<FetchedComponent, Error> {
-        let (name, bytes) = (self.wasm.name(), self.wasm.read()?);
+    pub(crate) fn read(&self, max: u64) -> Result<FetchedComponent, Error> {
+        let (name, bytes) = (self.wasm.name(), self.wasm.read(max)?);
         let digest = ComponentDigest::of(&bytes);
         WrongDigest::check(&name, self.pin, digest)?;
-        Ok(FetchedComponent { name, bytes, digest })
+        Ok(FetchedComponent { name, bytes, digest, manifest: None })
     }
 }
 
 impl<T: Into<Wasm>> From<T> for ComponentSource {
     fn from(wasm: T) -> Self {
-        Self { wasm: wasm.into(), pin: None, has_trial_start: true }
+        Self { wasm: wasm.into(), pin: None, has_trial_start: true, registries: None }
     }
 }
 
@@ -188,6 +215,7 @@ pub struct FetchedComponent {
     pub(super) name: String,
     pub(super) bytes: Bytes,
     pub(super) digest: ComponentDigest,
+    pub(super) manifest: Option<ComponentDigest>,
 }
 
 impl FetchedComponent {
@@ -201,6 +229,12 @@ impl FetchedComponent {
     #[must_use]
     pub fn digest(&self) -> ComponentDigest {
         self.digest
+    }
+
+    /// The digest of the manifest or the index that its reference has named. `None` for a file, and if its pin was found in the cache.
+    #[must_use]
+    pub fn manifest_digest(&self) -> Option<ComponentDigest> {
+        self.manifest
     }
 }
 

@@ -38,6 +38,10 @@ mod query;
 
 #[cfg(feature = "redis")]
 pub(in crate::store) use credentials::Source;
+#[cfg(feature = "redis")]
+pub(crate) use credentials::decode_password;
+#[cfg(any(feature = "redis", feature = "component"))]
+pub(crate) use credentials::read_password;
 pub use credentials::{Credentials, CredentialsProvider, password_of};
 
 /// A parsed address of a store.

@@ -135,7 +135,7 @@ pub trait EntryStore: Send + Sync {
     /// The default is an error.
     fn increment<'a>(&'a self, key: &'a str, by: i64, expire: Option<Millis>) -> Reply<'a, i64> {
         let _ = (key, by, expire);
-        Box::pin(async { Err(without_support("an atomic increment on this store")) })
+        Box::pin(async { Err(without_support("an atomic increment on a store without `EntryStore::increment`")) })
     }
 
     /// Stores the bytes of an entry if those in the store are still the ones in `seen`; `None`: if there is no entry. Returns whether it did.
@@ -144,7 +144,7 @@ pub trait EntryStore: Send + Sync {
     /// The default is an error.
     fn replace<'a>(&'a self, entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> Reply<'a, bool> {
         let _ = (entry, seen, expire);
-        Box::pin(async { Err(without_support("an atomic replacement on this store")) })
+        Box::pin(async { Err(without_support("an atomic replacement on a store without `EntryStore::replace`")) })
     }
 
     /// Replaces or deletes an entry if it is still the one that was read, and returns whether it did. Not repeated on a lost connection.
@@ -154,7 +154,7 @@ pub trait EntryStore: Send + Sync {
         Box::pin(async move {
             let SwapRequest { key, seen, is_exact: true, new: Replacement::NewExpiry { bytes, due: None, kept } } = request
             else {
-                return Err(without_support("an update on this store"));
+                return Err(without_support("an update on a store without `EntryStore::swap`"));
             };
             self.replace(&Entry { key: key.to_owned(), bytes: bytes.clone() }, seen, kept).await
         })
@@ -166,7 +166,7 @@ pub trait EntryStore: Send + Sync {
     /// The default is an error.
     fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {
         let _ = (key, request);
-        Box::pin(async { Err(without_support("a rate limiter on this store")) })
+        Box::pin(async { Err(without_support("a rate limiter on a store without `EntryStore::take`")) })
     }
 
     /// Deletes entries in one round trip per node, and returns how many existed. Placeholders and failures are deleted too but not counted;
@@ -203,7 +203,7 @@ pub trait EntryStore: Send + Sync {
 }
 
 fn without_support(what: &'static str) -> Error {
-    Invalid::NotYet { what, instead: "use a store on Redis or in memory" }.into()
+    Invalid::NotYet { what, instead: "implement that method; a store that wraps another one has to pass it on" }.into()
 }
 
 /// An entry as [`EntryStore::get_within`] returns it.

@@ -64,6 +64,8 @@ pub use token::Token;
 pub type Reply<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
 /// A store of locks and cache entries.
+///
+/// A store that wraps another one should pass on every method. `#[warn(clippy::missing_trait_methods)]` names those that it lacks.
 pub trait Store: LockStore + EntryStore + fmt::Debug + 'static {
     /// The store's address, without its password, for errors and logs.
     fn address(&self) -> &str;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use bellwether::error::{Limit, NoRoom, SystemResource};
+use bellwether::guest::{Directory, Grant};
 use bellwether::runtime::{CallLimits, CodeCache, Plugin, Plugins, Tenant};
 use bellwether::{Error, GuestError, GuestPolicy, Runtime, RuntimeBuilder, call};
 use futures_util::future::join_all;
@@ -155,24 +155,84 @@ fn call_waits_for_room_within_its_deadline_and_idle_instances_give_way() {
 
 #[test]
 fn loads_leave_descriptors_for_the_service_and_for_other_tenants() {
-    alone("-n 100", async |_| {
+    alone("-n 128", async |_| {
         let platform = Platform::new(Runtime::builder()).await;
         let (tenant, mut plugins) = (platform.runtime.tenant("many", granted()).unwrap(), Vec::new());
-        let next = async |number: usize| platform.load(&tenant, &format!("(global i32 (i32.const {number}))")).await;
-        let why = loop {
-            match next(plugins.len()).await {
-                Ok(plugin) => plugins.push(plugin),
-                Err(why) => break why,
-            }
-        };
-        assert!(matches!(why, Error::Limit(Limit::NoRoom(NoRoom { resource: SystemResource::Descriptors, .. }))), "{why}");
-        assert!(plugins.len() > 40, "{}", plugins.len());
+        for number in 0..150 {
+            plugins.push(platform.load(&tenant, &format!("(global i32 (i32.const {number}))")).await.unwrap());
+        }
         plugins.push(platform.add("other", granted()).await);
-        assert!([(); 10].map(|()| tempfile::tempfile()).iter().all(Result::is_ok));
-        for plugin in plugins {
+        assert!([(); 64].map(|()| tempfile::tempfile()).iter().all(Result::is_ok));
+        for plugin in plugins.iter().chain(&plugins) {
             assert_eq!(call!(plugin, call_run(false)).await, Ok(1));
         }
-        next(1_000).await.unwrap();
+    });
+}
+
+#[test]
+fn service_with_few_free_descriptors_loads_and_calls_guests() {
+    alone("-n 1024", async |_| {
+        let _files: Vec<_> = (0..960).map(|_| tempfile::tempfile().unwrap()).collect();
+        let (platform, mut plugins) = (Platform::new(Runtime::builder()).await, Vec::new());
+        let directories = vec![Directory { host: ".".into(), guest: "/".to_owned(), write: false }];
+        let tenant = platform.runtime.tenant("shop", granted().grant(Grant { directories, ..Grant::all() })).unwrap();
+        for number in 0..70 {
+            plugins.push(platform.load(&tenant, &format!("(global i32 (i32.const {number}))")).await.unwrap());
+            assert_eq!(call!(plugins[number], call_run(false)).await, Ok(1));
+        }
+    });
+}
+
+#[test]
+fn component_without_images_has_its_data_and_the_offsets_of_its_file() {
+    alone("-n 64", async |_| {
+        let platform = Platform::new(Runtime::builder()).await;
+        let tenant = platform.runtime.tenant("shop", granted()).unwrap();
+        // With many segments, it is split as an interpreter is.
+        for (index, segments) in [("i32", 1), ("i64", 1), ("i32", 200)] {
+            let data = format!(r#"(data ({index}.const 9) "\07")"#).repeat(segments);
+            let text = format!(
+                r#"(component
+                    (core module $data (memory (export "memory") {index} 1) {data})
+                    (core module $code (import "" "memory" (memory {index} 1))
+                        (func (export "run") (param i32) (result i32)
+                            (if (local.get 0) (then unreachable nop nop nop)) (i32.load ({index}.const 9))))
+                    (core instance $data (instantiate $data))
+                    (core instance $i (instantiate $code (with "" (instance $data))))
+                    (func (export "run") (param "asks" bool) (result u32) (canon lift (core func $i "run"))))"#
+            );
+            let wasm = wat::parse_str(text).unwrap();
+            let offset = wasm.windows(5).position(|bytes| bytes == [0, 1, 1, 1, 0x0b]).unwrap();
+            let plugin = tenant.load_plugin::<wit::Asker>(wasm).await.unwrap();
+            assert_eq!(call!(plugin, call_run(false)).await, Ok(7));
+            let trap = call!(plugin, call_run(true)).await.unwrap_err();
+            assert!(trap.backtrace().contains(&format!("{offset:#x} - ")), "{offset:#x}: {trap:?}");
+            let mut files = std::fs::read_dir("/proc/self/fd").unwrap().flat_map(|file| std::fs::read_link(file?.path()));
+            assert!(!files.any(|file| file.to_string_lossy().contains("wasm-memory-image")));
+        }
+    });
+}
+
+#[test]
+fn pool_takes_nothing_of_a_small_address_space() {
+    alone("-v 134217728", async |_| {
+        let platform = Platform::new(Runtime::builder()).await;
+        let plugin = platform.add("shop", granted()).await;
+        assert!(join_all((0..24).map(|_| plugin.start())).await.iter().all(Result::is_ok));
+    });
+}
+
+#[test]
+fn pool_has_no_huge_pages_for_its_tables() {
+    alone("-c 0", async |_| {
+        let _runtimes = [runtime().await, runtime().await];
+        let has_huge_pages = std::path::Path::new("/sys/kernel/mm/transparent_hugepage").exists();
+        let mappings = std::fs::read_to_string("/proc/self/smaps").unwrap();
+        let field = |name| mappings.lines().filter_map(move |line| line.strip_prefix(name));
+        let sizes = field("Size:").map(|size| size.trim_end_matches("kB").trim().parse::<u64>().unwrap());
+        let tables: Vec<_> =
+            sizes.zip(field("VmFlags:")).filter(|(kib, flags)| *kib > 1 << 20 && flags.contains(" wr")).collect();
+        assert!(!tables.is_empty() && tables.iter().all(|(_, flags)| flags.contains(" nh") == has_huge_pages), "{tables:?}");
     });
 }
 

@@ -51,7 +51,7 @@ pub(super) fn pack_and_try(steps: &Steps, program: &Path, to: &Path) -> Result<(
 fn ensure_version(steps: &Steps, program: &Path) -> Result<()> {
     let (file, remedy) = (program.display(), format!("give --program a build of bellwether {VERSION} for this machine"));
     let printed = cmd!(steps.shell(), "{program} --version").read().with_context(|| format!("cannot run {file}: {remedy}"))?;
-    ensure!(printed == format!("bellwether {VERSION}"), "{file} has the version {printed:?}: {remedy}");
+    ensure!(printed.split(' ').take(2).eq(["bellwether", VERSION]), "{file} has the version {printed:?}: {remedy}");
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 """Asks for logins in front of a registry. The repository's name says how.
 
-Takes the registry's address, prints its own, and ends with its standard input.
+Takes the registry's address, prints its own, and ends with its standard input. It lists all requests in the file `requests`.
 """
 
 import base64
@@ -51,6 +51,10 @@ class Handler(BaseHTTPRequestHandler):
 
 class Gate(Handler):
     def answer(self, name):
+        with open("requests", "a") as log:
+            print(self.command, self.path, file=log)
+        with contextlib.suppress(FileNotFoundError), open("retry-after") as pause:
+            return self.reply(429, {"Retry-After": pause.read()})
         if name in ("", "basic", "hidden", "uploads-elsewhere") and self.login != PASSWORD:
             return self.reply(404) if name == "hidden" else self.challenge('Basic realm="Büro"')
         if name.startswith("bearer") and self.login != "Bearer direct":

@@ -76,17 +76,17 @@ const REFUSED: &[(&str, &str, &str)] = &[
 ];
 
 /// A registry behind `gate.py`, and a user with a component and the helpers.
-struct Gated {
+pub(super) struct Gated {
     _registry: OciRegistry,
     gate: Child,
     host: String,
-    user: User,
+    pub(super) user: User,
 }
 
 impl Gated {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let (registry, user, mut python) = (OciRegistry::start().unwrap(), User::new(), Command::new("python3"));
-        python.args(["-c", include_str!("gate.py"), registry.host()]);
+        python.args(["-c", include_str!("gate.py"), registry.host()]).current_dir(user.0.path());
         let mut gate = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let host = BufReader::new(gate.stdout.take().unwrap()).lines().next().unwrap().unwrap();
         for (name, script) in HELPERS {
@@ -105,11 +105,11 @@ impl Gated {
         finish(command.current_dir(home).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
     }
 
-    fn reference(&self, repository: &str) -> String {
+    pub(super) fn reference(&self, repository: &str) -> String {
         format!("oci://{}/{repository}", self.host)
     }
 
-    fn push(&self, repository: &str, config: &str) -> Ended {
+    pub(super) fn push(&self, repository: &str, config: &str) -> Ended {
         self.run(self.user.command(&["push", "app.wasm", &self.reference(repository)]), config)
     }
 }

@@ -98,3 +98,16 @@ fn serve_believes_forwarded_headers_of_trusted_proxies_only() {
     assert_eq!(body(&proxied.get("/seen", "")), "Scheme::Http 127.0.0.1 http");
     assert!(run(&["serve", "app.wasm", "--trusted-proxy", "proxy:80"]).failed(2).contains("write 10.0.0.7 or"));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn burst_of_connections_waits_in_the_queue_of_the_system() {
+    let most: usize = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap().trim().parse().unwrap();
+    let serving = Serving::start(&[]);
+    signal(&serving.child, Signal::STOP);
+    for _ in 0..most.min(500) {
+        TcpStream::connect_timeout(&serving.address.parse().unwrap(), Duration::from_secs(10)).unwrap();
+    }
+    signal(&serving.child, Signal::CONT);
+    assert!(serving.get("/hello", "").starts_with("HTTP/1.1 200"));
+}

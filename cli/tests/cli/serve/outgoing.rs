@@ -24,7 +24,11 @@ struct Backend {
 
 impl Backend {
     fn start() -> Self {
-        let rcgen::CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        // As `openssl req -x509` makes it.
+        let (signing_key, mut own) =
+            (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
+        own.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let cert = own.self_signed(&signing_key).unwrap();
         let (certificate, key) =
             (tempfile::NamedTempFile::new().unwrap(), PrivateKeyDer::Pkcs8(signing_key.serialize_der().into()));
         std::fs::write(&certificate, cert.pem()).unwrap();

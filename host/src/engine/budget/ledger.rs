@@ -18,6 +18,12 @@ const CODE_THRESHOLD: u64 = 8;
 /// The most mappings or descriptors of an ordinary component.
 const SMALL_CODE: u64 = 4;
 
+/// The descriptors that images leave at least. Code also works without images, and a call needs its directories.
+const CALL_DESCRIPTORS: u64 = 64;
+
+/// The address space that pools leave. Some 8,000 instances fit into it, so that the mappings usually run out first.
+const ADDRESSES_BESIDE_POOLS: u64 = 32 << 40;
+
 /// Mappings, bytes of address space, and file descriptors. Its arithmetic saturates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Amount(pub(super) [u64; 3]);
@@ -125,11 +131,15 @@ impl Ledger {
                 Purpose::Code { .. } => {
                     free_beyond(32)?;
                     // Code and pools do not end by themselves, so they have to leave room for calls.
-                    let for_calls = capacity / if resource == SystemResource::Descriptors { 32 } else { 8 };
+                    let for_calls =
+                        (capacity / 8).max(if resource == SystemResource::Descriptors { CALL_DESCRIPTORS } else { 0 });
                     let for_first_loads = if is_first && need <= SMALL_CODE { 0 } else { capacity / 32 };
-                    let left = (capacity - for_calls - for_first_loads).checked_sub(self.lasting.0[at].saturating_add(need));
+                    let left =
+                        capacity.saturating_sub(for_calls + for_first_loads).checked_sub(self.lasting.0[at].saturating_add(need));
                     left.ok_or(full)?.saturating_mul(CODE_THRESHOLD)
                 }
+                Purpose::Pool if resource == SystemResource::AddressSpace && free < ADDRESSES_BESIDE_POOLS => return Err(full),
+                Purpose::PooledCode if resource == SystemResource::Descriptors && free < CALL_DESCRIPTORS => return Err(full),
                 Purpose::Pool => free_beyond(4).map(|_| capacity / 4)?,
                 Purpose::PooledCode => free_beyond(8).map(|_| capacity / 16)?,
             };

@@ -29,7 +29,9 @@ impl Reading {
     pub(super) fn capacity(self, drawn: Amount) -> Amount {
         let [mappings, addresses, descriptors] = self.limit.0.map(|limit| limit / RESERVE);
         let addresses = if addresses < Amount::MEMORY.0[1] { addresses.min(SMALL_ADDRESS_RESERVE) } else { addresses };
-        self.limit - Amount([mappings, addresses, descriptors]) - (self.used - drawn)
+        let left = self.limit - (self.used - drawn);
+        // A service that is near a limit by itself must still be able to run guests.
+        left - Amount([mappings, addresses, descriptors]).combine(left, |reserve, left| reserve.min(left / 3))
     }
 
     /// `None` without `/proc`, and while the process has no free descriptor.

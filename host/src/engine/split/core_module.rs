@@ -222,11 +222,14 @@ impl<'a> CoreModule<'a> {
 }
 
 fn fits_at_constant_place(segment: &Data<'_>, memory: &MemoryType) -> bool {
+    use Operator::{End, I32Add, I32Const, I64Add, I64Const};
+
     let DataKind::Active { offset_expr, .. } = &segment.kind else { return false };
-    let mut operators = offset_expr.get_operators_reader();
-    let start = match (operators.read(), operators.read()) {
-        (Ok(Operator::I32Const { value }), Ok(Operator::End)) => value.cast_unsigned().into(),
-        (Ok(Operator::I64Const { value }), Ok(Operator::End)) => value.cast_unsigned(),
+    let operators: Vec<_> = offset_expr.get_operators_reader().into_iter().map_while(Result::ok).take(4).collect();
+    // The addition of 0 turns the image of a memory off.
+    let start = match operators[..] {
+        [I32Const { value }, End] | [I32Const { value }, I32Const { value: 0 }, I32Add, End] => value.cast_unsigned().into(),
+        [I64Const { value }, End] | [I64Const { value }, I64Const { value: 0 }, I64Add, End] => value.cast_unsigned(),
         _ => return false,
     };
     let size = memory.initial.saturating_mul(2_u64.saturating_pow(memory.page_size_log2.unwrap_or(16)));

@@ -117,7 +117,7 @@ fn has_valid_structure(wasm: &[u8]) -> bool {
 }
 
 /// The compiler decides which features it supports.
-fn parser(offset: usize) -> Parser {
+pub(super) fn parser(offset: usize) -> Parser {
     let mut parser = Parser::new(offset as u64);
     parser.set_features(WasmFeatures::all());
     parser

@@ -14,7 +14,8 @@ use crate::clock::MAX_TIME;
 use crate::component_info::{ComponentDigest, ComponentInfo};
 use crate::engine::budget::BUDGET;
 use crate::engine::{
-    CodeCache, CompileLimits, EpochTicker, MemoryPool, OpenCodeCache, PartCompiler, SharedCode, Target, compile_within,
+    CodeCache, CompileLimits, CompiledComponent, EpochTicker, MemoryPool, OpenCodeCache, PartCompiler, SharedCode, Target,
+    compile_within,
 };
 use crate::error::{Error, Invalid, StageFault};
 
@@ -195,6 +196,12 @@ pub(crate) struct StageCode {
     code: Arc<Code>,
     /// The same for reserved slots.
     pooled: Option<Arc<Code>>,
+}
+
+impl StageCode {
+    pub(crate) fn component(&self) -> &CompiledComponent {
+        &self.code.component
+    }
 }
 
 /// The state that all stages of an engine share.

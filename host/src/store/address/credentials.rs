@@ -101,7 +101,7 @@ pub(in crate::store) type Function =
     Arc<dyn Fn() -> BoxFuture<'static, Result<Credentials, Box<dyn StdError + Send + Sync>>> + Send + Sync>;
 
 impl CredentialsProvider {
-    /// The password in a file, which is read at each login. A newline at its end is ignored.
+    /// The password in a file, which is read at each login. Newlines at its end are ignored.
     pub fn password_file(path: impl Into<PathBuf>) -> Self {
         Self(Source::File(path.into()))
     }
@@ -146,9 +146,35 @@ impl fmt::Debug for CredentialsProvider {
     }
 }
 
-/// The password in a text, without the newline with which editors and programs end it.
+/// The password in a text, without the newline and the blank lines with which editors and programs end it.
 #[must_use]
 pub fn password_of(text: &str) -> &str {
-    let text = text.strip_suffix('\n').unwrap_or(text);
-    text.strip_suffix('\r').unwrap_or(text)
+    // Spaces at the end of its own line can belong to a password.
+    let last = text.trim_ascii_end().len();
+    let end = text.match_indices(['\r', '\n']).find(|(at, _)| *at >= last);
+    end.and_then(|(at, _)| text.get(..at)).unwrap_or(text)
+}
+
+/// The password in a file. An error continues a sentence about the file.
+#[cfg(any(feature = "redis", feature = "component"))]
+pub(crate) fn read_password(path: &std::path::Path) -> Result<String, String> {
+    decode_password(crate::limited_read::text_file(path).map_err(|why| format!("cannot be read: {why}"))?)
+}
+
+/// The same for what a program has printed.
+#[cfg(any(feature = "redis", feature = "component"))]
+pub(crate) fn decode_password(bytes: Vec<u8>) -> Result<String, String> {
+    Ok(password_of(&crate::text::decode(bytes).map_err(|_| "is not UTF-8")?).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn password_keeps_its_spaces_and_loses_blank_lines() {
+        for end in ["", "\n", "\r\n", "\n\n", "\r\n\r\n", "\n \t\n", "\n "] {
+            assert_eq!(password_of(&format!(" a\nb {end}")), " a\nb ");
+        }
+    }
 }

@@ -24,7 +24,6 @@ fn check_start_and_reload_refuse_the_same_files() {
         (valid.replace("app.wasm", "half.wasm"), "half.wasm"),
         (valid.replace("app.wasm", "empty.wasm"), "empty.wasm"),
         (guest("a", "memory = '64KiB'"), "does not start"),
-        (guest("a", "directory = [{ host = 'missing', guest = '/' }]"), "no directory"),
         (String::new(), "nothing to serve"),
         // A reload does not apply these settings, and the next start would fail.
         (format!("cache.serializer = 'yaml'\n{valid}"), "yaml"),
@@ -50,12 +49,41 @@ fn check_start_and_reload_refuse_the_same_files() {
 }
 
 #[test]
+fn missing_directory_fails_only_its_guest_and_replaces_no_working_one() {
+    let directory = "directory = [{ host = 'volume', guest = '/' }]";
+    let config = guest("a", "") + &guest("files", directory);
+    let server = Reloading::start(&config, &[]);
+    let checked = server.run_beside(&["config", "check"]);
+    assert!(checked.status == 0 && checked.stderr.contains("the guest files fail"), "{checked:?}");
+    server.write("app.wasm", build(b"howdy"));
+    assert!(server.reload(&(config + "reuse = 2")).contains("volume is no directory"));
+    let notes = server.try_reload(&(guest("a", directory) + &guest("files", directory)));
+    assert!(notes.contains("nothing has changed"), "{notes}");
+    assert!(server.get("a", "/hello").starts_with("howdy") && server.get("files", "/hello").starts_with('5'));
+    fs::create_dir(server.folder.path().join("volume")).unwrap();
+    assert!(server.get("files", "/hello").starts_with("howdy"));
+}
+
+#[test]
+fn reload_pulls_guests_and_stages_from_a_new_registry() {
+    let (registry, listed) = (OciRegistry::start().unwrap(), "[registries.'127.0.0.1:1']\n".to_owned() + &guest("a", ""));
+    let (server, [app, stage]) = (Reloading::start(&listed, &[]), ["app", "stage"].map(|name| registry.reference(name)));
+    server.write("next.wasm", build(b"howdy"));
+    run(&["push", server.folder.path().join("next.wasm").to_str().unwrap(), &app]).ok();
+    run(&["push", component("example-lz4").to_str().unwrap(), &stage]).ok();
+    let moved = format!("{}[[stage]]\nname = 's'\nfile = '{stage}'\n", listed.replace("app.wasm", &app));
+    let notes = server.try_reload(&format!("{moved}[registries.'{}']\nplain_http = false", registry.host()));
+    assert!(notes.contains("nothing has changed") && notes.contains("TLS"), "{notes}");
+    assert!(!server.reload(&moved).contains("restart") && server.get("a", "/hello").starts_with("howdy"));
+}
+
+#[test]
 fn serve_needs_its_store_at_the_start_only_with_lazy_false() {
     for table in ["store", "lock_store"] {
         let config = format!("{table}.url = 'redis://127.0.0.1:{}'\n{}", free_port(), guest("a", ""));
         let server = Reloading::start(&config, &[]);
         server.write("bellwether.toml", format!("version = 1\n{table}.lazy = false\n{config}"));
-        server.run_beside(&["serve", "--listen", "127.0.0.1:0"]).failed(69);
+        assert!(server.run_beside(&["serve", "--listen", "127.0.0.1:0"]).failed(69).contains("`lazy = false`"));
     }
 }
 
@@ -218,6 +246,7 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
             "guests" => (&named, guests, Some("changed: the guest a")),
             "stage" => (&named, guests + "[[stage]]\nname = 'a'\nfile = 'stage.wasm'", Some("changed: the stage ")),
             "http" => (&named, guests + "[http.caches.a]", Some("[http] has changed")),
+            table if table == "registries" || setting == "code.transfer_time" => (&named, guests, Some(setting.as_str())),
             _ => (&named, guests, None),
         };
         if applied.is_some() {
@@ -233,7 +262,7 @@ fn every_setting_of_the_schema_is_reloaded_or_named_as_needing_a_restart() {
             ("stage.settings", _) => notes.contains("nothing has changed") && notes.contains("settings"),
             ("stage.shared", _) => restart == Some("stage.a.shared"),
             ("http.listen", _) | (_, None) => restart.is_some_and(|names| names.contains(setting)),
-            (_, Some(applied)) => notes.contains(applied),
+            (_, Some(applied)) => notes.lines().last().unwrap().contains(applied),
         };
         unnoticed.extend((!is_noticed).then(|| format!("{setting}: {notes}")));
     }

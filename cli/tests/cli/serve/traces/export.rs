@@ -110,3 +110,30 @@ fn export_trusts_the_named_certificate_and_shows_its_own() {
         assert_eq!(notes.lines().filter(|line| line.contains(cause)).count(), 1, "{notes}");
     }
 }
+
+#[test]
+fn tls_clients_trust_a_self_signed_certificate_for_its_name_and_its_time() {
+    for (name, year, is_trusted) in [("127.0.0.1", 2200, true), ("other.test", 2200, false), ("127.0.0.1", 2020, false)] {
+        // As `openssl req -x509` makes it.
+        let (key, mut own) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::new([name.to_owned()]).unwrap());
+        (own.is_ca, own.not_after) = (rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained), rcgen::date_time_ymd(year, 1, 1));
+        let (certificate, folder) = (own.self_signed(&key).unwrap(), tempfile::tempdir().unwrap());
+        let [file, config] = ["own.pem", "bellwether.toml"].map(|name| folder.path().join(name).display().to_string());
+        std::fs::write(&file, certificate.pem()).unwrap();
+        #[allow(deprecated, reason = "the product has no other provider")]
+        let tls = ServerConfig::builder_with_provider(Arc::new(tokio_rustls::rustls::crypto::ring::default_provider()));
+        let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let tls = tls.with_single_cert(vec![certificate.der().clone()], PrivateKeyDer::Pkcs8(key.serialize_der().into()));
+        let (url, requests) = answering(&[200; 64], Some(Arc::new(tls.unwrap())));
+        let host = url.trim_start_matches("https://");
+
+        let notes = export(&url, &[("EXPORTER_OTLP_CERTIFICATE", &file)]);
+        assert_eq!(requests.lock().unwrap().len(), usize::from(is_trusted), "{notes}");
+        // The server speaks neither protocol, so these fail after the handshake at the latest.
+        std::fs::write(&config, format!("version = 1\nregistries.'{host}'.plain_http = false")).unwrap();
+        for args in [["inspect", &format!("oci://{host}/app")], ["locks", &format!("--store=rediss://{host}")]] {
+            let ended = finish(bellwether(&args).args(["--config", &config]).env("SSL_CERT_FILE", &file).spawn().unwrap());
+            assert_eq!(ended.stderr.contains("invalid peer certificate"), !is_trusted, "{ended:?}");
+        }
+    }
+}

@@ -134,16 +134,9 @@ impl HttpClient {
 
 /// Trusts the certificates that the system trusts.
 fn tls() -> Option<rustls::ClientConfig> {
-    let mut trusted = rustls::RootCertStore::empty();
-    let found = rustls_native_certs::load_native_certs();
-    for why in &found.errors {
-        tracing::warn!("a certificate of the system cannot be read: {why}");
-    }
-    trusted.add_parsable_certificates(found.certs);
-    let provider = crate::crypto_provider::get();
-    let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let config = config.inspect_err(|why| tracing::warn!("guests cannot send HTTP requests: {why}")).ok()?;
-    Some(config.with_root_certificates(trusted).with_no_client_auth())
+    let trust = crate::tls::Trust::of_system().inspect_err(|why| tracing::warn!("a guest's HTTPS request {why}"));
+    let config = crate::tls::client(trust.unwrap_or_default());
+    Some(config.inspect_err(|why| tracing::warn!("guests cannot send HTTP requests: {why}")).ok()?.with_no_client_auth())
 }
 
 /// A proxy that is not reached by plain HTTP.

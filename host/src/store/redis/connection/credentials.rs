@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::store::address::{Credentials, CredentialsProvider, Source, password_of};
+use crate::store::address::{Credentials, CredentialsProvider, Source, decode_password, read_password};
 use crate::store::renewal_thread;
 
 /// After this time a query may be stuck, and the next login starts another one beside it.
@@ -173,7 +173,7 @@ async fn ask(source: &Source) -> Answer {
                 let said = said.trim().lines().next_back().unwrap_or("no error message").to_owned();
                 return Err(NoCredentials::Now(format!("the password command {name:?} failed ({}): {said}", done.status)));
             }
-            match password(done.stdout) {
+            match decode_password(done.stdout).and_then(unless_empty) {
                 Ok(password) => Ok(Credentials::new(password)),
                 Err(why) => Err(NoCredentials::Now(format!("what the password command {name:?} printed {why}"))),
             }
@@ -185,13 +185,9 @@ async fn ask(source: &Source) -> Answer {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
-    password(std::fs::read(path).map_err(|why| format!("cannot be read: {why}"))?)
+    read_password(path).and_then(unless_empty)
 }
 
-fn password(bytes: Vec<u8>) -> Result<String, String> {
-    let text = String::from_utf8(bytes).map_err(|_| "is not UTF-8")?;
-    match password_of(&text) {
-        "" => Err("is empty: write the password into it".into()),
-        password => Ok(password.to_owned()),
-    }
+fn unless_empty(password: String) -> Result<String, String> {
+    if password.is_empty() { Err("is empty: write the password into it".into()) } else { Ok(password) }
 }

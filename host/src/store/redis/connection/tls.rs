@@ -9,20 +9,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, RootCertStore, SignatureScheme,
-};
+use rustls::{AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, SignatureScheme};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::deadline::at_least_a_turn;
 use super::request_error::RequestError;
 use super::stream::{Stream, tcp};
 use crate::store::address::{Encryption, Endpoint, Verify};
+use crate::tls::{self, NameCheck, Trust};
 
 /// The TLS settings for servers of one kind.
 pub(super) struct TlsConnector {
@@ -120,17 +117,15 @@ impl std::fmt::Debug for TlsConnector {
 
 /// Reads the certificates. The error continues a sentence about the address.
 fn client_config(settings: &Encryption) -> Result<Arc<ClientConfig>, String> {
-    let provider = crate::crypto_provider::get();
-    let verifier: Arc<dyn ServerCertVerifier> = if settings.verify == Verify::Nothing {
-        Arc::new(NoVerification(provider.clone()))
+    let config = if settings.verify == Verify::Nothing {
+        tls::client(NoVerification(tls::provider()))
     } else {
-        Arc::new(ServerVerifier::new(settings, &provider)?)
+        tls::client(trust(settings)?)
     };
     let unusable = |why: TlsError| {
         if is_version_1(&why) { format!("names {VERSION_1}") } else { format!("has certificates that cannot be used: {why}") }
     };
-    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(unusable)?;
-    let config = config.dangerous().with_custom_certificate_verifier(verifier);
+    let config = config.map_err(unusable)?;
     let config = match &settings.files.client {
         None => config.with_no_client_auth(),
         Some((chain, key)) => {
@@ -209,7 +204,7 @@ fn certified_name(host: &str) -> Result<ServerName<'static>, ()> {
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(file).map_err(|why| format!("names a file {} that cannot be read: {why}", file.display()))
+    crate::limited_read::text_file(file).map_err(|why| format!("names a file {} that cannot be read: {why}", file.display()))
 }
 
 /// The certificates in a file. There has to be at least one.
@@ -222,108 +217,20 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     }
 }
 
-/// Checks certificates as browsers do, except for what the address changes.
-#[derive(Debug)]
-struct ServerVerifier {
-    by_authority: Arc<WebPkiServerVerifier>,
-    /// The given certificates. One of them may be the server's own.
-    given: Vec<CertificateDer<'static>>,
-    any_name: bool,
-    /// Whether a name was given. Then every certificate has to contain it.
-    named: bool,
-}
-
-impl ServerVerifier {
-    fn new(settings: &Encryption, provider: &Arc<CryptoProvider>) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        let given = if let Some(file) = &settings.files.roots {
-            let given = certificates(file)?;
-            for certificate in &given {
-                roots
-                    .add(certificate.clone())
-                    .map_err(|why| format!("names a file {} with a certificate that cannot be used: {why}", file.display()))?;
-            }
-            given
-        } else {
-            let system = rustls_native_certs::load_native_certs();
-            // Certificates that cannot be read do not make the others less trustworthy.
-            roots.add_parsable_certificates(system.certs);
-            if roots.is_empty() {
-                let why = system.errors.first().map(|why| format!(" ({why})")).unwrap_or_default();
-                return Err(format!(
-                    "needs certificates to trust, and this system has none{why}: write ?ca=FILE, or install ca-certificates"
-                ));
-            }
-            Vec::new()
-        };
-        let by_authority = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone())
-            .build()
-            .map_err(|why| format!("has certificates that cannot be used: {why}"))?;
-        let (any_name, named) = (settings.verify == Verify::Authority, settings.server_name.is_some());
-        Ok(Self { by_authority, given, any_name, named })
+/// The servers that the address trusts.
+fn trust(settings: &Encryption) -> Result<Trust, String> {
+    let mut trust = match &settings.files.roots {
+        Some(file) => Trust::of(certificates(file)?)
+            .map_err(|why| format!("names a file {} with a certificate that cannot be used: {why}", file.display()))?,
+        None => Trust::of_system().map_err(|why| format!("{why}: write ?ca=FILE, or install ca-certificates"))?,
+    };
+    if settings.verify == Verify::Authority {
+        trust.name_check = NameCheck::Never;
+    } else if settings.files.roots.is_some() && settings.server_name.is_none() {
+        // The user has named this certificate for this server, and a self-signed one seldom has the right name.
+        trust.name_check = NameCheck::UnlessTrustedItself;
     }
-
-    /// Whether a certificate is accepted in spite of this error.
-    fn pardons(&self, certificate: &CertificateDer<'_>, why: &CertificateError) -> bool {
-        // A server that has the key of the given certificate is the intended one, whatever the certificate says about names and
-        // purposes. Self-signed certificates seldom have the right ones.
-        let is_given = self.given.iter().any(|given| given == certificate);
-        match why {
-            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                self.any_name || is_given && !self.named
-            }
-            CertificateError::UnknownIssuer
-            | CertificateError::BadSignature
-            | CertificateError::InvalidPurpose
-            | CertificateError::InvalidPurposeContext { .. }
-            | CertificateError::Other(_) => is_given,
-            _ => false,
-        }
-    }
-}
-
-impl ServerCertVerifier for ServerVerifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, TlsError> {
-        match self.by_authority.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            Err(TlsError::InvalidCertificate(why)) if self.pardons(certificate, &why) => {
-                // The name is checked last, so it has not been checked yet.
-                if self.named && !self.any_name {
-                    verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                }
-                Ok(ServerCertVerified::assertion())
-            }
-            verified => verified,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        self.by_authority.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        self.by_authority.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_authority.supported_verify_schemes()
-    }
+    Ok(trust)
 }
 
 /// Accepts every certificate.
@@ -399,7 +306,7 @@ O3EIlvADjYmf0+YCIQD9bRUpeyfZ/9kf6EPVLdVXolEEfFIwPo2XqqRjZfwTgw==
 -----END CERTIFICATE-----
 ";
         let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-        let why = ParsedCertificate::try_from(&certificate).err().unwrap();
+        let why = rustls::server::ParsedCertificate::try_from(&certificate).err().unwrap();
         assert!(remedy(&why, false).contains("version 1"), "{why}");
     }
 
