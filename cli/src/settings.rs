@@ -321,6 +321,13 @@ impl Settings {
 
     /// Applies `--store` and `--lock-store`.
     fn with_addresses(&self, config: Config) -> Config {
+        let has_password = |file: &Option<PathBuf>, variable| {
+            file.is_some() || std::env::var_os(variable).is_some_and(|password| !password.is_empty())
+        };
+        let config = config.without_logins(
+            self.store.is_some() && has_password(&self.password_file, PASSWORD),
+            self.lock_store.is_some() && has_password(&self.lock_password_file, LOCK_PASSWORD),
+        );
         self.lock_store.iter().fold(self.store.iter().fold(config, Config::with_store), Config::with_lock_store)
     }
 

@@ -35,6 +35,9 @@ pub(crate) async fn check_config(settings: &Settings, is_for_serve: bool) -> Res
 async fn load_alone(runtime: &Runtime, guest: &ConfiguredGuest) -> Result<(), Error> {
     let component = runtime.fetch(guest.source()).await?;
     let (info, tenant) = (ComponentInfo::read(component.clone())?, guest.tenant(runtime)?);
+    let policy = tenant.current_policy();
+    // Only for its warnings.
+    _ = super::guest::without_missing_directories(guest.name(), &policy, &policy.grant.directories);
     match info.kind() {
         ComponentKind::HttpHandler { .. } => tenant.load_http(component).await.map(drop),
         // Only its platform can link a plugin.

@@ -115,6 +115,7 @@ impl Guest {
         let (mut pause, mut has_failed) = (WATCH_REGISTRY, false);
         loop {
             tokio::time::sleep(pause).await;
+            self.wait_for_directories().await;
             let (ended, next_pause) = match self.plan.registries.resolve(reference).await {
                 // Each attempt counts as a pull, even if the download then fails.
                 Ok(manifest) if Some(manifest) != self.manifest => (self.pull(manifest, runtime).await, MAX_PAUSE.min(pause * 2)),
@@ -148,6 +149,13 @@ impl Guest {
         Ok(())
     }
 
+    /// A new build is tried with its directories, and would be refused for good without them.
+    async fn wait_for_directories(&self) {
+        while self.plan.policy.grant.directories.iter().any(is_missing) {
+            tokio::time::sleep(WATCH).await;
+        }
+    }
+
     fn report(&self, replaced: Result<(), Error>) {
         match replaced {
             Ok(()) => output::note(&format!("loaded {} again", self.plan.file.display())),
@@ -158,6 +166,7 @@ impl Guest {
     async fn watch_file(&mut self) -> Infallible {
         loop {
             tokio::time::sleep(WATCH).await;
+            self.wait_for_directories().await;
             let now = version(&self.plan.file);
             // A file that is being written still grows, and is looked at again.
             if now.is_none() || now == self.read {
@@ -178,15 +187,19 @@ pub(super) fn add_tenant(plan: &PlannedGuest, runtime: &Runtime) -> Result<Tenan
 }
 
 /// The policy to try a build with. A directory can be mounted later, so one that is `known` to the tenant only causes a warning.
-fn without_missing_directories(guest: &str, policy: &GuestPolicy, known: &[Directory]) -> GuestPolicy {
+pub(super) fn without_missing_directories(guest: &str, policy: &GuestPolicy, known: &[Directory]) -> GuestPolicy {
     let mut policy = policy.clone();
-    for missing in policy.grant.directories.extract_if(.., |directory| known.contains(directory) && !directory.host.is_dir()) {
+    for missing in policy.grant.directories.extract_if(.., |directory| known.contains(directory) && is_missing(directory)) {
         output::warn(&format!(
-            "the calls of the guest {guest} fail while {} is no directory: create or mount it",
+            "the calls of the guest {guest} fail while {} is no directory that can be opened: create or mount it",
             missing.host.display()
         ));
     }
     policy
+}
+
+fn is_missing(directory: &Directory) -> bool {
+    directory.host.read_dir().is_err()
 }
 
 /// Starts a build once within the planned limits. A load would accept it untried while all instances are in use, and a replacement

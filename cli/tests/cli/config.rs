@@ -230,7 +230,6 @@ fn configured_password_goes_to_the_configured_address_however_that_is_given() {
     for (table, variable) in [("store", "BELLWETHER_STORE"), ("lock_store", "BELLWETHER_LOCK_STORE")] {
         for (address, status) in [
             (format!("url_env = '{variable}'"), 0),
-            (format!("url = '{url}'"), 0),
             ("url = 'memory:'".to_owned(), 0),
             ("url = 'redis://127.0.0.1:1'".to_owned(), 69),
             ("url_env = 'ANOTHER_STORE'".to_owned(), 69),
@@ -238,6 +237,15 @@ fn configured_password_goes_to_the_configured_address_however_that_is_given() {
             let config = write(directory.path(), &format!("version = 1\n[{table}]\n{address}\npassword_file = 'password'"));
             let ended = finish(bellwether(&["locks", "--config", &config]).env(variable, &url).spawn().unwrap());
             assert_eq!(ended.status, status, "{address}: {ended:?}");
+        }
+    }
+    // An address that comes with its own password needs nothing of the configured login.
+    for secret in ["password_env = 'NOT_SET'", "password_file = 'password'"] {
+        let config =
+            write(directory.path(), &format!("version = 1\n[store]\nurl_env = 'BELLWETHER_STORE'\nuser = 'nobody'\n{secret}"));
+        for (address, password) in [(url.clone(), "sesame"), (url.replace("//", "//:sesame@"), "")] {
+            let variables = [("BELLWETHER_STORE", &*address), ("BELLWETHER_PASSWORD", password)];
+            finish(bellwether(&["locks", "--config", &config]).envs(variables).spawn().unwrap()).ok();
         }
     }
 }

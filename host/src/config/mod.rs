@@ -142,8 +142,20 @@ impl Config {
         self.lock_store.iter().try_for_each(|store| store.check())
     }
 
+    /// Drops the user and password of each configured address that a program replaces together with its password.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_logins(self, of_store: bool, of_lock_store: bool) -> Self {
+        let without = |store: ConfiguredStore, drops| if drops { store.without_own_login() } else { store };
+        Self {
+            store: without(self.store, of_store),
+            lock_store: self.lock_store.map(|store| without(*store, of_lock_store).into()),
+            ..self
+        }
+    }
+
     /// Uses another store, and does not read its address from the environment. If the configuration names a server, its user and password
-    /// are used only for that same address. A store for locks alone stays.
+    /// are used only if `url_env` has this same address. A store for locks alone stays.
     #[must_use]
     pub fn with_store(self, address: impl Into<String>) -> Self {
         Self { store: self.store.at(address.into()), ..self }

@@ -44,6 +44,16 @@ impl Secret {
 }
 
 impl Secrets {
+    /// Whether there is a password, and no variable or file is missing.
+    pub(super) fn are_at_hand(&self) -> bool {
+        let exists = |secret: &Secret| match secret {
+            Secret::Variable(name) => std::env::var_os(name).is_some(),
+            Secret::File(path) => path.exists(),
+            Secret::Command(_) => true,
+        };
+        self.password.iter().chain(&self.sentinel_password).map(exists).min() == Some(true)
+    }
+
     /// Sets the credentials of a store.
     pub(super) fn apply(&self, mut store: StoreBuilder) -> Result<StoreBuilder, Error> {
         if let Some(user) = &self.user {

@@ -19,9 +19,7 @@ pub(super) struct ConfiguredStore {
 
 impl ConfiguredStore {
     pub(super) fn of(store: &file::Store, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Self, Refused> {
-        // A store in memory, as in the sample, takes no password. So that is meant for an address from elsewhere.
-        let names_server = store.url.as_ref().is_some_and(|url| !url.trim_start().starts_with("memory:"));
-        let secrets = secrets(store, names_server || store.url_env.is_some(), resolve)?;
+        let secrets = secrets(store, store.url.is_some() || store.url_env.is_some(), resolve)?;
         if store.url.is_some() && store.url_env.is_some() {
             return Err(Refused::Field("url_env", "excludes `url`: keep one of them"));
         }
@@ -48,10 +46,20 @@ impl ConfiguredStore {
 
     /// The same settings with this address. Another server does not get the secrets that belong to the configured one.
     pub(super) fn at(self, address: String) -> Self {
-        let own = self.url_env.as_ref().map_or_else(|| Ok(self.builder.url().to_owned()), std::env::var);
-        let is_same = own.is_ok_and(|own| own.trim() == address.trim());
-        let secrets = if self.secrets.of_named_store && !is_same { Secrets::default() } else { self.secrets };
-        Self { builder: self.builder.at(address), url_env: None, secrets }
+        let is_meant = match &self.url_env {
+            Some(variable) => std::env::var(variable).is_ok_and(|own| own.trim() == address.trim()),
+            // A store in memory, as in the sample, takes no password. So that is meant for an address from elsewhere.
+            None => self.builder.url().trim_start().starts_with("memory:"),
+        };
+        let has_login =
+            address.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
+        let store = if is_meant && !has_login && self.secrets.are_at_hand() { self } else { self.without_own_login() };
+        Self { builder: store.builder.at(address), url_env: None, secrets: store.secrets }
+    }
+
+    /// Drops the secrets that belong to the configured address.
+    pub(super) fn without_own_login(self) -> Self {
+        Self { secrets: if self.secrets.of_named_store { Secrets::default() } else { self.secrets }, ..self }
     }
 
     pub(super) fn check(&self) -> Result<(), Error> {

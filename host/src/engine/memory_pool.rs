@@ -51,7 +51,12 @@ impl MemoryPool {
                 + Amount::STACK * stacks.into() * size.into()
         };
         let mut sizes = std::iter::successors(Some(wanted), |size| Some(size / 2)).take_while(|size| *size > 0);
-        let (size, share) = sizes.find_map(|size| Some((size, BUDGET.try_draw(Purpose::Pool, need(size)).ok()?)))?;
+        let Some((size, share)) = sizes.find_map(|size| Some((size, BUDGET.try_draw(Purpose::Pool, need(size)).ok()?))) else {
+            if wanted > 0 {
+                tracing::info!("instances have no pool, so they start more slowly: it would take room that they may need");
+            }
+            return None;
+        };
         let mut pool = PoolingAllocationConfig::new();
         pool.total_memories(with_spare(size))
             .total_tables(with_spare(size).saturating_mul(PER_PLACE))

@@ -196,13 +196,13 @@ fn component_without_images_has_its_data_and_the_offsets_of_its_file() {
                     (core module $data (memory (export "memory") {index} 1) {data})
                     (core module $code (import "" "memory" (memory {index} 1))
                         (func (export "run") (param i32) (result i32)
-                            (if (local.get 0) (then unreachable nop nop nop)) (i32.load ({index}.const 9))))
+                            (i32.div_u (i32.load ({index}.const 9)) (i32.eqz (local.get 0))) nop nop nop))
                     (core instance $data (instantiate $data))
                     (core instance $i (instantiate $code (with "" (instance $data))))
                     (func (export "run") (param "asks" bool) (result u32) (canon lift (core func $i "run"))))"#
             );
             let wasm = wat::parse_str(text).unwrap();
-            let offset = wasm.windows(5).position(|bytes| bytes == [0, 1, 1, 1, 0x0b]).unwrap();
+            let offset = wasm.windows(5).position(|bytes| bytes == [0x6e, 1, 1, 1, 0x0b]).unwrap();
             let plugin = tenant.load_plugin::<wit::Asker>(wasm).await.unwrap();
             assert_eq!(call!(plugin, call_run(false)).await, Ok(7));
             let trap = call!(plugin, call_run(true)).await.unwrap_err();

@@ -90,7 +90,8 @@ impl<T: Right> History<T> {
                 include(&mut self.shared, if right.covers(own) { own } else { right });
             }
         }
-        let withdrawn: Vec<_> = self.shared.iter().filter(|right| !has(present, right)).cloned().collect();
+        let withdrawn: Vec<_> =
+            self.shared.iter().filter(|right| !present.iter().any(|one| one.reaches(right))).cloned().collect();
         let is_withdrawn = |own: &T| withdrawn.iter().any(|right| right.overlaps(own));
         if withdrawn.len() > MAX_WITHDRAWN {
             // From now on, these come back only if the tenant gets them whole.
@@ -112,6 +113,11 @@ trait Right: Clone {
     /// Whether this allows all that the other one does. In doubt it does not.
     fn covers(&self, other: &Self) -> bool;
 
+    /// The same, but under any name.
+    fn reaches(&self, other: &Self) -> bool {
+        self.covers(other)
+    }
+
     /// Whether both allow something in common. In doubt they do.
     fn overlaps(&self, other: &Self) -> bool;
 }
@@ -129,6 +135,10 @@ impl Right for Glob {
 impl Right for Directory {
     fn covers(&self, other: &Self) -> bool {
         Directory::covers(self, other)
+    }
+
+    fn reaches(&self, other: &Self) -> bool {
+        (self.write || !other.write) && other.host.strip_prefix(&self.host).is_ok_and(|rest| rest.iter().all(|part| part != ".."))
     }
 
     fn overlaps(&self, other: &Self) -> bool {
@@ -315,6 +325,18 @@ mod tests {
             assert!(have.contain(&name) && have.contain("own") && have.contain("job-0") == (number == 0));
             assert!(given.caches.shared.len() <= MAX_WITHDRAWN + 1);
         }
+    }
+
+    #[test]
+    fn narrowing_leaves_a_directory_that_the_tenant_gets_as_part_of_a_larger_one() {
+        let policy = |host: &str| {
+            GuestPolicy::default().grant(Grant {
+                directories: vec![Directory { host: host.into(), guest: host.to_owned(), write: true }],
+                ..Grant::none()
+            })
+        };
+        let followed = follow(&policy("/a/in"), &[caches(&[]), policy("/a/in"), policy("/a"), caches(&[])]);
+        assert_eq!(followed.iter().map(|policy| policy.grant.directories.len()).collect::<Vec<_>>(), [1, 1, 0]);
     }
 
     #[test]

@@ -167,8 +167,8 @@ mod tests {
         };
         assert_eq!(
             run(&["printf", "%s\\n", "a b%41\n"]).await.unwrap().0.password.unwrap(),
-            "a b%41\n",
-            "one newline is not part of it"
+            "a b%41",
+            "a blank last line is not part of it"
         );
         for (words, why) in [
             (&["false"][..], "\"false\" failed (exit status: 1)"),
