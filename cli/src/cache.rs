@@ -140,7 +140,7 @@ struct Which {
 
 /// Deletes all entries of a cache.
 ///
-/// Asks first. Prints the number of deleted entries. The exit status is 1 if there were none, or the answer was no.
+/// Asks first. Also resets its rate limiters. Prints the number of deleted entries. The exit status is 1 if the cache was empty, or the answer was no.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  bellwether cache clear prices --yes")]
 struct Clear {
@@ -223,7 +223,8 @@ async fn clear(settings: &Settings, command: &Clear) -> Result<u8, Failure> {
     if !command.yes && !prompt::confirm(&format!("Delete all entries of the cache {:?}? [y/N] ", command.cache)).await? {
         return Err(Failure::new(status::ABSENT, "left as it is"));
     }
-    report_deleted(cache.clear().await?, command.json)
+    let (deleted, had_limiters) = cache.clear_with_limiters().await?;
+    report_deleted(deleted, command.json).map(|status| if had_limiters { 0 } else { status })
 }
 
 fn report_deleted(deleted: u64, as_json: bool) -> Result<u8, Failure> {

@@ -1,6 +1,7 @@
 //! `bellwether take`: a rate limiter.
 
 use bellwether::cache::Rate;
+use bellwether::cache::contract::{self, LimitAction};
 use bellwether::clock::millis;
 use clap::Args;
 use serde_json::json;
@@ -13,11 +14,12 @@ use crate::{output, time};
 /// Takes units from a rate limiter that all machines share.
 ///
 /// Prints the units that remain. If the key has too few, none are taken, standard error says how long to wait, and the exit status is 75.
-/// Each rate has its own keys, and `bellwether cache clear` resets them.
+/// Each rate has its own keys, and `bellwether cache clear` resets them all.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   bellwether take alerts disk-full --rate 3/1h && ./send-alert.sh
-  bellwether take uploads user:42 --rate 100/1m --capacity 500 --cost 20 --json")]
+  bellwether take uploads user:42 --rate 100/1m --capacity 500 --cost 20 --json
+  bellwether take logins user:42 --rate 5/1h --reset")]
 pub(crate) struct Options {
     /// The name of the cache that has the limiter's keys.
     cache: String,
@@ -33,11 +35,19 @@ pub(crate) struct Options {
     #[arg(long, value_name = "UNITS", requires = "rate")]
     capacity: Option<u32>,
 
-    /// How many units to take. 0 only asks.
+    /// How many units to take.
     #[arg(long, value_name = "UNITS", default_value_t = 1)]
     cost: u32,
 
-    /// Prints an object with `allowed`, `remaining` and `retry_after_ms`.
+    /// Only decides, and takes nothing.
+    #[arg(long)]
+    peek: bool,
+
+    /// Gives the key its full capacity, and takes nothing.
+    #[arg(long, conflicts_with_all = ["peek", "cost"])]
+    reset: bool,
+
+    /// Prints an object with `allowed`, `remaining`, `retry_after_ms` and `full_after_ms`.
     #[arg(long)]
     json: bool,
 }
@@ -46,10 +56,19 @@ pub(crate) struct Options {
 pub(crate) async fn take(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     let rate = options.rate.map(|rate| options.capacity.map_or(rate, |capacity| rate.capacity(capacity)));
     let caches = settings.shared_caches(&Stages::default()).await?.caches();
-    let decision = caches.rate_limiter(&options.cache, rate)?.take(&options.key, options.cost).await?;
+    let action = match options {
+        Options { reset: true, .. } => LimitAction::Reset,
+        Options { peek: true, cost, .. } => LimitAction::Peek(*cost),
+        Options { cost, .. } => LimitAction::Take(*cost),
+    };
+    let decision = contract::limit(&caches.cache(&options.cache).open()?, &options.key, action, rate).await?;
     if options.json {
-        let wait = millis(decision.retry_after);
-        output::json(&json!({ "allowed": decision.allowed, "remaining": decision.remaining, "retry_after_ms": wait }))?;
+        output::json(&json!({
+            "allowed": decision.allowed,
+            "remaining": decision.remaining,
+            "retry_after_ms": millis(decision.retry_after),
+            "full_after_ms": millis(decision.full_after),
+        }))?;
     } else {
         output::line(&decision.remaining.to_string())?;
         if !decision.allowed {

@@ -16,12 +16,14 @@ pub struct Rate {
 #[must_use = "a refusal is no error: look at `allowed`"]
 #[non_exhaustive]
 pub struct Decision {
-    /// Whether the units were taken. A refusal takes none.
+    /// Whether the key had the units. A refusal takes none.
     pub allowed: bool,
     /// The whole units that the key has after the call.
     pub remaining: u32,
     /// How long it takes until the key has the units for this cost, rounded up to milliseconds. Zero if the call is allowed.
     pub retry_after: Duration,
+    /// How long it takes after the call until the key has its full capacity, rounded up to milliseconds.
+    pub full_after: Duration,
 }
 
 impl Rate {

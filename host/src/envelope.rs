@@ -25,7 +25,7 @@
 //! | 5 | 1 | flags: bit 0, the payload is compressed; bit 1, the entry is a placeholder without a payload, as no value has been computed yet; bit 2, the payload is the error text of a failed computation; the others 0 |
 //! | 6 | 16 | serializer, compressor, created, as above |
 //! | 22 | 8 | logical expiry, in milliseconds since 1970 by the store's clock; 0: none |
-//! | 30 | 8 | claim: random; 0: nobody computes the value |
+//! | 30 | 8 | claim: random; 0: nobody computes the value. An update of the stale value replaces the last 4 bytes by `void`, and a touch by `kept`. |
 //! | 38 | 4 | how long it took to compute the value, in milliseconds; 0: unknown |
 //! | 42 | 4 | length of the payload |
 //! | 46 | 4 | CRC-32 (ISO-HDLC) of bytes 0 to 21, bytes 38 to 45 and the payload |
@@ -75,7 +75,10 @@ mod tags;
 #[doc(hidden)]
 pub use crate::compat::renamed::envelope::*;
 pub use digests::{Digest, Digests, digests};
+pub(crate) use header::ClaimMark;
 pub use header::{Claim, EntryHeader, EntryOrigin, has_no_value};
+#[cfg(feature = "redis")]
+pub(crate) use tags::section as tag_section;
 pub use tags::{Generation, Tag, TagState, is_tagged, tags};
 
 /// The newest version.

@@ -23,12 +23,14 @@ pub struct Rate {
 #[must_use = "a refusal is no error: look at `allowed`"]
 #[non_exhaustive]
 pub struct Decision {
-    /// Whether the units were taken. A refusal takes none.
+    /// Whether the key had the units. A refusal takes none.
     pub allowed: bool,
     /// The whole units that the key has after the call.
     pub remaining: u32,
     /// How long it takes until the key has the units for this cost, rounded up to milliseconds. Zero if the call is allowed.
     pub retry_after: Duration,
+    /// How long it takes after the call until the key has its full capacity, rounded up to milliseconds.
+    pub full_after: Duration,
 }
 
 /// A rate that can be used.
@@ -110,13 +112,22 @@ impl CheckedRate {
     /// What the store has decided for a key that had this backlog.
     pub(crate) fn decision(self, request: TakeRequest, backlog: u128) -> Decision {
         let allowed = backlog <= request.tolerance;
-        let saved = self.ticks(self.capacity).saturating_sub(if allowed { backlog + request.cost } else { backlog });
-        let wait = backlog.saturating_sub(request.tolerance).div_ceil(u128::from(self.count) * 1_000);
+        let after = if allowed { backlog + request.cost } else { backlog };
         Decision {
             allowed,
-            remaining: u32::try_from(saved / self.ticks(1)).unwrap_or(self.capacity),
-            retry_after: Duration::from_millis(u64::try_from(wait).unwrap_or(u64::MAX)),
+            remaining: u32::try_from(self.ticks(self.capacity).saturating_sub(after) / self.ticks(1)).unwrap_or(self.capacity),
+            retry_after: self.time(backlog.saturating_sub(request.tolerance)),
+            full_after: self.time(after),
         }
+    }
+
+    /// The time in which an empty key becomes full.
+    pub(crate) fn refill_time(self) -> Duration {
+        self.time(self.ticks(self.capacity))
+    }
+
+    fn time(self, ticks: u128) -> Duration {
+        Duration::from_millis(u64::try_from(ticks.div_ceil(u128::from(self.count) * 1_000)).unwrap_or(u64::MAX))
     }
 
     /// The time in which a key gains this many units.

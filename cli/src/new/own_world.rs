@@ -26,7 +26,7 @@ impl OwnWorld {
             let used =
                 platform.resolve.package_names.keys().find(|package| package.namespace == "bellwether" && package.name == "sync");
             let imports =
-                used.map_or_else(|| "bellwether:sync/imports@1.1.0".to_owned(), |package| package.interface_id("imports"));
+                used.map_or_else(|| "bellwether:sync/imports@1.2.0".to_owned(), |package| package.interface_id("imports"));
             lines.push(format!("include {imports};"));
             if !platform.resolve.package_names.keys().any(|package| package.namespace == "wasi" && package.name == "config") {
                 lines.push("import wasi:config/store@0.2.0-rc.1;".to_owned());

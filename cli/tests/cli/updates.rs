@@ -43,3 +43,15 @@ fn take_uses_the_rate_of_its_options_or_of_the_configuration() {
     assert!(refused.status == 75 && refused.stdout == "1\n" && refused.stderr.contains("try again in 3"), "{refused:?}");
     take(&["--config", config, "--rate", "9/s"]).failed(77);
 }
+
+#[test]
+fn take_peeks_and_resets_one_key() {
+    let redis = redis();
+    let take = |options: &[&str]| on(&redis.url(), &[&["take", "api", "--rate", "1/h"], options].concat());
+    assert_eq!(take(&["a", "--peek"]).ok(), "1\n");
+    assert!(take(&["a", "--json"]).ok().contains("\"full_after_ms\":3600000"));
+    assert_eq!([&["b"][..], &["a", "--peek"], &["a", "--cost", "0"]].map(|options| take(options).status), [0, 75, 0]);
+    assert_eq!(take(&["a", "--reset"]).ok(), "1\n");
+    assert_eq!([&["a"][..], &["b"], &["a", "--reset", "--peek"]].map(|options| take(options).status), [0, 75, 2]);
+    assert_eq!([(); 2].map(|()| on(&redis.url(), &["cache", "clear", "api", "--yes"]).status), [0, 1]);
+}

@@ -271,7 +271,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]extension"]
                         fn drop(_: i32);
@@ -346,7 +346,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]lock"]
                         fn drop(_: i32);
@@ -386,7 +386,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                    #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]guard"]
                         fn drop(_: i32);
@@ -667,7 +667,7 @@ pub mod bellwether {
                         };
                         let ptr13 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                         unsafe extern "C" {
                             #[link_name = "[static]lock.open"]
                             fn wit_import14(_: *mut u8, _: *mut u8);
@@ -773,7 +773,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.acquire"]
                                     fn call(_: i32, _: i32, _: i64, _: *mut u8) -> i32;
@@ -945,7 +945,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.available"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1082,7 +1082,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]lock.adopt"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -1208,7 +1208,7 @@ pub mod bellwether {
                 pub fn fence(&self) -> u64 {
                     unsafe {
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                        #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                         unsafe extern "C" {
                             #[link_name = "[method]guard.fence"]
                             fn wit_import0(_: i32) -> i64;
@@ -1260,7 +1260,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.extend"]
                                     fn call(_: i32, _: i64, _: *mut u8) -> i32;
@@ -1393,7 +1393,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.renew"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1528,7 +1528,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.remaining"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1666,7 +1666,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.lost"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1793,7 +1793,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.release"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -1922,7 +1922,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/lock@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/lock@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]guard.hand-over"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -2032,8 +2032,8 @@ pub mod bellwether {
         /// Caches, shared by all processes that open them by the same name.
         ///
         /// A caller that can compute a value calls `lookup`, and gets the value or a `vacancy` to fill. Only one caller among all processes has the
-        /// vacancy of an entry, and the others wait for it. `get` and `set` read and write without waiting. `revise` changes a value without
-        /// losing the update of another caller, and `take` limits a rate.
+        /// vacancy of an entry, and the others wait for it. `get` and `set` read and write without waiting. `revise` and `apply` change a value
+        /// without losing the update of another caller, and `limit` limits a rate.
         ///
         /// Most calls take a list of keys, and their results are in the same order. `content` is the data from which a value is computed: the same key
         /// with other content is another entry. The host converts content to the canonical form of RFC 8949, section 4.2, so the order of a map's
@@ -2140,7 +2140,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]extension"]
                         fn drop(_: i32);
@@ -2230,7 +2230,7 @@ pub mod bellwether {
                         .finish()
                 }
             }
-            /// The options of `set`.
+            /// The options of `set` and `apply`.
             pub struct SetOptions<'a> {
                 pub content: ::core::option::Option<Cbor>,
                 /// None for the expiry of the cache.
@@ -2456,7 +2456,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]vacancy"]
                         fn drop(_: i32);
@@ -2603,7 +2603,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]revision"]
                         fn drop(_: i32);
@@ -2637,7 +2637,7 @@ pub mod bellwether {
                         .finish()
                 }
             }
-            /// The options of `take`.
+            /// The options of `limit` and `take`.
             pub struct TakeOptions<'a> {
                 /// None for the platform's rate, which is `invalid` if it has none. If the platform pins its rate, another one is `denied`.
                 pub rate: ::core::option::Option<Rate>,
@@ -2676,6 +2676,102 @@ pub mod bellwether {
                         .finish()
                 }
             }
+            /// A change for which the caller need not see the value.
+            #[derive(Clone)]
+            pub enum Operation {
+                /// Restarts the expiry. Nothing else changes, so the tags of the options do not apply.
+                Touch,
+                /// As in `change`.
+                Increment(i64),
+                /// Stores this value, unless the entry exists.
+                SetIfAbsent(Cbor),
+            }
+            impl ::core::fmt::Debug for Operation {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Operation::Touch => f.debug_tuple("Operation::Touch").finish(),
+                        Operation::Increment(e) => {
+                            f.debug_tuple("Operation::Increment").field(e).finish()
+                        }
+                        Operation::SetIfAbsent(e) => {
+                            f.debug_tuple("Operation::SetIfAbsent").field(e).finish()
+                        }
+                    }
+                }
+            }
+            /// The result of `apply`.
+            #[derive(Clone, Copy)]
+            pub enum Applied {
+                Done,
+                /// The increment is done, and the counter has this value.
+                Sum(i64),
+                /// `touch` has found no entry, or `set-if-absent` has found one.
+                Skipped,
+            }
+            impl ::core::fmt::Debug for Applied {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Applied::Done => f.debug_tuple("Applied::Done").finish(),
+                        Applied::Sum(e) => {
+                            f.debug_tuple("Applied::Sum").field(e).finish()
+                        }
+                        Applied::Skipped => f.debug_tuple("Applied::Skipped").finish(),
+                    }
+                }
+            }
+            /// What `limit` does with a key. A cost above the capacity is `invalid`.
+            #[derive(Clone, Copy)]
+            pub enum LimitAction {
+                /// Takes this many units, if the key has them. A refusal takes nothing, and a cost of 0 is always allowed.
+                Take(u32),
+                /// Decides as `take` would, and takes nothing.
+                Peek(u32),
+                /// Gives the key its full capacity. That is always allowed.
+                Reset,
+            }
+            impl ::core::fmt::Debug for LimitAction {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        LimitAction::Take(e) => {
+                            f.debug_tuple("LimitAction::Take").field(e).finish()
+                        }
+                        LimitAction::Peek(e) => {
+                            f.debug_tuple("LimitAction::Peek").field(e).finish()
+                        }
+                        LimitAction::Reset => {
+                            f.debug_tuple("LimitAction::Reset").finish()
+                        }
+                    }
+                }
+            }
+            /// The result of `limit`.
+            #[repr(C)]
+            #[derive(Clone, Copy)]
+            pub struct LimitOutcome {
+                pub decision: Decision,
+                /// How long it takes after the call until the key has its full capacity, rounded up.
+                pub full_after: Milliseconds,
+            }
+            impl ::core::fmt::Debug for LimitOutcome {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    f.debug_struct("LimitOutcome")
+                        .field("decision", &self.decision)
+                        .field("full-after", &self.full_after)
+                        .finish()
+                }
+            }
             /// A named cache with its options.
             #[derive(Debug)]
             #[repr(transparent)]
@@ -2702,7 +2798,7 @@ pub mod bellwether {
                 #[inline]
                 unsafe fn drop(_handle: u32) {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                    #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                     unsafe extern "C" {
                         #[link_name = "[resource-drop]cache"]
                         fn drop(_: i32);
@@ -2764,7 +2860,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][static]vacancy.fill"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3188,7 +3284,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]vacancy.fail"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3407,7 +3503,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]revision.commit"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -3922,7 +4018,7 @@ pub mod bellwether {
                         };
                         let ptr9 = ret_area.0.as_mut_ptr().cast::<u8>();
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                         unsafe extern "C" {
                             #[link_name = "[static]cache.open"]
                             fn wit_import10(_: *mut u8, _: *mut u8);
@@ -3994,7 +4090,7 @@ pub mod bellwether {
                 pub fn value_form(&self) -> ValueForm {
                     unsafe {
                         #[cfg(target_arch = "wasm32")]
-                        #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                        #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                         unsafe extern "C" {
                             #[link_name = "[method]cache.value-form"]
                             fn wit_import0(_: i32) -> i32;
@@ -4060,7 +4156,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.get"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -4487,7 +4583,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.lookup"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -5020,7 +5116,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.set"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -5492,7 +5588,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.ttl"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -5841,7 +5937,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -6156,7 +6252,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.delete-pattern"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -6305,7 +6401,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.clear"]
                                     fn call(_: i32, _: *mut u8) -> i32;
@@ -6437,7 +6533,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.invalidate-tag"]
                                     fn call(_: i32, _: *mut u8, _: usize, _: *mut u8) -> i32;
@@ -6601,7 +6697,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.revise"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -6849,10 +6945,7 @@ pub mod bellwether {
             }
             impl Cache {
                 #[allow(unused_unsafe, clippy::all)]
-                /// Takes `cost` units from a key of a rate limiter, if the key has them. A key begins with its full capacity. A refusal takes
-                /// nothing, a cost of 0 only asks, and a cost above the capacity is `invalid`.
-                ///
-                /// These keys are no entries. Each rate has its own, and all versions of the cache share them. `clear` resets them.
+                /// The action `take` of `limit`, without `full-after`. New guests use `limit`.
                 #[allow(async_fn_in_trait)]
                 pub async fn take(
                     &self,
@@ -6890,7 +6983,7 @@ pub mod bellwether {
                                 _results: *mut u8,
                             ) -> u32 {
                                 #[cfg(target_arch = "wasm32")]
-                                #[link(wasm_import_module = "bellwether:core/cache@1.1.0")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
                                 unsafe extern "C" {
                                     #[link_name = "[async-lower][method]cache.take"]
                                     fn call(_: *mut u8, _: *mut u8) -> i32;
@@ -7060,6 +7153,695 @@ pub mod bellwether {
                             _unused: core::marker::PhantomData,
                         }
                             .call((self, key, cost, options))
+                            .await
+                    }
+                }
+            }
+            impl Cache {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Changes an entry as `revise` and `commit` would, but in a few round trips, however many callers want the same entry. The
+                /// expiry and the tags of the options have the meaning of `commit-options`.
+                #[allow(async_fn_in_trait)]
+                pub async fn apply(
+                    &self,
+                    key: _rt::String,
+                    operation: Operation,
+                    options: SetOptions<'_>,
+                ) -> ::core::result::Result<Applied, Error> {
+                    unsafe {
+                        #[derive(Copy, Clone)]
+                        struct ParamsLower(*mut u8);
+                        unsafe impl Send for ParamsLower {}
+                        use ::wit_bindgen::rt::async_support::Subtask as _Subtask;
+                        struct _MySubtask<'a> {
+                            _unused: core::marker::PhantomData<&'a ()>,
+                        }
+                        #[allow(unused_parens)]
+                        unsafe impl<'a> _Subtask for _MySubtask<'a> {
+                            type Params = (
+                                &'a Cache,
+                                _rt::String,
+                                Operation,
+                                SetOptions<'a>,
+                            );
+                            type Results = ::core::result::Result<Applied, Error>;
+                            type ParamsLower = ParamsLower;
+                            fn abi_layout(&mut self) -> ::core::alloc::Layout {
+                                unsafe {
+                                    ::core::alloc::Layout::from_size_align_unchecked(
+                                        (56 + 12 * ::core::mem::size_of::<*const u8>()),
+                                        8,
+                                    )
+                                }
+                            }
+                            fn results_offset(&mut self) -> usize {
+                                (48 + 8 * ::core::mem::size_of::<*const u8>())
+                            }
+                            unsafe fn call_import(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                                _results: *mut u8,
+                            ) -> u32 {
+                                #[cfg(target_arch = "wasm32")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                unsafe extern "C" {
+                                    #[link_name = "[async-lower][method]cache.apply"]
+                                    fn call(_: *mut u8, _: *mut u8) -> i32;
+                                }
+                                #[cfg(not(target_arch = "wasm32"))]
+                                unsafe extern "C" fn call(_: *mut u8, _: *mut u8) -> i32 {
+                                    unreachable!()
+                                }
+                                unsafe { call(_params.0, _results) as u32 }
+                            }
+                            unsafe fn params_dealloc_lists(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    _rt::cabi_dealloc(l0, l1, 1);
+                                    let l2 = i32::from(
+                                        *_params
+                                            .0
+                                            .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    match l2 {
+                                        0 => {}
+                                        1 => {}
+                                        _ => {
+                                            let l3 = *_params
+                                                .0
+                                                .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l4 = *_params
+                                                .0
+                                                .add(16 + 3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base5 = l3;
+                                            let len5 = l4;
+                                            _rt::cabi_dealloc(base5, len5 * 1, 1);
+                                        }
+                                    }
+                                    let l6 = i32::from(
+                                        *_params
+                                            .0
+                                            .add(16 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    match l6 {
+                                        0 => {}
+                                        _ => {
+                                            let l7 = *_params
+                                                .0
+                                                .add(16 + 5 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l8 = *_params
+                                                .0
+                                                .add(16 + 6 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base9 = l7;
+                                            let len9 = l8;
+                                            _rt::cabi_dealloc(base9, len9 * 1, 1);
+                                        }
+                                    }
+                                    let l10 = *_params
+                                        .0
+                                        .add(40 + 6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l11 = *_params
+                                        .0
+                                        .add(40 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base14 = l10;
+                                    let len14 = l11;
+                                    for i in 0..len14 {
+                                        let base = base14
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l12 = *base.add(0).cast::<*mut u8>();
+                                            let l13 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            _rt::cabi_dealloc(l12, l13, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base14,
+                                        len14 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                }
+                            }
+                            unsafe fn params_dealloc_lists_and_own(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    _rt::cabi_dealloc(l0, l1, 1);
+                                    let l2 = i32::from(
+                                        *_params
+                                            .0
+                                            .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    match l2 {
+                                        0 => {}
+                                        1 => {}
+                                        _ => {
+                                            let l3 = *_params
+                                                .0
+                                                .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l4 = *_params
+                                                .0
+                                                .add(16 + 3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base5 = l3;
+                                            let len5 = l4;
+                                            _rt::cabi_dealloc(base5, len5 * 1, 1);
+                                        }
+                                    }
+                                    let l6 = i32::from(
+                                        *_params
+                                            .0
+                                            .add(16 + 4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    match l6 {
+                                        0 => {}
+                                        _ => {
+                                            let l7 = *_params
+                                                .0
+                                                .add(16 + 5 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l8 = *_params
+                                                .0
+                                                .add(16 + 6 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let base9 = l7;
+                                            let len9 = l8;
+                                            _rt::cabi_dealloc(base9, len9 * 1, 1);
+                                        }
+                                    }
+                                    let l10 = *_params
+                                        .0
+                                        .add(40 + 6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l11 = *_params
+                                        .0
+                                        .add(40 + 7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base14 = l10;
+                                    let len14 = l11;
+                                    for i in 0..len14 {
+                                        let base = base14
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let l12 = *base.add(0).cast::<*mut u8>();
+                                            let l13 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            _rt::cabi_dealloc(l12, l13, 1);
+                                        }
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base14,
+                                        len14 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                }
+                            }
+                            unsafe fn params_lower(
+                                &mut self,
+                                (_lower0, _lower1, _lower2, _lower3): Self::Params,
+                                _ptr: *mut u8,
+                            ) -> Self::ParamsLower {
+                                let _param_ptr = unsafe { _ptr.add(0) };
+                                unsafe {
+                                    *_param_ptr.add(0).cast::<i32>() = (_lower0).handle()
+                                        as i32;
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add(::core::mem::size_of::<*const u8>())
+                                };
+                                unsafe {
+                                    let vec0 = (_lower1.into_bytes()).into_boxed_slice();
+                                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                                    let len0 = vec0.len();
+                                    ::core::mem::forget(vec0);
+                                    *_param_ptr
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len0;
+                                    *_param_ptr.add(0).cast::<*mut u8>() = ptr0.cast_mut();
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((8 + 2 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    match _lower2 {
+                                        Operation::Touch => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                        }
+                                        Operation::Increment(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr.add(8).cast::<i64>() = _rt::as_i64(e);
+                                        }
+                                        Operation::SetIfAbsent(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (2i32) as u8;
+                                            let vec0 = <_ as Into<_rt::Vec<_>>>::into(e)
+                                                .into_boxed_slice();
+                                            let ptr0 = vec0.as_ptr().cast::<u8>();
+                                            let len0 = vec0.len();
+                                            ::core::mem::forget(vec0);
+                                            *_param_ptr
+                                                .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len0;
+                                            *_param_ptr.add(8).cast::<*mut u8>() = ptr0.cast_mut();
+                                        }
+                                    }
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((16 + 4 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    let SetOptions {
+                                        content: content0,
+                                        expire: expire0,
+                                        tags: tags0,
+                                        extension: extension0,
+                                    } = _lower3;
+                                    match content0 {
+                                        Some(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            let vec1 = <_ as Into<_rt::Vec<_>>>::into(e)
+                                                .into_boxed_slice();
+                                            let ptr1 = vec1.as_ptr().cast::<u8>();
+                                            let len1 = vec1.len();
+                                            ::core::mem::forget(vec1);
+                                            *_param_ptr
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len1;
+                                            *_param_ptr
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>() = ptr1.cast_mut();
+                                        }
+                                        None => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                    match expire0 {
+                                        Some(e) => {
+                                            *_param_ptr
+                                                .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr
+                                                .add(16 + 2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<i64>() = _rt::as_i64(e);
+                                        }
+                                        None => {
+                                            *_param_ptr
+                                                .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                    let vec3 = tags0;
+                                    let len3 = vec3.len();
+                                    let layout3 = _rt::alloc::Layout::from_size_align(
+                                            vec3.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                            ::core::mem::size_of::<*const u8>(),
+                                        )
+                                        .unwrap();
+                                    let (result3, _cleanup3) = ::wit_bindgen::rt::Cleanup::new(
+                                        layout3,
+                                    );
+                                    if let Some(cleanup) = _cleanup3 {
+                                        cleanup.forget();
+                                    }
+                                    for (i, e) in vec3.into_iter().enumerate() {
+                                        let base = result3
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        {
+                                            let vec2 = (e.into_bytes()).into_boxed_slice();
+                                            let ptr2 = vec2.as_ptr().cast::<u8>();
+                                            let len2 = vec2.len();
+                                            ::core::mem::forget(vec2);
+                                            *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>() = len2;
+                                            *base.add(0).cast::<*mut u8>() = ptr2.cast_mut();
+                                        }
+                                    }
+                                    *_param_ptr
+                                        .add(24 + 3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len3;
+                                    *_param_ptr
+                                        .add(24 + 2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>() = result3;
+                                    match extension0 {
+                                        Some(e) => {
+                                            *_param_ptr
+                                                .add(24 + 4 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr
+                                                .add(28 + 4 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<i32>() = (e).handle() as i32;
+                                        }
+                                        None => {
+                                            *_param_ptr
+                                                .add(24 + 4 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                }
+                                ParamsLower(_ptr)
+                            }
+                            unsafe fn results_lift(
+                                &mut self,
+                                _ptr: *mut u8,
+                            ) -> Self::Results {
+                                unsafe {
+                                    let l0 = i32::from(*_ptr.add(0).cast::<u8>());
+                                    match l0 {
+                                        0 => {
+                                            let e = {
+                                                let l1 = i32::from(*_ptr.add(8).cast::<u8>());
+                                                let v3 = match l1 {
+                                                    0 => Applied::Done,
+                                                    1 => {
+                                                        let e3 = {
+                                                            let l2 = *_ptr.add(16).cast::<i64>();
+                                                            l2
+                                                        };
+                                                        Applied::Sum(e3)
+                                                    }
+                                                    n => {
+                                                        debug_assert_eq!(n, 2, "invalid enum discriminant");
+                                                        Applied::Skipped
+                                                    }
+                                                };
+                                                v3
+                                            };
+                                            Ok(e)
+                                        }
+                                        1 => {
+                                            let e = {
+                                                let l4 = i32::from(*_ptr.add(8).cast::<u8>());
+                                                let l5 = *_ptr
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l6 = *_ptr
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len7 = l6;
+                                                let bytes7 = _rt::Vec::from_raw_parts(
+                                                    l5.cast(),
+                                                    len7,
+                                                    len7,
+                                                );
+                                                let l8 = i32::from(
+                                                    *_ptr
+                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                let l9 = i32::from(
+                                                    *_ptr
+                                                        .add(9 + 3 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                super::super::super::bellwether::core::types::Error {
+                                                    kind: super::super::super::bellwether::core::types::ErrorKind::_lift(
+                                                        l4 as u8,
+                                                    ),
+                                                    message: _rt::string_lift(bytes7),
+                                                    transient: _rt::bool_lift(l8 as u8),
+                                                    may_have_happened: _rt::bool_lift(l9 as u8),
+                                                }
+                                            };
+                                            Err(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    }
+                                }
+                            }
+                        }
+                        _MySubtask {
+                            _unused: core::marker::PhantomData,
+                        }
+                            .call((self, key, operation, options))
+                            .await
+                    }
+                }
+            }
+            impl Cache {
+                #[allow(unused_unsafe, clippy::all)]
+                /// Uses a key of a rate limiter, in one round trip. A key begins with its full capacity.
+                ///
+                /// These keys are no entries. Each rate has its own, and all versions of the cache share them. `clear` resets them.
+                #[allow(async_fn_in_trait)]
+                pub async fn limit(
+                    &self,
+                    key: _rt::String,
+                    action: LimitAction,
+                    options: TakeOptions<'_>,
+                ) -> ::core::result::Result<LimitOutcome, Error> {
+                    unsafe {
+                        #[derive(Copy, Clone)]
+                        struct ParamsLower(*mut u8);
+                        unsafe impl Send for ParamsLower {}
+                        use ::wit_bindgen::rt::async_support::Subtask as _Subtask;
+                        struct _MySubtask<'a> {
+                            _unused: core::marker::PhantomData<&'a ()>,
+                        }
+                        #[allow(unused_parens)]
+                        unsafe impl<'a> _Subtask for _MySubtask<'a> {
+                            type Params = (
+                                &'a Cache,
+                                _rt::String,
+                                LimitAction,
+                                TakeOptions<'a>,
+                            );
+                            type Results = ::core::result::Result<LimitOutcome, Error>;
+                            type ParamsLower = ParamsLower;
+                            fn abi_layout(&mut self) -> ::core::alloc::Layout {
+                                unsafe {
+                                    ::core::alloc::Layout::from_size_align_unchecked(
+                                        (80 + 4 * ::core::mem::size_of::<*const u8>()),
+                                        8,
+                                    )
+                                }
+                            }
+                            fn results_offset(&mut self) -> usize {
+                                (56 + 2 * ::core::mem::size_of::<*const u8>())
+                            }
+                            unsafe fn call_import(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                                _results: *mut u8,
+                            ) -> u32 {
+                                #[cfg(target_arch = "wasm32")]
+                                #[link(wasm_import_module = "bellwether:core/cache@1.2.0")]
+                                unsafe extern "C" {
+                                    #[link_name = "[async-lower][method]cache.limit"]
+                                    fn call(_: *mut u8, _: *mut u8) -> i32;
+                                }
+                                #[cfg(not(target_arch = "wasm32"))]
+                                unsafe extern "C" fn call(_: *mut u8, _: *mut u8) -> i32 {
+                                    unreachable!()
+                                }
+                                unsafe { call(_params.0, _results) as u32 }
+                            }
+                            unsafe fn params_dealloc_lists(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    _rt::cabi_dealloc(l0, l1, 1);
+                                }
+                            }
+                            unsafe fn params_dealloc_lists_and_own(
+                                &mut self,
+                                _params: Self::ParamsLower,
+                            ) {
+                                unsafe {
+                                    let l0 = *_params
+                                        .0
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l1 = *_params
+                                        .0
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    _rt::cabi_dealloc(l0, l1, 1);
+                                }
+                            }
+                            unsafe fn params_lower(
+                                &mut self,
+                                (_lower0, _lower1, _lower2, _lower3): Self::Params,
+                                _ptr: *mut u8,
+                            ) -> Self::ParamsLower {
+                                let _param_ptr = unsafe { _ptr.add(0) };
+                                unsafe {
+                                    *_param_ptr.add(0).cast::<i32>() = (_lower0).handle()
+                                        as i32;
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add(::core::mem::size_of::<*const u8>())
+                                };
+                                unsafe {
+                                    let vec0 = (_lower1.into_bytes()).into_boxed_slice();
+                                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                                    let len0 = vec0.len();
+                                    ::core::mem::forget(vec0);
+                                    *_param_ptr
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>() = len0;
+                                    *_param_ptr.add(0).cast::<*mut u8>() = ptr0.cast_mut();
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((3 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    match _lower2 {
+                                        LimitAction::Take(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                            *_param_ptr.add(4).cast::<i32>() = _rt::as_i32(e);
+                                        }
+                                        LimitAction::Peek(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr.add(4).cast::<i32>() = _rt::as_i32(e);
+                                        }
+                                        LimitAction::Reset => {
+                                            *_param_ptr.add(0).cast::<u8>() = (2i32) as u8;
+                                        }
+                                    }
+                                }
+                                let _param_ptr = unsafe {
+                                    _ptr.add((16 + 2 * ::core::mem::size_of::<*const u8>()))
+                                };
+                                unsafe {
+                                    let TakeOptions { rate: rate0, extension: extension0 } = _lower3;
+                                    match rate0 {
+                                        Some(e) => {
+                                            *_param_ptr.add(0).cast::<u8>() = (1i32) as u8;
+                                            let Rate {
+                                                count: count1,
+                                                period: period1,
+                                                capacity: capacity1,
+                                            } = e;
+                                            *_param_ptr.add(8).cast::<i32>() = _rt::as_i32(count1);
+                                            *_param_ptr.add(16).cast::<i64>() = _rt::as_i64(period1);
+                                            *_param_ptr.add(24).cast::<i32>() = _rt::as_i32(capacity1);
+                                        }
+                                        None => {
+                                            *_param_ptr.add(0).cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                    match extension0 {
+                                        Some(e) => {
+                                            *_param_ptr.add(32).cast::<u8>() = (1i32) as u8;
+                                            *_param_ptr.add(36).cast::<i32>() = (e).handle() as i32;
+                                        }
+                                        None => {
+                                            *_param_ptr.add(32).cast::<u8>() = (0i32) as u8;
+                                        }
+                                    };
+                                }
+                                ParamsLower(_ptr)
+                            }
+                            unsafe fn results_lift(
+                                &mut self,
+                                _ptr: *mut u8,
+                            ) -> Self::Results {
+                                unsafe {
+                                    let l0 = i32::from(*_ptr.add(0).cast::<u8>());
+                                    match l0 {
+                                        0 => {
+                                            let e = {
+                                                let l1 = i32::from(*_ptr.add(8).cast::<u8>());
+                                                let l2 = *_ptr.add(12).cast::<i32>();
+                                                let l3 = *_ptr.add(16).cast::<i64>();
+                                                let l4 = *_ptr.add(24).cast::<i64>();
+                                                LimitOutcome {
+                                                    decision: Decision {
+                                                        allowed: _rt::bool_lift(l1 as u8),
+                                                        remaining: l2 as u32,
+                                                        retry_after: l3 as u64,
+                                                    },
+                                                    full_after: l4 as u64,
+                                                }
+                                            };
+                                            Ok(e)
+                                        }
+                                        1 => {
+                                            let e = {
+                                                let l5 = i32::from(*_ptr.add(8).cast::<u8>());
+                                                let l6 = *_ptr
+                                                    .add(8 + 1 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<*mut u8>();
+                                                let l7 = *_ptr
+                                                    .add(8 + 2 * ::core::mem::size_of::<*const u8>())
+                                                    .cast::<usize>();
+                                                let len8 = l7;
+                                                let bytes8 = _rt::Vec::from_raw_parts(
+                                                    l6.cast(),
+                                                    len8,
+                                                    len8,
+                                                );
+                                                let l9 = i32::from(
+                                                    *_ptr
+                                                        .add(8 + 3 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                let l10 = i32::from(
+                                                    *_ptr
+                                                        .add(9 + 3 * ::core::mem::size_of::<*const u8>())
+                                                        .cast::<u8>(),
+                                                );
+                                                super::super::super::bellwether::core::types::Error {
+                                                    kind: super::super::super::bellwether::core::types::ErrorKind::_lift(
+                                                        l5 as u8,
+                                                    ),
+                                                    message: _rt::string_lift(bytes8),
+                                                    transient: _rt::bool_lift(l9 as u8),
+                                                    may_have_happened: _rt::bool_lift(l10 as u8),
+                                                }
+                                            };
+                                            Err(e)
+                                        }
+                                        _ => _rt::invalid_enum_discriminant(),
+                                    }
+                                }
+                            }
+                        }
+                        _MySubtask {
+                            _unused: core::marker::PhantomData,
+                        }
+                            .call((self, key, action, options))
                             .await
                     }
                 }
@@ -7375,18 +8157,18 @@ macro_rules! __export_guest_impl {
         exports::wasi::cli::run::__export_wasi_cli_run_0_3_0_cabi!($ty with_types_in
         $($path_to_types_root)*:: exports::wasi::cli::run); const _ : () = {
         #[rustfmt::skip] #[cfg(target_arch = "wasm32")] #[unsafe (link_section =
-        "component-type:wit-bindgen:0.61.1:bellwether:core@1.1.0:guest:imports and exports")]
+        "component-type:wit-bindgen:0.61.1:bellwether:core@1.2.0:guest:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 3463] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 3786] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x8b\x1a\x01A\x02\x01\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xce\x1c\x01A\x02\x01\
 A\x0d\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:core/type\
-s@1.1.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.2.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -7406,18 +8188,18 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01C\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01C\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01C\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:core/lock@1.1.0\x05\x05\x02\x03\0\0\x04cbor\x01B|\x02\x03\
-\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x06\x04\0\x04cbor\x03\
-\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\x02\x03\x02\x01\x03\x04\0\x06\
-expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x08\x01q\x03\x07defaul\
-t\0\0\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x0a\x01r\x02\x0cherd-time\
-out\x01\x0eextend-timeout\x01\x04\0\x0dherd-timeouts\x03\0\x0c\x01q\x03\x07defau\
-lt\0\0\x03off\0\0\x02on\x01\x0d\0\x04\0\x04herd\x03\0\x0e\x04\0\x09extension\x03\
-\x01\x01ks\x01h\x10\x01k\x12\x01r\x07\x07version\x11\x06expire\x07\x04herd\x0f\x08\
-identity\x0b\x0aserializer\x0b\x0acompressor\x0b\x09extension\x13\x04\0\x07optio\
-ns\x03\0\x14\x01k\x03\x01r\x03\x07content\x16\x06joined\x7f\x09extension\x13\x04\
-\0\x0bget-options\x03\0\x17\x01ps\x01py\x01r\x05\x07content\x16\x04wait\x05\x04t\
-ags\x19\x0aunreadable\x1a\x09extension\x13\x04\0\x0elookup-options\x03\0\x1b\x01\
+\x01.\x03\0\x1abellwether:core/lock@1.2.0\x05\x05\x02\x03\0\0\x04cbor\x01B\x8a\x01\
+\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x06\x04\0\x04\
+cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\x02\x03\x02\x01\x03\x04\
+\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x08\x01q\x03\x07\
+default\0\0\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x0a\x01r\x02\x0cher\
+d-timeout\x01\x0eextend-timeout\x01\x04\0\x0dherd-timeouts\x03\0\x0c\x01q\x03\x07\
+default\0\0\x03off\0\0\x02on\x01\x0d\0\x04\0\x04herd\x03\0\x0e\x04\0\x09extensio\
+n\x03\x01\x01ks\x01h\x10\x01k\x12\x01r\x07\x07version\x11\x06expire\x07\x04herd\x0f\
+\x08identity\x0b\x0aserializer\x0b\x0acompressor\x0b\x09extension\x13\x04\0\x07o\
+ptions\x03\0\x14\x01k\x03\x01r\x03\x07content\x16\x06joined\x7f\x09extension\x13\
+\x04\0\x0bget-options\x03\0\x17\x01ps\x01py\x01r\x05\x07content\x16\x04wait\x05\x04\
+tags\x19\x0aunreadable\x1a\x09extension\x13\x04\0\x0elookup-options\x03\0\x1b\x01\
 k\x01\x01r\x04\x07content\x16\x06expire\x1d\x04tags\x19\x09extension\x13\x04\0\x0b\
 set-options\x03\0\x1e\x01r\x03\x06expire\x1d\x04tags\x19\x09extension\x13\x04\0\x0c\
 fill-options\x03\0\x20\x01r\x02\x07content\x16\x09extension\x13\x04\0\x0dentry-o\
@@ -7433,32 +8215,39 @@ i.\x01q\x04\x03hit\x01\x03\0\x06vacant\x01/\0\x04busy\0\0\x06failed\x01s\0\x04\0
 x\0\x08conflict\x01\x16\0\x04\0\x0ecommit-outcome\x03\06\x04\0\x08revision\x03\x01\
 \x01r\x03\x05county\x06period\x01\x08capacityy\x04\0\x04rate\x03\09\x01k:\x01r\x02\
 \x04rate;\x09extension\x13\x04\0\x0ctake-options\x03\0<\x01r\x03\x07allowed\x7f\x09\
-remainingy\x0bretry-after\x01\x04\0\x08decision\x03\0>\x04\0\x05cache\x03\x01\x01\
-h.\x01o\x02\xc1\0\x03\x01p\xc2\0\x01j\x01+\x01\x09\x01p\xc4\0\x01j\x01\xc5\0\x01\
-\x09\x01C\x02\x06values\xc3\0\x07options!\0\xc6\0\x04\0\x14[static]vacancy.fill\x01\
-G\x01j\x01-\x01\x09\x01C\x03\x04self\xc1\0\x03whys\x05pause\x1d\0\xc8\0\x04\0\x14\
-[method]vacancy.fail\x01I\x01h8\x01j\x017\x01\x09\x01C\x03\x04self\xca\0\x06chan\
-ge3\x07options5\0\xcb\0\x04\0\x17[method]revision.commit\x01L\x01i@\x01j\x01\xcd\
-\0\x01\x09\x01@\x02\x04names\x07options\x15\0\xce\0\x04\0\x12[static]cache.open\x01\
-O\x01h@\x01@\x01\x04self\xd0\0\0%\x04\0\x18[method]cache.value-form\x01Q\x01j\x01\
-)\x01\x09\x01p\xd2\0\x01j\x01\xd3\0\x01\x09\x01C\x03\x04self\xd0\0\x04keys\x19\x07\
-options\x18\0\xd4\0\x04\0\x11[method]cache.get\x01U\x01p1\x01j\x01\xd6\0\x01\x09\
-\x01C\x03\x04self\xd0\0\x04keys\x19\x07options\x1c\0\xd7\0\x04\0\x14[method]cach\
-e.lookup\x01X\x01o\x02s\x03\x01p\xd9\0\x01p\x7f\x01j\x01\xdb\0\x01\x09\x01C\x03\x04\
-self\xd0\0\x07entries\xda\0\x07options\x1f\0\xdc\0\x04\0\x11[method]cache.set\x01\
-]\x01p'\x01j\x01\xde\0\x01\x09\x01C\x03\x04self\xd0\0\x04keys\x19\x07options#\0\xdf\
-\0\x04\0\x11[method]cache.ttl\x01`\x01j\x01w\x01\x09\x01C\x03\x04self\xd0\0\x04k\
-eys\x19\x07options#\0\xe1\0\x04\0\x14[method]cache.delete\x01b\x01C\x02\x04self\xd0\
-\0\x07patterns\0\xe1\0\x04\0\x1c[method]cache.delete-pattern\x01c\x01C\x01\x04se\
-lf\xd0\0\0\xe1\0\x04\0\x13[method]cache.clear\x01d\x01j\x01\x7f\x01\x09\x01C\x02\
-\x04self\xd0\0\x03tags\0\xe5\0\x04\0\x1c[method]cache.invalidate-tag\x01f\x01i8\x01\
-o\x02\x16\xe7\0\x01j\x01\xe8\0\x01\x09\x01C\x03\x04self\xd0\0\x03keys\x07options\
-#\0\xe9\0\x04\0\x14[method]cache.revise\x01j\x01j\x01?\x01\x09\x01C\x04\x04self\xd0\
-\0\x03keys\x04costy\x07options=\0\xeb\0\x04\0\x12[method]cache.take\x01l\x03\0\x1b\
-bellwether:core/cache@1.1.0\x05\x07\x01B\x03\x01j\0\0\x01C\0\0\0\x04\0\x03run\x01\
-\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x08\x04\0\x1bbellwether:core/guest@1.1.0\x04\
-\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit\
--component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+remainingy\x0bretry-after\x01\x04\0\x08decision\x03\0>\x01q\x03\x05touch\0\0\x09\
+increment\x01x\0\x0dset-if-absent\x01\x03\0\x04\0\x09operation\x03\0@\x01q\x03\x04\
+done\0\0\x03sum\x01x\0\x07skipped\0\0\x04\0\x07applied\x03\0B\x01q\x03\x04take\x01\
+y\0\x04peek\x01y\0\x05reset\0\0\x04\0\x0climit-action\x03\0D\x01r\x02\x08decisio\
+n?\x0afull-after\x01\x04\0\x0dlimit-outcome\x03\0F\x04\0\x05cache\x03\x01\x01h.\x01\
+o\x02\xc9\0\x03\x01p\xca\0\x01j\x01+\x01\x09\x01p\xcc\0\x01j\x01\xcd\0\x01\x09\x01\
+C\x02\x06values\xcb\0\x07options!\0\xce\0\x04\0\x14[static]vacancy.fill\x01O\x01\
+j\x01-\x01\x09\x01C\x03\x04self\xc9\0\x03whys\x05pause\x1d\0\xd0\0\x04\0\x14[met\
+hod]vacancy.fail\x01Q\x01h8\x01j\x017\x01\x09\x01C\x03\x04self\xd2\0\x06change3\x07\
+options5\0\xd3\0\x04\0\x17[method]revision.commit\x01T\x01iH\x01j\x01\xd5\0\x01\x09\
+\x01@\x02\x04names\x07options\x15\0\xd6\0\x04\0\x12[static]cache.open\x01W\x01hH\
+\x01@\x01\x04self\xd8\0\0%\x04\0\x18[method]cache.value-form\x01Y\x01j\x01)\x01\x09\
+\x01p\xda\0\x01j\x01\xdb\0\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07options\
+\x18\0\xdc\0\x04\0\x11[method]cache.get\x01]\x01p1\x01j\x01\xde\0\x01\x09\x01C\x03\
+\x04self\xd8\0\x04keys\x19\x07options\x1c\0\xdf\0\x04\0\x14[method]cache.lookup\x01\
+`\x01o\x02s\x03\x01p\xe1\0\x01p\x7f\x01j\x01\xe3\0\x01\x09\x01C\x03\x04self\xd8\0\
+\x07entries\xe2\0\x07options\x1f\0\xe4\0\x04\0\x11[method]cache.set\x01e\x01p'\x01\
+j\x01\xe6\0\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07options#\0\xe7\0\x04\0\
+\x11[method]cache.ttl\x01h\x01j\x01w\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07\
+options#\0\xe9\0\x04\0\x14[method]cache.delete\x01j\x01C\x02\x04self\xd8\0\x07pa\
+tterns\0\xe9\0\x04\0\x1c[method]cache.delete-pattern\x01k\x01C\x01\x04self\xd8\0\
+\0\xe9\0\x04\0\x13[method]cache.clear\x01l\x01j\x01\x7f\x01\x09\x01C\x02\x04self\
+\xd8\0\x03tags\0\xed\0\x04\0\x1c[method]cache.invalidate-tag\x01n\x01i8\x01o\x02\
+\x16\xef\0\x01j\x01\xf0\0\x01\x09\x01C\x03\x04self\xd8\0\x03keys\x07options#\0\xf1\
+\0\x04\0\x14[method]cache.revise\x01r\x01j\x01?\x01\x09\x01C\x04\x04self\xd8\0\x03\
+keys\x04costy\x07options=\0\xf3\0\x04\0\x12[method]cache.take\x01t\x01j\x01\xc3\0\
+\x01\x09\x01C\x04\x04self\xd8\0\x03keys\x09operation\xc1\0\x07options\x1f\0\xf5\0\
+\x04\0\x13[method]cache.apply\x01v\x01j\x01\xc7\0\x01\x09\x01C\x04\x04self\xd8\0\
+\x03keys\x06action\xc5\0\x07options=\0\xf7\0\x04\0\x13[method]cache.limit\x01x\x03\
+\0\x1bbellwether:core/cache@1.2.0\x05\x07\x01B\x03\x01j\0\0\x01C\0\0\0\x04\0\x03\
+run\x01\x01\x04\0\x12wasi:cli/run@0.3.0\x05\x08\x04\0\x1bbellwether:core/guest@1\
+.2.0\x04\0\x0b\x0b\x01\0\x05guest\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\
+\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
         };
     };
 }
@@ -7467,19 +8256,19 @@ pub use __export_guest_impl as export_guest;
 #[rustfmt::skip]
 #[cfg(target_arch = "wasm32")]
 #[unsafe(
-    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@1.1.0:guest-with-all-of-its-exports-removed:encoded world"
+    link_section = "component-type:wit-bindgen:0.61.1:bellwether:core@1.2.0:guest-with-all-of-its-exports-removed:encoded world"
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3484] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x80\x1a\x01A\x02\x01\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 3807] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc3\x1c\x01A\x02\x01\
 A\x0b\x01B\x0c\x01w\x04\0\x0cmilliseconds\x03\0\0\x01p}\x04\0\x04cbor\x03\0\x02\x01\
 q\x03\x04none\0\0\x05up-to\x01\x01\0\x07forever\0\0\x04\0\x04wait\x03\0\x04\x01q\
 \x03\x07default\0\0\x05never\0\0\x05after\x01\x01\0\x04\0\x06expiry\x03\0\x06\x01\
 m\x07\x07invalid\x06denied\x05limit\x0bunavailable\x08not-held\x05stage\x07corru\
 pt\x04\0\x0aerror-kind\x03\0\x08\x01r\x04\x04kind\x09\x07messages\x09transient\x7f\
 \x11may-have-happened\x7f\x04\0\x05error\x03\0\x0a\x03\0\x1bbellwether:core/type\
-s@1.1.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
+s@1.2.0\x05\0\x02\x03\0\0\x0cmilliseconds\x02\x03\0\0\x04wait\x02\x03\0\0\x06exp\
 iry\x02\x03\0\0\x05error\x01B:\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\
 \x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x02\x02\x03\x02\x01\x03\x04\0\x06expiry\
 \x03\0\x04\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x06\x01r\x02\x04names\x07per\
@@ -7499,18 +8288,18 @@ by\x01\0(\x04\0\x14[method]guard.extend\x01)\x01C\x01\x04self&\0(\x04\0\x13[meth
 od]guard.renew\x01*\x01j\x01\x12\x01\x07\x01C\x01\x04self&\0+\x04\0\x17[method]g\
 uard.remaining\x01,\x04\0\x12[method]guard.lost\x01*\x04\0\x15[method]guard.rele\
 ase\x01*\x01j\x01s\x01\x07\x01C\x01\x04self&\0-\x04\0\x17[method]guard.hand-over\
-\x01.\x03\0\x1abellwether:core/lock@1.1.0\x05\x05\x02\x03\0\0\x04cbor\x01B|\x02\x03\
-\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x06\x04\0\x04cbor\x03\
-\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\x02\x03\x02\x01\x03\x04\0\x06\
-expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x08\x01q\x03\x07defaul\
-t\0\0\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x0a\x01r\x02\x0cherd-time\
-out\x01\x0eextend-timeout\x01\x04\0\x0dherd-timeouts\x03\0\x0c\x01q\x03\x07defau\
-lt\0\0\x03off\0\0\x02on\x01\x0d\0\x04\0\x04herd\x03\0\x0e\x04\0\x09extension\x03\
-\x01\x01ks\x01h\x10\x01k\x12\x01r\x07\x07version\x11\x06expire\x07\x04herd\x0f\x08\
-identity\x0b\x0aserializer\x0b\x0acompressor\x0b\x09extension\x13\x04\0\x07optio\
-ns\x03\0\x14\x01k\x03\x01r\x03\x07content\x16\x06joined\x7f\x09extension\x13\x04\
-\0\x0bget-options\x03\0\x17\x01ps\x01py\x01r\x05\x07content\x16\x04wait\x05\x04t\
-ags\x19\x0aunreadable\x1a\x09extension\x13\x04\0\x0elookup-options\x03\0\x1b\x01\
+\x01.\x03\0\x1abellwether:core/lock@1.2.0\x05\x05\x02\x03\0\0\x04cbor\x01B\x8a\x01\
+\x02\x03\x02\x01\x01\x04\0\x0cmilliseconds\x03\0\0\x02\x03\x02\x01\x06\x04\0\x04\
+cbor\x03\0\x02\x02\x03\x02\x01\x02\x04\0\x04wait\x03\0\x04\x02\x03\x02\x01\x03\x04\
+\0\x06expiry\x03\0\x06\x02\x03\x02\x01\x04\x04\0\x05error\x03\0\x08\x01q\x03\x07\
+default\0\0\x04none\0\0\x05named\x01s\0\x04\0\x05stage\x03\0\x0a\x01r\x02\x0cher\
+d-timeout\x01\x0eextend-timeout\x01\x04\0\x0dherd-timeouts\x03\0\x0c\x01q\x03\x07\
+default\0\0\x03off\0\0\x02on\x01\x0d\0\x04\0\x04herd\x03\0\x0e\x04\0\x09extensio\
+n\x03\x01\x01ks\x01h\x10\x01k\x12\x01r\x07\x07version\x11\x06expire\x07\x04herd\x0f\
+\x08identity\x0b\x0aserializer\x0b\x0acompressor\x0b\x09extension\x13\x04\0\x07o\
+ptions\x03\0\x14\x01k\x03\x01r\x03\x07content\x16\x06joined\x7f\x09extension\x13\
+\x04\0\x0bget-options\x03\0\x17\x01ps\x01py\x01r\x05\x07content\x16\x04wait\x05\x04\
+tags\x19\x0aunreadable\x1a\x09extension\x13\x04\0\x0elookup-options\x03\0\x1b\x01\
 k\x01\x01r\x04\x07content\x16\x06expire\x1d\x04tags\x19\x09extension\x13\x04\0\x0b\
 set-options\x03\0\x1e\x01r\x03\x06expire\x1d\x04tags\x19\x09extension\x13\x04\0\x0c\
 fill-options\x03\0\x20\x01r\x02\x07content\x16\x09extension\x13\x04\0\x0dentry-o\
@@ -7526,32 +8315,39 @@ i.\x01q\x04\x03hit\x01\x03\0\x06vacant\x01/\0\x04busy\0\0\x06failed\x01s\0\x04\0
 x\0\x08conflict\x01\x16\0\x04\0\x0ecommit-outcome\x03\06\x04\0\x08revision\x03\x01\
 \x01r\x03\x05county\x06period\x01\x08capacityy\x04\0\x04rate\x03\09\x01k:\x01r\x02\
 \x04rate;\x09extension\x13\x04\0\x0ctake-options\x03\0<\x01r\x03\x07allowed\x7f\x09\
-remainingy\x0bretry-after\x01\x04\0\x08decision\x03\0>\x04\0\x05cache\x03\x01\x01\
-h.\x01o\x02\xc1\0\x03\x01p\xc2\0\x01j\x01+\x01\x09\x01p\xc4\0\x01j\x01\xc5\0\x01\
-\x09\x01C\x02\x06values\xc3\0\x07options!\0\xc6\0\x04\0\x14[static]vacancy.fill\x01\
-G\x01j\x01-\x01\x09\x01C\x03\x04self\xc1\0\x03whys\x05pause\x1d\0\xc8\0\x04\0\x14\
-[method]vacancy.fail\x01I\x01h8\x01j\x017\x01\x09\x01C\x03\x04self\xca\0\x06chan\
-ge3\x07options5\0\xcb\0\x04\0\x17[method]revision.commit\x01L\x01i@\x01j\x01\xcd\
-\0\x01\x09\x01@\x02\x04names\x07options\x15\0\xce\0\x04\0\x12[static]cache.open\x01\
-O\x01h@\x01@\x01\x04self\xd0\0\0%\x04\0\x18[method]cache.value-form\x01Q\x01j\x01\
-)\x01\x09\x01p\xd2\0\x01j\x01\xd3\0\x01\x09\x01C\x03\x04self\xd0\0\x04keys\x19\x07\
-options\x18\0\xd4\0\x04\0\x11[method]cache.get\x01U\x01p1\x01j\x01\xd6\0\x01\x09\
-\x01C\x03\x04self\xd0\0\x04keys\x19\x07options\x1c\0\xd7\0\x04\0\x14[method]cach\
-e.lookup\x01X\x01o\x02s\x03\x01p\xd9\0\x01p\x7f\x01j\x01\xdb\0\x01\x09\x01C\x03\x04\
-self\xd0\0\x07entries\xda\0\x07options\x1f\0\xdc\0\x04\0\x11[method]cache.set\x01\
-]\x01p'\x01j\x01\xde\0\x01\x09\x01C\x03\x04self\xd0\0\x04keys\x19\x07options#\0\xdf\
-\0\x04\0\x11[method]cache.ttl\x01`\x01j\x01w\x01\x09\x01C\x03\x04self\xd0\0\x04k\
-eys\x19\x07options#\0\xe1\0\x04\0\x14[method]cache.delete\x01b\x01C\x02\x04self\xd0\
-\0\x07patterns\0\xe1\0\x04\0\x1c[method]cache.delete-pattern\x01c\x01C\x01\x04se\
-lf\xd0\0\0\xe1\0\x04\0\x13[method]cache.clear\x01d\x01j\x01\x7f\x01\x09\x01C\x02\
-\x04self\xd0\0\x03tags\0\xe5\0\x04\0\x1c[method]cache.invalidate-tag\x01f\x01i8\x01\
-o\x02\x16\xe7\0\x01j\x01\xe8\0\x01\x09\x01C\x03\x04self\xd0\0\x03keys\x07options\
-#\0\xe9\0\x04\0\x14[method]cache.revise\x01j\x01j\x01?\x01\x09\x01C\x04\x04self\xd0\
-\0\x03keys\x04costy\x07options=\0\xeb\0\x04\0\x12[method]cache.take\x01l\x03\0\x1b\
-bellwether:core/cache@1.1.0\x05\x07\x04\0;bellwether:core/guest-with-all-of-its-\
-exports-removed@1.1.0\x04\0\x0b+\x01\0%guest-with-all-of-its-exports-removed\x03\
-\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-\
-bindgen-rust\x060.61.1";
+remainingy\x0bretry-after\x01\x04\0\x08decision\x03\0>\x01q\x03\x05touch\0\0\x09\
+increment\x01x\0\x0dset-if-absent\x01\x03\0\x04\0\x09operation\x03\0@\x01q\x03\x04\
+done\0\0\x03sum\x01x\0\x07skipped\0\0\x04\0\x07applied\x03\0B\x01q\x03\x04take\x01\
+y\0\x04peek\x01y\0\x05reset\0\0\x04\0\x0climit-action\x03\0D\x01r\x02\x08decisio\
+n?\x0afull-after\x01\x04\0\x0dlimit-outcome\x03\0F\x04\0\x05cache\x03\x01\x01h.\x01\
+o\x02\xc9\0\x03\x01p\xca\0\x01j\x01+\x01\x09\x01p\xcc\0\x01j\x01\xcd\0\x01\x09\x01\
+C\x02\x06values\xcb\0\x07options!\0\xce\0\x04\0\x14[static]vacancy.fill\x01O\x01\
+j\x01-\x01\x09\x01C\x03\x04self\xc9\0\x03whys\x05pause\x1d\0\xd0\0\x04\0\x14[met\
+hod]vacancy.fail\x01Q\x01h8\x01j\x017\x01\x09\x01C\x03\x04self\xd2\0\x06change3\x07\
+options5\0\xd3\0\x04\0\x17[method]revision.commit\x01T\x01iH\x01j\x01\xd5\0\x01\x09\
+\x01@\x02\x04names\x07options\x15\0\xd6\0\x04\0\x12[static]cache.open\x01W\x01hH\
+\x01@\x01\x04self\xd8\0\0%\x04\0\x18[method]cache.value-form\x01Y\x01j\x01)\x01\x09\
+\x01p\xda\0\x01j\x01\xdb\0\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07options\
+\x18\0\xdc\0\x04\0\x11[method]cache.get\x01]\x01p1\x01j\x01\xde\0\x01\x09\x01C\x03\
+\x04self\xd8\0\x04keys\x19\x07options\x1c\0\xdf\0\x04\0\x14[method]cache.lookup\x01\
+`\x01o\x02s\x03\x01p\xe1\0\x01p\x7f\x01j\x01\xe3\0\x01\x09\x01C\x03\x04self\xd8\0\
+\x07entries\xe2\0\x07options\x1f\0\xe4\0\x04\0\x11[method]cache.set\x01e\x01p'\x01\
+j\x01\xe6\0\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07options#\0\xe7\0\x04\0\
+\x11[method]cache.ttl\x01h\x01j\x01w\x01\x09\x01C\x03\x04self\xd8\0\x04keys\x19\x07\
+options#\0\xe9\0\x04\0\x14[method]cache.delete\x01j\x01C\x02\x04self\xd8\0\x07pa\
+tterns\0\xe9\0\x04\0\x1c[method]cache.delete-pattern\x01k\x01C\x01\x04self\xd8\0\
+\0\xe9\0\x04\0\x13[method]cache.clear\x01l\x01j\x01\x7f\x01\x09\x01C\x02\x04self\
+\xd8\0\x03tags\0\xed\0\x04\0\x1c[method]cache.invalidate-tag\x01n\x01i8\x01o\x02\
+\x16\xef\0\x01j\x01\xf0\0\x01\x09\x01C\x03\x04self\xd8\0\x03keys\x07options#\0\xf1\
+\0\x04\0\x14[method]cache.revise\x01r\x01j\x01?\x01\x09\x01C\x04\x04self\xd8\0\x03\
+keys\x04costy\x07options=\0\xf3\0\x04\0\x12[method]cache.take\x01t\x01j\x01\xc3\0\
+\x01\x09\x01C\x04\x04self\xd8\0\x03keys\x09operation\xc1\0\x07options\x1f\0\xf5\0\
+\x04\0\x13[method]cache.apply\x01v\x01j\x01\xc7\0\x01\x09\x01C\x04\x04self\xd8\0\
+\x03keys\x06action\xc5\0\x07options=\0\xf7\0\x04\0\x13[method]cache.limit\x01x\x03\
+\0\x1bbellwether:core/cache@1.2.0\x05\x07\x04\0;bellwether:core/guest-with-all-o\
+f-its-exports-removed@1.2.0\x04\0\x0b+\x01\0%guest-with-all-of-its-exports-remov\
+ed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10\
+wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

@@ -2,7 +2,7 @@
 
 use std::any::type_name;
 
-use bellwether_cbor::{self as codec, Format};
+use bellwether_cbor::{self as codec, Format, Original};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -32,6 +32,23 @@ impl ValueFormat {
         let plain =
             codec::plain_form(bytes).map_err(|why| Error::Decode { type_name: type_name::<T>(), why: why.to_string() })?;
         decode_as(&plain, self.of::<T>())
+    }
+
+    /// Reads the value for an update. The second result is for [`ValueFormat::encode_update`].
+    pub(crate) fn decode_original<T: Serialize + DeserializeOwned>(self, stored: &[u8]) -> Result<(T, Option<Original<'_>>)> {
+        let value = self.decode(stored)?;
+        let original = Original::new(stored, &value, self.of::<T>(), |value| self.encode_readable(value).ok());
+        Ok((value, original))
+    }
+
+    /// [`ValueFormat::encode_readable`], where everything that the update has not changed keeps its stored form.
+    pub(crate) fn encode_update<T: Serialize + DeserializeOwned>(
+        self,
+        value: &T,
+        original: Option<Original<'_>>,
+    ) -> Result<Vec<u8>> {
+        let whole = self.encode_readable(value)?;
+        Ok(original.and_then(|original| original.merge(&whole, |bytes| self.decode::<T>(bytes).ok())).unwrap_or(whole))
     }
 
     fn of<T: ?Sized>(self) -> Format {

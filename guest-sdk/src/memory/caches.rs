@@ -8,8 +8,9 @@ use bellwether::clock::millis;
 
 use super::{Mode, Resource, convert, error};
 use crate::bindings::guest::bellwether::core::cache::{
-    Cbor, Change, CommitOptions, CommitOutcome, Decision, EntryOptions, Error, Failure, FillOptions, Filling, GetOptions,
-    LookupOptions, Options, Reading, SetOptions, TakeOptions, TimeToLive, ValueForm,
+    Applied, Cbor, Change, CommitOptions, CommitOutcome, Decision, EntryOptions, Error, Failure, FillOptions, Filling,
+    GetOptions, LimitAction, LimitOutcome, LookupOptions, Operation, Options, Reading, SetOptions, TakeOptions, TimeToLive,
+    ValueForm,
 };
 use crate::testing::Host;
 
@@ -108,11 +109,46 @@ impl<M: Mode> Cache<M> {
         })
     }
 
-    pub(crate) fn take(&self, key: String, cost: u32, TakeOptions { rate, .. }: TakeOptions<'_>) -> M::Call<Decision> {
-        let rate = rate.map(|rate| Rate::new(rate.count, Duration::from_millis(rate.period)).capacity(rate.capacity));
+    pub(crate) fn apply(
+        &self,
+        key: String,
+        operation: Operation,
+        SetOptions { content, expire, tags, .. }: SetOptions<'_>,
+    ) -> M::Call<Applied> {
+        let operation = match operation {
+            Operation::Touch => contract::CborOperation::Touch,
+            Operation::Increment(by) => contract::CborOperation::Increment(by),
+            Operation::SetIfAbsent(value) => contract::CborOperation::SetIfAbsent(value.into()),
+        };
         self.call(|cache| async move {
-            let cache::Decision { allowed, remaining, retry_after, .. } = contract::take(&cache, &key, cost, rate).await?;
-            Ok(Decision { allowed, remaining, retry_after: millis(retry_after) })
+            let options = contract::WriteOptions { expire: convert::time(expire), tags: &tags };
+            Ok(match contract::apply(&cache, &key, content.as_deref(), operation, options).await? {
+                contract::Applied::Done => Applied::Done,
+                contract::Applied::Sum(sum) => Applied::Sum(sum),
+                contract::Applied::Skipped => Applied::Skipped,
+            })
+        })
+    }
+
+    pub(crate) fn limit(
+        &self,
+        key: String,
+        action: LimitAction,
+        TakeOptions { rate, .. }: TakeOptions<'_>,
+    ) -> M::Call<LimitOutcome> {
+        let rate = rate.map(|rate| Rate::new(rate.count, Duration::from_millis(rate.period)).capacity(rate.capacity));
+        let action = match action {
+            LimitAction::Take(cost) => contract::LimitAction::Take(cost),
+            LimitAction::Peek(cost) => contract::LimitAction::Peek(cost),
+            LimitAction::Reset => contract::LimitAction::Reset,
+        };
+        self.call(|cache| async move {
+            let cache::Decision { allowed, remaining, retry_after, full_after, .. } =
+                contract::limit(&cache, &key, action, rate).await?;
+            Ok(LimitOutcome {
+                decision: Decision { allowed, remaining, retry_after: millis(retry_after) },
+                full_after: millis(full_after),
+            })
         })
     }
 }

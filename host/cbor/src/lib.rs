@@ -15,6 +15,7 @@ mod encode;
 mod exact;
 mod forms;
 mod items;
+mod merge;
 mod quoted_keys;
 
 pub use decode::decode;
@@ -22,6 +23,7 @@ pub use encode::Encoded;
 pub use exact::{plain_form, split_exact};
 pub use forms::{encode, encode_readable};
 pub use items::{BELOW_I64, restore_tags, special_items, tag_name};
+pub use merge::Original;
 
 /// What a cache stores its values as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

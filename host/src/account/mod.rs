@@ -117,6 +117,26 @@ impl<T> Default for Rule<T> {
     }
 }
 
+/// Bytes of the quota, which count as written when this is dropped.
+pub(crate) struct ReservedWrite<'a> {
+    account: &'a Account,
+    bytes: u64,
+}
+
+impl ReservedWrite<'_> {
+    pub(crate) fn refund(mut self) {
+        let bytes = std::mem::take(&mut self.bytes);
+        self.account.written_bytes.spending.with(|spending| spending.refund(bytes));
+    }
+}
+
+impl Drop for ReservedWrite<'_> {
+    fn drop(&mut self) {
+        self.account.written_bytes.total.fetch_add(self.bytes, Relaxed);
+        self.account.report(|metrics| &metrics.written, self.bytes);
+    }
+}
+
 impl Account {
     /// Opens an account. The quotas have to be checked. See [`Account::is_metered`].
     pub(crate) fn new(id: &str, quotas: TenantQuotas, is_metered: bool, metrics: Option<Arc<TenantMetrics>>) -> Arc<Self> {
@@ -241,12 +261,22 @@ impl Account {
 
     /// Counts bytes that are about to be written, unless they exceed the quota.
     pub(crate) fn charge_write(&self, bytes: u64) -> Result<(), Box<SpentQuota>> {
-        self.charge(&self.written_bytes, bytes, "write_bytes", "written bytes")?;
-        self.report(|metrics| &metrics.written, bytes);
-        Ok(())
+        self.reserve_write(bytes).map(drop)
+    }
+
+    /// [`Account::charge_write`] for a request that may turn out to write nothing.
+    pub(crate) fn reserve_write(&self, bytes: u64) -> Result<ReservedWrite<'_>, Box<SpentQuota>> {
+        self.spend(&self.written_bytes, bytes, "write_bytes", "written bytes")?;
+        Ok(ReservedWrite { account: self, bytes })
     }
 
     fn charge(&self, counter: &Counter, amount: u64, setting: &'static str, unit: &str) -> Result<(), Box<SpentQuota>> {
+        self.spend(counter, amount, setting, unit)?;
+        counter.total.fetch_add(amount, Relaxed);
+        Ok(())
+    }
+
+    fn spend(&self, counter: &Counter, amount: u64, setting: &'static str, unit: &str) -> Result<(), Box<SpentQuota>> {
         let charged = counter.spending.with(|spending| {
             let now = Instant::now();
             spending.check(amount, now).map(|()| spending.add(amount, now)).map_err(|left| (spending.budget(), left))
@@ -254,7 +284,6 @@ impl Account {
         if let Some(Err((Budget { amount, period }, left))) = charged {
             return Err(self.refusal(setting, format!("{amount} {unit} in {}", show_time(period)), Some(left)));
         }
-        counter.total.fetch_add(amount, Relaxed);
         Ok(())
     }
 

@@ -42,6 +42,10 @@ impl Spending {
         self.used = self.used.saturating_add(amount);
     }
 
+    pub(super) fn refund(&mut self, amount: u64) {
+        self.used = self.used.saturating_sub(amount);
+    }
+
     /// Begins a new period if one is due. Returns the rest of the period.
     fn advance(&mut self, now: Instant) -> Duration {
         let left = self.began.map(|began| self.budget.period.saturating_sub(now.saturating_duration_since(began)));

@@ -108,6 +108,33 @@ pub struct Failure {
     pub value: Option<Bytes>,
 }
 
+/// `operation` of the contract.
+#[derive(Debug, Clone)]
+#[allow(missing_docs, reason = "the WIT documents each case under the same name")]
+pub enum CborOperation {
+    Touch,
+    Increment(i64),
+    SetIfAbsent(Bytes),
+}
+
+/// `applied` of the contract.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the WIT documents each case under the same name")]
+pub enum Applied {
+    Done,
+    Sum(i64),
+    Skipped,
+}
+
+/// `limit-action` of the contract.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the WIT documents each case under the same name")]
+pub enum LimitAction {
+    Take(u32),
+    Peek(u32),
+    Reset,
+}
+
 /// An entry as [`revise`] has read it.
 #[derive(Debug)]
 pub struct Revision {
@@ -252,6 +279,39 @@ pub async fn commit(revision: &Revision, change: CborChange, options: WriteOptio
         *revision.open() = Some(open);
     }
     Ok(committed)
+}
+
+/// Makes a change for which the caller need not see the value.
+///
+/// # Errors
+/// As [`Cache::increment`] and [`Cache::with_tags`].
+pub async fn apply(
+    cache: &Cache,
+    key: &str,
+    content: Option<&[u8]>,
+    operation: CborOperation,
+    options: WriteOptions<'_>,
+) -> Result<Applied, Error> {
+    let (cache, key) = (tagged(cache, options.tags)?, Key::new(key, cache.parse_content(content)?));
+    let is_done = match operation {
+        CborOperation::Increment(by) => return cache.increment(key, by, options.expire).await.map(Applied::Sum),
+        CborOperation::Touch => cache.touch(key, options.expire).await?,
+        CborOperation::SetIfAbsent(value) => cache.set_cbor_if_absent(&key, value, options.expire).await?,
+    };
+    Ok(if is_done { Applied::Done } else { Applied::Skipped })
+}
+
+/// Uses a key of a rate limiter.
+///
+/// # Errors
+/// As [`take`].
+pub async fn limit(cache: &Cache, key: &str, action: LimitAction, rate: Option<Rate>) -> Result<Decision, Error> {
+    let limiter = cache.rate_limiter(rate)?;
+    match action {
+        LimitAction::Take(cost) => limiter.take(key, cost).await,
+        LimitAction::Peek(cost) => limiter.peek(key, cost).await,
+        LimitAction::Reset => limiter.reset(key).await.and_then(|()| limiter.when_full()),
+    }
 }
 
 /// Takes units from a key of a rate limiter.

@@ -180,7 +180,7 @@ impl Cache {
 
     fn is_due(&self, stored: &[u8]) -> bool {
         let now = self.inner.store.now();
-        let due = |header: EntryHeader| header.claim.is_some() || header.expires.is_some_and(|expires| expires <= now);
+        let due = |header: EntryHeader| header.is_leased() || header.expires.is_some_and(|expires| expires <= now);
         self.has_envelope() && EntryHeader::read(stored).is_some_and(due)
     }
 
@@ -334,7 +334,7 @@ fn lifetime(header: Option<EntryHeader>, ttl: Ttl, now: u64) -> Option<Lifetime>
         Ttl::Remaining(left) => Some(left),
     };
     let due = match header {
-        Some(EntryHeader { claim: Some(_), .. }) => Some(Duration::ZERO),
+        Some(header) if header.is_leased() => Some(Duration::ZERO),
         Some(EntryHeader { expires: Some(expires), .. }) => Some(Duration::from_millis(expires.saturating_sub(now))),
         _ => None,
     };

@@ -31,7 +31,8 @@
 //! - `stage`: `identity`, `serializer` or `compressor`, if that stage failed; `store`, if it was unavailable or full; `corrupt`,
 //!   if an entry could not be read; `caller`, if the request was invalid, denied or too large, or an update ran out of time.
 //! - `operation`: `get`, `get_many`, `set`, `set_many`, `exists`, `ttl`, `delete`, `delete_many`, `delete_pattern`, `clear`,
-//!   `lookup`, `lookup_many`, `fill`, `fill_many`, `invalidate_tag`, `take`. An update is one `revise`, and one `commit` for each attempt.
+//!   `lookup`, `lookup_many`, `fill`, `fill_many`, `invalidate_tag`, `increment`, `touch`, `set_if_absent`, `take`, `peek`, `reset`.
+//!   An update is one `revise`, and one `commit` for each attempt.
 //!
 //! Bytes include the envelope. A call that is dropped is not counted. Every call looks its metrics up in the recorder again, as
 //! for locks ([`crate::lock::metrics`]), by keys that are created once.
@@ -103,10 +104,15 @@ pub(super) enum Operation {
     Revise,
     Commit,
     Take,
+    Peek,
+    Reset,
+    Increment,
+    Touch,
+    SetIfAbsent,
 }
 
 /// In the order of [`Operation`].
-const OPERATIONS: [&str; 18] = [
+const OPERATIONS: [&str; 23] = [
     "get",
     "get_many",
     "set",
@@ -125,6 +131,11 @@ const OPERATIONS: [&str; 18] = [
     "revise",
     "commit",
     "take",
+    "peek",
+    "reset",
+    "increment",
+    "touch",
+    "set_if_absent",
 ];
 
 impl Operation {
@@ -242,7 +253,7 @@ impl Metrics {
 
     /// Counts a read that was served this entry. It is stale if another caller has its claim.
     pub(super) fn served(&self, stored: &[u8]) {
-        let is_stale = EntryHeader::read(stored).is_some_and(|header| header.claim.is_some());
+        let is_stale = EntryHeader::read(stored).is_some_and(|header| header.is_leased());
         if is_stale { self.stale(stored.len()) } else { self.hit(stored.len()) }
     }
 

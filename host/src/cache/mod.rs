@@ -66,6 +66,7 @@ use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate};
 use self::policy::Expiry;
 use self::rate_limiter::RateSetting;
 use self::read::history::{MissStreak, ReadWindow};
+use self::update::increment::WaitingIncrements;
 use self::update::turns::KeyTurns;
 use crate::account::Account;
 use crate::error::{Error, Limit, StageKind, limited};
@@ -155,6 +156,7 @@ pub struct Caches {
     near: NearCaches,
     in_process: InProcess,
     key_turns: KeyTurns,
+    increments: WaitingIncrements,
     warnings: Arc<Warnings>,
     read_memory: Option<Arc<ReadMemory>>,
     write_quota: Option<Arc<WriteQuota>>,
@@ -186,6 +188,7 @@ struct Inner {
     outage: outage::OutageRules,
     in_process: InProcess,
     key_turns: KeyTurns,
+    increments: WaitingIncrements,
     warnings: Arc<Warnings>,
     /// For the reads of a guest; `None`: without a limit.
     read_memory: Option<Arc<ReadMemory>>,
@@ -225,6 +228,7 @@ impl Caches {
             near,
             in_process: InProcess::default(),
             key_turns: KeyTurns::default(),
+            increments: WaitingIncrements::default(),
             warnings: Arc::default(),
             read_memory: None,
             write_quota: None,
@@ -339,6 +343,7 @@ impl Caches {
             outage: settings.outage,
             in_process: self.in_process.clone(),
             key_turns: self.key_turns.clone(),
+            increments: self.increments.clone(),
             warnings: self.warnings.clone(),
             read_memory: self.read_memory.clone(),
             write_quota: self.write_quota.clone(),

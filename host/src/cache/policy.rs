@@ -211,6 +211,16 @@ impl Expiry {
         Ok(self.rules.lifetime(self.expire(own)?, random())?)
     }
 
+    /// The same without jitter. Counters, sessions and markers must not end early, and nobody computes them again.
+    pub(super) fn exact_lifetime(self, own: Option<Duration>) -> Result<EntryLifetime, Error> {
+        Ok(self.rules.lifetime(self.expire(own)?, 0)?)
+    }
+
+    /// The expiry, if the platform pins one.
+    pub(super) fn pinned(self) -> Option<Millis> {
+        self.default.filter(|_| self.pinned)
+    }
+
     fn expire(self, own: Option<Duration>) -> Result<Option<Millis>, Error> {
         let Some(own) = to_millis(own)? else { return Ok(self.default) };
         if self.pinned && self.default != Some(own) {
@@ -222,7 +232,7 @@ impl Expiry {
 
     /// The longest time for which the store keeps an entry that is set with this expiry; `None`: until it is deleted.
     pub(super) fn longest(self, own: Option<Duration>) -> Result<Option<Millis>, Error> {
-        Ok(self.rules.lifetime(self.expire(own)?, 0)?.kept)
+        Ok(self.exact_lifetime(own)?.kept)
     }
 
     /// The expiry of entries that are set without one.

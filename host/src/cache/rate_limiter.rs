@@ -4,10 +4,10 @@ use super::metrics::Operation;
 use super::{Cache, Caches, Decision, Pinned, Rate};
 use crate::error::{Denied, Error, Invalid};
 use crate::names::rate_key;
-use crate::rate::CheckedRate;
+use crate::rate::{CheckedRate, TakeRequest};
 
 /// What the store keeps for a key, besides the key itself.
-pub(super) const STATE_BYTES: usize = 12;
+const STATE_BYTES: usize = 12;
 
 /// Limits a rate for each key, on all machines together. Cheap to clone.
 ///
@@ -43,7 +43,8 @@ impl Caches {
     /// Each rate has its own keys, and all versions of the cache share them. They are no entries, but [`Cache::clear`] resets them.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an invalid name, and for a rate that is invalid or missing. [`Error::Denied`] if the platform pins another rate.
+    /// [`Error::Invalid`] for an invalid name, and for a rate that is invalid or missing. [`Error::Denied`] if the platform pins another rate,
+    /// or an expiry that is shorter than a complete refill.
     pub fn rate_limiter(&self, name: &str, rate: impl Into<Option<Rate>>) -> Result<RateLimiter, Error> {
         self.cache(name).open()?.rate_limiter(rate.into())
     }
@@ -62,27 +63,66 @@ impl Cache {
             );
         }
         let rate = own.or(default).ok_or(Invalid::Rate { why: "is missing: give one, or set `rate` for this cache" })?;
-        Ok(RateLimiter { cache: self.clone(), rate: rate.check()? })
+        let (is_own, rate) = (Some(rate) != default, rate.check()?);
+        // A key that expired earlier would be full too soon, and nobody would notice.
+        if let Some(pinned) = self.inner.expiry.pinned().filter(|pinned| is_own && pinned.duration() < rate.refill_time()) {
+            let (pinned, wish) =
+                (format!("{:?}", pinned.duration()), format!("the {:?} in which this rate refills a key", rate.refill_time()));
+            return Err(Denied::Pinned { part: Pinned::Expire.name(), pinned, wish }.into());
+        }
+        Ok(RateLimiter { cache: self.clone(), rate })
     }
 }
 
 impl RateLimiter {
-    /// Takes `cost` units from a key if it has them, in one round trip. A key begins with its full capacity. A cost of 0 only asks.
+    /// Takes `cost` units from a key if it has them, in one round trip. A key begins with its full capacity. A cost of 0 is always allowed.
     ///
     /// # Errors
     /// [`Invalid::Cost`] for a cost above the capacity, [`Error::Invalid`] and [`Error::Limit`] for an invalid key, and
     /// [`Error::Unavailable`]. The request is never sent twice: see [`Error::may_have_happened`].
     pub async fn take(&self, key: &str, cost: u32) -> Result<Decision, Error> {
-        let (Self { cache, rate }, inner) = (self, &*self.cache.inner);
+        let Self { cache, rate } = self;
         let take = async {
-            let request = rate.request(cost)?;
-            inner.pipeline.check_key(key, None)?;
-            let key = rate_key(&inner.pipeline.key_prefix, *rate, key);
-            cache.count_bytes(std::iter::once(key.len() + STATE_BYTES))?;
-            let decision = rate.decision(request, inner.store.take(&key, &request).await?);
-            inner.metrics.taken(decision.allowed);
+            let (request, key) = (rate.request(cost)?, self.stored_key(key)?);
+            let decide = async { Ok(rate.decision(request, cache.inner.store.take(&key, &request).await?)) };
+            let decision = cache.maybe_writing(key.len() + STATE_BYTES, decide, |decision| decision.allowed && cost > 0).await?;
+            cache.inner.metrics.taken(decision.allowed);
             Ok(decision)
         };
         cache.timed(Operation::Take, take).await
+    }
+
+    /// Decides as [`RateLimiter::take`] would, and takes nothing. Callers that peek at the same time can all be allowed.
+    ///
+    /// # Errors
+    /// As [`RateLimiter::take`].
+    pub async fn peek(&self, key: &str, cost: u32) -> Result<Decision, Error> {
+        let Self { cache, rate } = self;
+        let peek = async {
+            let request = TakeRequest { cost: 0, ..rate.request(cost)? };
+            let backlog = cache.inner.store.take(&self.stored_key(key)?, &rate.request(0)?).await.map_err(Error::not_written)?;
+            Ok(rate.decision(request, backlog))
+        };
+        cache.timed(Operation::Peek, peek).await
+    }
+
+    /// Gives a key its full capacity.
+    ///
+    /// # Errors
+    /// As [`RateLimiter::take`].
+    pub async fn reset(&self, key: &str) -> Result<(), Error> {
+        let reset = async { self.cache.inner.store.delete(&[self.stored_key(key)?]).await.map(drop) };
+        self.cache.timed(Operation::Reset, reset).await
+    }
+
+    /// The decision about a key that has its full capacity.
+    pub(super) fn when_full(&self) -> Result<Decision, Error> {
+        Ok(self.rate.decision(self.rate.request(0)?, 0))
+    }
+
+    fn stored_key(&self, key: &str) -> Result<String, Error> {
+        let pipeline = &self.cache.inner.pipeline;
+        pipeline.check_key(key, None)?;
+        Ok(rate_key(&pipeline.key_prefix, self.rate, key))
     }
 }

@@ -1,6 +1,6 @@
 //! How a cache converts its typed values, which depends on its serializer.
 
-use bellwether_cbor::{self as codec, Encoded, Format};
+use bellwether_cbor::{self as codec, Encoded, Format, Original};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -30,6 +30,26 @@ impl ValueFormat {
     /// Converts the serializer's CBOR to a value.
     pub(crate) fn read<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, Invalid> {
         codec::plain_form(bytes).and_then(|plain| self.decode(&plain)).map_err(type_error)
+    }
+
+    /// Reads the value for an update. The second result is for [`ValueFormat::write_update`].
+    pub(crate) fn read_original<T: Serialize + DeserializeOwned>(
+        self,
+        stored: &[u8],
+    ) -> Result<(T, Option<Original<'_>>), Invalid> {
+        let value = self.read(stored)?;
+        let original = Original::new(stored, &value, self.format(), |value| self.write_readable(value).ok());
+        Ok((value, original))
+    }
+
+    /// [`ValueFormat::write_readable`], where everything that the update has not changed keeps its stored form.
+    pub(crate) fn write_update<T: Serialize + DeserializeOwned>(
+        self,
+        value: &T,
+        original: Option<Original<'_>>,
+    ) -> Result<Vec<u8>, Invalid> {
+        let whole = self.write_readable(value)?;
+        Ok(original.and_then(|original| original.merge(&whole, |bytes| self.read::<T>(bytes).ok())).unwrap_or(whole))
     }
 
     fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, codec::Fault> {

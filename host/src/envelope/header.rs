@@ -10,6 +10,17 @@ use crate::error::Error;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Claim(NonZeroU64);
 
+/// What has happened to a stale value during its refresh. The mark replaces the second half of the claim in the entry, so a release
+/// that knows no marks sees the claim of somebody else.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClaimMark {
+    /// The value was updated, so the result is discarded. The claim is still renewed and released. That keeps other callers from
+    /// computing at the same time, and ends the value with its herd time.
+    Voided,
+    /// The value is fresh again. The result is stored, but renewals and the release leave the entry's times alone.
+    Touched,
+}
+
 impl Claim {
     /// A new claim.
     ///
@@ -23,6 +34,21 @@ impl Claim {
     #[must_use]
     pub fn to_bytes(self) -> [u8; 8] {
         self.number().to_le_bytes()
+    }
+
+    /// The claim with a mark. If it has the other mark already, nothing is left of it.
+    pub(crate) fn marked(self, mark: ClaimMark) -> Option<Self> {
+        let mut bytes = self.to_bytes();
+        bytes[4..].copy_from_slice(if mark == ClaimMark::Voided { b"void" } else { b"kept" });
+        Self::of_number(u64::from_le_bytes(bytes)).filter(|_| self.mark().is_none_or(|former| former == mark))
+    }
+
+    fn mark(self) -> Option<ClaimMark> {
+        match &self.to_bytes()[4..] {
+            b"void" => Some(ClaimMark::Voided),
+            b"kept" => Some(ClaimMark::Touched),
+            _ => None,
+        }
     }
 
     pub(super) fn number(self) -> u64 {
@@ -68,6 +94,16 @@ impl EntryHeader {
             claim: Claim::of_number(u64::from_le_bytes(*head[30..].first_chunk()?)),
             took: u32::from_le_bytes(*head[38..].first_chunk()?),
         })
+    }
+
+    /// Whether the entry has this claim with this mark.
+    pub(crate) fn has_mark(&self, claim: Claim, mark: ClaimMark) -> bool {
+        self.claim.is_some() && self.claim == claim.marked(mark)
+    }
+
+    /// Whether the value is stale, and `expires` is the end of a claim's lease.
+    pub(crate) fn is_leased(&self) -> bool {
+        self.claim.is_some_and(|claim| claim.mark() != Some(ClaimMark::Touched))
     }
 
     /// Writes expiry and claim into an entry. Does nothing if [`EntryHeader::read`] cannot read it.

@@ -107,7 +107,7 @@ pub fn tags(stored: &[u8]) -> Vec<Tag> {
 }
 
 /// Encodes tags, with their size in front. `None` for too many tags, and for a tag of an invalid length.
-pub(super) fn section(tags: &[Tag]) -> Option<Vec<u8>> {
+pub(crate) fn section(tags: &[Tag]) -> Option<Vec<u8>> {
     if tags.len() > MAX_TAGS {
         return None;
     }

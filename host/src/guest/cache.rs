@@ -7,8 +7,8 @@ use foldhash::HashSet;
 use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::bindings::bellwether::core::cache::{
-    Change, CommitOptions, Decision, EntryOptions, FillOptions, Filling, GetOptions, LookupOptions, Options, SetOptions,
-    TakeOptions, TimeToLive, ValueForm,
+    Applied, Change, CommitOptions, Decision, EntryOptions, FillOptions, Filling, GetOptions, LimitAction, LimitOutcome,
+    LookupOptions, Operation, Options, SetOptions, TakeOptions, TimeToLive, ValueForm,
 };
 use super::bindings::bellwether::core::types::{self, Cbor, Milliseconds};
 use super::call::{Call, Entry, Extension};
@@ -94,6 +94,8 @@ pub(super) fn add_to_linker<T: BellwetherView + 'static>(mut to: Interface<'_, T
     call!(to, "[method]cache.invalidate-tag", invalidate_tag(this, tag))?;
     call!(to, "[method]cache.revise", revise(this, key, options))?;
     call!(to, "[method]cache.take", take(this, key, cost, options))?;
+    call!(to, "[method]cache.apply", apply(this, key, operation, options))?;
+    call!(to, "[method]cache.limit", limit(this, key, action, options))?;
 
     to.resource::<Revision>("revision")?;
     call!(to, "[method]revision.commit", commit(this, change, options))?;
@@ -312,15 +314,44 @@ async fn commit(
     })
 }
 
-async fn take(
+async fn apply(
     mut guest: Caller<'_>,
     this: Resource<CacheEntry>,
     key: String,
-    cost: u32,
+    operation: Operation,
+    SetOptions { content, expire, tags, .. }: SetOptions,
+) -> Result<Applied, Failure> {
+    let value = if let Operation::SetIfAbsent(value) = &operation { value.len() } else { 0 };
+    let call = Call::begin(&mut guest, &this, key.len() + value + size(content.as_ref()) + text_sizes(&tags))?;
+    let applied = call.perform(|cache| async move {
+        contract::apply(&cache, &key, content.as_deref(), operation.into(), WriteOptions { expire: time(expire), tags: &tags })
+            .await
+    });
+    Ok(applied.await?.into())
+}
+
+async fn limit(
+    mut guest: Caller<'_>,
+    this: Resource<CacheEntry>,
+    key: String,
+    action: LimitAction,
     TakeOptions { rate, .. }: TakeOptions,
-) -> Result<Decision, Failure> {
+) -> Result<LimitOutcome, Failure> {
     let call = Call::begin(&mut guest, &this, key.len())?;
-    Ok(call.perform(|cache| async move { contract::take(&cache, &key, cost, rate.map(Into::into)).await }).await?.into())
+    Ok(call
+        .perform(|cache| async move { contract::limit(&cache, &key, action.into(), rate.map(Into::into)).await })
+        .await?
+        .into())
+}
+
+async fn take(
+    guest: Caller<'_>,
+    this: Resource<CacheEntry>,
+    key: String,
+    cost: u32,
+    options: TakeOptions,
+) -> Result<Decision, Failure> {
+    Ok(limit(guest, this, key, LimitAction::Take(cost), options).await?.decision)
 }
 
 async fn fill(

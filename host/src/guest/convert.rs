@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::bindings::bellwether::core::types::ErrorKind;
 use super::bindings::bellwether::core::{cache, lock, types};
-use crate::cache::contract::{CborChange, Filling, ValueForm};
+use crate::cache::contract::{Applied, CborChange, CborOperation, Filling, LimitAction, ValueForm};
 use crate::cache::{CacheSettings, Decision, Herd, Rate, StageChoice};
 use crate::clock::{Wait, millis};
 use crate::error::Error;
@@ -169,9 +169,42 @@ impl From<cache::Rate> for Rate {
     }
 }
 
-impl From<Decision> for cache::Decision {
-    fn from(Decision { allowed, remaining, retry_after }: Decision) -> Self {
-        Self { allowed, remaining, retry_after: millis(retry_after) }
+impl From<cache::Operation> for CborOperation {
+    fn from(operation: cache::Operation) -> Self {
+        match operation {
+            cache::Operation::Touch => Self::Touch,
+            cache::Operation::Increment(by) => Self::Increment(by),
+            cache::Operation::SetIfAbsent(value) => Self::SetIfAbsent(value.into()),
+        }
+    }
+}
+
+impl From<Applied> for cache::Applied {
+    fn from(applied: Applied) -> Self {
+        match applied {
+            Applied::Done => Self::Done,
+            Applied::Sum(sum) => Self::Sum(sum),
+            Applied::Skipped => Self::Skipped,
+        }
+    }
+}
+
+impl From<cache::LimitAction> for LimitAction {
+    fn from(action: cache::LimitAction) -> Self {
+        match action {
+            cache::LimitAction::Take(cost) => Self::Take(cost),
+            cache::LimitAction::Peek(cost) => Self::Peek(cost),
+            cache::LimitAction::Reset => Self::Reset,
+        }
+    }
+}
+
+impl From<Decision> for cache::LimitOutcome {
+    fn from(Decision { allowed, remaining, retry_after, full_after }: Decision) -> Self {
+        Self {
+            decision: cache::Decision { allowed, remaining, retry_after: millis(retry_after) },
+            full_after: millis(full_after),
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 use super::browse::{Browse, ScanCallback};
 use super::{InvalidationListener, Reply, TakeRequest, Tracking, Watch};
 use crate::clock::Millis;
-use crate::envelope::{Claim, Generation, Tag};
+use crate::envelope::{Claim, Envelope, Generation, Tag};
 use crate::error::{Error, Invalid};
 use crate::glob::Glob;
 
@@ -160,8 +160,26 @@ pub trait EntryStore: Send + Sync {
         })
     }
 
+    /// Adds to a counter in an envelope of version 1, in one round trip, and returns the sum. `None` leaves the increment to
+    /// [`EntryStore::swap`], and nothing has changed. Not repeated on a lost connection.
+    ///
+    /// The default is `None`.
+    fn add_to_counter<'a>(&'a self, key: &'a str, request: &'a AddRequest) -> Reply<'a, Option<i64>> {
+        let _ = (key, request);
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Restarts the expiry of an entry, in one round trip and without its value. A running refresh can still store its result. Not
+    /// repeated on a lost connection.
+    ///
+    /// The default is [`TouchOutcome::Declined`].
+    fn touch_entry<'a>(&'a self, key: &'a str, request: &'a TouchRequest) -> Reply<'a, TouchOutcome> {
+        let _ = (key, request);
+        Box::pin(async { Ok(TouchOutcome::Declined) })
+    }
+
     /// Adds a cost to the backlog of a rate limiter's key, unless the backlog is above the tolerance. Returns the backlog from before, in
-    /// ticks. The key expires with its backlog. Not repeated on a lost connection.
+    /// ticks, which is at most the tolerance plus the cost. The key expires with its backlog. Not repeated on a lost connection.
     ///
     /// The default is an error.
     fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {
@@ -334,7 +352,8 @@ pub struct SwapRequest<'a> {
 pub enum Replacement<'a> {
     /// The entry is deleted.
     Nothing,
-    /// These bytes, which stay for as long as the entry would have.
+    /// These bytes, which stay for as long as the entry would have. Unless the request is exact, the expiry in the envelope stays too.
+    /// So does a claim, which can then be renewed and abandoned, but no longer filled.
     SameExpiry(&'a Bytes),
     /// Bytes with times of their own.
     NewExpiry {
@@ -366,6 +385,45 @@ impl<'a> Replacement<'a> {
             Self::SameExpiry(bytes) | Self::NewExpiry { bytes, .. } => Some(bytes),
         }
     }
+}
+
+/// A request to add to a counter.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct AddRequest {
+    /// What is added.
+    pub by: i64,
+    /// The envelope to write. An entry that exists has the same one, except for `created`, which has to rise.
+    pub envelope: Envelope,
+    /// Whether the number is in ASCII, and not in CBOR.
+    pub is_text: bool,
+    /// How long a new entry stays; `None`: until it is deleted.
+    pub kept: Option<Millis>,
+}
+
+/// A request to restart the expiry of an entry.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct TouchRequest {
+    /// When the value is due to be refreshed, from now; `None`: never.
+    pub due: Option<Millis>,
+    /// As [`FillRequest::kept`].
+    pub kept: Option<Millis>,
+    /// If the entry has tags, they have to be these. `None` for an entry without an envelope.
+    pub tags: Option<Vec<Tag>>,
+}
+
+/// The answer to a [`TouchRequest`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TouchOutcome {
+    /// The expiry has restarted. With every other answer, nothing has changed.
+    Done,
+    /// There is no value.
+    Absent,
+    /// The entry has these tags, and not those of the request.
+    Tagged(Vec<Tag>),
+    /// The entry has to be written again, by [`EntryStore::swap`].
+    Declined,
 }
 
 /// A request to extend a claim.

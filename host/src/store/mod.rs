@@ -45,8 +45,8 @@ pub use crate::envelope::{Claim, Generation, Tag, TagState};
 pub use crate::names::{LockKeys, LockMode};
 pub use crate::rate::TakeRequest;
 pub use entries::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION, Replacement,
-    StaleValue, SwapRequest, TagRequest, TagVersion, Ttl, WriteCondition,
+    AddRequest, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, INVALIDATION_RETENTION,
+    Replacement, StaleValue, SwapRequest, TagRequest, TagVersion, TouchOutcome, TouchRequest, Ttl, WriteCondition,
 };
 pub use inspect::{BreakOutcome, Fingerprint, HolderAccess, HolderInfo, LockInfo, MAX_HOLDERS, TimedLockInfo};
 use locks::already_released;

@@ -13,7 +13,7 @@ use super::memory::MemoryStore;
 use super::{
     AcquireRequest, Adopted, Attempt, AttemptAll, BreakOutcome, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry,
     EntryStore, FillRequest, Fingerprint, LeaseStatus, LockInfo, LockStore, QueueMode, Release, ReleaseOutcome, Renewal, Reply,
-    Store, SwapRequest, TagRequest, TagVersion, TakeRequest, TimedLockInfo, Token, Ttl, Watch,
+    Store, SwapRequest, TagRequest, TagVersion, TakeRequest, TimedLockInfo, Token, TouchOutcome, TouchRequest, Ttl, Watch,
 };
 use crate::clock::Millis;
 use crate::envelope::Tag;
@@ -317,6 +317,7 @@ impl EntryStore for UnreliableStore {
         OtherWrite increment(key: &'a str, by: i64, expire: Option<Millis>) -> i64;
         Replace replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool;
         Swap swap(request: SwapRequest<'a>) -> bool, changes std::iter::once(&request.key.to_owned());
+        OtherWrite touch_entry(key: &'a str, request: &'a TouchRequest) -> TouchOutcome;
         OtherWrite take(key: &'a str, request: &'a TakeRequest) -> u128;
         OtherWrite delete(keys: &'a [String]) -> u64, changes keys.iter();
         OtherWrite delete_matching(prefix: &'a str, hint: &'a Glob, chosen: &'a (dyn Fn(&str) -> bool + Send + Sync)) -> u64;

@@ -36,6 +36,12 @@ struct Record {
     id: u8,
 }
 
+#[derive(Serialize, Deserialize)]
+struct Counted<T> {
+    count: u8,
+    other: T,
+}
+
 fn date(text: &str) -> DateTime<FixedOffset> {
     text.parse().unwrap()
 }
@@ -59,6 +65,17 @@ impl Table {
         let (row, cache, cbor) = self.store(name);
         assert_eq!(source.split_whitespace().collect::<String>(), row.rust.replace(' ', ""));
         assert_eq!([&cache.get::<T>(name).unwrap().unwrap(), &from_slice(&cbor).unwrap()], [value; 2], "{name}");
+        cache.update(name, |old: Option<T>| old.unwrap()).unwrap();
+        assert_eq!(cache.get_cbor(name).unwrap().unwrap(), cbor, "{name}");
+        let returned: T = cache.update(format!("new {name}"), |_: Option<T>| from_slice(&cbor).unwrap()).unwrap();
+        assert_eq!(cache.get(format!("new {name}")).unwrap(), Some(returned));
+        // An exact form is a whole value, and cannot be a field.
+        if !name.starts_with("python-") && !name.starts_with("typescript-") {
+            let counted = |count| [&b"\xa2\x65count"[..], &[count], b"\x65other", &cbor].concat();
+            cache.set_cbor(name, counted(0), None).unwrap();
+            cache.update(name, |old: Option<Counted<T>>| Counted { count: 1, ..old.unwrap() }).unwrap();
+            assert_eq!(cache.get_cbor(name).unwrap().unwrap(), counted(1), "{name}");
+        }
         cache.set(name, value).unwrap();
         let written = canonical(&cache.get_cbor(name).unwrap().unwrap()).unwrap();
         assert_eq!(written == cbor, row.writers.iter().any(|writer| writer == "rust"), "{name}");

@@ -5,6 +5,7 @@ mod addresses;
 mod attempts;
 mod cache_backlog;
 mod cache_batches;
+mod cache_counters;
 mod cache_format;
 mod cache_miss_streaks;
 mod cache_model;

@@ -429,11 +429,11 @@ fn component_that_is_no_stage_is_rejected_with_a_reason() {
         ("text", b"#!/bin/sh\n".to_vec(), vec!["is not WebAssembly"]),
         ("a core module", b"\0asm\x01\0\0\0".to_vec(), vec!["core WebAssembly module", "wasm-tools component new"]),
         ("half a component", truncated.to_vec(), vec!["is damaged or cut off"]),
-        ("an empty component", b"\0asm\x0d\0\x01\0".to_vec(), vec!["exports no stage", "bellwether:core/serializer@1.1.0"]),
+        ("an empty component", b"\0asm\x0d\0\x01\0".to_vec(), vec!["exports no stage", "bellwether:core/serializer@1.2.0"]),
         (
             "another export",
             exporting("wasi:cli/run@0.3.0"),
-            vec!["exports no stage", "bellwether:core/identity@1.1.0", "bellwether:core/compressor@1.1.0"],
+            vec!["exports no stage", "bellwether:core/identity@1.2.0", "bellwether:core/compressor@1.2.0"],
         ),
         ("a stage with no functions", exporting("bellwether:core/serializer@0.2.0"), vec!["differs from the WIT", "serialize"]),
         (

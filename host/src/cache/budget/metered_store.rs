@@ -12,14 +12,14 @@ use tokio::sync::Notify;
 
 use crate::account::turns::{Permit, Rank};
 use crate::account::{Account, charged};
-use crate::cache::rate_limiter::STATE_BYTES;
 use crate::clock::Millis;
 use crate::envelope::Tag;
 use crate::error::Error;
 use crate::glob::Glob;
 use crate::store::browse::{Browse, ScanCallback};
 use crate::store::{
-    ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest, Ttl,
+    AddRequest, ClaimOutcome, ClaimRequest, Entry, FillRequest, Reply, Store, SwapRequest, TagRequest, TagVersion, TakeRequest,
+    TouchOutcome, TouchRequest, Ttl,
 };
 
 /// The longest text of a number.
@@ -105,7 +105,10 @@ impl MeteredStore {
         fn set_many(entries: &'a [Entry], expire: Option<Millis>) -> (), entries.iter().map(entry_size).sum(), nothing;
         fn replace(entry: &'a Entry, seen: Option<&'a Bytes>, expire: Option<Millis>) -> bool, entry_size(entry), nothing;
         fn swap(request: SwapRequest<'a>) -> bool, request.written_bytes(), nothing;
-        fn take(key: &'a str, request: &'a TakeRequest) -> u128, key.len() + STATE_BYTES, nothing;
+        fn touch_entry(key: &'a str, request: &'a TouchRequest) -> TouchOutcome, 0, nothing;
+        // `Cache::maybe_writing` counts the bytes of these two.
+        fn take(key: &'a str, request: &'a TakeRequest) -> u128, 0, nothing;
+        fn add_to_counter(key: &'a str, request: &'a AddRequest) -> Option<i64>, 0, nothing;
         fn claim(key: &'a str, request: &'a ClaimRequest) -> ClaimOutcome, 0, |outcome| unseen_size(outcome, request);
         fn claim_within(key: &'a str, request: &'a ClaimRequest, max: usize) -> Result<ClaimOutcome, usize>,
             0, |outcome| outcome.as_ref().map_or(0, |outcome| unseen_size(outcome, request));

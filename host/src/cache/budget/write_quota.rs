@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::account::ReservedWrite;
 use crate::cache::{Cache, Caches};
-use crate::error::Limit;
+use crate::error::{Error, Limit};
 use crate::store::Entry;
 
 /// The bytes that one guest may write within a day.
@@ -44,6 +45,11 @@ impl WriteQuota {
         }
         today.bytes = sum;
         Ok(())
+    }
+
+    fn refund(&self, bytes: usize) {
+        let mut today = self.today.lock().unwrap_or_else(PoisonError::into_inner);
+        today.bytes = today.bytes.saturating_sub(bytes as u64);
     }
 }
 
@@ -84,6 +90,31 @@ impl Cache {
         self.count_bytes(entries.map(|entry| entry.key.len() + entry.bytes.len()))
     }
 
+    /// Sends a request of which the store decides whether it writes these bytes. They count against the guest and the tenant, unless the
+    /// answer shows that nothing was written.
+    pub(in crate::cache) async fn maybe_writing<T>(
+        &self,
+        bytes: usize,
+        request: impl Future<Output = Result<T, Error>>,
+        has_written: impl FnOnce(&T) -> bool,
+    ) -> Result<T, Error> {
+        self.count_bytes(std::iter::once(bytes))?;
+        let reserved = self.inner.store.account().map(|account| account.reserve_write(bytes as u64)).transpose()?;
+        let answer = request.await;
+        if !answer.as_ref().map_or_else(Error::may_have_happened, has_written) {
+            reserved.into_iter().for_each(ReservedWrite::refund);
+            if let Some(quota) = &self.inner.write_quota {
+                quota.refund(bytes);
+            }
+        }
+        answer
+    }
+
+    /// Whether the guest's quota has room for these bytes.
+    pub(in crate::cache) fn may_write(&self, bytes: usize) -> bool {
+        self.inner.write_quota.as_ref().is_none_or(|quota| quota.add(bytes).inspect(|()| quota.refund(bytes)).is_ok())
+    }
+
     /// Counts everything else that is about to be written.
     pub(in crate::cache) fn count_bytes(&self, sizes: impl Iterator<Item = usize>) -> Result<(), Limit> {
         match &self.inner.write_quota {
@@ -99,7 +130,6 @@ mod tests {
 
     use super::*;
     use crate::cache::Found;
-    use crate::error::Error;
     use crate::store::memory::MemoryStore;
 
     fn caches(bytes: u64) -> Caches {
@@ -155,6 +185,25 @@ mod tests {
         cache.set_bytes("b", &small, None).await.unwrap();
         tokio::time::advance(DAY).await;
         cache.set_bytes("b", &large, None).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn write_quota_counts_only_the_calls_of_a_limiter_that_take() {
+        let limiter = caches(100).rate_limiter("api", crate::cache::Rate::new(1, DAY)).unwrap();
+        for call in 0..1_000 {
+            assert_eq!(limiter.peek("a", 1).await.unwrap().allowed, call == 0);
+            assert_eq!(limiter.take("a", 1).await.unwrap().allowed, call == 0);
+        }
+        assert!(limiter.take("b", 1).await.unwrap().allowed && is_refused(limiter.take("c", 1).await));
+    }
+
+    #[tokio::test]
+    async fn write_quota_stops_an_increment_that_another_guest_could_apply() {
+        let rich = caches(10_000);
+        let [poor, rich] = [rich.clone().with_write_quota(Some(0)), rich].map(|caches| caches.cache("views").open().unwrap());
+        let (first, refused, last) =
+            tokio::join!(rich.increment("k", 1, None), poor.increment("k", 10, None), rich.increment("k", 1, None));
+        assert!(is_refused(refused) && first.unwrap() + last.unwrap() == 3);
     }
 
     #[tokio::test]

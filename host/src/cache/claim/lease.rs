@@ -85,6 +85,13 @@ impl ClaimLease {
         self.release.answered.load(Ordering::Acquire)
     }
 
+    /// Follows an answer that the store has refused. An update of the stale value leaves the claim in the entry.
+    pub(super) async fn release_if_voided(&self) {
+        if self.has_stale() && self.release.store.free.abandon(self.release.request(None)).await.is_err() {
+            self.give_up();
+        }
+    }
+
     pub(super) fn set_answered(&self) {
         self.renewal.cancel();
         self.release.answered.store(true, Ordering::Release);

@@ -224,6 +224,9 @@ impl Vacancy {
         let _invalidation = self.cache.invalidate_local(&request);
         let fill = async { self.cache.inner.store.fill(&request).await.pop().unwrap_or(Ok(false)) };
         let filled = self.cache.timed(Operation::Fill, fill).await?;
+        if !filled {
+            lease.release_if_voided().await;
+        }
         self.filled(lease, filled, request[0].entry.bytes.len());
         Ok(filled)
     }
@@ -347,12 +350,14 @@ impl Vacancy {
     /// Reports that the value cannot be computed, and why, so that nobody tries again for `expire`. Meanwhile, other callers get
     /// the stale value if there is one that was not invalidated by a tag. Otherwise lookups get the text, of which at most 1 KiB
     /// is stored, and other reads find nothing. Returns false if the entry was deleted or set meanwhile, or if a tag was
-    /// invalidated. The failure has the tags of the lookup.
+    /// invalidated. The failure has the tags of the lookup, and lasts at most as long as a pinned expiry.
     ///
     /// # Errors
     /// [`Error::Invalid`] for a time of under 1 ms, [`Error::Unavailable`], [`Error::Limit`] if the store is full.
     pub async fn fail(&self, why: &str, expire: Duration) -> Result<bool, Error> {
+        let pinned = self.cache.inner.expiry.pinned();
         let retry_after = Millis::new("expire", expire)?;
+        let retry_after = pinned.filter(|pinned| pinned.duration() < expire).unwrap_or(retry_after);
         self.share_failure(why);
         let Some(lease) = self.lease.as_deref().filter(|lease| !lease.is_answered()) else { return Ok(false) };
         let has_stale = self.stale_entry().await?.is_some();
@@ -409,7 +414,11 @@ impl Vacancy {
         let entry = Entry { key: String::from(&*lease.release.key), bytes: envelope.seal_with(&tags, truncate(why).as_bytes())? };
         self.cache.count_entries(std::iter::once(&entry))?;
         let request = FillRequest { entry, replaces: WriteCondition::Claimed(lease.release.claim), due: None, kept: Some(kept) };
-        self.cache.inner.store.fill(&[request]).await.pop().unwrap_or(Ok(false))
+        let is_stored = self.cache.inner.store.fill(&[request]).await.pop().unwrap_or(Ok(false))?;
+        if !is_stored {
+            lease.release_if_voided().await;
+        }
+        Ok(is_stored)
     }
 
     /// The entry as other callers get it now, after another claim or value has replaced this claim.

@@ -301,6 +301,16 @@ impl Pipeline {
         envelope.seal_with_digests(digests, tags, &value.bytes)
     }
 
+    /// The envelope of a counter, if a store can write one without the stages. A compressor that is not built in may be a cipher.
+    pub(super) fn plain_envelope(&self, created: u64) -> Option<Envelope> {
+        let (serializer, compressor) = (stage_id(self.serializer.as_ref()), stage_id(self.compressor.as_ref()));
+        let is_plain = [StageId::NONE, StageId::CBOR, StageId::JSON].contains(&serializer)
+            && (compressor == StageId::NONE || compressor.is_built_in())
+            && !self.formats.bare
+            && self.checked_identity().is_none();
+        is_plain.then(|| Envelope { serializer, compressor, created, ..Envelope::default() })
+    }
+
     /// The same entry with other times and tags. Its payload stays as it is, whichever stages wrote it.
     pub(super) fn wrap_again(&self, key: &str, stored: Bytes, timestamps: Timestamps, tags: &[Tag]) -> Result<Bytes, Error> {
         if self.formats.bare {

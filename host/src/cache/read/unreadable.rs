@@ -47,7 +47,8 @@ impl Cache {
         };
         // A refresh in progress keeps its claim and its lease, so that it stays the only computation.
         let longest = || if Envelope::open(key, stored.clone()).is_ok() { MAX_TIME } else { LONGEST_DOUBTFUL_LEASE };
-        if let Some(EntryHeader { claim: Some(claim), expires: Some(lease_end), .. }) = EntryHeader::read(&stored)
+        if let Some(EntryHeader { claim: Some(claim), expires: Some(lease_end), .. }) =
+            EntryHeader::read(&stored).filter(EntryHeader::is_leased)
             && let Ok(left) = Millis::new("lease", Duration::from_millis(lease_end.saturating_sub(store.now())).min(longest()))
         {
             return replace(claim, left).await.map(|_| None);

@@ -252,5 +252,7 @@ async fn tenant_updates_and_rate_limiters_are_separate_charged_and_cleared() {
     assert_eq!([take(&a).await, take(&b).await, take(&a).await], [Ok(true), Ok(true), Ok(false)]);
     assert_eq!((increment(&a).await, increment(&b).await, account.usage().requests), (Ok(1), Ok(1), 4));
     assert_eq!((a.clear_all().await, take(&a).await, take(&b).await), (Ok(1), Ok(true), Ok(false)));
+    // The refusal has spent nothing, so one more write fits.
+    assert_eq!((a.clear_all().await, take(&a).await), (Ok(0), Ok(true)));
     assert!(matches!((take(&a).await, increment(&a).await), (Err(Error::Limit(_)), Err(Error::Limit(_)))));
 }

@@ -11,6 +11,10 @@ use crate::store::unreliable::{Fate, Fault, Op, Request, UnreliableStore};
 
 const SECOND: Duration = Duration::from_secs(1);
 
+fn add_one(count: Option<i64>) -> i64 {
+    count.unwrap_or(0) + 1
+}
+
 fn open(store: &Arc<UnreliableStore>) -> Cache {
     Caches::new(store.clone()).cache("sales").open().unwrap()
 }
@@ -19,17 +23,125 @@ fn open(store: &Arc<UnreliableStore>) -> Cache {
 async fn updates_of_one_process_take_turns() {
     let store = Arc::new(UnreliableStore::new(|_, _| Fate::Late(SECOND / 50)));
     let cache = open(&store);
-    let sums = join_all((0..100).map(|_| cache.increment("k", 1, None))).await;
+    let sums = join_all((0..100).map(|_| cache.update("k", add_one))).await;
     assert_eq!(sums, (1..=100).map(Ok).collect::<Vec<_>>());
     assert_eq!(store.requests(), 200);
     assert!(cache.inner.key_turns.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
+async fn increments_that_wait_are_applied_together_and_fail_alone() {
+    let store = Arc::new(UnreliableStore::new(|_, _| Fate::Late(SECOND / 50)));
+    let cache = open(&store);
+    let mut sums: Vec<_> = join_all((0..1_000).map(|_| cache.increment("k", 1, None))).await.into_iter().flatten().collect();
+    sums.sort_unstable();
+    assert_eq!((sums, store.requests()), ((1..=1_000).collect(), 2));
+
+    cache.set("k", &(i64::MAX - 3), None).await.unwrap();
+    let sums = join_all([1, 7, 2].map(|by| cache.increment("k", by, None))).await;
+    assert!(matches!(sums[..], [Ok(_), Err(Error::Invalid(Invalid::NotANumber { .. })), Ok(_)]), "{sums:?}");
+    assert!(cache.get("k").await == Ok(Some(i64::MAX)) && cache.inner.increments.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn increment_survives_a_leader_that_is_dropped() {
+    // The leader gives up during its read, or during its write.
+    for (patience, sum) in [(SECOND / 20, 1), (3 * SECOND / 20, 11)] {
+        let cache = open(&Arc::new(UnreliableStore::new(|_, _| Fate::Late(SECOND / 10))));
+        let follower = tokio::time::sleep(SECOND / 100).then(|()| cache.increment("k", 1, None));
+        let (leader, follower) = tokio::join!(tokio::time::timeout(patience, cache.increment("k", 10, None)), follower);
+        assert_eq!((leader.is_err(), follower, cache.get("k").await), (true, Ok(sum), Ok(Some(sum))));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn increments_whose_reply_is_lost_are_not_sent_again() {
+    let store = Arc::new(UnreliableStore::new(|_, _| Fate::Late(SECOND / 50)));
+    let cache = open(&store);
+    store.fail(Op::Swap, Fault::ReplyLost, 1);
+    assert!(
+        join_all((0..5).map(|_| cache.increment("k", 1, None))).await.into_iter().all(|sum| sum.unwrap_err().may_have_happened())
+    );
+    assert_eq!(cache.get("k").await, Ok(Some(5)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn jitter_shortens_no_marker_counter_or_session() {
+    let cache = caches().cache("sales").settings(CacheSettings::default().expire(SECOND).expiry_jitter(99)).open().unwrap();
+    assert!(cache.set_if_absent("marker", &1, None).await.unwrap() && cache.increment("counter", 1, None).await.is_ok());
+    assert!(cache.set("session", &1, None).await.is_ok() && cache.touch("session", None).await.unwrap());
+    for key in ["marker", "counter", "session"] {
+        assert_eq!(cache.ttl(key).await, Ok(Ttl::Remaining(SECOND)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn touched_refresh_does_not_hold_up_a_reader_of_another_type() {
+    let cache = caches().cache("sales").herd(Herd { herd_timeout: 9 * SECOND, extend_timeout: SECOND }).open().unwrap();
+    cache.set("k", &1, Some(SECOND)).await.unwrap();
+    advance(2 * SECOND).await;
+    assert_eq!((cache.get::<u8>("k").await, cache.touch("k", Some(999 * SECOND)).await), (Ok(None), Ok(true)));
+    assert!(matches!(cache.lookup::<String>("k", Duration::ZERO).await, Ok(Found::Vacant(_))));
+}
+
+#[tokio::test]
+async fn update_keeps_the_order_that_it_gives_a_map() {
+    use ciborium::Value;
+
+    let (cache, reverse) =
+        (cache(), |map: Option<Value>| Value::Map(map.unwrap().into_map().unwrap().into_iter().rev().collect()));
+    // A map of unknown length, which the function would not write in the same way.
+    cache.set_cbor("k", b"\xbf\x61a\x01\x61b\x02\xff"[..].into(), None, None).await.unwrap();
+    assert_eq!(cache.update("k", reverse).await.map(Some), cache.get("k").await);
+}
+
+#[tokio::test]
+async fn update_keeps_what_it_has_not_changed() {
+    use std::collections::BTreeSet;
+
+    use serde_json::{Value, json};
+
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    #[serde(default)]
+    struct Older {
+        #[serde(alias = "former")]
+        n: u8,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        inner: Option<Box<Older>>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        list: Vec<Older>,
+        #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+        set: BTreeSet<(u8, u8)>,
+    }
+    type Row = (Value, fn(&mut Older), Value);
+    let rows: [Row; 8] = [
+        (json!({"list": [{"new": 1}, {"new": 2}]}), |old| drop(old.list.remove(0)), json!({"list": [{"n": 0}]})),
+        (json!({"n": 1, "new": 2}), |old| old.n = 5, json!({"n": 5, "new": 2})),
+        (json!({"inner": {"new": 2}}), |old| old.inner.as_mut().unwrap().n = 5, json!({"inner": {"n": 5, "new": 2}})),
+        (json!({"inner": {}, "new": 2}), |old| old.inner = None, json!({"new": 2})),
+        (json!({"list": [{"n": 1}, {"n": 2, "new": 2}]}), |old| drop(old.list.remove(0)), json!({"list": [{"n": 2, "new": 2}]})),
+        (json!({"list": [{"n": 1, "new": 2}]}), |old| old.list[0].n = 5, json!({"list": [{"n": 5}]})),
+        (json!({"set": [[2, 1], [1, 2]], "new": 2}), |old| _ = old.set.remove(&(1, 2)), json!({"set": [[2, 1]], "new": 2})),
+        (json!({"former": 1, "new": 2}), |old| old.n = 5, json!({"n": 5})),
+    ];
+    for ((stored, change, expected), serializer) in rows.iter().flat_map(|row| [(row, "cbor"), (row, "json")]) {
+        let cache = caches().cache("orders").serializer(serializer).open().unwrap();
+        cache.set("k", stored, None).await.unwrap();
+        let function = |old: Option<Older>| {
+            let mut value = old.unwrap();
+            change(&mut value);
+            value
+        };
+        cache.update("k", function).await.unwrap();
+        assert_eq!(cache.get::<Value>("k").await.unwrap().as_ref(), Some(expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn update_that_stands_still_holds_up_the_others_only_once() {
     let (cache, began) = (cache(), Instant::now());
     let (_, forgotten) = contract::revise(&cache, "k", None).await.unwrap();
-    let mut unpolled = Box::pin(cache.increment("k", 1, None));
+    let mut unpolled = Box::pin(cache.update("k", add_one));
     assert!(poll_immediate(&mut unpolled).await.is_none());
     for sum in 1..10 {
         assert_eq!(cache.increment("k", 1, None).await, Ok(sum));
@@ -103,9 +215,14 @@ async fn rate_limiter_decides_as_an_exact_token_bucket() {
         advance(Duration::from_millis(pause.into())).await;
         saved = (saved + 7 * pause).min(500);
         let lacking = (100 * cost).saturating_sub(saved);
-        saved -= if lacking == 0 { 100 * cost } else { 0 };
         let retry_after = Duration::from_millis(lacking.div_ceil(7).into());
-        assert_eq!(limiter.take("k", cost).await, Ok(Decision { allowed: lacking == 0, remaining: saved / 100, retry_after }));
+        let decision = |saved: u32| {
+            let full_after = Duration::from_millis((500 - saved).div_ceil(7).into());
+            Ok(Decision { allowed: lacking == 0, remaining: saved / 100, retry_after, full_after })
+        };
+        assert_eq!(limiter.peek("k", cost).await, decision(saved));
+        saved -= if lacking == 0 { 100 * cost } else { 0 };
+        assert_eq!(limiter.take("k", cost).await, decision(saved));
     }
 }
 

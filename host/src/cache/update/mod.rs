@@ -1,18 +1,23 @@
-//! Changes a value without losing the update of another caller. All calls here are loops around a [`Revision`].
+//! Changes a value without losing the update of another caller. A [`Revision`] can make every change. Increments and
+//! touches first try a shorter way.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::revision::{CborChange, Committed, Revision};
+use super::metrics::Operation;
 use super::{Cache, Key};
 use crate::error::Error;
 use crate::lock::LockHolder;
 
 mod counter;
+pub(super) mod increment;
 pub(super) mod revision;
+mod touch;
 pub(super) mod turns;
 
 /// What an [update](Cache::update) does with an entry.
@@ -62,7 +67,8 @@ impl Cache {
     /// [`update_timeout`](super::CacheSettings::update_timeout). So `function` can run several times. The call returns its last result.
     ///
     /// The entry keeps its expiry. It also keeps its tags, unless this handle [has tags](Cache::with_tags). The value is read from the
-    /// store itself, and a stale value counts as a value.
+    /// store itself, and a stale value counts as a value. Fields that the function does not change keep their stored form, and so do
+    /// fields that `T` does not know.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -109,24 +115,19 @@ impl Cache {
     /// # Errors
     /// [`NotANumber`](crate::error::Invalid::NotANumber) if the value or the sum is no `i64`, and those of [`Cache::update`].
     pub async fn increment(&self, key: impl Into<Key<'_>>, by: i64, expire: Option<Duration>) -> Result<i64, Error> {
-        let (_, mut revision) = Revision::read(self, &key.into()).await?;
-        loop {
-            if let Committed::Sum(sum) = revision.commit(CborChange::Increment(by), expire, &self.tags).await? {
-                return Ok(sum);
-            }
-        }
+        self.add(&key.into(), by, expire).await
     }
 
-    /// Restarts the expiry of an entry with `expire`; `None`: the cache's default. A stale value becomes fresh. Returns false if there is
-    /// no entry.
+    /// Restarts the expiry of an entry with `expire`; `None`: the cache's default. A stale value becomes fresh. Nothing else changes, so the
+    /// tags of this handle do not apply. Returns false if there is no entry.
     ///
     /// # Errors
     /// Those of [`Cache::update`].
     pub async fn touch(&self, key: impl Into<Key<'_>>, expire: Option<Duration>) -> Result<bool, Error> {
-        self.change_by_presence(&key.into(), expire, &|_| CborChange::Touch).await
+        self.restart_expiry(&key.into(), expire).await
     }
 
-    /// Stores a value as [`Cache::set`] does, unless the entry exists. Returns whether it did.
+    /// Stores a value as [`Cache::set`] does, unless the entry exists. Returns whether it did. Jitter does not shorten its expiry.
     ///
     /// # Errors
     /// Those of [`Cache::update`].
@@ -143,22 +144,16 @@ impl Cache {
     /// [`Cache::set_if_absent`] for a value that is CBOR.
     #[doc(hidden)]
     pub async fn set_cbor_if_absent(&self, key: &Key<'_>, value: Bytes, expire: Option<Duration>) -> Result<bool, Error> {
-        let change = |exists| if exists { CborChange::Keep } else { CborChange::Set(value.clone()) };
-        Ok(!self.change_by_presence(key, expire, &change).await?)
-    }
-
-    /// Returns whether the entry existed.
-    async fn change_by_presence(
-        &self,
-        key: &Key<'_>,
-        expire: Option<Duration>,
-        change: &(dyn Fn(bool) -> CborChange + Sync),
-    ) -> Result<bool, Error> {
-        let (mut value, mut revision) = Revision::read(self, key).await?;
-        while let Committed::Conflict(newer) = revision.commit(change(value.is_some()), expire, &self.tags).await? {
-            value = newer;
-        }
-        Ok(value.is_some())
+        let set = async {
+            let deadline = self.update_deadline();
+            self.inner.expiry.exact_lifetime(expire)?;
+            let mut revision = Revision::read_at_once(self, &self.stored_key(key.parts()).await?, deadline).await?;
+            while !revision.has_value() && revision.attempt(CborChange::Set(value.clone()), expire, &self.tags).await?.is_none() {
+                revision.read_again().await?;
+            }
+            Ok(!revision.has_value())
+        };
+        self.timed(Operation::SetIfAbsent, set.boxed()).await
     }
 
     async fn update_if_held<T: Serialize + DeserializeOwned, R: AsChange<T>>(
@@ -169,13 +164,7 @@ impl Cache {
     ) -> Result<R, Error> {
         let (mut value, mut revision) = Revision::read(self, key).await?;
         loop {
-            let result = function(value.map(|value| self.value_from_cbor(&value)).transpose()?);
-            let (change, expire) = match result.as_change() {
-                Change::Set(value) => (CborChange::Set(self.value_to_cbor(value)?), None),
-                Change::SetFor(value, expire) => (CborChange::Set(self.value_to_cbor(value)?), Some(expire)),
-                Change::Delete => (CborChange::Delete, None),
-                Change::Keep => (CborChange::Keep, None),
-            };
+            let (result, change, expire) = self.compute_change(value.take().as_deref(), &mut function)?;
             // Before the read, the answer would prove nothing: the value could already be that of the next holder.
             if let Some(guard) = guard {
                 guard.check_held().await.map_err(Error::not_written)?;
@@ -183,5 +172,23 @@ impl Cache {
             let Committed::Conflict(newer) = revision.commit(change, expire, &self.tags).await? else { return Ok(result) };
             value = newer;
         }
+    }
+
+    fn compute_change<T: Serialize + DeserializeOwned, R: AsChange<T>>(
+        &self,
+        stored: Option<&[u8]>,
+        function: impl FnOnce(Option<T>) -> R,
+    ) -> Result<(R, CborChange, Option<Duration>), Error> {
+        let format = self.inner.pipeline.value_format();
+        let (value, original) = stored.map(|stored| format.read_original(stored)).transpose()?.unzip();
+        let result = function(value);
+        let set = |value| format.write_update(value, original.flatten()).map(|bytes| CborChange::Set(bytes.into()));
+        let (change, expire) = match result.as_change() {
+            Change::Set(value) => (set(value)?, None),
+            Change::SetFor(value, expire) => (set(value)?, Some(expire)),
+            Change::Delete => (CborChange::Delete, None),
+            Change::Keep => (CborChange::Keep, None),
+        };
+        Ok((result, change, expire))
     }
 }

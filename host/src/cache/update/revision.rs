@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::counter;
 use super::turns::KeyTurn;
 use crate::backoff::{conflict_pause, random};
+use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::budget::read_memory::Reservation;
 use crate::cache::freshness::EntryLifetime;
 use crate::cache::metrics::Operation;
@@ -47,9 +48,11 @@ pub(in crate::cache) struct Revision {
     cache: Cache,
     key: String,
     seen: Seen,
-    turn: KeyTurn,
+    turn: Option<KeyTurn>,
     deadline: Instant,
     conflicts: u32,
+    /// Whether a request that the store has declined has paid for the first write.
+    pub(super) is_prepaid: bool,
 }
 
 #[derive(Debug)]
@@ -68,14 +71,36 @@ impl Revision {
     /// Waits for the turn, and reads the entry and its value.
     pub(in crate::cache) fn read<'a>(cache: &'a Cache, key: &'a Key<'_>) -> Reply<'a, (Option<Bytes>, Self)> {
         let read = async {
-            let deadline = after(Instant::now(), cache.inner.update_timeout);
-            let key = cache.stored_key(key.parts()).await?;
-            let turn = cache.inner.key_turns.take(&key, deadline).await.ok_or_else(|| contended(cache, &key))?;
-            turn.count_attempt();
-            let (value, seen) = Seen::read(cache, &key).await.map_err(Error::not_written)?;
-            Ok((value, Self { cache: cache.clone(), key, seen, turn, deadline, conflicts: 0 }))
+            let deadline = cache.update_deadline();
+            Self::read_in_turn(cache, &cache.stored_key(key.parts()).await?, deadline).await
         };
         cache.timed(Operation::Revise, read).boxed()
+    }
+
+    /// The same for a key of the store.
+    pub(super) async fn read_in_turn(cache: &Cache, key: &str, deadline: Instant) -> Result<(Option<Bytes>, Self), Error> {
+        let turn = cache.inner.key_turns.take(key, deadline).await.ok_or_else(|| contended(cache, key))?;
+        turn.count_attempt();
+        let (value, seen) = Seen::read(cache, key).await.map_err(Error::not_written)?;
+        Ok((
+            value,
+            Self { cache: cache.clone(), key: key.to_owned(), seen, turn: Some(turn), deadline, conflicts: 0, is_prepaid: false },
+        ))
+    }
+
+    /// Reads the entry without a turn, for a change that only the first of many callers has to write.
+    pub(super) async fn read_at_once(cache: &Cache, key: &str, deadline: Instant) -> Result<Self, Error> {
+        let (_, seen) = Seen::read(cache, key).await.map_err(Error::not_written)?;
+        Ok(Self { cache: cache.clone(), key: key.to_owned(), seen, turn: None, deadline, conflicts: 0, is_prepaid: false })
+    }
+
+    pub(super) fn has_value(&self) -> bool {
+        self.seen.has_value
+    }
+
+    /// The value as a counter.
+    pub(super) fn count(&self) -> Option<i64> {
+        self.seen.count
     }
 
     /// Performs the change, or else pauses and reads the entry again. `tags` are checked already.
@@ -98,9 +123,14 @@ impl Revision {
     }
 
     /// `None` for a conflict.
-    async fn attempt(&self, change: CborChange, expire: Option<Duration>, tags: &[String]) -> Result<Option<Committed>, Error> {
+    pub(super) async fn attempt(
+        &self,
+        change: CborChange,
+        expire: Option<Duration>,
+        tags: &[String],
+    ) -> Result<Option<Committed>, Error> {
         let Self { cache, key, seen, .. } = self;
-        let lifetime = cache.inner.expiry.lifetime(expire)?;
+        let lifetime = cache.inner.expiry.exact_lifetime(expire)?;
         let (value, restarts, done) = match change {
             CborChange::Delete if seen.stored.is_some() => {
                 return Ok(cache.swap(key, seen.stored.as_ref(), Replacement::Nothing).await?.then_some(Committed::Done));
@@ -120,7 +150,8 @@ impl Revision {
             Some(EntryLifetime { due, kept }) => Replacement::NewExpiry { bytes: &bytes, due, kept },
             None => Replacement::SameExpiry(&bytes),
         };
-        Ok(cache.swap(key, seen.stored.as_ref(), new).await?.then_some(done))
+        let prepaid = (self.is_prepaid && self.conflicts == 0).then(|| cache.inner.store.prepaid());
+        Ok(cache.swap_at(prepaid.as_ref().unwrap_or(&cache.inner.store), key, seen.stored.as_ref(), new).await?.then_some(done))
     }
 
     /// The bytes to store. Without a `value` or a `lifetime`, those of the entry stay. `None` if a tag was invalidated since the read.
@@ -171,7 +202,8 @@ impl Revision {
         self.cache.tags_if_unchanged(store, &names, kept, &TagPreconditions { began: Some(self.seen.at), known }).await
     }
 
-    async fn read_again(&mut self) -> Result<Option<Bytes>, Error> {
+    /// Follows a conflict.
+    pub(super) async fn read_again(&mut self) -> Result<Option<Bytes>, Error> {
         self.cache.inner.metrics.conflict();
         self.conflicts = self.conflicts.saturating_add(1);
         let left = self.deadline.saturating_duration_since(Instant::now());
@@ -180,7 +212,7 @@ impl Revision {
         }
         // The next read may need the memory.
         self.seen.stored = None;
-        self.turn.count_attempt();
+        self.turn.iter().for_each(KeyTurn::count_attempt);
         sleep(conflict_pause(self.conflicts, self.seen.at.elapsed(), random()).min(left)).await;
         let (value, seen) = Seen::read(&self.cache, &self.key).await.map_err(Error::not_written)?;
         self.seen = seen;
@@ -207,18 +239,29 @@ impl Seen {
 }
 
 impl Cache {
+    pub(super) fn update_deadline(&self) -> Instant {
+        after(Instant::now(), self.inner.update_timeout)
+    }
+
     /// Replaces an entry if it is still the one in `seen`, and returns whether it did. `key` is the store's.
     pub(in crate::cache) async fn swap(&self, key: &str, seen: Option<&Bytes>, new: Replacement<'_>) -> Result<bool, Error> {
+        self.swap_at(&self.inner.store, key, seen, new).await
+    }
+
+    async fn swap_at(&self, store: &MeteredStore, key: &str, seen: Option<&Bytes>, new: Replacement<'_>) -> Result<bool, Error> {
         let (request, metrics) = (SwapRequest { key, seen, is_exact: !self.has_envelope(), new }, &self.inner.metrics);
         self.count_bytes(std::iter::once(request.written_bytes()))?;
         let _invalidation = self.invalidate_local(std::slice::from_ref(&request));
-        let is_swapped = self.inner.store.swap(request).await?;
+        let answer_claim = self.claim_answer(key);
+        if !store.swap(request).await? {
+            return Ok(false);
+        }
+        answer_claim();
         match new.bytes() {
-            _ if !is_swapped => {}
             Some(bytes) => metrics.written(1, bytes.len()),
             None => metrics.deleted(1),
         }
-        Ok(is_swapped)
+        Ok(true)
     }
 }
 
@@ -229,7 +272,7 @@ fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Times
         // The store replaces this by a time of its own clock.
         (Some(lifetime), _) => lifetime.due.map(|due| now.saturating_add(due.millis())),
         // The field has the end of the claim's lease. The value was due when it was claimed.
-        (None, Some(EntryHeader { claim: Some(_), .. })) => Some(now),
+        (None, Some(header)) if header.is_leased() => Some(now),
         (None, header) => header.and_then(|header| header.expires),
     };
     // An entry must never get its former bytes back, or a late swap would succeed.
@@ -237,7 +280,7 @@ fn timestamps(stored: &[u8], lifetime: Option<EntryLifetime>, now: u64) -> Times
     Timestamps { created, expires, took: header.map_or(0, |header| header.took) }
 }
 
-fn contended(cache: &Cache, key: &str) -> Error {
+pub(super) fn contended(cache: &Cache, key: &str) -> Error {
     let why = UnavailableReason::Contended { key: key.to_owned(), time: cache.inner.update_timeout };
     Unavailable { store: cache.inner.store.free.address().to_owned(), why }.into()
 }

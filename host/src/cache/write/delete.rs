@@ -65,9 +65,15 @@ impl Cache {
     /// # Errors
     /// [`Error::Unavailable`]. Some of the entries may then be deleted: repeat the call.
     pub async fn clear(&self) -> Result<u64, Error> {
+        Ok(self.clear_with_limiters().await?.0)
+    }
+
+    /// [`Cache::clear`], which also returns whether it has reset a rate limiter.
+    #[doc(hidden)]
+    pub async fn clear_with_limiters(&self) -> Result<(u64, bool), Error> {
+        let (pipeline, has_rate_keys) = (&self.inner.pipeline, AtomicBool::new(false));
         let clear = async {
             // The store would count the keys of rate limiters as entries, so they get a scan of their own.
-            let (pipeline, has_rate_keys) = (&self.inner.pipeline, AtomicBool::new(false));
             let rate_keys = |rest: &str| pipeline.owns(rest) && is_rate_key(rest);
             let others = |rest: &str| {
                 has_rate_keys.fetch_or(rate_keys(rest), Relaxed);
@@ -79,7 +85,7 @@ impl Cache {
             }
             Ok(deleted)
         };
-        self.count_deleted(Operation::Clear, clear).await
+        Ok((self.count_deleted(Operation::Clear, clear).await?, has_rate_keys.into_inner()))
     }
 
     /// Deletes the entries that match by their keys without the cache's prefix.

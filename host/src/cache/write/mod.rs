@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::{HashSet, HashSetExt as _};
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -20,7 +20,7 @@ use super::{CHUNK_ENTRIES, Cache, Inner, Key};
 use crate::cbor;
 use crate::envelope::Tag;
 use crate::error::Error;
-use crate::store::{ClaimRelease, Entry, FillRequest, WriteCondition};
+use crate::store::{ClaimRelease, ClaimRenewal, Entry, FillRequest, WriteCondition};
 
 mod delete;
 
@@ -238,6 +238,23 @@ impl Cache {
         if self.inner.expiry.rules.has_herd() { self.inner.pending_claims.get(key, now) } else { None }
     }
 
+    /// Returns what an update calls when it has changed the entry. That answers the claim which this handle has now, as a set does, so
+    /// the handle's next set takes effect.
+    pub(super) fn claim_answer<'a>(&'a self, key: &'a str) -> impl FnOnce() + use<'a> {
+        let claim = self.pending_claim(key, Instant::now()).map(|pending| pending.claim);
+        move || claim.into_iter().for_each(|claim| self.inner.pending_claims.remove(key, claim))
+    }
+
+    /// Follows a touch. A claim that the entry still has goes on protecting the handle's next set, and a lost one must not discard it.
+    pub(super) async fn forget_lost_claim(&self, key: &str) {
+        let Some(PendingClaim { claim, .. }) = self.pending_claim(key, Instant::now()) else { return };
+        // The renewal of a touched claim changes nothing.
+        let renewal = ClaimRenewal { key, claim, lease: self.inner.expiry.rules.lease(), serves: true };
+        if self.inner.store.free.prolong(renewal).await == Ok(false) {
+            self.inner.pending_claims.remove(key, claim);
+        }
+    }
+
     /// Releases a claim, so that another caller computes the value from the present data.
     async fn release_claim(&self, key: &str, claim: &PendingClaim) -> Result<(), Error> {
         self.inner.store.free.abandon(ClaimRelease::of(key, claim.claim)).await?;
@@ -291,13 +308,15 @@ impl Cache {
         }
         let _invalidation = self.invalidate_local(&fills);
         let outcomes = store.fill(&fills).await;
-        let (mut count, mut bytes) = (0, 0);
+        let (mut count, mut bytes, mut releases) = (0, 0, Vec::new());
         for (FillRequest { entry, replaces, .. }, outcome) in fills.iter().zip(&outcomes) {
             // After an error the claim stays pending, so that the caller's next attempt answers it.
             let Ok(stored) = *outcome else { continue };
             if let Some(claim) = replaces.claim() {
                 pending_claims.remove(&entry.key, claim);
                 metrics.filled(stored);
+                // An update of the stale value leaves the claim in the entry.
+                releases.extend((!stored).then(|| store.free.abandon(ClaimRelease::of(&entry.key, claim))));
             }
             if stored {
                 (count, bytes) = (count + 1, bytes + entry.bytes.len());
@@ -306,6 +325,8 @@ impl Cache {
         if count > 0 {
             metrics.written(count, bytes);
         }
+        // A claim that cannot be released ends with its lease.
+        join_all(releases).await;
         outcomes
             .into_iter()
             .enumerate()

@@ -7,10 +7,11 @@ use tokio::time::Instant;
 
 use super::expiring::{Expiring, Slot};
 use crate::clock::{Millis, after, micros, millis};
-use crate::envelope::{EntryHeader, Envelope, PayloadKind, Tag, TagState, has_no_value, tags};
+use crate::envelope::ClaimMark::{Touched, Voided};
+use crate::envelope::{EntryHeader, EntryOrigin, Envelope, PayloadKind, Tag, TagState, has_no_value, tags};
 use crate::store::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, FillRequest, INVALIDATION_RETENTION, Replacement, StaleValue,
-    SwapRequest, TagRequest, TagVersion, TakeRequest, Ttl, WriteCondition,
+    SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, WriteCondition,
 };
 
 /// All entries, and their clock.
@@ -65,7 +66,7 @@ impl Entries {
         Some(sum)
     }
 
-    /// See [`crate::store::EntryStore::swap`]. `None` if the entry has changed, and otherwise whether the swap has ended a claim.
+    /// See [`crate::store::EntryStore::swap`]. `None` if the entry has changed, and otherwise whether it had a claim.
     pub(super) fn swap(&mut self, SwapRequest { key, seen, is_exact, new }: SwapRequest<'_>, now: Instant) -> Option<bool> {
         let (stored, ends) = self.kept.get(key, now).map(|slot| (&slot.value, slot.ends)).unzip();
         let head = stored.and_then(|stored| EntryHeader::read(stored)).filter(|_| !is_exact);
@@ -74,13 +75,37 @@ impl Entries {
         }
         match new {
             Replacement::Nothing => drop(self.kept.remove(key, now)),
-            Replacement::SameExpiry(bytes) => self.kept.insert(key, bytes.clone(), ends.flatten(), now),
+            Replacement::SameExpiry(bytes) => {
+                let head = head.filter(|head| head.holds == PayloadKind::Value);
+                let head = head.map(|head| EntryHeader { claim: head.claim.and_then(|claim| claim.marked(Voided)), ..head });
+                self.kept.insert(key, head.map_or_else(|| bytes.clone(), |head| moved(bytes, head)), ends.flatten(), now);
+            }
             Replacement::NewExpiry { bytes, due, kept } => {
                 let entry = Entry { key: key.to_owned(), bytes: bytes.clone() };
                 self.fill(&FillRequest { entry, replaces: WriteCondition::Anything, due, kept }, now);
             }
         }
         Some(head.is_some_and(|head| head.claim.is_some()))
+    }
+
+    /// See [`crate::store::EntryStore::touch_entry`].
+    pub(super) fn touch(&mut self, key: &str, request: &TouchRequest, now: Instant) -> TouchOutcome {
+        let expires = request.due.map(|due| self.millis(now).saturating_add(due.millis()));
+        let Some(slot) = self.kept.get_mut(key, now) else { return TouchOutcome::Absent };
+        if let Some(known) = &request.tags {
+            match (EntryHeader::read(&slot.value), tags(&slot.value)) {
+                _ if has_no_value(&slot.value) => return TouchOutcome::Absent,
+                (_, tags) if !tags.is_empty() && tags != *known => return TouchOutcome::Tagged(tags),
+                (Some(head), _) => {
+                    let claim = head.claim.and_then(|claim| claim.marked(Touched));
+                    slot.value = moved(&slot.value, EntryHeader { expires, claim, ..head });
+                }
+                _ if expires.is_none() && EntryOrigin::at(&slot.value).is_some_and(|origin| origin.version == 1) => {}
+                _ => return TouchOutcome::Declined,
+            }
+        }
+        slot.ends = request.kept.map(|kept| after(now, kept.duration()));
+        TouchOutcome::Done
     }
 
     /// See [`crate::store::EntryStore::take`]. `None` if the key holds other data.
@@ -162,7 +187,8 @@ impl Entries {
     /// See [`crate::store::EntryStore::fill`].
     pub(super) fn fill(&mut self, request: &FillRequest, now: Instant) -> bool {
         let stored = self.kept.get(&request.entry.key, now).map(|slot| &slot.value);
-        let claimed = |claim| stored.and_then(|stored| EntryHeader::read(stored)).and_then(|head| head.claim) == Some(claim);
+        let head = stored.and_then(|stored| EntryHeader::read(stored));
+        let claimed = |claim| head.is_some_and(|head| head.claim == Some(claim) || head.has_mark(claim, Touched));
         let fits = match request.replaces {
             WriteCondition::Anything => true,
             WriteCondition::Claimed(claim) => claimed(claim),
@@ -187,9 +213,12 @@ impl Entries {
         let ClaimRenewal { key, claim, lease, serves } = renewal;
         let (time, lease_ends) = (self.millis(now), after(now, lease.duration()));
         let Some(slot) = self.kept.get_mut(key, now) else { return false };
-        let Some(head) = EntryHeader::read(&slot.value).filter(|head| head.claim == Some(claim)) else { return false };
+        let Some(head) = EntryHeader::read(&slot.value) else { return false };
+        if head.claim != Some(claim) && !head.has_mark(claim, Voided) {
+            return head.has_mark(claim, Touched);
+        }
         if !serves && !vacant(head) {
-            slot.value = Envelope::vacant(claim).seal(&[]).unwrap_or_default();
+            slot.value = Envelope::vacant(head.claim.unwrap_or(claim)).seal(&[]).unwrap_or_default();
         } else {
             let expires = (!vacant(head)).then(|| time.saturating_add(lease.millis()));
             slot.value = moved(&slot.value, EntryHeader { expires, ..head });
@@ -199,12 +228,19 @@ impl Entries {
         true
     }
 
-    /// See [`crate::store::EntryStore::abandon`].
-    pub(super) fn abandon(&mut self, release: ClaimRelease<'_>, now: Instant) -> bool {
+    /// See [`crate::store::EntryStore::abandon`]. `None` if nothing has changed.
+    pub(super) fn abandon(&mut self, release: ClaimRelease<'_>, now: Instant) -> Option<bool> {
         let ClaimRelease { key, claim, rest, left } = release;
         let time = self.millis(now);
-        let Some(slot) = self.kept.get_mut(key, now) else { return false };
-        let Some(head) = EntryHeader::read(&slot.value).filter(|head| head.claim == Some(claim)) else { return false };
+        let slot = self.kept.get_mut(key, now)?;
+        let head = EntryHeader::read(&slot.value)?;
+        if head.has_mark(claim, Touched) {
+            slot.value = moved(&slot.value, EntryHeader { claim: None, ..head });
+            return Some(true);
+        }
+        if head.claim != Some(claim) && !head.has_mark(claim, Voided) {
+            return None;
+        }
         if vacant(head) || left.is_some_and(|left| left.is_zero()) {
             self.kept.remove(key, now);
         } else {
@@ -214,7 +250,7 @@ impl Entries {
                 slot.ends = slot.ends.map(|ends| ends.min(after(now, left)));
             }
         }
-        true
+        Some(head.claim == Some(claim))
     }
 
     /// See [`crate::store::EntryStore::tag`], for one tag.

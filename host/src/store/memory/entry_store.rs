@@ -16,7 +16,7 @@ use crate::names::is_tag;
 use crate::store::browse::{Browse, HEAD, ScanCallback, ScannedDetails, ScannedEntry};
 use crate::store::{
     ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, Notification, Reply, SwapRequest,
-    TagRequest, TagVersion, TakeRequest, Ttl, Watch,
+    TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, Watch,
 };
 
 impl EntryStore for MemoryStore {
@@ -68,6 +68,10 @@ impl EntryStore for MemoryStore {
         })
     }
 
+    fn touch_entry<'a>(&'a self, key: &'a str, request: &'a TouchRequest) -> Reply<'a, TouchOutcome> {
+        Box::pin(async move { Ok(open(&self.entries).touch(key, request, Instant::now())) })
+    }
+
     fn take<'a>(&'a self, key: &'a str, request: &'a TakeRequest) -> Reply<'a, u128> {
         Box::pin(async move {
             open(&self.entries).take(key, request, Instant::now()).ok_or_else(|| Corrupt::Foreign { key: key.to_owned() }.into())
@@ -98,10 +102,10 @@ impl EntryStore for MemoryStore {
     fn abandon<'a>(&'a self, release: ClaimRelease<'a>) -> Reply<'a, bool> {
         Box::pin(async move {
             let abandoned = open(&self.entries).abandon(release, Instant::now());
-            if abandoned {
+            if abandoned.is_some() {
                 self.watches.notify(release.key, &Notification::Doubt);
             }
-            Ok(abandoned)
+            Ok(abandoned == Some(true))
         })
     }
 

@@ -46,7 +46,7 @@ use topology::cluster::Cluster;
 use topology::primary::Primary;
 use topology::replicas::RedisReplicas;
 
-/// A store on one or more Redis servers, version 6.0 or later.
+/// A store on one or more Redis servers, version 6.0.5 or later.
 #[derive(Debug)]
 pub struct RedisStore {
     address: String,

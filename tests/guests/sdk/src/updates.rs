@@ -23,5 +23,8 @@ pub(crate) async fn all() -> Result<()> {
     let limiter = RateLimiter::open("updates", Rate::new(10, Duration::from_hours(24)))?;
     let decisions = join_all((0..20).map(|_| limiter.take("k", 1))).await.into_iter().collect::<Result<Vec<_>>>()?;
     assert_eq!(decisions.iter().filter(|decision| decision.allowed).count(), 10);
+    assert!(limiter.peek("k", 1).await.is_ok_and(|decision| !decision.allowed && decision.full_after > Duration::from_hours(23)));
+    limiter.reset("k").await?;
+    assert_eq!(limiter.peek("k", 1).await?.remaining, 10);
     guard.release().await
 }

@@ -4,13 +4,13 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::cache::{self, Cache, Caches, Content, Found, Herd, NearLimits, Ttl, Vacancy};
+use bellwether::cache::{self, Cache, Caches, Change, Content, Found, Herd, NearLimits, Rate, Ttl, Vacancy, contract};
 use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
 use tokio::time::{Instant, sleep};
 
 use super::SOON;
-use super::operations::{BRIEF, CLIENTS, ClientId, Key, Lifetime, NEAR, Operation, Outcome, PLAIN, Tag};
+use super::operations::{BRIEF, CAPACITY, CLIENTS, ClientId, Key, Lifetime, NEAR, Operation, Outcome, PLAIN, STEP, Tag, Update};
 
 /// Longer than the test takes.
 const LONG: Duration = Duration::from_hours(1);
@@ -133,6 +133,16 @@ impl Clients {
                 sleep(AMBIGUOUS).await;
                 Outcome::Is(invalidated)
             }
+            Operation::Update(who, key, update, life, tags) => {
+                let outcome = update.perform(&self.with_tags(*who, tags), key.full(), value, life.expire()).await.unwrap();
+                life.wait_for_expiry().await;
+                outcome
+            }
+            Operation::Limit(who, name, action) => {
+                let decision =
+                    contract::limit(self.of(*who), name, *action, Some(Rate::new(1, LONG).capacity(CAPACITY))).await.unwrap();
+                Outcome::Decision { allowed: decision.allowed, remaining: decision.remaining }
+            }
             Operation::Lookup(who, key, tags) => self.lookup(*who, *key, tags).await,
             Operation::Fill(who, key, life, tags) => match self.vacancy(*who, *key) {
                 None => Outcome::Nothing,
@@ -184,6 +194,32 @@ impl Clients {
 
     fn vacancy(&mut self, who: ClientId, key: Key) -> Option<Vacancy> {
         self.clients[who].vacancies.get_mut(&key)?.pop_front()
+    }
+}
+
+impl Update {
+    pub(crate) async fn perform(
+        self,
+        cache: &Cache,
+        key: cache::Key<'_>,
+        value: u64,
+        expire: Option<Duration>,
+    ) -> Result<Outcome, bellwether::Error> {
+        let change = match self {
+            Self::Increment => return Ok(Outcome::Count(cache.increment(key, STEP.into(), expire).await?.unsigned_abs())),
+            Self::Touch => return cache.touch(key, expire).await.map(Outcome::Is),
+            Self::SetIfAbsent => return cache.set_if_absent(key, &value, expire).await.map(Outcome::Is),
+            Self::Set => expire.map_or(Change::Set(value), |expire| Change::SetFor(value, expire)),
+            Self::Delete => Change::Delete,
+            Self::Keep => Change::Keep,
+        };
+        let mut seen = None;
+        let function = |old: Option<u64>| {
+            seen = old;
+            change
+        };
+        cache.update(key, function).await?;
+        Ok(Outcome::Values(vec![seen]))
     }
 }
 

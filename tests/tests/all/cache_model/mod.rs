@@ -5,8 +5,10 @@ mod model;
 mod near;
 mod operations;
 mod tags;
+mod time;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -15,7 +17,8 @@ use bellwether_tests::{Cluster, Sentinel, Server};
 use clients::Clients;
 use model::Model;
 use near::Copies;
-use operations::{Operation, operations};
+use operations::{Operation, Update, operations};
+use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep};
@@ -46,6 +49,32 @@ fn sentinel_store_matches_the_model() {
 fn cluster_matches_the_model() {
     let cluster = Cluster::start().unwrap();
     matches_model(&cluster.url(), &cluster.primaries().unwrap(), Builder::new_multi_thread().worker_threads(2).enable_all(), 45);
+}
+
+#[test]
+fn model_knows_each_cache_function_of_the_contract() {
+    /// These do not access the store.
+    const EXCUSED: [&str; 2] = ["open", "value-form"];
+    let functions = |operation: &Operation| match operation {
+        Operation::Set(..) | Operation::SetMany(..) => "set",
+        Operation::Get(..) | Operation::GetMany(..) => "get",
+        Operation::Exists(..) | Operation::Ttl(..) => "ttl",
+        Operation::Delete(..) | Operation::DeleteMany(..) => "delete",
+        Operation::DeletePattern(..) => "delete-pattern",
+        Operation::Clear(_) => "clear",
+        Operation::Lookup(..) | Operation::GiveUp(..) => "lookup",
+        Operation::Fill(..) => "fill",
+        Operation::Fail(..) => "fail",
+        Operation::Invalidate(..) => "invalidate-tag",
+        Operation::Update(_, _, Update::Set | Update::Delete | Update::Keep, ..) => "revise commit",
+        Operation::Update(..) => "apply",
+        Operation::Limit(..) => "limit take",
+    };
+    let mut runner = TestRunner::deterministic();
+    let tried = (0..100).flat_map(|_| operations().new_tree(&mut runner).unwrap().current());
+    let known: BTreeSet<_> = tried.flat_map(|operation| functions(&operation).split(' ')).chain(EXCUSED).collect();
+    let declared = include_str!("../../../../wit/cache.wit").lines().filter(|line| line.contains(" func("));
+    assert_eq!(declared.map(|line| line.trim().split_once(':').unwrap().0).collect::<BTreeSet<_>>(), known);
 }
 
 /// Runs until `cases` cases are decided. Another case takes the place of an ambiguous one.

@@ -1,8 +1,10 @@
-//! A model of the documented cache rules. Claims are numbers, and there is no clock.
+//! A model of the documented cache rules. Claims are numbers, and an expiry has passed at once or never. `time.rs` has a clock.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
-use super::operations::{BRIEF, ClientId, Key, Lifetime, Operation, Outcome, PATTERNS, PLAIN, Tag};
+use bellwether::cache::contract::LimitAction;
+
+use super::operations::{BRIEF, CAPACITY, ClientId, Key, Lifetime, Operation, Outcome, PATTERNS, PLAIN, STEP, Tag, Update};
 use super::tags::{Moment, Tagged, Tags};
 
 type Claim = u64;
@@ -46,6 +48,12 @@ pub(crate) struct Model {
     promises: HashMap<(ClientId, Key), PendingClaim>,
     /// Claims that clients got from a `lookup`.
     vacancies: HashMap<(ClientId, Key), VecDeque<PendingClaim>>,
+    /// Refreshes whose stale value was updated. Their results are discarded.
+    voided: HashSet<Claim>,
+    /// Refreshes whose stale value was touched. Only their results change the entry.
+    touched: HashSet<Claim>,
+    /// The units that each key of the rate limiter lacks.
+    taken: HashMap<&'static str, u32>,
 }
 
 impl Model {
@@ -71,10 +79,13 @@ impl Model {
                 Outcome::Count(self.delete(|it| matches(it.name)))
             }
             Operation::Clear(_) => {
+                self.taken.clear();
                 self.tags.clear(self.now);
                 Outcome::Count(self.delete(|_| true))
             }
             Operation::Invalidate(_, tag) => Outcome::Is(self.tags.invalidate(tag, self.now)),
+            Operation::Update(who, key, update, life, tags) => self.update(*who, *key, *update, value, *life, tags),
+            Operation::Limit(_, name, action) => self.limit(name, *action),
             Operation::Lookup(who, key, tags) => self.lookup(*who, *key, tags),
             Operation::Fill(who, key, life, tags) => match self.vacancy(*who, *key) {
                 None => Outcome::Nothing,
@@ -105,6 +116,61 @@ impl Model {
         }
     }
 
+    fn update(&mut self, who: ClientId, key: Key, update: Update, new: u64, life: Lifetime, tags: &[Tag]) -> Outcome {
+        let old = self.stored(key).filter(|_| self.is_valid(key)).map(|(value, _)| value);
+        let sum = old.unwrap_or(0) + u64::from(STEP);
+        let (writes, outcome) = match update {
+            Update::Set | Update::Keep => (update == Update::Set, Outcome::Values(vec![old])),
+            Update::Delete => (self.entries.contains_key(&key), Outcome::Values(vec![old])),
+            Update::Increment => (true, Outcome::Count(sum)),
+            Update::Touch => (old.is_some(), Outcome::Is(old.is_some())),
+            Update::SetIfAbsent => (old.is_none(), Outcome::Is(old.is_none())),
+        };
+        if !writes {
+            return outcome;
+        }
+        // After a client's own write, its next set takes effect. A touch leaves a valid claim, which protects that set.
+        let valid = self.claim(key).filter(|claim| update == Update::Touch && !self.voided.contains(claim));
+        self.promises.retain(|of, pending| *of != (who, key) || Some(pending.claim) == valid);
+        let new = if update == Update::Increment { sum } else { new };
+        match (update, self.entries.get_mut(&key).filter(|_| old.is_some())) {
+            (Update::Touch, Some(Stored::Value { due, endless, claim, .. })) if !is_gone(who, life) => {
+                (*due, *endless) = (life == Lifetime::Moment, life == Lifetime::Endless);
+                *claim = claim.filter(|claim| !self.voided.contains(claim));
+                self.touched.extend(*claim);
+            }
+            (Update::Delete | Update::Touch, _) => _ = self.entries.remove(&key),
+            (_, Some(Stored::Value { value, claim, tags: had, .. }))
+                if update == Update::Increment || life == Lifetime::Endless =>
+            {
+                (*value, *claim) = (new, claim.filter(|claim| !self.touched.contains(claim)));
+                self.voided.extend(*claim);
+                if !tags.is_empty() {
+                    *had = self.tags.assign(tags, false);
+                }
+            }
+            (_, stored) => {
+                let tagged = match stored {
+                    Some(Stored::Value { tags: had, .. }) if tags.is_empty() => had.clone(),
+                    _ => self.tags.assign(tags, is_gone(who, life)),
+                };
+                self.store(who, key, new, life, tagged);
+            }
+        }
+        outcome
+    }
+
+    fn limit(&mut self, name: &'static str, action: LimitAction) -> Outcome {
+        let taken = self.taken.entry(name).or_default();
+        let allowed = !matches!(action, LimitAction::Take(cost) | LimitAction::Peek(cost) if *taken + cost > CAPACITY);
+        match action {
+            LimitAction::Take(cost) if allowed => *taken += cost,
+            LimitAction::Reset => *taken = 0,
+            _ => {}
+        }
+        Outcome::Decision { allowed, remaining: CAPACITY - *taken }
+    }
+
     /// Each key is written once, however often it is listed.
     fn set(&mut self, who: ClientId, keys: &[Key], value: u64, life: Lifetime, tags: &[Tag]) -> Outcome {
         if keys.is_empty() {
@@ -125,7 +191,9 @@ impl Model {
     /// Stores a computed value if its claim is still valid and none of its tags, or of the tags of the stale value, was
     /// invalidated since the claim. Returns whether it was stored.
     fn answer(&mut self, who: ClientId, key: Key, pending: &PendingClaim, value: u64, life: Lifetime, tagged: Tagged) -> bool {
-        if self.tags.were_invalidated_since(pending.tags.iter().chain(&pending.old), pending.since) {
+        if self.voided.contains(&pending.claim)
+            || self.tags.were_invalidated_since(pending.tags.iter().chain(&pending.old), pending.since)
+        {
             self.give_up(key, pending.claim, false);
             return false;
         }
@@ -206,10 +274,11 @@ impl Model {
             return false;
         }
         match self.entries.get_mut(&key) {
+            Some(Stored::Value { claim, .. }) if self.touched.contains(&given_up) => *claim = None,
             Some(Stored::Value { due, claim, .. }) => (*due, *claim) = (!has_failed, None),
             _ => _ = self.entries.remove(&key),
         }
-        true
+        !self.voided.contains(&given_up)
     }
 
     /// A stale value stays. Otherwise the failure is stored like a value, with the tags of the lookup.

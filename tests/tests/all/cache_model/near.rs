@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::operations::{Key, NEAR, Operation, Outcome, PATTERNS};
+use super::operations::{Key, NEAR, Operation, Outcome, PATTERNS, Update};
 
 /// The values that the near cache may have copied: the last one that its client read of each entry.
 #[derive(Debug, Default)]
@@ -46,11 +46,11 @@ impl Copies {
                 }
             }
             // A client reads its own writes. A write that was rejected leaves the copy.
-            Operation::Set(NEAR, key, ..) | Operation::Fill(NEAR, key, ..) if written(key) => {
+            Operation::Set(NEAR, key, ..) | Operation::Fill(NEAR, key, ..) | Operation::Update(NEAR, key, ..) if written(key) => {
                 self.0.remove(key);
             }
             Operation::SetMany(NEAR, keys, ..) => self.0.retain(|key, _| !(keys.contains(key) && written(key))),
-            Operation::Delete(NEAR, key) => {
+            Operation::Delete(NEAR, key) | Operation::Update(NEAR, key, Update::Increment | Update::Touch, ..) => {
                 self.0.remove(key);
             }
             Operation::DeleteMany(NEAR, names, content) => {

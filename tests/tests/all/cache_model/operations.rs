@@ -1,5 +1,6 @@
 //! The operations of the model test, and their results.
 
+use bellwether::cache::contract::LimitAction;
 use proptest::prelude::*;
 
 /// The number of a client, below [`CLIENTS`].
@@ -63,7 +64,28 @@ pub(crate) enum Operation {
     /// Drops the oldest vacancy of this client.
     GiveUp(ClientId, Key),
     Invalidate(ClientId, Tag),
+    /// The tags are those of the handle.
+    Update(ClientId, Key, Update, Lifetime, Vec<Tag>),
+    Limit(ClientId, &'static str, LimitAction),
 }
+
+/// The calls that change an entry without losing the change of another caller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Update {
+    /// With an endless lifetime, it gives no expiry.
+    Set,
+    Delete,
+    Keep,
+    Increment,
+    Touch,
+    SetIfAbsent,
+}
+
+/// What an increment adds. No sum is the value of another operation.
+pub(crate) const STEP: u16 = 10_000;
+
+/// The capacity of the rate limiter, which gains no unit during a test.
+pub(crate) const CAPACITY: u32 = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -78,6 +100,7 @@ pub(crate) enum Outcome {
     Vacancy,
     Busy,
     Failed(u64),
+    Decision { allowed: bool, remaining: u32 },
 }
 
 type Matches = fn(&str) -> bool;
@@ -100,6 +123,17 @@ fn tags() -> impl Strategy<Value = Vec<Tag>> {
     prop_oneof![3 => Just(Vec::new()), 2 => prop::sample::subsequence(TAGS.to_vec(), 1), 1 => Just(TAGS.to_vec())]
 }
 
+fn update_of(key: impl Strategy<Value = Key>, who: impl Strategy<Value = ClientId>) -> impl Strategy<Value = Operation> {
+    use Update::{Delete, Increment, Keep, Set, SetIfAbsent, Touch};
+    let update = prop::sample::select(&[Set, Set, Delete, Keep, Increment, Increment, Touch, Touch, SetIfAbsent]);
+    (who, key, update, life(), tags()).prop_map(|(who, key, update, life, tags)| Operation::Update(who, key, update, life, tags))
+}
+
+fn limit() -> impl Strategy<Value = Operation> {
+    let action = prop_oneof![4 => (0..3_u32).prop_map(LimitAction::Take), 2 => (0..3_u32).prop_map(LimitAction::Peek), 1 => Just(LimitAction::Reset)];
+    (0..CLIENTS, key(), action).prop_map(|(who, key, action)| Operation::Limit(who, key.name, action))
+}
+
 fn operation() -> impl Strategy<Value = Operation> {
     // Clients that can call `lookup`, and all clients.
     let (some, all) = (0..BRIEF, 0..CLIENTS);
@@ -109,6 +143,8 @@ fn operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
         6 => (all.clone(), key(), life(), tags()).prop_map(|(who, key, life, tags)| Operation::Set(who, key, life, tags)),
         2 => (all.clone(), keys(), life(), tags()).prop_map(|(who, keys, life, tags)| Operation::SetMany(who, keys, life, tags)),
+        10 => update_of(key(), all.clone()),
+        4 => limit(),
         8 => (all.clone(), key()).prop_map(|(who, key)| Operation::Get(who, key)),
         3 => (all.clone(), keys()).prop_map(|(who, keys)| Operation::GetMany(who, keys)),
         1 => (all.clone(), key()).prop_map(|(who, key)| Operation::Exists(who, key)),
@@ -155,7 +191,28 @@ fn invalidation_sequence() -> impl Strategy<Value = Vec<Operation>> {
     )
 }
 
+/// Another rare sequence: a stale value is updated while a client refreshes it.
+fn refresh_sequence() -> impl Strategy<Value = Vec<Operation>> {
+    (key(), PLAIN + 1..BRIEF, 0..4_u8, tags()).prop_flat_map(|(key, who, how, tags)| {
+        prop::collection::vec(update_of(Just(key), prop_oneof![Just(who), 0..CLIENTS]), 1..3).prop_map(move |updates| {
+            let lookup = |who| Operation::Lookup(who, key, Vec::new());
+            let (begin, end) = match how {
+                0 => (Operation::Get(who, key), Operation::Set(who, key, Lifetime::Long, Vec::new())),
+                1 => (lookup(who), Operation::Fill(who, key, Lifetime::Long, Vec::new())),
+                2 => (lookup(who), Operation::Fail(who, key)),
+                _ => (lookup(who), Operation::GiveUp(who, key)),
+            };
+            [
+                vec![Operation::Set(who, key, Lifetime::Moment, tags.clone()), begin],
+                updates,
+                vec![lookup(PLAIN), end, lookup(PLAIN)],
+            ]
+            .concat()
+        })
+    })
+}
+
 pub(crate) fn operations() -> impl Strategy<Value = Vec<Operation>> {
-    let some = prop_oneof![9 => operation().prop_map(|operation| vec![operation]), 1 => invalidation_sequence()];
+    let some = prop_oneof![9 => operation().prop_map(|operation| vec![operation]), 1 => invalidation_sequence(), 1 => refresh_sequence()];
     prop::collection::vec(some, 1..65).prop_map(|some| some.concat())
 }

@@ -128,6 +128,7 @@ every_store! {
     updates::update_keeps_expiry_and_tags_unless_it_changes_them
     updates::late_update_fails_although_the_value_is_the_same_again
     updates::update_ends_a_computation_and_wakes_its_waiters
+    updates::updates_keep_no_stale_value_alive
     updates::update_of_a_wrong_entry_changes_nothing
     updates::rate_limiter_admits_exactly_its_capacity
     updates::rate_limiter_allows_after_its_wait_and_leaves_no_key

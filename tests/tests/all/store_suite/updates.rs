@@ -96,6 +96,30 @@ pub(super) async fn update_ends_a_computation_and_wakes_its_waiters(store: Share
     assert_eq!((updating.touch("k", Some(HOUR)).await, waiting.get("k").await), (Ok(true), Ok(Some(3))));
 }
 
+pub(super) async fn updates_keep_no_stale_value_alive(store: Shared, name: &str) {
+    let herd = Herd { herd_timeout: Duration::from_millis(500), extend_timeout: HOUR };
+    let cache = open(&store, name, CacheSettings::default().herd(herd));
+    let count = |old: Option<u32>| old.map_or(Change::Keep, |old| Change::Set(old + 1));
+    // The herd time ends between two refreshes, or during one.
+    for took in [20, 700] {
+        cache.set("k", &1, Some(Duration::from_millis(1))).await.unwrap();
+        sleep(Duration::from_millis(5)).await;
+        for refresh in 0.. {
+            assert!(refresh * took < 1_500, "the stale value does not end");
+            let Ok(Found::Vacant(vacancy)) = cache.lookup::<u32>("k", Duration::ZERO).await else {
+                panic!("nobody refreshes it")
+            };
+            let is_gone = cache.update("k", count).await == Ok(Change::Keep);
+            assert!(matches!(cache.lookup::<u32>("k", Duration::ZERO).await, Ok(Found::Hit(_) | Found::Busy)));
+            sleep(Duration::from_millis(took)).await;
+            assert_eq!(vacancy.fill(&0, None).await, Ok(is_gone));
+            if is_gone {
+                break;
+            }
+        }
+    }
+}
+
 pub(super) async fn update_of_a_wrong_entry_changes_nothing(store: Shared, name: &str) {
     let cache = open(&store, name, CacheSettings::default());
     let key = cache.entry_key("k").await.unwrap();

@@ -67,7 +67,7 @@ async fn error_for_a_missing_export_names_it() {
 async fn error_for_an_unknown_import_names_it() {
     let other = command(r#"(import "wasi:http/types@0.2.0" (instance (export "f" (func))))"#);
     assert_says(&refusal_of_text(&other).await, &["cannot import", "wasi:http/types@0.2.0", "bellwether:core/{types,lock,"]);
-    for unknown in ["lock@0.3.0", "lock@0.2.2", "lock@1.2.0", "semaphore@1.0.0", "semaphore@0.1.0", "lock"] {
+    for unknown in ["lock@0.3.0", "lock@0.2.2", "lock@1.99.0", "semaphore@1.0.0", "semaphore@0.1.0", "lock"] {
         let unknown = format!("bellwether:core/{unknown}");
         let text = refusal_of_text(&command(&format!(r#"(import "{unknown}" (instance (export "f" (func))))"#))).await;
         assert_says(

@@ -35,17 +35,37 @@ impl RateLimiter {
         Ok(Self { cache: Cache::open(name)?, rate: rate.into() })
     }
 
-    /// Takes `cost` units from a key if it has them. A key begins with its full capacity. A cost of 0 only asks.
+    /// Takes `cost` units from a key if it has them. A key begins with its full capacity. A cost of 0 is always allowed.
     ///
     /// # Errors
     /// [`Error::Invalid`](crate::Error::Invalid) for a cost above the capacity, and for a rate that is invalid or missing;
     /// [`Error::Denied`](crate::Error::Denied) if the platform pins another rate; [`Error::Unavailable`](crate::Error::Unavailable).
     pub fn take(&self, key: impl AsRef<str>, cost: u32) -> Result<Decision> {
+        self.limit(key.as_ref(), wit::LimitAction::Take(cost))
+    }
+
+    /// Decides as [`RateLimiter::take`] would, and takes nothing. Callers that peek at the same time can all be allowed.
+    ///
+    /// # Errors
+    /// As [`RateLimiter::take`].
+    pub fn peek(&self, key: impl AsRef<str>, cost: u32) -> Result<Decision> {
+        self.limit(key.as_ref(), wit::LimitAction::Peek(cost))
+    }
+
+    /// Gives a key its full capacity.
+    ///
+    /// # Errors
+    /// As [`RateLimiter::take`].
+    pub fn reset(&self, key: impl AsRef<str>) -> Result<()> {
+        self.limit(key.as_ref(), wit::LimitAction::Reset).map(drop)
+    }
+
+    fn limit(&self, key: &str, action: wit::LimitAction) -> Result<Decision> {
         let rate = self.rate.map(|Rate { count, period, capacity }| wit::Rate { count, period: millis(period), capacity });
         let options = wit::TakeOptions { rate, extension: None };
-        let wit::Decision { allowed, remaining, retry_after } =
-            self.cache.inner.take(key.as_ref().into(), cost, argument!(options))?;
-        Ok(Decision { allowed, remaining, retry_after: Duration::from_millis(retry_after) })
+        let wit::LimitOutcome { decision, full_after } = self.cache.inner.limit(key.into(), action, argument!(options))?;
+        let [retry_after, full_after] = [decision.retry_after, full_after].map(Duration::from_millis);
+        Ok(Decision { allowed: decision.allowed, remaining: decision.remaining, retry_after, full_after })
     }
 }
 
@@ -59,10 +79,16 @@ mod tests {
     fn rate_limiter_admits_its_capacity() {
         let limiter = RateLimiter::open("logins", Rate::new(1, Duration::from_hours(1)).capacity(3)).unwrap();
         crate::testing::block_on(async {
-            assert_eq!(limiter.take("a", 2), Ok(Decision { allowed: true, remaining: 1, retry_after: Duration::ZERO }));
+            assert_eq!(
+                limiter.take("a", 2),
+                Ok(Decision { allowed: true, remaining: 1, retry_after: Duration::ZERO, full_after: Duration::from_hours(2) })
+            );
             let refusal = limiter.take("a", 2).unwrap();
             assert!(!refusal.allowed && (3_500..=3_600).contains(&refusal.retry_after_seconds()), "{refusal:?}");
             assert!(matches!(limiter.take("a", 4), Err(crate::Error::Invalid(_))));
+            assert!(limiter.peek("a", 1).unwrap().allowed && !limiter.peek("a", 2).unwrap().allowed);
+            limiter.reset("a").unwrap();
+            assert_eq!(limiter.peek("a", 3).unwrap().remaining, 3);
         });
     }
 }

@@ -19,6 +19,7 @@ impl Cache {
     /// last result.
     ///
     /// The entry keeps its expiry. It also keeps its tags, unless this handle [has tags](Cache::with_tags). A stale value counts as a value.
+    /// Fields that the function does not change keep their stored form, and so do fields that `T` does not know.
     ///
     /// ```
     /// # use bellwether_guest::blocking::{Cache, Result};
@@ -73,13 +74,14 @@ impl Cache {
         self.add(key.as_ref(), by, Some(expire))
     }
 
-    /// Restarts the expiry of an entry with `expire`, or with that of the cache. A stale value becomes fresh. Returns false if there is
-    /// no entry.
+    /// Restarts the expiry of an entry with `expire`, or with that of the cache. A stale value becomes fresh. Nothing else changes, so the
+    /// tags of this handle do not apply. Returns false if there is no entry.
     ///
     /// # Errors
     /// As [`Cache::update`].
     pub fn touch(&self, key: impl AsRef<str>, expire: Option<Duration>) -> Result<bool> {
-        self.change_by_presence(key.as_ref(), expire, &|_| wit::Change::Touch)
+        let applied = self.apply(key.as_ref(), wit::Operation::Touch, expire)?;
+        Ok(matches!(applied, wit::Applied::Done))
     }
 
     /// Stores a value unless the entry exists, and returns whether it did. With `expire`, it lives this long.
@@ -92,9 +94,8 @@ impl Cache {
         value: &T,
         expire: Option<Duration>,
     ) -> Result<bool> {
-        let value = self.format.encode(value)?;
-        let change = |exists| if exists { wit::Change::Keep } else { wit::Change::Set(value.clone()) };
-        Ok(!self.change_by_presence(key.as_ref(), expire, &change)?)
+        let applied = self.apply(key.as_ref(), wit::Operation::SetIfAbsent(self.format.encode(value)?), expire)?;
+        Ok(matches!(applied, wit::Applied::Done))
     }
 
     /// `check` is a function, so that a guest without locks does not import them.
@@ -106,10 +107,12 @@ impl Cache {
     ) -> Result<R> {
         let (mut value, revision) = self.revise(key)?;
         loop {
-            let result = function(value.map(|value| self.format.decode(&value)).transpose()?);
+            let (old, original) = value.as_deref().map(|stored| self.format.decode_original(stored)).transpose()?.unzip();
+            let result = function(old);
+            let set = |value| self.format.encode_update(value, original.flatten()).map(wit::Change::Set);
             let (change, expire) = match result.as_change() {
-                Change::Set(value) => (wit::Change::Set(self.format.encode(value)?), None),
-                Change::SetFor(value, expire) => (wit::Change::Set(self.format.encode(value)?), Some(expire)),
+                Change::Set(value) => (set(value)?, None),
+                Change::SetFor(value, expire) => (set(value)?, Some(expire)),
                 Change::Delete => (wit::Change::Delete, None),
                 Change::Keep => (wit::Change::Keep, None),
             };
@@ -120,28 +123,20 @@ impl Cache {
     }
 
     fn add(&self, key: &str, by: i64, expire: Option<Duration>) -> Result<i64> {
-        let (_, revision) = self.revise(key)?;
-        loop {
-            match self.commit(&revision, wit::Change::Increment(by), expire)? {
-                wit::CommitOutcome::Sum(sum) => return Ok(sum),
-                wit::CommitOutcome::Done => return Err(unanswered()),
-                wit::CommitOutcome::Conflict(_) => {}
-            }
-        }
+        let wit::Applied::Sum(sum) = self.apply(key, wit::Operation::Increment(by), expire)? else {
+            return Err(unanswered());
+        };
+        Ok(sum)
     }
 
-    /// Returns whether the entry existed.
-    fn change_by_presence(
-        &self,
-        key: &str,
-        expire: Option<Duration>,
-        change: &dyn Fn(bool) -> wit::Change,
-    ) -> Result<bool> {
-        let (mut value, revision) = self.revise(key)?;
-        while let wit::CommitOutcome::Conflict(newer) = self.commit(&revision, change(value.is_some()), expire)? {
-            value = newer;
-        }
-        Ok(value.is_some())
+    fn apply(&self, key: &str, operation: wit::Operation, expire: Option<Duration>) -> Result<wit::Applied> {
+        let options = wit::SetOptions {
+            content: self.entry_options().content,
+            expire: expire.map(millis),
+            tags: self.tags.to_vec(),
+            extension: None,
+        };
+        Ok(self.inner.apply(key.into(), argument!(operation), argument!(options))?)
     }
 
     fn revise(&self, key: &str) -> Result<(Option<Vec<u8>>, wit::Revision)> {
@@ -184,6 +179,21 @@ mod tests {
             assert_eq!(cache.increment("a", -12), Ok(-1));
             cache.update("a", |_: Option<i32>| Change::Delete).unwrap();
             assert_eq!(cache.exists("a"), Ok(false));
+        });
+    }
+
+    #[test]
+    fn update_keeps_fields_that_its_type_does_not_know() {
+        #[derive(Serialize, serde::Deserialize)]
+        struct Older {
+            count: u8,
+        }
+        let cache = Cache::open("orders").unwrap();
+        let newer = |count| std::collections::BTreeMap::from([("count".to_owned(), count), ("coupon".to_owned(), 7)]);
+        block_on(async {
+            cache.set("a", &newer(0)).unwrap();
+            cache.update("a", |_: Option<Older>| Older { count: 1 }).unwrap();
+            assert_eq!(cache.get("a"), Ok(Some(newer(1))));
         });
     }
 

@@ -150,6 +150,13 @@ impl Cache {
         }
         let _invalidation = self.invalidate_local(&requests);
         let outcomes = self.inner.store.fill(&requests).await;
+        let mut releases = Vec::new();
+        for (fill, outcome) in fills.iter().zip(&outcomes) {
+            if *outcome == Ok(false) {
+                releases.push(fill.lease.release_if_voided());
+            }
+        }
+        join_all(releases).await;
         for ((fill, request), outcome) in fills.into_iter().zip(&requests).zip(outcomes) {
             *fill.result = outcome.inspect(|filled| fill.vacancy.filled(fill.lease, *filled, request.entry.bytes.len()));
         }

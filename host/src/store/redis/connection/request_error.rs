@@ -41,7 +41,7 @@ impl RequestError {
                 Self::Refused(format!("{to}: {}", text(error)))
             }
             (ErrorKind::RESP3NotSupported, _) => {
-                Self::Unexpected(format!("{to} does not support RESP3: use Redis 6.0 or later, and no proxy without HELLO"))
+                Self::Unexpected(format!("{to} does not support RESP3: use Redis 6.0.5 or later, and no proxy without HELLO"))
             }
             (_, Some(code)) if !passes(code) && !text_passes(&text(error)) => Self::Unexpected(format!("{to}: {}", text(error))),
             _ => Self::Unreachable(format!("{to}: {error}")),

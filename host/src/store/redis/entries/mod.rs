@@ -17,8 +17,8 @@ use crate::glob::Glob;
 use crate::store::browse::{Browse, ScanCallback};
 use crate::store::entries::within;
 use crate::store::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, InvalidationListener, Reply,
-    SwapRequest, TagRequest, TagVersion, TakeRequest, Tracking, Ttl, Watch,
+    AddRequest, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, Entry, EntryStore, FillRequest, InvalidationListener,
+    Reply, SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Tracking, Ttl, Watch,
 };
 
 mod browse;
@@ -209,6 +209,24 @@ impl EntryStore for RedisStore {
         async move {
             let reply = self.write_once(EntryScript::Swap(&request, self.waiter().publish)).await?;
             Ok(integer(&reply).map_err(|fault| self.error(fault, request.key))? != 0)
+        }
+        .boxed()
+    }
+
+    fn add_to_counter<'a>(&'a self, key: &'a str, request: &'a AddRequest) -> Reply<'a, Option<i64>> {
+        async move {
+            match self.write_once(EntryScript::Add(key, request)).await? {
+                Value::Nil => Ok(None),
+                sum => integer(&sum).map(Some).map_err(|fault| self.error(fault, key)),
+            }
+        }
+        .boxed()
+    }
+
+    fn touch_entry<'a>(&'a self, key: &'a str, request: &'a TouchRequest) -> Reply<'a, TouchOutcome> {
+        async move {
+            let reply = self.write_once(EntryScript::Touch(key, request)).await?;
+            entry_script::touch_outcome(&reply).map_err(|fault| self.error(fault, key))
         }
         .boxed()
     }

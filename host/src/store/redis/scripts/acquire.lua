@@ -43,7 +43,7 @@ if not taken then
     if others_first and not holder then
       local announced = hand_on(KEYS[1], KEYS[3], KEYS[4], KEYS[5], ARGV[7], fence)
       if announced > fence then
-        redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', RETENTION)
+        redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', digits(RETENTION))
       end
     end
     -- If it is still free, the first waiter will ask for it, and there is no lease to wait for.

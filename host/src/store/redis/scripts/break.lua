@@ -29,5 +29,5 @@ if string.find(holder, '^[!-~]+$') then
   notes = with_pinned_note(with_note(notes, '!', holder), holder)
 end
 local announced, given, why = hand_on_if_possible(KEYS[1], KEYS[3], KEYS[4], KEYS[5], ARGV[2], stale)
-redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', RETENTION)
+redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', digits(RETENTION))
 return {1, stale, given and 1 or 0, why}

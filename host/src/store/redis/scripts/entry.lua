@@ -38,6 +38,19 @@ local function claim_of(head)
   return is_claimable(head) and string.sub(head, 31, 38) or NOBODY
 end
 
+-- The claim after an update or a touch of its stale value: `mark` is VOIDED or TOUCHED. See ClaimMark in envelope/header.rs.
+local VOIDED, TOUCHED = 'void', 'kept'
+local function marked(claim, mark)
+  if claim == NOBODY or string.sub(claim, 5) == (mark == VOIDED and TOUCHED or VOIDED) then
+    return NOBODY
+  end
+  return string.sub(claim, 1, 4) .. mark
+end
+
+local function has_mark(holder, claim, mark)
+  return holder == string.sub(claim, 1, 4) .. mark
+end
+
 -- The part of the header that identifies an entry, whatever its expiry and claim are now.
 local function identity(head)
   return string.sub(head, 1, 22) .. string.sub(head, 43, 50)
@@ -51,7 +64,7 @@ end
 local function extend_ttl(key, ms)
   local left = redis.call('PTTL', key)
   if left >= 0 and left < ms then
-    redis.call('PEXPIRE', key, ms)
+    redis.call('PEXPIRE', key, string.format('%.0f', ms))
   end
 end
 

@@ -18,7 +18,7 @@ if head == '' then
     return {redis.call('EXISTS', key), ''}
   end
   -- The key holds an empty value of another program.
-  return redis.call('SET', key, placeholder, 'NX', 'PX', lease) and {2} or {1, ''}
+  return redis.call('SET', key, placeholder, 'NX', 'PX', ARGV[2]) and {2} or {1, ''}
 end
 if not is_claimable(head) then
   if is_too_large() then
@@ -32,10 +32,13 @@ if is_placeholder(head) then
   if placeholder == '' then
     return {0}
   end
-  if holder ~= claim then
+  -- 0.1.0 takes the expiry of a touched value for a lease, and gives it to the placeholder if it cannot read the value.
+  if has_mark(holder, holder, TOUCHED) then
+    redis.call('SET', key, placeholder, 'PX', ARGV[2])
+  elseif holder ~= claim then
     return {3, redis.call('PTTL', key)}
   end
-  redis.call('PEXPIRE', key, lease)
+  redis.call('PEXPIRE', key, ARGV[2])
   return {2}
 end
 

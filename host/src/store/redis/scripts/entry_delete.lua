@@ -1,7 +1,7 @@
 -- Uses entry.lua, which runs before this.
 -- Deletes an entry, and notifies its waiters.
 -- KEYS: the entry.  ARGV: PUBLISH or SPUBLISH.  Returns the number of deleted entries; a placeholder or failure does not count.
-local head = redis.pcall('GETRANGE', KEYS[1], 0, 49)
+local head = redis.pcall('GETRANGE', KEYS[1], '0', '49')
 if type(head) ~= 'string' then
   -- Another program's key, which is not a string. It is deleted too.
   head = ''

@@ -9,7 +9,7 @@ local head = header(key)
 local holder = claim_of(head)
 -- Another program may store an empty value there.
 local gone = ARGV[6] == 'late' and head == '' and redis.call('EXISTS', key) == 0
-if claim ~= '' and holder ~= claim and not gone then
+if claim ~= '' and holder ~= claim and not has_mark(holder, claim, TOUCHED) and not gone then
   -- A repetition after a lost reply finds its own value.
   if head == string.sub(bytes, 1, 50) or is_claimable(head) and identity(head) == identity(bytes) then
     return 1

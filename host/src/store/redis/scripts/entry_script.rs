@@ -7,11 +7,11 @@ use redis::{Cmd, Value};
 
 use super::{Script, time_or_none};
 use crate::clock::{Millis, millis};
-use crate::envelope::{Claim, EntryHeader, Envelope, Generation, Tag, tags};
+use crate::envelope::{Claim, EntryHeader, Envelope, Generation, Tag, tag_section, tags};
 use crate::store::redis::connection::request_error::{RequestError, integer, time_left, unexpected_reply};
 use crate::store::{
-    ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, INVALIDATION_RETENTION, Replacement, StaleValue,
-    SwapRequest, TagRequest, TagVersion, TakeRequest, Ttl, WriteCondition,
+    AddRequest, ClaimOutcome, ClaimRelease, ClaimRenewal, ClaimRequest, FillRequest, INVALIDATION_RETENTION, Replacement,
+    StaleValue, SwapRequest, TagRequest, TagVersion, TakeRequest, TouchOutcome, TouchRequest, Ttl, WriteCondition,
 };
 
 /// A script on one entry or tag. Those that notify waiters have the publish command.
@@ -37,6 +37,10 @@ pub(crate) enum EntryScript<'a> {
     Increment(&'a str, i64, Option<Millis>),
     /// See `entry_swap.lua`.
     Swap(&'a SwapRequest<'a>, &'static str),
+    /// See `entry_add.lua`.
+    Add(&'a str, &'a AddRequest),
+    /// See `entry_touch.lua`.
+    Touch(&'a str, &'a TouchRequest),
     /// See `rate_take.lua`.
     Take(&'a str, &'a TakeRequest),
     /// See `tag_begin.lua`.
@@ -53,6 +57,8 @@ impl<'a> EntryScript<'a> {
             | Self::Delete(key, _)
             | Self::Discard(key, ..)
             | Self::Ttl(key)
+            | Self::Add(key, _)
+            | Self::Touch(key, _)
             | Self::Take(key, _)
             | Self::Invalidate(key) => key,
             Self::Swap(swap, _) => swap.key,
@@ -76,6 +82,8 @@ impl<'a> EntryScript<'a> {
             Self::Ttl(_) => &super::ENTRY_TTL,
             Self::Increment(..) => &super::ENTRY_INCREMENT,
             Self::Swap(..) => &super::ENTRY_SWAP,
+            Self::Add(..) => &super::ENTRY_ADD,
+            Self::Touch(..) => &super::ENTRY_TOUCH,
             Self::Take(..) => &super::RATE_TAKE,
             Self::Tag(_) => &super::TAG_BEGIN,
             Self::Invalidate(_) => &super::TAG_INVALIDATE,
@@ -141,6 +149,14 @@ impl<'a> EntryScript<'a> {
                 time_or_none(&mut command, expire);
             }
             Self::Swap(swap, publish) => swap_arguments(&mut command, swap, publish),
+            Self::Add(_, add) => add_arguments(&mut command, add),
+            Self::Touch(_, TouchRequest { due, kept, tags }) => {
+                time_or_none(&mut command, *kept);
+                time_or_none(&mut command, *due);
+                if let Some(tags) = tags {
+                    command.arg(tag_section(tags).unwrap_or_default());
+                }
+            }
             Self::Take(_, take) => take_argument(&mut command, take),
             Self::Tag(TagRequest { fresh, kept, .. }) => {
                 command.arg(&fresh.to_bytes());
@@ -172,6 +188,27 @@ fn swap_arguments(command: &mut Cmd, &SwapRequest { seen, is_exact, new, .. }: &
             time_or_none(command, due);
         }
     }
+}
+
+fn add_arguments(command: &mut Cmd, AddRequest { by, envelope, is_text, kept }: &AddRequest) {
+    let sealed = envelope.seal(&[]).unwrap_or_default();
+    // The fields before `created`.
+    let begin = sealed.get(..14).unwrap_or_default();
+    command.arg(begin).arg(crc32fast::hash(begin)).arg(by).arg(envelope.created);
+    time_or_none(command, *kept);
+    if *is_text {
+        command.arg("text");
+    }
+}
+
+/// Parses the reply of `entry_touch.lua`.
+pub(crate) fn touch_outcome(reply: &Value) -> Result<TouchOutcome, RequestError> {
+    Ok(match reply {
+        Value::Nil => TouchOutcome::Declined,
+        Value::BulkString(head) => TouchOutcome::Tagged(tags(head)),
+        found if integer(found)? == 0 => TouchOutcome::Absent,
+        _ => TouchOutcome::Done,
+    })
 }
 
 fn take_argument(command: &mut Cmd, &TakeRequest { ticks, cost, tolerance }: &TakeRequest) {

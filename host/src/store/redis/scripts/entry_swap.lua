@@ -16,6 +16,9 @@ if kept == 'delete' then
   redis.call('UNLINK', key)
 elseif kept == 'keep' then
   redis.call('SET', key, bytes, 'KEEPTTL')
+  if is_claimable(head) and not has_no_value(head) and is_claimable(string.sub(bytes, 1, 50)) then
+    redis.call('SETRANGE', key, '22', string.sub(head, 23, 30) .. marked(claim_of(head), VOIDED))
+  end
 elseif kept == '' then
   redis.call('SET', key, bytes)
 else

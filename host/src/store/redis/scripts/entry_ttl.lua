@@ -2,7 +2,7 @@
 -- Reads the remaining time of an entry in ms, -1 for no end, -2 for no entry. A placeholder or failure counts as no entry; its
 -- remaining time comes second. For an entry with tags, it also returns the bytes before the payload.
 -- KEYS: the entry.
-local head = redis.pcall('GETRANGE', KEYS[1], 0, 51)
+local head = redis.pcall('GETRANGE', KEYS[1], '0', '51')
 if type(head) ~= 'string' then
   return redis.call('PTTL', KEYS[1])
 end
@@ -13,6 +13,6 @@ if has_no_value(head) then
 end
 local left = redis.call('PTTL', KEYS[1])
 if tags then
-  return {left, redis.call('GETRANGE', KEYS[1], 0, 51 + tags)}
+  return {left, redis.call('GETRANGE', KEYS[1], '0', string.format('%.0f', 51 + tags))}
 end
 return left

@@ -1,4 +1,6 @@
 //! The Lua scripts. Each is one atomic operation on a lock or an entry.
+//!
+//! A script passes only texts to commands. Redis 7.2.0 to 7.2.4 would write a round number with an exponent, and then refuse it.
 
 use std::sync::LazyLock;
 
@@ -88,6 +90,8 @@ script!(ENTRY_DISCARD, "entry_discard.lua" after "entry.lua", 1);
 script!(ENTRY_TTL, "entry_ttl.lua" after "entry.lua", 1);
 script!(ENTRY_INCREMENT, "entry_increment.lua", 1);
 script!(ENTRY_SWAP, "entry_swap.lua" after "entry_swap_fast.lua" "clock.lua" "entry.lua", 1);
+script!(ENTRY_ADD, "entry_add.lua", 1);
+script!(ENTRY_TOUCH, "entry_touch.lua" after "clock.lua" "entry.lua", 1);
 script!(RATE_TAKE, "rate_take.lua", 1);
 script!(TAG_BEGIN, "tag_begin.lua" after "clock.lua" "tag.lua", 1);
 script!(TAG_INVALIDATE, "tag_invalidate.lua" after "clock.lua" "tag.lua", 1);

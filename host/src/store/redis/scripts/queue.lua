@@ -13,7 +13,7 @@ end
 local function extend_ttl(key, ms)
   local left = redis.call('PTTL', key)
   if left < ms then
-    redis.call('PEXPIRE', key, ms)
+    redis.call('PEXPIRE', key, string.format('%.0f', ms))
   end
   return left >= 0
 end
@@ -39,7 +39,7 @@ end
 local function join(queue, alive, place)
   local _, _, kept, client = read_place(place)
   kept = tonumber(kept)
-  local last = redis.call('ZRANGE', queue, -1, -1, 'WITHSCORES')[2]
+  local last = redis.call('ZRANGE', queue, '-1', '-1', 'WITHSCORES')[2]
   -- Written before the place, so that none is taken if this key holds something else.
   local is_new = mark_alive(alive, client, kept, last)
   -- After the last one, even if the clock was set back.
@@ -63,7 +63,8 @@ end
 -- The first place whose client is alive, after skipping `from` others. Removes the places of dead clients.
 local function first_place(queue, alive, from)
   while true do
-    local place = redis.call('ZRANGE', queue, from, from)[1]
+    local at = string.format('%.0f', from)
+    local place = redis.call('ZRANGE', queue, at, at)[1]
     if not place then
       return nil
     end
@@ -112,7 +113,7 @@ end
 local function past_unreachable(queue, unreachable, from)
   local most = 1
   while true do
-    local places = redis.call('ZRANGE', queue, from, from + most - 1)
+    local places = redis.call('ZRANGE', queue, string.format('%.0f', from), string.format('%.0f', from + most - 1))
     for at, place in ipairs(places) do
       local _, _, _, client = read_place(place)
       if not unreachable[client or ''] then

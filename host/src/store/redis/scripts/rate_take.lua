@@ -18,11 +18,22 @@ if state then
     backlog, backlog_ticks = ends - now, ends_ticks
   end
 end
-if cost + cost_ticks > 0 and (backlog < tolerance or backlog == tolerance and backlog_ticks <= tolerance_ticks) then
-  local sum, sum_ticks = backlog + cost, backlog_ticks + cost_ticks
-  if sum_ticks >= ticks then
-    sum, sum_ticks = sum + 1, sum_ticks - ticks
-  end
+-- The state to store is the sum of this time and the cost.
+local sum, sum_ticks = tolerance, tolerance_ticks
+local is_allowed = backlog < tolerance or backlog == tolerance and backlog_ticks <= tolerance_ticks
+if is_allowed then
+  sum, sum_ticks = backlog, backlog_ticks
+end
+sum, sum_ticks = sum + cost, sum_ticks + cost_ticks
+if sum_ticks >= ticks then
+  sum, sum_ticks = sum + 1, sum_ticks - ticks
+end
+-- The tolerance and the cost are a complete refill. A backlog is longer only if the clock was set back.
+local is_too_long = backlog > sum or backlog == sum and backlog_ticks > sum_ticks
+if is_too_long then
+  backlog, backlog_ticks = sum, sum_ticks
+end
+if is_too_long or is_allowed and cost + cost_ticks > 0 then
   -- The expiry is rounded up, and counts from a whole millisecond that has passed.
   redis.call('SET', KEYS[1], struct.pack('<I8I4', now + sum, sum_ticks), 'PX', string.format('%d', sum / 1000 + 2))
 end

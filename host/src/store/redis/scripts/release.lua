@@ -49,7 +49,7 @@ if holder ~= token then
   if left == -1 or left > RETENTION then
     noted = redis.pcall('SET', KEYS[2], kept, 'KEEPTTL')
   else
-    noted = redis.pcall('SET', KEYS[2], kept, 'PX', RETENTION)
+    noted = redis.pcall('SET', KEYS[2], kept, 'PX', digits(RETENTION))
   end
   if noted.err and not string.find(noted.err, 'OOM', 1, true) then
     return noted
@@ -80,7 +80,7 @@ else
   local last_announced, _, failure = hand_on_if_possible(KEYS[1], KEYS[3], KEYS[4], KEYS[5], ARGV[2], fence, unreachable)
   fence, why = last_announced, failure or why
 end
-redis.call('SET', KEYS[2], digits(fence) .. notes, 'PX', RETENTION)
+redis.call('SET', KEYS[2], digits(fence) .. notes, 'PX', digits(RETENTION))
 if passes then
   return {3, fence}
 end

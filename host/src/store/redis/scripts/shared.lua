@@ -36,13 +36,13 @@ end
 
 -- The remaining time of the lease that ends first.
 local function first_end(lock)
-  return left_until(tonumber(redis.call('ZRANGE', lock, 0, 0, 'WITHSCORES')[2]))
+  return left_until(tonumber(redis.call('ZRANGE', lock, '0', '0', 'WITHSCORES')[2]))
 end
 
 -- Makes both keys last as long as the last lease. `answer` is the last reply about the key of the fences: if that holds something
 -- else, it must not get an expiry.
 local function update_ttl(lock, fences, answer)
-  local latest = tonumber(redis.call('ZRANGE', lock, -1, -1, 'WITHSCORES')[2])
+  local latest = tonumber(redis.call('ZRANGE', lock, '-1', '-1', 'WITHSCORES')[2])
   for _, key in ipairs({lock, type(answer) ~= 'table' and fences or nil}) do
     if latest and latest < NEVER then
       redis.call('PEXPIREAT', key, string.format('%.0f', latest))
@@ -79,7 +79,7 @@ local function fits(lock, share)
   if share == 'w' then
     return redis.call('ZCARD', lock) == 0
   elseif share == 'r' then
-    local other = redis.call('ZRANGE', lock, 0, 0)[1]
+    local other = redis.call('ZRANGE', lock, '0', '0')[1]
     return not other or string.sub(other, 1, 1) == 'r'
   end
   return redis.call('ZCARD', lock) < tonumber(share)

@@ -24,7 +24,7 @@ if not ends then
     -- A lease that ended, or a place that was lost, may have made room. Nothing else would notify the waiters.
     local given = hand_out(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, fence)
     if given ~= fence then
-      redis.call('SET', KEYS[2], digits(given) .. notes, 'PX', RETENTION)
+      redis.call('SET', KEYS[2], digits(given) .. notes, 'PX', digits(RETENTION))
     end
     return {0, first_end(KEYS[1]), fence}
   end
@@ -36,5 +36,5 @@ fence = math.max(fence, own)
 set_holder(KEYS[1], KEYS[6], member, math.max(lease_end(lease), ends or 0), own)
 leave(KEYS[3], place)
 local given = hand_out(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, fence)
-redis.call('SET', KEYS[2], digits(given) .. notes, 'PX', RETENTION)
+redis.call('SET', KEYS[2], digits(given) .. notes, 'PX', digits(RETENTION))
 return digits(own)

@@ -8,7 +8,7 @@ if not last then
 end
 drop_ended(KEYS[1], KEYS[6])
 local member
-local members = redis.call('ZRANGE', KEYS[1], 0, -1)
+local members = redis.call('ZRANGE', KEYS[1], '0', '-1')
 for _, other in ipairs(members) do
   if redis.sha1hex(string.sub(other, 3)) == seen then
     member = other
@@ -32,5 +32,5 @@ if string.find(token, '^[!-~]+$') then
   notes = with_pinned_note(with_note(notes, '!', token), token)
 end
 local announced, given, why = hand_out_if_possible(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, stale)
-redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', RETENTION)
+redis.call('SET', KEYS[2], digits(announced) .. notes, 'PX', digits(RETENTION))
 return {1, stale, given and 1 or 0, why}

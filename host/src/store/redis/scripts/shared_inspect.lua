@@ -8,7 +8,7 @@ if count == 0 then
   return {}
 end
 local info = lock_info(KEYS[2], KEYS[3], count)
-local holders = redis.call('ZRANGEBYSCORE', KEYS[1], now, '+inf', 'WITHSCORES', 'LIMIT', 0, ARGV[1])
+local holders = redis.call('ZRANGEBYSCORE', KEYS[1], now, '+inf', 'WITHSCORES', 'LIMIT', '0', ARGV[1])
 for at = 1, #holders, 2 do
   local member = holders[at]
   local fence = redis.pcall('HGET', KEYS[6], member)

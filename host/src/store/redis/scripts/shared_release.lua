@@ -22,7 +22,7 @@ if not before and not (outcome == 4 and ARGV[6] == 'pin') then
 end
 -- Also if it did not hold the lock: waiters behind a place that was given up may fit where that did not.
 local fence, _, why = hand_out_if_possible(KEYS[1], KEYS[6], KEYS[3], KEYS[4], KEYS[5], publish, tonumber(last))
-local noted = redis.pcall('SET', KEYS[2], digits(fence) .. notes, 'PX', RETENTION)
+local noted = redis.pcall('SET', KEYS[2], digits(fence) .. notes, 'PX', digits(RETENTION))
 -- A server that is out of memory cannot store the note, nor grant an attempt that is still in transit, so the answer stays right.
 if noted.err and not string.find(noted.err, 'OOM', 1, true) then
   return noted

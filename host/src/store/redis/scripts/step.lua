@@ -133,7 +133,7 @@ end
 
 -- Lets the fence of a released lock expire, unless a later one was stored.
 steps.retire_fence = on_fence(function(last, _, fence)
-  return last == tonumber(fence) and redis.call('PEXPIRE', key, RETENTION) or 0
+  return last == tonumber(fence) and redis.call('PEXPIRE', key, digits(RETENTION)) or 0
 end)
 
 -- Steps on the queue, and on the fences of the holders of a shared lock.

@@ -10,13 +10,13 @@ if generation == NONE then
   local state = fresh .. struct.pack('<I8', invalidated)
   if kept then
     -- Longer than needed, so that not every entry has to extend it.
-    redis.call('SET', key, state, 'PX', math.max(2 * kept, left))
+    redis.call('SET', key, state, 'PX', string.format('%.0f', math.max(2 * kept, left)))
   else
     redis.call('SET', key, state)
   end
 elseif left >= 0 and not kept then
   redis.call('PERSIST', key)
 elseif left >= 0 and left < kept then
-  redis.call('PEXPIRE', key, 2 * kept)
+  redis.call('PEXPIRE', key, string.format('%.0f', 2 * kept))
 end
 return {generation, invalidated > 0 and math.max(0, micros() - invalidated) or -1}

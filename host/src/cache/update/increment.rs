@@ -1,0 +1,261 @@
+//! Increments. Those that wait for one entry in a process are applied together, and each gets its own sum.
+//!
+//! Each caller lists its increment while it prepares to write. The first one that is ready becomes the *leader*: it takes the others
+//! from the list, writes once, and answers them. No caller depends on another one before that write.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use foldhash::HashMap;
+use futures_util::FutureExt as _;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::yield_now;
+use tokio::time::Instant;
+use tracing::Instrument as _;
+
+use super::counter;
+use super::revision::{CborChange, Committed, Revision};
+use crate::cache::metrics::Operation;
+use crate::cache::{Cache, Key};
+use crate::clock::Millis;
+use crate::envelope::{Envelope, HEADER, StageId};
+use crate::error::{Error, Unavailable, UnavailableReason};
+use crate::store::{AddRequest, Reply};
+
+/// The script refuses numbers from this size on.
+const EXACT: u64 = 1 << 53;
+
+/// What a counter counts for in quotas, besides its key, before its sum is known.
+const COUNTER_BYTES: usize = HEADER + 9;
+
+/// The increments that wait. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub(in crate::cache) struct WaitingIncrements(Arc<Mutex<Lists>>);
+
+#[derive(Debug, Default)]
+struct Lists {
+    by_entry: HashMap<(Arc<str>, Way), BTreeMap<u64, Waiter>>,
+    next_number: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Way {
+    Script,
+    Swap,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    cache: Cache,
+    by: i64,
+    answer: oneshot::Sender<Attempt>,
+}
+
+/// The sum, or `None` if nothing was written and the caller has to try again.
+type Attempt = Result<Option<i64>, Error>;
+
+/// One caller's increment.
+#[derive(Clone)]
+struct Increment {
+    cache: Cache,
+    key: Arc<str>,
+    by: i64,
+    expire: Option<Duration>,
+}
+
+/// A place in a list, until it is dropped.
+struct Place<'a> {
+    increment: &'a Increment,
+    way: Way,
+    number: u64,
+}
+
+enum Role<T> {
+    Leader(T),
+    Follower(Attempt),
+}
+
+impl Cache {
+    /// See [`Cache::increment`].
+    pub(super) fn add<'a>(&'a self, key: &'a Key<'_>, by: i64, expire: Option<Duration>) -> Reply<'a, i64> {
+        let add = async move {
+            let (deadline, lifetime) = (self.update_deadline(), self.inner.expiry.exact_lifetime(expire)?);
+            let key = self.stored_key(key.parts()).await?;
+            let (_invalidation, answer_claim) = (self.invalidate_local(std::slice::from_ref(&key)), self.claim_answer(&key));
+            let increment = Increment { cache: self.clone(), key: key.as_str().into(), by, expire };
+            let is_plain = lifetime.due.is_none() && self.tags.is_empty() && by.unsigned_abs() < EXACT;
+            let envelope = self.inner.pipeline.plain_envelope(self.inner.store.now()).filter(|_| is_plain);
+            let sum = if let Some(envelope) = envelope
+                && let Some(sum) = increment.by_script(envelope, lifetime.kept).await?
+            {
+                sum
+            } else {
+                Box::pin(increment.by_swap(deadline, envelope.is_some())).await?
+            };
+            answer_claim();
+            Ok(sum)
+        };
+        self.timed(Operation::Increment, add).boxed()
+    }
+
+    /// Whether both handles write the same entry, at the expense of the same tenant. The expiry is that of the first increment anyway.
+    fn writes_like(&self, other: &Self) -> bool {
+        let terms = |cache: &Self| (cache.inner.pipeline.entry_format(), cache.inner.store.account().map(std::ptr::from_ref));
+        self.tags == other.tags && (Arc::ptr_eq(&self.inner, &other.inner) || terms(self) == terms(other))
+    }
+}
+
+impl Increment {
+    /// A script has no conflicts, so it takes no turn. It only waits for the tasks that are ready to run.
+    async fn by_script(&self, envelope: Envelope, kept: Option<Millis>) -> Attempt {
+        if let Role::Follower(attempt) = self.prepare(Way::Script, yield_now()).await {
+            return attempt;
+        }
+        let write = move |Self { cache, key, by, .. }| async move {
+            let request = AddRequest { by, envelope, is_text: envelope.serializer != StageId::CBOR, kept };
+            let add = async { cache.inner.store.add_to_counter(&key, &request).await };
+            let attempt = cache.maybe_writing(key.len() + COUNTER_BYTES, add, Option::is_some).await;
+            if let Ok(Some(sum)) = attempt {
+                let payload = if request.is_text { sum.to_string().len() } else { counter::write(sum, false).len() };
+                cache.inner.metrics.written(1, HEADER + payload);
+            }
+            (attempt, ())
+        };
+        self.lead(Way::Script, 0, write).await?.0
+    }
+
+    async fn by_swap(&self, deadline: Instant, is_prepaid: bool) -> Result<i64, Error> {
+        let mut revision = loop {
+            match self.prepare(Way::Swap, Revision::read_in_turn(&self.cache, &self.key, deadline)).await {
+                Role::Leader(read) => break read?.1,
+                Role::Follower(attempt) => {
+                    if let Some(sum) = attempt? {
+                        return Ok(sum);
+                    }
+                }
+            }
+        };
+        revision.is_prepaid = is_prepaid;
+        loop {
+            let count = revision.count().unwrap_or(0);
+            let write = move |Self { cache, by, expire, .. }| async move {
+                let done = revision.attempt(CborChange::Increment(by), expire, &cache.tags).await;
+                (done.map(|done| if let Some(Committed::Sum(sum)) = done { Some(sum) } else { None }), revision)
+            };
+            let attempt;
+            (attempt, revision) = self.lead(Way::Swap, count, write).await?;
+            if let Some(sum) = attempt? {
+                return Ok(sum);
+            }
+            revision.read_again().await?;
+        }
+    }
+
+    /// Lists the increment until `preparation` is done, or a leader takes it.
+    async fn prepare<T>(&self, way: Way, preparation: impl Future<Output = T>) -> Role<T> {
+        let (place, mut answer) = Place::new(self, way);
+        let prepared = tokio::select! {
+            biased;
+            attempt = &mut answer => return Role::Follower(attempt.unwrap_or_else(|_| Err(self.unanswered()))),
+            prepared = preparation => prepared,
+        };
+        if place.leave() {
+            return Role::Leader(prepared);
+        }
+        drop(prepared);
+        Role::Follower(answer.await.unwrap_or_else(|_| Err(self.unanswered())))
+    }
+
+    /// Has `write` add the total of this increment and those that wait to a counter at `count`. Answers these, and returns its own sum.
+    async fn lead<T: Send + 'static, F: Future<Output = (Attempt, T)> + Send + 'static>(
+        &self,
+        way: Way,
+        count: i64,
+        write: impl FnOnce(Self) -> F,
+    ) -> Result<(Attempt, T), Error> {
+        let (total, followers) = self.take_followers(way, count);
+        let runtime = Handle::try_current().ok().filter(|_| !followers.is_empty());
+        let write = write(Self { by: total, ..self.clone() }).map(|(attempt, rest)| (answer(followers, attempt), rest));
+        match runtime {
+            // The followers get their answers even if the leader is dropped.
+            Some(runtime) => {
+                runtime.spawn(self.cache.inner.store.charged(write).in_current_span()).await.map_err(|_| self.unanswered())
+            }
+            None => Ok(write.await),
+        }
+    }
+
+    /// Returns the total too. An increment that would overflow, or exceed its guest's quota, stays and gets its own error.
+    fn take_followers(&self, way: Way, count: i64) -> (i64, Vec<Waiter>) {
+        let fits = |total: &i64| total.unsigned_abs() < EXACT && count.checked_add(*total).is_some();
+        let (mut total, mut lists) = (self.by, self.lists());
+        let Some(list) = lists.by_entry.get_mut(&(Arc::clone(&self.key), way)).filter(|_| fits(&total)) else {
+            return (total, Vec::new());
+        };
+        let follows = |_: &u64, Waiter { cache, by, .. }: &mut Waiter| {
+            let more = total.checked_add(*by).filter(|more| fits(more) && cache.writes_like(&self.cache));
+            more.filter(|_| cache.may_write(self.key.len() + COUNTER_BYTES)).inspect(|more| total = *more).is_some()
+        };
+        let followers = list.extract_if(.., follows).map(|(_, waiter)| waiter).collect();
+        (total, followers)
+    }
+
+    fn lists(&self) -> MutexGuard<'_, Lists> {
+        self.cache.inner.increments.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn unanswered(&self) -> Error {
+        let why = UnavailableReason::Disconnected("the task that sent the increment has ended".to_owned());
+        Unavailable { store: self.cache.inner.store.free.address().to_owned(), why }.into()
+    }
+}
+
+/// Gives each follower its sum, and returns that of the leader, which comes first.
+fn answer(followers: Vec<Waiter>, mut attempt: Attempt) -> Attempt {
+    for Waiter { by, answer, .. } in followers.into_iter().rev() {
+        // A follower may be gone.
+        let _ = answer.send(match &mut attempt {
+            Ok(Some(sum)) => Ok(Some(std::mem::replace(sum, sum.saturating_sub(by)))),
+            Err(error) if error.may_have_happened() || matches!(error, Error::Unavailable(_)) => Err(error.clone()),
+            // The error can be the leader's alone, such as a spent quota.
+            _ => Ok(None),
+        });
+    }
+    attempt
+}
+
+impl<'a> Place<'a> {
+    fn new(increment: &'a Increment, way: Way) -> (Self, oneshot::Receiver<Attempt>) {
+        let ((answer, receiver), mut lists) = (oneshot::channel(), increment.lists());
+        let (number, waiter) = (lists.next_number, Waiter { cache: increment.cache.clone(), by: increment.by, answer });
+        lists.next_number = number.wrapping_add(1);
+        lists.by_entry.entry((Arc::clone(&increment.key), way)).or_default().insert(number, waiter);
+        (Self { increment, way, number }, receiver)
+    }
+
+    /// Returns false if a leader has taken the increment.
+    fn leave(&self) -> bool {
+        let (entry, mut lists) = ((Arc::clone(&self.increment.key), self.way), self.increment.lists());
+        let Some(list) = lists.by_entry.get_mut(&entry) else { return false };
+        let was_listed = list.remove(&self.number).is_some();
+        if list.is_empty() {
+            lists.by_entry.remove(&entry);
+        }
+        was_listed
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}
+
+#[cfg(test)]
+impl WaitingIncrements {
+    pub(in crate::cache) fn is_empty(&self) -> bool {
+        self.0.lock().is_ok_and(|lists| lists.by_entry.is_empty())
+    }
+}
