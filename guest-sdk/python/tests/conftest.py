@@ -7,7 +7,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import hypothesis
 import pytest
 
-from bellwether_guest import testing
+from bellwether_guest import Cache, testing
+from bellwether_guest._memory import caches, checks
 
 pytest.register_assert_rewrite("cases", "update_cases")
 
@@ -19,6 +20,15 @@ hypothesis.settings.load_profile("seeded")
 @pytest.fixture(autouse=True)
 def empty_store():
     testing.reset()
+
+
+@pytest.fixture(params=["json", "component"])
+def plain_cache(request, monkeypatch):
+    """The host tells beforehand that `json` refuses the exact form, but not that a component does."""
+    if request.param == "json":
+        return Cache("plain", serializer="json")
+    monkeypatch.setattr(caches.Cache, "check_value", lambda _, data: checks.check_json(data))
+    return Cache("plain")
 
 
 class Echo(BaseHTTPRequestHandler):

@@ -15,14 +15,14 @@ from urllib.parse import quote
 
 import pytest
 from cases import CASES
-from update_cases import UPDATE_CASES
+from update_cases import CASES_OF_1_2, UPDATE_CASES
 
 BELLWETHER = os.environ.get("BELLWETHER", "")
 GUEST = Path(__file__).with_name("guest")
 SDK = Path(__file__).parents[1]
 ROOT = SDK.parents[1]
 # The versions that a world can include, and their files.
-CONTRACTS = {"1.1.0": "wit/sync", "1.0.0": "wit/previous/1.0.0/sync", "0.2.1": "wit/previous/0.2.1/sync"}
+CONTRACTS = {"1.2.0": "wit/sync", "1.1.0": "wit/previous/1.1.0/sync", "1.0.0": "wit/previous/1.0.0/sync", "0.2.1": "wit/previous/0.2.1/sync"}
 
 pytestmark = pytest.mark.skipif(not BELLWETHER, reason="set BELLWETHER to the path of the program")
 
@@ -83,7 +83,7 @@ def redis(tmp_path_factory):
 
 def create_project(folder, contract):
     def read(world):
-        return world.read_text().replace("imports@1.1.0", f"imports@{contract}").replace("{{wasi}}", "0.2.0")
+        return re.sub(r"sync/imports@[\d.]+", f"sync/imports@{contract}", world.read_text()).replace("{{wasi}}", "0.2.0")
 
     shutil.copytree(GUEST, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.wit", "__pycache__"))
     shutil.copytree(ROOT / CONTRACTS[contract], folder / "wit/deps/sync")
@@ -105,7 +105,7 @@ def build(folder):
 @pytest.fixture(scope="module")
 def new_component(tmp_path_factory):
     folder = tmp_path_factory.mktemp("new")
-    create_project(folder, "1.1.0")
+    create_project(folder, "1.2.0")
     files = {
         ".env": "",
         ".gitignore": "*.css\n*.csv\n",
@@ -129,6 +129,15 @@ def released_component(tmp_path_factory):
     tool = Path(sys.executable).with_name("componentize-py")
     command = [tool, "--wit-path", "wit", "--world", "tests", "componentize", "-p", ".", "app", "--output", "tests.wasm"]
     subprocess.run(command, cwd=folder, env={**os.environ, "VIRTUAL_ENV": sys.prefix}, check=True)
+    return folder / "tests.wasm"
+
+
+@pytest.fixture(scope="module")
+def component_of_1_1(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("earlier")
+    create_project(folder, "1.1.0")
+    built = build(folder)
+    assert built.returncode == 0, built.stderr
     return folder / "tests.wasm"
 
 
@@ -185,6 +194,12 @@ def test_updates_of_several_processes_all_count(new_component, redis):
     for guest in guests:
         print(file=guest.stdin, flush=True)
     assert sorted(int(count) for guest in guests for count in guest.communicate()[0].split()) == list(range(1, 301))
+
+
+@pytest.mark.parametrize("case", [*sorted(UPDATE_CASES.keys() - CASES_OF_1_2.keys()), "world_of_1_1_refuses_only_the_calls_of_1_2"])
+def test_case_in_a_world_of_1_1(component_of_1_1, redis, case):
+    status, errors = run(component_of_1_1, redis, case)
+    assert status == 0, errors
 
 
 def test_world_of_0_2_refuses_only_the_calls_of_1_1(released_component, redis):

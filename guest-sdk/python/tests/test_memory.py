@@ -1,7 +1,7 @@
 """The SDK on its locks and caches in memory."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import asdict, astuple, dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -141,3 +141,14 @@ def test_limiter_rounds_waits_up_without_drift():
 def test_limiter_without_a_rate_has_that_of_the_platform():
     testing.set_rate("api", Rate(1, period=60))
     assert [RateLimiter("api").take("a").retry_after for _ in range(2)] == [0, 60]
+
+
+def test_decision_is_compared_and_unpacked_without_its_time_until_full():
+    decision = RateLimiter("api", Rate(3, period=1)).take("a")
+    assert (decision.full_after, replace(decision, remaining=0).full_after, Decision(True, 2, 0).full_after) == (0.334, 0.334, None)
+    assert {decision} == {Decision(True, 2, 0)} == {Decision(**asdict(decision))} and astuple(decision) == (True, 2, 0)
+
+
+def test_operations_do_not_read_the_value(monkeypatch):
+    monkeypatch.setattr(type(cache._handle), "revise", None)
+    assert (cache.set_if_absent("a", 1), cache.increment("a"), cache.touch("a")) == (True, 2, True)

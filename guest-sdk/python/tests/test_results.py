@@ -19,8 +19,7 @@ from generated import LEAVES, Pair, Payment, Refund, nested
 from hypothesis import given, settings
 from markupsafe import Markup
 
-from bellwether_guest import Cache, DecodeError, exports, testing
-from bellwether_guest._memory import caches, checks
+from bellwether_guest import DecodeError, exports, testing
 from bellwether_guest._values import decode, encode, encode_computed
 
 pytestmark = pytest.mark.filterwarnings("error")
@@ -67,24 +66,24 @@ class Row(TypedDict):
     b: int
 
 
-@pytest.mark.parametrize(
-    ("wanted", "value"),
-    [
-        (Offer, Offer(100)),
-        (list[Payment | Refund], [Refund(1), Payment(1)]),
-        (Sequence[int], (1, 2)),
-        (tuple[int, ...] | list[int], [1]),
-        (list[int] | tuple[int, ...], (1,)),
-        (str | Size, Size.SMALL),
-        (int, HTTPStatus.NOT_FOUND),
-        (str, Markup("<b>")),
-        (tuple[int, int], Pair(1, 2)),
-        (float, 2**60 + 1),
-        (Decimal, Decimal("NaN")),
-        (date, datetime(2020, 1, 2, tzinfo=timezone.utc)),
-        (Row, {"b": 1, "a": 2, "more": 3}),
-    ],
-)
+ALLOWED = [
+    (Offer, Offer(100)),
+    (list[Payment | Refund], [Refund(1), Payment(1)]),
+    (Sequence[int], (1, 2)),
+    (tuple[int, ...] | list[int], [1]),
+    (list[int] | tuple[int, ...], (1,)),
+    (str | Size, Size.SMALL),
+    (int, HTTPStatus.NOT_FOUND),
+    (str, Markup("<b>")),
+    (tuple[int, int], Pair(1, 2)),
+    (float, 2**60 + 1),
+    (Decimal, Decimal("NaN")),
+    (date, datetime(2020, 1, 2, tzinfo=timezone.utc)),
+    (Row, {"b": 1, "a": 2, "more": 3}),
+]
+
+
+@pytest.mark.parametrize(("wanted", "value"), ALLOWED)
 def test_type_does_not_change_a_value_that_it_allows(wanted, value):
     assert_comes_back(value, wanted)
 
@@ -184,15 +183,6 @@ def test_entry_cannot_choose_a_class(name):
     prefix = encode_computed((), Any)[0][:15]
     with pytest.raises(DecodeError, match="without its type"):
         decode(prefix + cbor2.dumps(cbor2.CBORTag(27, [name, "true"])))
-
-
-@pytest.fixture(params=["json", "component"])
-def plain_cache(request, monkeypatch):
-    """The host tells beforehand that `json` refuses the exact form, but not that a component does."""
-    if request.param == "json":
-        return Cache("plain", serializer="json")
-    monkeypatch.setattr(caches.Cache, "check_value", lambda _, data: checks.check_json(data))
-    return Cache("plain")
 
 
 def test_refused_exact_form_is_stored_plain_with_one_warning(plain_cache):

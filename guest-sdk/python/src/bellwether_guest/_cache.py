@@ -238,11 +238,11 @@ class Cache:
 
         `function` gets the value, or else `default`, and returns the new value, `KEEP` or `DELETE`. It runs again if the entry has changed
         meanwhile, so it should have no other effects. If it raises an exception, nothing is written. `None` counts as a forgotten `return`,
-        unless `allow_none` is true.
+        unless `allow_none` is true. What the function does not change keeps its stored form, also the fields that `type` does not know.
 
         With `guard`, a holder that has lost its lock gets `NotHeldError`. The entry keeps its expiry and tags, unless the call has its own.
         """
-        return cast(R, self._update("update", key, expire, tags, content).apply(function, default, type, guard, allow_none))
+        return cast(R, self._update("update", key, expire, tags, content).run(function, default, type, guard, allow_none))
 
     def increment(self, key: str, by: int = 1, *, expire: Duration | None = None, tags: Iterable[str] = (), content: object = MISSING) -> int:
         """Adds to a counter, and returns the sum. A missing counter begins at 0, and only then gets `expire`.
@@ -304,9 +304,9 @@ class Cache:
         return int(call(self._handle.delete, keys, _entry_options(content)))
 
     def _update(self, function: str, key: str, expire: Duration | None, tags: Iterable[str], content: object) -> Update:
-        _host.require_1_1(function)
+        _host.require_contract("1.1.0", function)
         options = _host.cache.CommitOptions(expire=optional_millis(expire), tags=texts(tags, "tag"), extension=None)
-        return Update(self._handle, text(key, "key"), _entry_options(encode_content(content)), options)
+        return Update(self._handle, self.name, text(key, "key"), _entry_options(encode_content(content)), options)
 
     def _lookup(
         self, content: bytes | None, tags: Iterable[str], wanted: object, expire: Duration | Callable[[Any], Duration | None] | None

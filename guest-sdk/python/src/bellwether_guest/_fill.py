@@ -35,20 +35,16 @@ class _Computed:
             if not self.simplify():
                 raise
         except EncodeError:
-            if _may_take_any(handle) or not self.simplify():
+            if may_take_any(handle) or not self.simplify():
                 raise
         # The host would count a refusal as a value that is not stored, and give the exact form to those who wait.
-        if is_exact(self.data) and not _may_take_any(handle):
+        if is_exact(self.data) and not may_take_any(handle):
             self.simplify()
 
     def simplify(self) -> bool:
         if plain := encode_simplified(self.value, self.wanted):
             self.data, self.simplified = plain[0], plain[1:]
         return plain is not None
-
-    @property
-    def is_refused(self) -> bool:
-        return isinstance(self.error, (InvalidError, StageError)) and not self.error.transient
 
 
 def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, expire: int | None) -> list[Any]:
@@ -61,11 +57,15 @@ def fill(handle: Any, cache: str, values: list[tuple[Any, Any]], wanted: Any, ex
             warnings.warn(f'a computed value of the cache "{cache}" is not stored: {why}', RuntimeWarning)
     _send([computed for computed in batch if computed.vacancy is not None], expire)
     # The host does not know what a serializer of the platform's own can store, and 0.2.1 tells nothing of any.
-    _send([computed for computed in batch if computed.is_refused and is_exact(computed.data) and computed.simplify()], expire)
+    _send([computed for computed in batch if is_refusal(computed.error) and is_exact(computed.data) and computed.simplify()], expire)
     return [_result(cache, computed) for computed in batch]
 
 
-def _may_take_any(handle: Any) -> bool:
+def is_refusal(error: Error | None) -> bool:
+    return isinstance(error, (InvalidError, StageError)) and not error.transient
+
+
+def may_take_any(handle: Any) -> bool:
     return handle.value_form() is _host.cache.ValueForm.ANY
 
 
@@ -84,16 +84,16 @@ def _send(batch: list[_Computed], expire: int | None) -> None:
 def _result(cache: str, computed: _Computed) -> Any:
     remedy = "name its type in the annotation of the function's result, or give `type=`"
     if computed.data and computed.error is not None and not computed.error.transient:
-        hint = f". If it has classes, {remedy}" if computed.is_refused and is_exact(computed.data) else ""
-        _warn_once(cache, "is not stored", f"{computed.error}{hint}")
+        hint = f". If it has classes, {remedy}" if is_refusal(computed.error) and is_exact(computed.data) else ""
+        warn_once(cache, "is not stored", f"{computed.error}{hint}")
     elif computed.simplified is not None:
         change = "a tuple becomes a list, and an IntEnum or StrEnum its value"
-        _warn_once(cache, "comes back changed", f"it is stored without its classes, so that {change}. To keep them, {remedy}")
+        warn_once(cache, "comes back changed", f"it is stored without its classes, so that {change}. To keep them, {remedy}")
         return computed.simplified[0]
     return computed.value
 
 
-def _warn_once(cache: str, what: str, why: str) -> None:
+def warn_once(cache: str, what: str, why: str) -> None:
     if (cache, what) not in warned:
         warned.add((cache, what))
         warnings.warn(f'a computed value of the cache "{cache}" {what}: {why}', RuntimeWarning)

@@ -1,4 +1,4 @@
-"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.1.0`. An earlier world lacks some functions."""
+"""The host, as the interfaces `types`, `cache` and `lock` of `bellwether:sync@1.2.0`. An earlier world lacks some functions."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def _interfaces() -> tuple[Any, Any, Any]:
         from ._memory import caches, locks
 
         return _stand_ins(caches, locks)
-    package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.1.0;` to it"
+    package, remedy = "bellwether:sync", "add `include bellwether:sync/imports@1.2.0;` to it"
     types = find(package, "types", "ErrorKind.INVALID", remedy)
     if isinstance(types, Absent) and _v0.IS_IMPORTED:
         return _stand_ins(_v0, _v0)
@@ -44,12 +44,20 @@ def _stand_ins(caches: Any, locks: Any) -> tuple[Any, Any, Any]:
 types, cache, lock = _interfaces()
 
 
-def require_1_1(function: str) -> None:
-    """Call it before using a type of 1.1, which the bindings of an earlier world lack."""
-    if not hasattr(cache.Cache, "revise"):
+# For each minor version, a function that it has added.
+_ADDITIONS = {"1.1.0": "revise", "1.2.0": "apply"}
+
+
+def has_contract(version: str) -> bool:
+    return hasattr(cache.Cache, _ADDITIONS[version])
+
+
+def require_contract(version: str, function: str) -> None:
+    """Call it before using a type of that version, which the bindings of an earlier world lack."""
+    if not has_contract(version):
         raise InvalidError(
-            f"`{function}` needs contract 1.1.0, and the component's world has an earlier one: run `bellwether wit DIR` with a new folder, "
-            "replace wit/deps/sync with DIR/sync, and change the world's line to `include bellwether:sync/imports@1.1.0;`"
+            f"`{function}` needs contract {version}, and the component's world has an earlier one: run `bellwether wit DIR` with a new folder, "
+            "replace wit/deps/sync with DIR/sync, and change the world's line to `include bellwether:sync/imports@1.2.0;`"
         )
 
 

@@ -1,4 +1,4 @@
-"""The records and variants of `bellwether:sync@1.1.0` that the SDK uses, for a host without generated bindings: `_memory` or `_v0`.
+"""The records and variants of `bellwether:sync@1.2.0` that the SDK uses, for a host without generated bindings: `_memory` or `_v0`.
 
 They have the names that componentize-py gives them.
 """
@@ -153,13 +153,6 @@ class Change_Set(NamedTuple):
 class Change_Delete: ...
 
 
-class Change_Touch: ...
-
-
-class Change_Increment(NamedTuple):
-    value: int
-
-
 class CommitOptions(NamedTuple):
     expire: int | None
     tags: list[str]
@@ -167,10 +160,6 @@ class CommitOptions(NamedTuple):
 
 
 class CommitOutcome_Done: ...
-
-
-class CommitOutcome_Sum(NamedTuple):
-    value: int
 
 
 class CommitOutcome_Conflict(NamedTuple):
@@ -194,6 +183,43 @@ class Decision(NamedTuple):
     allowed: bool
     remaining: int
     retry_after: int
+
+
+class Operation_Touch: ...
+
+
+class Operation_Increment(NamedTuple):
+    value: int
+
+
+class Operation_SetIfAbsent(NamedTuple):
+    value: bytes
+
+
+class Applied_Done: ...
+
+
+class Applied_Sum(NamedTuple):
+    value: int
+
+
+class Applied_Skipped: ...
+
+
+class LimitAction_Take(NamedTuple):
+    value: int
+
+
+class LimitAction_Peek(NamedTuple):
+    value: int
+
+
+class LimitAction_Reset: ...
+
+
+class LimitOutcome(NamedTuple):
+    decision: Decision
+    full_after: int
 
 
 class Target_One(NamedTuple):

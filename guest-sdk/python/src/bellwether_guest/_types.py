@@ -157,7 +157,7 @@ def convert(value: Any, wanted: Any, source: Source = Source.PLAIN) -> Any:
         return _convert_tuple(_expect(value, list, tuple), origin, arguments, source)
     if origin in MAPS:
         keys, values = arguments or (Any, Any)
-        return {_convert_key(key, keys, source): convert(item, values, source) for key, item in _expect(value, dict, abc.Mapping).items()}
+        return {convert_key(key, keys, source): convert(item, values, source) for key, item in _expect(value, dict, abc.Mapping).items()}
     if origin in LISTS:
         # A set has no order to give to a list.
         kinds = (list, tuple, *(kind for kind in (set, frozenset) if issubclass(kind, origin))) if is_exact else (list,)
@@ -172,7 +172,7 @@ def convert(value: Any, wanted: Any, source: Source = Source.PLAIN) -> Any:
     return _expect(value, origin)
 
 
-def _convert_key(key: Any, wanted: Any, source: Source) -> Any:
+def convert_key(key: Any, wanted: Any, source: Source) -> Any:
     try:
         return convert(key, wanted, source)
     except (TypeError, ValueError):

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import copy
 import dataclasses
 import inspect
-from collections.abc import Callable, MutableMapping, MutableSequence, MutableSet
+from collections.abc import Callable
 from typing import Any
 
 from . import _host
+from ._attempt import Attempt
 from ._bindings import drop
-from ._errors import DecodeError, EncodeError, Error, InvalidError
+from ._errors import Error, InvalidError
+from ._fill import is_refusal, may_take_any, warn_once
 from ._host import call
 from ._lock import Guard, MultiGuard
-from ._types import label
-from ._values import DELETE, KEEP, decode, encode_given
+from ._values import DELETE, KEEP, is_exact
 
 
 @dataclasses.dataclass
@@ -22,39 +22,73 @@ class Update:
     """One call of `update`, `increment`, `touch` or `set_if_absent`."""
 
     handle: Any
+    cache: str
     key: str
     entry_options: Any
     commit_options: Any
 
-    def apply(self, function: Callable[[Any], Any], default: object, wanted: object, guard: Guard | MultiGuard | None, allow_none: bool) -> Any:
+    def run(self, function: Callable[[Any], Any], default: object, wanted: object, guard: Guard | MultiGuard | None, allow_none: bool) -> Any:
         if not callable(function):
             raise InvalidError(f"`update` got a {type(function).__name__}: give a function from the old value to the new one")
         if guard is not None and not isinstance(guard, (Guard, MultiGuard)):
             raise InvalidError(f"the guard has the type {type(guard).__name__}: give what `lock` or `acquire` returns")
-        result = None
+        attempt: Any = None
+        may_be_exact, has_sent_exact = may_take_any(self.handle), False
 
         def decide(stored: bytes | None) -> Any:
-            nonlocal result
-            result = function(_fresh(default) if stored is None else decode(stored, wanted))
-            change = _change(result, wanted, allow_none)
+            nonlocal attempt, has_sent_exact
+            is_resent = has_sent_exact and not may_be_exact and stored == attempt.stored
+            has_sent_exact = False
+            if not is_resent:
+                attempt = Attempt(function, stored, default, wanted)
+            change = self._change(attempt, allow_none, may_be_exact)
             if guard is not None:
                 _check_held(guard)
+            has_sent_exact = isinstance(change, _host.cache.Change_Set) and is_exact(change.value)
             return change
 
-        self._commit(decide)
-        return result
+        try:
+            self._commit(decide)
+        except Error as error:
+            if not (has_sent_exact and is_refusal(error)) or error.may_have_happened:
+                raise
+            # The host does not know beforehand what a serializer of the platform's own can store.
+            may_be_exact = False
+            self._commit(decide)
+        return attempt.result
 
     def increment(self, by: int) -> int:
+        if _host.has_contract("1.2.0"):
+            return int(self._apply(_host.cache.Operation_Increment(by)).value)
         _, outcome = self._commit(lambda _: _host.cache.Change_Increment(by))
         return int(outcome.value)
 
     def touch(self) -> bool:
+        if _host.has_contract("1.2.0"):
+            return isinstance(self._apply(_host.cache.Operation_Touch()), _host.cache.Applied_Done)
         existed, _ = self._commit(lambda _: _host.cache.Change_Touch())
         return existed
 
     def set_if_absent(self, value: bytes) -> bool:
+        if _host.has_contract("1.2.0"):
+            return isinstance(self._apply(_host.cache.Operation_SetIfAbsent(value)), _host.cache.Applied_Done)
         existed, _ = self._commit(lambda stored: _host.cache.Change_Set(value) if stored is None else _host.cache.Change_Keep())
         return not existed
+
+    def _change(self, attempt: Attempt, allow_none: bool, may_be_exact: bool) -> Any:
+        if attempt.result is KEEP:
+            return _host.cache.Change_Keep()
+        if attempt.result is DELETE:
+            return _host.cache.Change_Delete()
+        _check_result(attempt.result, allow_none)
+        data, is_changed = attempt.encode(may_be_exact=may_be_exact)
+        if is_changed:
+            warn_once(self.cache, "comes back changed", "`update` stores it as plain data. To keep its classes, name them in `type=`")
+        return _host.cache.Change_Set(data)
+
+    def _apply(self, operation: object) -> Any:
+        options = _host.cache.SetOptions(self.entry_options.content, self.commit_options.expire, self.commit_options.tags, extension=None)
+        return call(self.handle.apply, self.key, operation, options)
 
     def _commit(self, decide: Callable[[bytes | None], Any]) -> tuple[bool, Any]:
         """Returns whether the entry existed before the change, and the outcome. The host has the pauses and the deadline."""
@@ -70,31 +104,13 @@ class Update:
             drop(revision)
 
 
-def _fresh(default: object) -> object:
-    """The function may change its argument, and then run again. Other objects are not copied, so that `is` recognizes a sentinel."""
-    is_mutable = isinstance(default, (MutableMapping, MutableSequence, MutableSet)) or dataclasses.is_dataclass(default)
-    return copy.deepcopy(default) if is_mutable else default
-
-
-def _change(result: object, wanted: object, allow_none: bool) -> Any:
-    if result is KEEP:
-        return _host.cache.Change_Keep()
-    if result is DELETE:
-        return _host.cache.Change_Delete()
+def _check_result(result: object, allow_none: bool) -> None:
     if result is None and not allow_none:
         raise InvalidError("the function of `update` returned None: return the new value, KEEP or DELETE, or give `allow_none=True` to store None")
     if inspect.iscoroutine(result):
         # Python would also warn that nobody has awaited it.
         result.close()
         raise InvalidError("the function of `update` is asynchronous: give an ordinary function")
-    data = encode_given(result)
-    if wanted is not Any:
-        # A value of another type would make every later update fail.
-        try:
-            decode(data, wanted)
-        except DecodeError as error:
-            raise EncodeError(f"the function of `update` has to return a {label(wanted)}: {error.__cause__}") from None
-    return _host.cache.Change_Set(data)
 
 
 def _check_held(guard: Guard | MultiGuard) -> None:

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 import cbor2
@@ -21,7 +23,7 @@ from ._types import Source, convert, label, named_classes
 
 # The start of version 1 of the exact form: `27(["python", 1, simple(0), 29(0), …`, and the value follows. Readers that do not know it have
 # to fail, or they would return the tags. Those of Rust and TypeScript refuse the simple value, and cbor2 the reference to no shared value.
-_EXACT = bytes.fromhex("d81b 85 66") + b"python" + bytes.fromhex("01 e0 d81d00")
+EXACT = bytes.fromhex("d81b 85 66") + b"python" + bytes.fromhex("01 e0 d81d00")
 
 
 class Missing(enum.Enum):
@@ -84,7 +86,17 @@ def encode_given(value: object) -> bytes:
     try:
         return encode(value)
     except EncodeError:
-        return _encode_exact(value)
+        return encode_exact(value)
+
+
+def read_back(forms: Iterable[bytes], wanted: Any, accepts: Callable[[Any], bool]) -> tuple[bytes, Any] | None:
+    """The first form that is read as an acceptable value, with that value."""
+    for data in forms:
+        with suppress(EncodeError, DecodeError):
+            read = decode(data, wanted)
+            if accepts(read):
+                return data, read
+    return None
 
 
 def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
@@ -92,19 +104,18 @@ def encode_computed(value: object, wanted: Any) -> tuple[bytes, Any]:
 
     Raises `EncodeError` or `DecodeError` if there are no such bytes, and `InvalidError` if only the type is missing.
     """
+    convert_once = functools.cache(lambda: _checked(lambda: convert(value, wanted, Source.EXACT), wanted))
+
+    def is_right(read: object) -> bool:
+        return (wanted is Any and is_plain(value)) or is_same(read, value) or is_same(read, convert_once())
+
     plain: bytes | None = None
-    read: Any = MISSING
-    try:
+    with suppress(EncodeError):
         plain = encode(value)
-        read = decode(plain, wanted)
-        if (wanted is Any and is_plain(value)) or is_same(read, value):
-            return plain, read
-    except (EncodeError, DecodeError):
-        pass
-    expected = _checked(lambda: convert(value, wanted, Source.EXACT), wanted)
-    if plain is not None and read is not MISSING and is_same(read, expected):
-        return plain, read
-    exact = _encode_exact(expected)
+        if found := read_back([plain], wanted, is_right):
+            return found
+    expected = convert_once()
+    exact = encode_exact(expected)
     try:
         read = decode(exact, wanted)
     except DecodeError as error:
@@ -133,12 +144,12 @@ def encode_simplified(value: object, wanted: Any) -> tuple[bytes, Any] | None:
 
 
 def is_exact(data: bytes) -> bool:
-    return data.startswith(_EXACT)
+    return data.startswith(EXACT)
 
 
 def decode(data: bytes, wanted: Any = Any) -> Any:
     if is_exact(data):
-        return _checked(lambda: convert(_load_exact(data[len(_EXACT) :], named_classes(wanted)), wanted, Source.EXACT), wanted)
+        return _checked(lambda: convert(_load_exact(data[len(EXACT) :], named_classes(wanted)), wanted, Source.EXACT), wanted)
     return _checked(lambda: convert(load_typescript(data) if data.startswith(TYPESCRIPT) else cbor2.loads(data), wanted), wanted)
 
 
@@ -162,26 +173,31 @@ def _checked(read: Callable[[], Any], wanted: Any) -> Any:
         raise DecodeError(f"the entry's value {problem}: {why}") from why
 
 
-def _encode_exact(value: object) -> bytes:
+def encode_exact(value: object, *, has_unknown_fields: bool = False) -> bytes:
+    """A dataclass that was read from this form has the fields of a later release as public attributes. The flag leaves these out."""
     try:
-        return _EXACT + cbor2.dumps(_tagged(value, 0))
+        return EXACT + cbor2.dumps(_tagged(value, 0, has_unknown_fields))
     except Exception as why:
         raise _encode_error(value, why) from why
 
 
-def _tagged(value: Any, depth: int) -> Any:
+def _tagged(value: Any, depth: int, has_unknown_fields: bool) -> Any:
     kind = type(value)
     if kind in SCALARS:
         return value
     if depth > MAX_DEPTH:
         raise ValueError("it is nested too deeply, or contains itself")
     if kind is list:
-        return [_tagged(item, depth + 1) for item in value]
+        return [_tagged(item, depth + 1, has_unknown_fields) for item in value]
     if kind is dict and all(type(key) is str for key in value):
-        return {key: _tagged(item, depth + 1) for key, item in value.items()}
+        return {key: _tagged(item, depth + 1, has_unknown_fields) for key, item in value.items()}
     if kind in (Missing, Marker) or not can_build(kind):
         raise TypeError(_no_form(kind))
-    return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(split(value), depth + 1)])
+    parts: Any = split(value)
+    if has_unknown_fields and dataclasses.is_dataclass(kind):
+        hidden = hidden_attributes(value)
+        parts[-1] = {name: part for name, part in parts[-1].items() if name not in hidden or name.startswith("_")}
+    return cbor2.CBORTag(OBJECT_TAG, [name_of(kind), *_tagged(parts, depth + 1, has_unknown_fields)])
 
 
 def _load_exact(data: bytes, named: Mapping[str, type]) -> Any:

@@ -1,7 +1,11 @@
-"""The cases that need contract 1.1: updates and rate limits. They run in memory and on a host, as those of `cases` do."""
+"""The cases that need contract 1.1 or 1.2: updates and rate limits. They run in memory and on a host, as those of `cases` do."""
 
 import math
 import time
+from collections import Counter
+from dataclasses import make_dataclass, replace
+from datetime import timedelta
+from decimal import Decimal
 
 from cases import ORDER, Order, broken, cache, door, fails, never, stale
 
@@ -25,6 +29,7 @@ from bellwether_guest import (
 )
 
 UPDATE_CASES = {}
+CASES_OF_1_2 = {}
 
 limiter = RateLimiter("cases", Rate(3, period=3600))
 
@@ -32,6 +37,11 @@ limiter = RateLimiter("cases", Rate(3, period=3600))
 def case(function):
     UPDATE_CASES[function.__name__] = function
     return function
+
+
+def case_of_1_2(function):
+    CASES_OF_1_2[function.__name__] = function
+    return case(function)
 
 
 @case
@@ -44,6 +54,34 @@ def update_sets_keeps_and_deletes(_):
     assert not cache.set_if_absent("a", 1) and cache.update("a", repr, MISSING) == "None"
     assert cache.set_if_absent("order", ORDER)
     assert cache.update("order", lambda order: Order(1, order.items), type=Order) == cache.get("order", type=Order) == Order(1, ORDER.items)
+
+
+@case
+def update_stores_what_it_returns(_):
+    reserved, paid = (make_dataclass(name, [("id", int)]) for name in ("Reserved", "Paid"))
+    cache.set("a", reserved(1))
+    assert cache.update("a", lambda old: paid(old.id), type=reserved | paid) == cache.get("a", type=reserved | paid) == paid(1)
+    assert [cache.update("b", lambda votes: votes + Counter("a"), Counter())["a"] for _ in range(3)] == [1, 2, 3]
+
+
+@case
+def update_keeps_what_it_does_not_change(_):
+    older = make_dataclass("Older", [("price", Decimal), ("time", timedelta)])
+    entry = {"price": "19.90", "time": {"secs": 1, "nanos": 1}, "coupon": "A"}
+    for source in (cache, Cache("texts", serializer="json")):
+        source.set("a", entry)
+        source.update("a", lambda old: replace(old, price=old.price + 1), type=older)
+        assert source.get("a") == entry | {"price": "20.90"}
+
+
+@case
+def update_takes_the_deepest_values(_):
+    for depth in (99, 127):
+        old, new = 0, 1
+        for _ in range(depth):
+            old, new = {"a": old}, {"a": new}
+        cache.set("a", old)
+        assert cache.update("a", lambda _, new=new: new, type=dict) == cache.get("a") == new
 
 
 @case
@@ -188,3 +226,31 @@ def limiter_admits_its_capacity_and_says_how_long_to_wait(world):
         fails(InvalidError, limiter.take, key, cost)
     for rate in (None, 5, Rate(0, 1), Rate(1, 0), Rate(1, 1, 0), Rate(2**32, 1), Rate(1, math.inf), Rate(1, 365 * 86_400, 101)):
         fails(InvalidError, lambda rate=rate: RateLimiter("cases", rate).take("a"))
+
+
+@case_of_1_2
+def limiter_peeks_without_taking_and_resets_one_key(_):
+    assert (limiter.peek("a", 3), limiter.peek("a").full_after) == (Decision(True, 3, 0), 0)
+    for decision in (limiter.take("a", 2), limiter.peek("a"), limiter.peek("a")):
+        assert decision == Decision(True, 1, 0) and 2390 < decision.full_after <= 2400
+    refusal = limiter.peek("a", 2)
+    assert (refusal.allowed, refusal.remaining) == (False, 1) and 1190 < refusal.retry_after <= 1200 and 2390 < refusal.full_after <= 2400
+    assert limiter.take("b", 3) and limiter.take("b", 0) and limiter.peek("b", 0)
+    limiter.reset("a")
+    limiter.reset("unused")
+    assert limiter.take("a", 3) and not limiter.peek("b")
+    for key, cost in (("", 1), (7, 1), ("a", 4), ("a", -1)):
+        fails(InvalidError, limiter.peek, key, cost)
+    fails(InvalidError, limiter.reset, 7)
+
+
+@case
+def update_of_a_stale_value_discards_its_only_refresh(world):
+    def refresh():
+        assert (stale.increment("a"), stale.update("a", lambda count: count + 1), stale.get_or_compute("a", never)) == (2, 3, 3)
+        return 10
+
+    stale.set_many({"a": 1, "b": 1}, expire=0.05)
+    world.pause(0.1)
+    assert (stale.get_or_compute("a", refresh, expire=60), stale.increment("a")) == (10, 4)
+    assert (stale.get("b"), stale.increment("b"), stale.get("b")) == (None, 2, 2)

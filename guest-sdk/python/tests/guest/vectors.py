@@ -21,6 +21,10 @@ def store(cache, data):
     _host.call(cache._handle.set, [("a", data)], _host.cache.SetOptions(None, None, [], None))
 
 
+def stored(cache):
+    return _host.unwrap(_host.call(cache._handle.get, ["a"], _host.cache.GetOptions(None, False, None))[0]).value
+
+
 def check(row):
     data, texts = bytes.fromhex(row["cbor"]), Cache("texts", serializer="json")
     store(cache, data)
@@ -35,6 +39,12 @@ def check(row):
     for source in (cache, texts) if row["json"] else (cache,):
         read = source.get("a", type=wanted)
         assert is_same(*(sorted(it.items()) if type(it) is dict else it for it in (read, value))), (row, read)
+        before = stored(source)
+        source.update("a", lambda old: old, type=wanted, allow_none=True)
+        assert stored(source) == before, row
+    cache.delete("a")
+    cache.update("a", lambda _: value, type=wanted, allow_none=True)
+    assert is_same(cache.get("a", type=wanted), value), row
     if "python" in row["writers"]:
         assert encode_content(cbor2.loads(encode_given(value))) == encode_content(value) == data, row
     elif row["name"].startswith("python-"):

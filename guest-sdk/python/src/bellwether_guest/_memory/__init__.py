@@ -45,6 +45,7 @@ class Claim:
     """The right to compute an entry."""
 
     tags: list[str]
+    is_voided: bool = False
 
 
 @dataclass(eq=False)

@@ -6,7 +6,7 @@ import math
 import re
 import zlib
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from .. import _records as wit
 from .._errors import Error, InvalidError, LimitError
@@ -106,8 +106,23 @@ class Cache(Resource):
         revision = Revision(self, self._reach([key], options.content)[0])
         return revision.read(), revision
 
-    def take(self, key: str, cost: int, options: wit.TakeOptions) -> wit.Decision:
-        return rates.take(self.name, key, cost, options.rate)
+    def apply(self, key: str, operation: object, options: wit.SetOptions) -> object:
+        self.check_expiry(options.expire)
+        check_tags(options.tags)
+        [address] = self._reach([key], options.content)
+        entry = store.entries.get(address)
+        if isinstance(operation, wit.Operation_Increment):
+            return wit.Applied_Sum(self._increment(address, entry, operation.value, options))
+        if isinstance(operation, wit.Operation_SetIfAbsent) and entry is None:
+            self.change(address, None, operation.value, options.expire, options.tags)
+        elif isinstance(operation, wit.Operation_Touch) and entry is not None:
+            entry.stale_at, entry.gone_at = self._ends(options.expire)
+        else:
+            return wit.Applied_Skipped()
+        return wit.Applied_Done()
+
+    def limit(self, key: str, action: object, options: wit.TakeOptions) -> wit.LimitOutcome:
+        return rates.limit(self.name, key, action, options.rate)
 
     def check_expiry(self, expire: int | None) -> None:
         check_time(expire, "expiry")
@@ -122,9 +137,37 @@ class Cache(Resource):
             check_json(value)
 
     def write(self, address: Address, value: bytes, expire: int | None, tags: Sequence[str]) -> None:
-        stale_at = store.now + (expire or self.expire or math.inf)
         _remove(address)
-        store.entries[address] = Entry(value, stale_at, stale_at + (self.herd.herd_timeout if self.herd else 0), list(tags))
+        store.entries[address] = Entry(value, *self._ends(expire), list(tags))
+
+    def change(self, address: Address, old: Entry | None, value: bytes, expire: int | None, tags: list[str]) -> None:
+        """Writes a value that keeps the expiry and the tags of `old`, unless it has its own."""
+        self.check_value(value)
+        if old is None:
+            self.write(address, value, expire, tags)
+        elif old.is_invalidated:
+            _remove(address)
+        elif expire is not None:
+            self.write(address, value, expire, tags or old.tags)
+        else:
+            # The result of a refresh is discarded, but no second one begins before its end.
+            if address in store.claims:
+                store.claims[address].is_voided = True
+            store.entries[address] = replace(old, value=value, tags=tags or old.tags)
+
+    def _ends(self, expire: int | None) -> tuple[float, float]:
+        """When an entry becomes stale, and when it is gone."""
+        stale_at = store.now + (expire or self.expire or math.inf)
+        return stale_at, stale_at + (self.herd.herd_timeout if self.herd else 0)
+
+    def _increment(self, address: Address, old: Entry | None, by: int, options: wit.SetOptions) -> int:
+        is_ascii = isinstance(self.options.serializer, wit.Stage_None_)
+        count = 0 if old is None else _counter(old.value, is_ascii)
+        if count is None or not all(-(2**63) <= number < 2**63 for number in (count, count + by)):
+            raise InvalidError(f"the value or the sum of {address.key!r} is no signed integer of 64 bits: delete the entry, or use `update`")
+        count += by
+        self.change(address, old, encode(str(count).encode() if is_ascii else count), None if old else options.expire, options.tags)
+        return count
 
     def _read(self, address: Address) -> object:
         entry = store.entries.get(address)
@@ -199,7 +242,7 @@ class Vacancy(Resource):
             self.cache.check_value(value)
         except Error as error:
             return error
-        if self._give_back() and store.is_available:
+        if self._give_back() and store.is_available and not self.claim.is_voided:
             self.cache.write(self.address, value, expire, self.claim.tags)
         return None
 
@@ -233,14 +276,10 @@ class Revision(Resource):
             if self.conflicts >= MAX_CONFLICTS:
                 raise unavailable(f"the entry {self.address.key!r} has changed during each attempt: do not write it within its own update")
             return wit.CommitOutcome_Conflict(self.read())
-        if isinstance(change, wit.Change_Increment):
-            return wit.CommitOutcome_Sum(self._increment(change.value, options))
         if isinstance(change, wit.Change_Set):
-            self._write(change.value, options, keeps_expiry=options.expire is None)
-        elif isinstance(change, wit.Change_Delete):
+            self.cache.change(self.address, self.entry, change.value, options.expire, options.tags)
+        else:
             _remove(self.address)
-        elif self.entry is not None:
-            self._write(self.entry.value, options, keeps_expiry=False)
         return wit.CommitOutcome_Done()
 
     def _has_conflict(self, change: object, options: wit.CommitOptions) -> bool:
@@ -250,25 +289,6 @@ class Revision(Resource):
             return (isinstance(change, wit.Change_Set) and options.expire is not None) or options.tags not in ([], old.tags)
         # Each write makes a new object, also one of an equal value.
         return present is not old
-
-    def _increment(self, by: int, options: wit.CommitOptions) -> int:
-        is_ascii = isinstance(self.cache.options.serializer, wit.Stage_None_)
-        count = 0 if self.entry is None else _counter(self.entry.value, is_ascii)
-        if count is None or not all(-(2**63) <= number < 2**63 for number in (count, count + by)):
-            raise InvalidError(f"the value or the sum of {self.address.key!r} is no signed integer of 64 bits: delete the entry, or use `update`")
-        count += by
-        self._write(encode(str(count).encode() if is_ascii else count), options, keeps_expiry=True)
-        return count
-
-    def _write(self, value: bytes, options: wit.CommitOptions, *, keeps_expiry: bool) -> None:
-        self.cache.check_value(value)
-        old = self.entry
-        self.cache.write(self.address, value, options.expire, options.tags or (old.tags if old else []))
-        if old is not None and old.is_invalidated:
-            _remove(self.address)
-        elif old is not None and keeps_expiry:
-            new = store.entries[self.address]
-            new.stale_at, new.gone_at = old.stale_at, old.gone_at
 
 
 def _counter(data: bytes, is_ascii: bool) -> int | None:

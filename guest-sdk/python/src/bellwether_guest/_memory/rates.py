@@ -1,4 +1,4 @@
-"""The function `cache.take`."""
+"""The function `cache.limit`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from . import Bucket, store
 from .checks import MAX_TIME, check_key, check_time
 
 
-def take(cache: str, key: str, cost: int, given: wit.Rate | None) -> wit.Decision:
+def limit(cache: str, key: str, action: object, given: wit.Rate | None) -> wit.LimitOutcome:
     check_key(key)
     rate = given or store.rates.get(cache)
     if rate is None:
@@ -21,13 +21,17 @@ def take(cache: str, key: str, cost: int, given: wit.Rate | None) -> wit.Decisio
     interval = Fraction(rate.period, rate.count)
     if rate.capacity * interval > MAX_TIME:
         raise InvalidError("the capacity takes over 100 years to refill: give a smaller capacity or a higher rate")
+    cost = action.value if isinstance(action, (wit.LimitAction_Take, wit.LimitAction_Peek)) else 0
     if cost > rate.capacity:
         raise InvalidError(f"the cost {cost} is above the capacity {rate.capacity}: give a smaller cost or a larger capacity")
     store.reach()
     bucket = Bucket(cache, key, rate)
+    if isinstance(action, wit.LimitAction_Reset):
+        store.full_at.pop(bucket, None)
     full_at = store.full_at.get(bucket, Fraction(store.now))
     units = rate.capacity - (full_at - store.now) / interval
-    if units < cost:
-        return wit.Decision(False, math.floor(units), math.ceil((cost - units) * interval))
-    store.full_at[bucket] = full_at + cost * interval
-    return wit.Decision(True, math.floor(units - cost), 0)
+    lacking = max(cost - units, Fraction(0))
+    if not lacking and isinstance(action, wit.LimitAction_Take):
+        units -= cost
+        full_at = store.full_at[bucket] = full_at + cost * interval
+    return wit.LimitOutcome(wit.Decision(not lacking, math.floor(units), math.ceil(lacking * interval)), math.ceil(full_at - store.now))
