@@ -9,7 +9,7 @@ import { increment } from "./counter";
 import type { Guard } from "./guard";
 import type * as wit from "./host";
 import { type ComputedEntry, type Request, getOrCompute } from "./lookup";
-import { type Change, type Target, commit, update } from "./update";
+import { type Change, type Target, setIfAbsent, touch, update } from "./update";
 import { Values } from "./values";
 
 /** Herd protection: when an entry expires, only one reader recomputes it, and the others get the stale value. */
@@ -136,7 +136,8 @@ export class Cache<T = unknown> {
   /**
    * Changes a value without losing the update of another caller, and returns what `compute` returned last. `compute` gets the value or
    * `undefined`, and returns the new value, `KEEP` or `DELETE`. It runs again if the entry has changed meanwhile, and cannot be async.
-   * The entry keeps its expiry and tags, unless the options have others.
+   * The entry keeps its expiry and tags, unless the options have others. What `compute` does not change keeps its stored form. A result
+   * that cannot be read back is an `EncodeError`, and one whose data `parse` changes is returned with that change.
    */
   async update<R extends Change<T>>(key: string, compute: (value: T | undefined) => R, options: UpdateOptions = {}): Promise<R> {
     return update(this.#target(key, options), this.#values, compute, options.guard);
@@ -144,27 +145,26 @@ export class Cache<T = unknown> {
 
   /**
    * Adds to a counter, and returns the sum. A missing counter begins at 0, and only then gets the expiry. A sum that is no safe integer
-   * is an `InvalidError` that changes nothing.
+   * is an `InvalidError`, and the counter keeps its value unless the error has `mayHaveHappened`.
    */
   increment(key: string, by?: number, options?: WriteOptions): Promise<number>;
   /** The same for sums of up to 64 bits with sign. */
   increment(key: string, by: bigint, options?: WriteOptions): Promise<bigint>;
   async increment(key: string, by: number | bigint = 1, options: WriteOptions = {}): Promise<number | bigint> {
-    return increment(this.#target(key, options), by, () => this.#call((cache) => cache.valueForm()));
+    return increment(this.#target(key, options), by, () => this.#call((cache) => cache.valueForm()), host.passesNegatives());
   }
 
   /** Restarts the expiry of an entry. Returns false if there is no entry. */
   async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
-    return commit(this.#target(key, options), (stored) => ({ change: { tag: "touch" } as const, exists: stored !== undefined })).exists;
+    return touch(this.#target(key, options));
   }
 
   /** Stores a value if the entry is missing, and returns whether it did. */
   async setIfAbsent(key: string, value: T, options: WriteOptions = {}): Promise<boolean> {
     const encoded = this.#values.writeGiven(value);
-    const set: wit.Change = { tag: "set", val: encoded.cbor };
-    const { change } = commit(this.#target(key, options), (stored) => ({ change: stored ? ({ tag: "keep" } as const) : set }));
-    if (change === set) this.#values.warnOf(encoded);
-    return change === set;
+    const isStored = setIfAbsent(this.#target(key, options), encoded.cbor);
+    if (isStored) this.#values.warnOf(encoded);
+    return isStored;
   }
 
   async exists(key: string, options?: EntryOptions): Promise<boolean> {
@@ -227,9 +227,11 @@ export class Cache<T = unknown> {
   }
 
   #target(key: string, options: WriteOptions): Target {
+    const given = { expire: expireOf(options), tags: checkTexts(options.tags, "tag") };
     return {
       revise: () => this.#call((cache) => cache.revise?.(checkText(key, "key"), { content: contentOf(options) }) ?? refuseOldWorld()),
-      options: { expire: expireOf(options), tags: checkTexts(options.tags, "tag") },
+      apply: (operation) => this.#call((cache) => cache.apply?.(checkText(key, "key"), operation, { ...given, content: contentOf(options) })),
+      options: given,
     };
   }
 

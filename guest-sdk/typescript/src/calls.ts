@@ -1,7 +1,7 @@
 // Calls of the host: their errors, handles and durations.
 
 import { noteProgress } from "./background";
-import { CorruptError, DeniedError, InvalidError, LimitError, NotHeldError, StageError, UnavailableError } from "./errors";
+import { BellwetherError, CorruptError, DeniedError, InvalidError, LimitError, NotHeldError, StageError, UnavailableError } from "./errors";
 import type { Expiry, Failure, Result, Stage, ValueForm, Wait } from "./host";
 import { isWellFormed } from "./text";
 
@@ -32,6 +32,16 @@ export function attempt<T>(perform: () => T): Result<T> {
     const payload = (thrown as { payload?: Failure } | undefined)?.payload;
     if (payload === undefined) throw thrown;
     return { tag: "err", val: payload };
+  }
+}
+
+/** The result, or `undefined` after an error of a cache that must not cost the caller its value. */
+export function orUndefined<R>(perform: () => R): R | undefined {
+  try {
+    return call(perform);
+  } catch (error) {
+    if (error instanceof BellwetherError) return undefined;
+    throw error;
   }
 }
 
@@ -67,10 +77,10 @@ export function invalid(text: string): InvalidError {
   return new InvalidError(`invalid: ${text}`);
 }
 
-/** For the calls that came with 1.1.0. */
-export function refuseOldWorld(): never {
+/** For the calls that came after 1.0.0. The remedy names the version that `bellwether wit` writes. */
+export function refuseOldWorld(calls = "updates and rate limiters", since = "1.1.0"): never {
   throw invalid(
-    "updates and rate limiters need version 1.1.0 of the contract: change the world to `include bellwether:sync/imports@1.1.0;`, " +
+    `${calls} need version ${since} of the contract or later: change the world to \`include bellwether:sync/imports@1.2.0;\`, ` +
       "run `bellwether wit DIR`, replace `wit/deps/sync` with `DIR/sync`, and use the `bundle.mjs` of a new project",
   );
 }

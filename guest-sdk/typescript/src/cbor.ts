@@ -30,9 +30,9 @@ export class Simple {
 const SIMPLE = Object.assign(new Type(Type.negint.major, "simple", true), { majorEncoded: 0xe0 });
 
 /** The host's limit for arrays, maps and tags within each other. */
-const MAX_DEPTH = 128;
+export const MAX_DEPTH = 128;
 
-const TAG = { date: DATE_TAG, bignum: 2, negativeBignum: 3, arrayBuffer: 64, set: SET_TAG, map: 259 };
+export const TAG = { date: DATE_TAG, bignum: 2, negativeBignum: 3, arrayBuffer: 64, set: SET_TAG, map: 259 };
 
 /** The tags that are read as types of JavaScript in the plain form too. */
 const SHARED_TAGS = [TAG.date, TAG.set, TAG.bignum, TAG.negativeBignum];
@@ -41,7 +41,7 @@ const SHARED_TAGS = [TAG.date, TAG.set, TAG.bignum, TAG.negativeBignum];
  * The start of version 1 of the exact form: `[simple(0), 29(0), "typescript", 1, …`, and the value follows. Older readers fail on it, where
  * they would otherwise return its tags: those in TypeScript and Rust on the simple value, and Python on the reference to no shared value.
  */
-const EXACT = Uint8Array.of(0x85, 0xe0, 0xd8, 0x1d, 0x00, 0x6a, ...Array.from("typescript", (letter) => letter.charCodeAt(0)), 0x01);
+export const EXACT = Uint8Array.of(0x85, 0xe0, 0xd8, 0x1d, 0x00, 0x6a, ...Array.from("typescript", (letter) => letter.charCodeAt(0)), 0x01);
 
 const RESTORE = "convert it, or give the cache a `parse` that restores it";
 
@@ -132,6 +132,12 @@ export function holdsSharedTag(cbor: Uint8Array): boolean {
   return SHARED_TAGS.some((tag) => tags.has(tag));
 }
 
+/** An entry without the types that only an exact form has. */
+export function plainFormOf(cbor: Uint8Array): Uint8Array {
+  if (hasExactForm(cbor)) return encodeValue(decode(cbor), "plain").cbor;
+  return hasPythonForm(cbor) ? encodeItem(plainOfPython(readItem(cbor.subarray(PYTHON_EXACT.length)))) : cbor;
+}
+
 function itemOfEntry(cbor: Uint8Array): unknown {
   const read = (start: number): unknown => cborg.decode(ownBytes(cbor).subarray(start), DECODING);
   return hasPythonForm(cbor) ? plainOfPython(read(PYTHON_EXACT.length)) : read(hasExactForm(cbor) ? EXACT.length : 0);
@@ -149,9 +155,12 @@ export function decode(cbor: Uint8Array, dates?: DateTexts): unknown {
 
 /** An item for a stage. Every tag is a `Tagged` and every whole float a `Float`, so that encoding it again changes nothing. */
 export function decodeItem(cbor: Uint8Array): unknown {
+  return decodeWith(() => readItem(cbor), hasExactForm(cbor), () => undefined);
+}
+
+function readItem(cbor: Uint8Array): unknown {
   const bytes = ownBytes(cbor);
-  const item = (): unknown => cborg.decode(bytes, { ...DECODING, tokenizer: new ItemTokenizer(bytes, DECODING) });
-  return decodeWith(item, hasExactForm(bytes), () => undefined);
+  return cborg.decode(bytes, { ...DECODING, tokenizer: new ItemTokenizer(bytes, DECODING) });
 }
 
 /** The same bytes, not copied. Those of the bindings belong to another realm, so they are no `instanceof Uint8Array`. */

@@ -11,6 +11,7 @@ let current: readonly object[] | undefined;
 export const host: Host = {
   ...contract,
   now: () => performance.now(),
+  passesNegatives: () => Symbol.for("bellwether.repairedBindings") in globalThis,
   setting: readSetting,
   howToSet,
   // The engine has no AsyncLocalStorage, so a computation is only known until its first `await`.

@@ -2,27 +2,49 @@
 
 import { call, fail, failure, invalid } from "./calls";
 import { decodeItem, encodeItem } from "./cbor";
-import { DecodeError } from "./errors";
+import { BellwetherError, DecodeError } from "./errors";
 import type { ValueForm } from "./host";
 import { type Step, type Target, commit } from "./update";
 
 /** Returns the sum in the type of `by`. */
-export function increment(target: Target, by: number | bigint, form: () => ValueForm): number | bigint {
+export function increment(target: Target, by: number | bigint, form: () => ValueForm, passesNegatives: boolean): number | bigint {
   // The bindings would wrap a larger one around.
   if (typeof by === "bigint" ? !isCount(by) : !Number.isSafeInteger(by)) {
     throw invalid(`\`by\` is ${String(by)}: give a safe integer, or a bigint of 64 bits with sign`);
   }
+  const applied = by >= 0 || passesNegatives ? target.apply({ tag: "increment", val: BigInt(by) }) : undefined;
+  const sum = applied?.tag === "sum" ? applied.val : commitSum(target, by, form);
+  if (typeof by === "bigint") return sum;
+  return isSafe(sum) ? Number(sum) : refuseUnsafe(sum, !takeBack(target, BigInt(by), form));
+}
+
+function commitSum(target: Target, by: number | bigint, form: () => ValueForm): bigint {
   const { sum = 0n } = commit(target, (stored): Step & { sum?: bigint } => {
     // Checked before the write, so that the error changes nothing. What is no counter is refused later.
     const count = typeof by === "number" && stored !== undefined ? countOf(stored, form) : undefined;
-    if (count !== undefined) checkSafe(count + BigInt(by), false);
+    if (count !== undefined && !isSafe(count + BigInt(by))) refuseUnsafe(count + BigInt(by), false);
     if (by >= 0) return { change: { tag: "increment", val: BigInt(by) } };
-    // A negative `s64` traps in the bindings of a build without `cacheEngine` (ComponentizeJS#343). A commit of the sum has the same effect.
+    // The bindings may not pass a negative `s64`. A commit of the sum has the same effect.
     const { sum, cbor } = call(() => add(stored, BigInt(by), form()));
     return { sum, change: { tag: "set", val: cbor }, options: stored && { tags: target.options.tags } };
   });
-  // The host may know forms of a counter that `countOf` does not.
-  return typeof by === "bigint" ? sum : checkSafe(sum, true);
+  return sum;
+}
+
+/** Undoes an increment, because `apply` shows an unsafe sum only after the write. Returns whether it did. */
+function takeBack(target: Target, by: bigint, form: () => ValueForm): boolean {
+  const decide = (stored: Uint8Array | undefined): Step => {
+    const count = stored && countOf(stored, form);
+    // A counter that was reset meanwhile no longer has the increment.
+    if (count === undefined || isSafe(count)) return { change: { tag: "keep" } };
+    return { change: { tag: "set", val: call(() => add(stored, -by, form())).cbor }, options: { tags: [] } };
+  };
+  try {
+    return commit(target, decide).change.tag === "set";
+  } catch (error) {
+    if (error instanceof BellwetherError) return false;
+    throw error;
+  }
 }
 
 /** The sum, and the form in which it is stored. It fails as the host does. */
@@ -54,7 +76,10 @@ function isCount(value: bigint): boolean {
   return BigInt.asIntN(64, value) === value;
 }
 
-function checkSafe(sum: bigint, mayHaveHappened: boolean): number {
-  if (Number.isSafeInteger(Number(sum))) return Number(sum);
+function isSafe(sum: bigint): boolean {
+  return Number.isSafeInteger(Number(sum));
+}
+
+function refuseUnsafe(sum: bigint, mayHaveHappened: boolean): never {
   throw Object.assign(invalid(`the sum ${sum} is no safe integer: give \`by\` as a bigint, such as \`1n\``), { mayHaveHappened });
 }

@@ -1,4 +1,4 @@
-// What the SDK uses of a host: a part of `bellwether:sync@1.1.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
+// What the SDK uses of a host: a part of `bellwether:sync@1.2.0`, in the form that jco gives it. "#host" is the real one, or that in memory.
 
 type Bytes = Uint8Array;
 
@@ -11,6 +11,8 @@ export interface Contract {
 export interface Host extends Contract {
   /** The time in milliseconds, for deadlines. */
   now(): number;
+  /** False for a build without `cacheEngine`, in whose bindings a negative `s64` traps (ComponentizeJS#343). */
+  passesNegatives(): boolean;
   setting(name: string): string | undefined;
   /** The remedy for a setting without a value. */
   howToSet(name: string): string;
@@ -86,7 +88,14 @@ export interface Cache extends Disposable {
   // Worlds before 1.1.0 lack these two.
   revise?(key: string, options: EntryOptions): [Bytes | undefined, Revision];
   take?(key: string, cost: number, options: { rate?: Rate }): Decision;
+  // Worlds before 1.2.0 lack these two.
+  apply?(key: string, operation: Operation, options: EntryOptions & FillOptions): Applied;
+  limit?(key: string, action: LimitAction, options: { rate?: Rate }): LimitOutcome;
 }
+
+export type Operation = { tag: "touch" } | { tag: "increment"; val: bigint } | { tag: "set-if-absent"; val: Bytes };
+
+export type Applied = { tag: "done" | "skipped" } | { tag: "sum"; val: bigint };
 
 export type Change = { tag: "keep" | "delete" | "touch" } | { tag: "set"; val: Bytes } | { tag: "increment"; val: bigint };
 
@@ -106,6 +115,13 @@ export interface Decision {
   allowed: boolean;
   remaining: number;
   retryAfter: bigint;
+}
+
+export type LimitAction = { tag: "take" | "peek"; val: number } | { tag: "reset" };
+
+export interface LimitOutcome {
+  decision: Decision;
+  fullAfter: bigint;
 }
 
 export interface Vacancy extends Disposable {

@@ -2,7 +2,7 @@
 
 import { host } from "#host";
 
-import { attempt, call, checkTexts, invalid, optionalMilliseconds, waitFor } from "./calls";
+import { attempt, checkTexts, invalid, optionalMilliseconds, orUndefined, waitFor } from "./calls";
 import { crc32 } from "./crc32";
 import { BellwetherError, ComputationFailedError, CorruptError, DeniedError, InvalidError } from "./errors";
 import type * as wit from "./host";
@@ -289,16 +289,6 @@ function takeVacancy(flight: Flight): wit.Vacancy | undefined {
 
 function dropVacancies(found: Map<string, Found<unknown>>): void {
   for (const outcome of found.values()) if (outcome.tag === "missing") outcome.vacancy?.[Symbol.dispose]();
-}
-
-/** The result, or `undefined` after an error of a cache that must not cost the caller its value. */
-function orUndefined<R>(perform: () => R): R | undefined {
-  try {
-    return call(perform);
-  } catch (error) {
-    if (error instanceof BellwetherError) return undefined;
-    throw error;
-  }
 }
 
 /** Whether the call itself is wrong, whatever the state of the store. */

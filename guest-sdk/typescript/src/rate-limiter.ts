@@ -20,6 +20,11 @@ export interface Decision {
   remaining: number;
   /** The milliseconds until the key has the units for this cost, rounded up. 0 if the call is allowed. */
   retryAfter: number;
+  /**
+   * The milliseconds after the call until the key has its full capacity, rounded up; `undefined` in a world of 1.1.0. It is not enumerable,
+   * so JSON and `{ ...decision }` leave it out.
+   */
+  fullAfter?: number;
 }
 
 const DEFAULT = { tag: "default" } as const;
@@ -36,15 +41,37 @@ export class RateLimiter {
     this.#rate = rate === undefined ? undefined : convertRate(rate);
   }
 
-  /** Takes `cost` units, if the key has them. A key begins with its full capacity. A refusal takes nothing, and a cost of 0 only asks. */
+  /** Takes `cost` units, if the key has them. A key begins with its full capacity. A refusal takes nothing. */
   async take(key: string, cost = 1): Promise<Decision> {
-    const name = checkText(this.name, "name of a rate limiter");
-    const { allowed, remaining, retryAfter } = call(() => {
-      const cache = cacheHandle(`limiter ${name}`, () => host.Cache.open(name, OPTIONS));
-      return cache.take?.(checkText(key, "key"), units(cost, "cost"), { rate: this.#rate }) ?? refuseOldWorld();
-    });
-    return { allowed, remaining, retryAfter: Number(retryAfter) };
+    return this.#limit(key, { tag: "take", val: units(cost, "cost") });
   }
+
+  /** Decides as `take` would, and takes nothing. `remaining` and `fullAfter` describe the key as it is. */
+  async peek(key: string, cost = 1): Promise<Decision> {
+    return this.#limit(key, { tag: "peek", val: units(cost, "cost") });
+  }
+
+  /** Gives a key its full capacity. */
+  async reset(key: string): Promise<void> {
+    this.#limit(key, { tag: "reset" });
+  }
+
+  #limit(key: string, action: wit.LimitAction): Decision {
+    const [name, options] = [checkText(this.name, "name of a rate limiter"), { rate: this.#rate }];
+    checkText(key, "key");
+    return call(() => {
+      const cache = cacheHandle(`limiter ${name}`, () => host.Cache.open(name, OPTIONS));
+      const outcome = cache.limit?.(key, action, options);
+      if (outcome !== undefined) return convertDecision(outcome.decision, Number(outcome.fullAfter));
+      if (action.tag !== "take") refuseOldWorld("`peek` and `reset`", "1.2.0");
+      return convertDecision(cache.take?.(key, action.val, options) ?? refuseOldWorld(), undefined);
+    });
+  }
+}
+
+function convertDecision({ allowed, remaining, retryAfter }: wit.Decision, fullAfter: number | undefined): Decision {
+  // Released programs compare whole decisions and send them as JSON, so those have three enumerable properties.
+  return Object.defineProperty({ allowed, remaining, retryAfter: Number(retryAfter) }, "fullAfter", { value: fullAfter, writable: true });
 }
 
 export function convertRate({ count, period, capacity = count }: Rate): wit.Rate {

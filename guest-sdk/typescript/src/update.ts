@@ -3,11 +3,14 @@
 // Nothing here awaits. A revision has the process's turn on its key, and another promise that waited for that turn would block the instance.
 
 import { call, invalid } from "./calls";
-import type { DateTexts } from "./cbor";
-import { BellwetherError, EncodeError } from "./errors";
+import { encodeValue } from "./cbor";
+import { isInteger } from "./cbor-items";
+import { conflictOf } from "./comparison";
+import { BellwetherError, EncodeError, StageError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
-import type { Values } from "./values";
+import { StoredValue } from "./stored-value";
+import type { Values, Written } from "./values";
 
 /** The function of `update` returns this to leave the entry as it is. */
 export const KEEP: unique symbol = Symbol("KEEP");
@@ -21,6 +24,8 @@ export type Change<T> = T | typeof KEEP | typeof DELETE;
 /** The entry that a call changes. */
 export interface Target {
   revise(): [Uint8Array | undefined, wit.Revision];
+  /** `undefined` if the world has no such call. */
+  apply(operation: wit.Operation): wit.Applied | undefined;
   readonly options: wit.FillOptions;
 }
 
@@ -34,16 +39,45 @@ export interface Step {
 export function update<T, R>(target: Target, values: Values<T>, compute: (value: T | undefined) => R, guard: Guard | undefined): R {
   if (typeof compute !== "function") throw invalid("`update` got no function: give one that returns the new value");
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
-  const { result, encoded, stored } = commit(target, (stored) => {
-    const dates: DateTexts = new Map();
-    const result = compute(stored && values.read(stored, dates));
+  /** The value that the host is given, while it has not asked for another. */
+  let sent: Written<T> | undefined;
+  const decide = (stored: Uint8Array | undefined): Step & { result: R; stored?: Uint8Array } => {
+    sent = undefined;
+    const old = new StoredValue(values, stored);
+    const result = compute(old.value);
     checkResult(result, stored);
-    const encoded = result === KEEP || result === DELETE ? undefined : values.writeGiven(result, stored, dates);
+    const written = result === KEEP || result === DELETE ? undefined : old.replace(result);
     if (guard !== undefined) checkHeld(guard);
-    return { result, encoded, stored, change: encoded ? { tag: "set", val: encoded.cbor } : { tag: result === KEEP ? "keep" : "delete" } };
-  });
-  if (encoded !== undefined) values.warnOf(encoded, stored);
-  return result;
+    if (written === undefined) return { result, change: { tag: result === KEEP ? "keep" : "delete" } };
+    sent = written;
+    // If `parse` changes data, the caller gets what readers get, as from a computation.
+    return { result: conflictOf(result, written.value) ? (written.value as unknown as R) : result, stored, change: { tag: "set", val: written.cbor } };
+  };
+  let last: ReturnType<typeof decide>;
+  try {
+    last = commit(target, decide);
+  } catch (error) {
+    // The host does not know what a serializer of the platform's own can store.
+    if (!(error instanceof StageError) || error.mayHaveHappened || !sent?.isExact || needsTags(sent.value)) throw error;
+    values = values.withoutExactForm();
+    last = commit(target, decide);
+  }
+  if (sent !== undefined) values.warnOf(sent, last.stored);
+  return last.result;
+}
+
+/** Returns whether the entry exists. */
+export function touch(target: Target): boolean {
+  const applied = target.apply({ tag: "touch" });
+  if (applied !== undefined) return applied.tag === "done";
+  return commit(target, (stored) => ({ change: { tag: "touch" } as const, exists: stored !== undefined })).exists;
+}
+
+/** Returns whether it has stored the value. */
+export function setIfAbsent(target: Target, cbor: Uint8Array): boolean {
+  const applied = target.apply({ tag: "set-if-absent", val: cbor });
+  if (applied !== undefined) return applied.tag === "done";
+  return commit(target, (stored): Step => ({ change: stored ? { tag: "keep" } : { tag: "set", val: cbor } })).change.tag === "set";
 }
 
 /** Commits a change, and decides again after each conflict. Returns the last decision. The host has the pauses and the deadline. */
@@ -61,6 +95,11 @@ export function commit<D extends Step>(target: Target, decide: (stored: Uint8Arr
   }
 }
 
+/** Whether even its plain form has tags, which a serializer without the exact form might change without a word. */
+function needsTags(value: unknown): boolean {
+  return encodeValue(value, "plain").ownTag !== undefined;
+}
+
 function checkResult(result: unknown, stored: Uint8Array | undefined): void {
   if (result === undefined) throw invalid("the function of `update` returned nothing: return the new value, `KEEP` or `DELETE`");
   if (typeof result === "object" && result !== null && "then" in result && typeof result.then === "function") {
@@ -68,9 +107,7 @@ function checkResult(result: unknown, stored: Uint8Array | undefined): void {
     if (result instanceof Promise) result.catch(() => undefined);
     throw invalid("the function of `update` returned a promise: await other work before the call, and give a function that is not async");
   }
-  // Integers are the major types 0 and 1 of CBOR.
-  const wasInteger = stored?.[0] !== undefined && stored[0] >> 5 <= 1;
-  if (wasInteger && Number.isInteger(result) && !Number.isSafeInteger(result)) {
+  if (isInteger(stored) && Number.isInteger(result) && !Number.isSafeInteger(result)) {
     throw new EncodeError(`an integer would become the number ${Number(result)}, which may be rounded: return a bigint, or a \`Float\``);
   }
 }

@@ -2,12 +2,11 @@
 //
 // The plain form is the one that all languages and released versions share. The exact form is for values that the plain one would change.
 
-import { type DateTexts, type Encoded, Float, Tagged, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag, ownBytes } from "./cbor";
-import { crc32 } from "./crc32";
+import { orUndefined } from "./calls";
+import { type DateTexts, type Encoded, decode, encodeValue, hasExactForm, hasPythonForm, holdsSharedTag } from "./cbor";
+import { conflictOf, keepsTypes, typedArraysOf } from "./comparison";
 import { DecodeError, EncodeError } from "./errors";
-import { privateReaders } from "./private-fields";
-import { isShared } from "./shared-tags";
-import { isWellFormed, textOf } from "./text";
+import { textOf } from "./text";
 
 /** A value as it is stored. It has a `change` only if `parse` does not undo that. */
 export interface Written<T> extends Encoded {
@@ -25,16 +24,16 @@ const PYTHON_TYPES_LOST =
 
 /** Writes and reads the values of one cache. */
 export class Values<T> {
+  readonly isAlwaysPlain: boolean;
   readonly #cache: string;
   readonly #parse: ((value: unknown) => T) | undefined;
-  readonly #isAlwaysPlain: boolean;
   readonly #takesAny: () => boolean;
 
   /** `takesAny` is false if the serializer is known to refuse the exact form. */
   constructor(cache: string, { parse, plain = false }: { parse?: (value: unknown) => T; plain?: boolean }, takesAny: () => boolean) {
     this.#cache = cache;
     this.#parse = parse;
-    this.#isAlwaysPlain = plain;
+    this.isAlwaysPlain = plain;
     this.#takesAny = takesAny;
   }
 
@@ -55,7 +54,7 @@ export class Values<T> {
   writeGiven(value: unknown, replaced?: Uint8Array, dates?: DateTexts): Encoded {
     const plain = encodeValue(value, "plain", dates);
     if (this.#needsExact(plain, replaced)) return this.#unchanged(value, this.#exact(value, dates));
-    if (this.#isAlwaysPlain) return { ...plain, change: undefined };
+    if (this.isAlwaysPlain) return { ...plain, change: undefined };
     if (plain.hiddenData !== undefined && !this.#comesBack(value, plain)) this.#refuse(plain.hiddenData);
     if (plain.lostNumbers !== undefined && !this.#restoresNumbers(value, plain)) {
       const exact = this.#takesAny() ? this.#exact(value, dates) : undefined;
@@ -66,23 +65,40 @@ export class Values<T> {
   }
 
   /** The form that gives the value back as it is. If the serializer has no such form, it is the plain one. */
-  writeComputed(value: unknown): Written<T> {
-    const encoded = encodeValue(value, "plain");
+  writeComputed(value: unknown, replaced?: Uint8Array, dates?: DateTexts): Written<T> {
+    const encoded = encodeValue(value, "plain", dates);
     let plain: Written<T> | undefined, exact: Encoded;
     try {
-      plain = this.#needsExact(encoded) ? undefined : this.#readBack(value, encoded);
-      if (plain !== undefined && (plain.change === undefined || !this.#takesAny())) return plain;
+      plain = this.#needsExact(encoded, replaced) ? undefined : this.#readBack(value, encoded);
+      if (plain !== undefined && plain.change === undefined) return encoded.change === undefined ? plain : this.#withOwnData(value, plain, dates);
+      if (plain !== undefined && !this.#takesAny()) return plain;
     } catch (error) {
-      if (this.#isAlwaysPlain || !this.#takesAny()) throw error;
+      if (this.isAlwaysPlain || !this.#takesAny()) throw error;
     }
     try {
-      exact = encodeValue(value, "exact");
+      exact = encodeValue(value, "exact", dates);
     } catch (error) {
       // A `Tagged` with the tag of a type has no exact form, and released versions have stored it.
       if (plain === undefined) throw error;
       return plain;
     }
     return exact.losesTagged && plain !== undefined ? plain : this.#unchanged(value, exact);
+  }
+
+  /** The form of a computed value, or that of `set` for one that loses only a class. Throws if its readers would get something else. */
+  writeUpdated(value: unknown, replaced: Uint8Array | undefined, dates: DateTexts): Written<T> {
+    const computed = orUndefined(() => this.writeComputed(value, replaced, dates));
+    const written = computed && computed.change === undefined ? computed : this.#readable(this.writeGiven(value, replaced, dates));
+    const conflict = conflictOf(value, written.value);
+    if (conflict === undefined || this.isAlwaysPlain || (conflict === "data" && this.#isNormalized(value, written.value))) return written;
+    // If the form loses nothing, `parse` alone has made the difference.
+    const { change } = encodeValue(value, written.isExact ? "exact" : "plain");
+    return change === undefined ? written : this.#refuse(change);
+  }
+
+  /** The same values, for a serializer that has refused the exact form. */
+  withoutExactForm(): Values<T> {
+    return new Values(this.#cache, { parse: this.#parse, plain: this.isAlwaysPlain }, () => false);
   }
 
   /** For a serializer that has refused the exact form. It gets no further tags, because it might change them without a word. */
@@ -93,9 +109,9 @@ export class Values<T> {
   }
 
   /** Tells the author of a stored value that comes back changed. Once is enough, because the program may well expect that. */
-  warnOf({ change, lostNumbers }: Encoded, replaced?: Uint8Array): void {
+  warnOf({ cbor, change, lostNumbers }: Encoded, replaced?: Uint8Array): void {
     if (change !== undefined) this.#warnOnce(change === lostNumbers ? "numbers" : "change", `stores a value that comes back changed: ${change}`);
-    if (replaced !== undefined && hasPythonForm(replaced) && !this.#isAlwaysPlain) this.#warnOnce("python", PYTHON_TYPES_LOST);
+    if (replaced !== undefined && hasPythonForm(replaced) && !hasPythonForm(cbor) && !this.isAlwaysPlain) this.#warnOnce("python", PYTHON_TYPES_LOST);
   }
 
   #warnOnce(kind: keyof typeof warned, text: string): void {
@@ -119,7 +135,33 @@ export class Values<T> {
     if (ownTag === undefined) return false;
     if (!this.#takesAny()) throw new EncodeError(ownTag);
     const wasPlain = replaced === undefined ? hasSharedTag : holdsSharedTag(replaced);
-    return !this.#isAlwaysPlain && !(wasPlain && change === undefined);
+    return !this.isAlwaysPlain && !(wasPlain && change === undefined);
+  }
+
+  /** A `parse` may have put a default in place of a plain item, such as 0n for a number. The exact form then keeps the data. */
+  #withOwnData(given: unknown, plain: Written<T>, dates: DateTexts | undefined): Written<T> {
+    if (this.isAlwaysPlain || conflictOf(given, plain.value) === undefined || !this.#takesAny()) return plain;
+    const exact = orUndefined(() => this.#unchanged(given, encodeValue(given, "exact", dates)));
+    return exact !== undefined && conflictOf(given, exact.value) === undefined ? exact : plain;
+  }
+
+  #readable(encoded: Encoded): Written<T> {
+    try {
+      return { ...encoded, value: this.read(encoded.cbor), isExact: hasExactForm(encoded.cbor) };
+    } catch (cause) {
+      throw new EncodeError(`the result of \`update\` cannot be read back (${textOf(cause)}): return a value that \`parse\` accepts`, { cause });
+    }
+  }
+
+  /** Whether `parse` also changes the data of the given value itself, as by trimming a text or by noting the time. */
+  #isNormalized(given: unknown, read: T): boolean {
+    const parse = this.#parse;
+    try {
+      // It may do so in place.
+      return parse !== undefined && (conflictOf(given, parse(given)) !== undefined || conflictOf(given, read) === undefined);
+    } catch {
+      return false;
+    }
   }
 
   #unchanged(given: unknown, encoded: Encoded): Written<T> {
@@ -133,7 +175,7 @@ export class Values<T> {
 
   #readBack(given: unknown, encoded: Encoded): Written<T> {
     const value = this.read(encoded.cbor);
-    const isAccepted = encoded.change === undefined || this.#isAlwaysPlain || this.#isRestored(given, value);
+    const isAccepted = encoded.change === undefined || this.isAlwaysPlain || this.#isRestored(given, value);
     return { ...encoded, value, isExact: hasExactForm(encoded.cbor), change: isAccepted ? undefined : encoded.change };
   }
 
@@ -170,44 +212,4 @@ export class Values<T> {
       return false;
     }
   }
-}
-
-/** Whether `read` has all that a form can lose of `given`. It may lack ordinary properties or have other data, because `parse` decides that. */
-function keepsTypes(given: unknown, read: unknown): boolean {
-  if (typeof given === "string") return isWellFormed(given) || given === read;
-  if (typeof given === "bigint" || given === undefined) return typeof read === typeof given;
-  if (typeof given !== "object" || given === null || given instanceof Float) return true;
-  if (given instanceof Tagged && read instanceof Tagged) return keepsTypes(given.value, read.value);
-  const prototype: unknown = Object.getPrototypeOf(given);
-  const isPlain = prototype === null || prototype === Object.prototype;
-  if (typeof read !== "object" || read === null) return isPlain;
-  if (!isPlain && Object.getPrototypeOf(read) !== prototype) return false;
-  if (ArrayBuffer.isView(given)) return true;
-  if (!isPlain && prototype !== Array.prototype && !keepsPrivateData(given, read)) return false;
-  if (Array.isArray(given) && Object.keys(given).length < given.length) return false;
-  if ((given instanceof Map || given instanceof Set) && !keepsTypes([...given], [...(read as Iterable<unknown>)])) return false;
-  return (isShared(given) ? Object.keys(given) : Reflect.ownKeys(given)).every((key) => {
-    const part: unknown = Reflect.get(given, key);
-    if (Object.hasOwn(read, key)) return (isPlain && part === undefined) || keepsTypes(part, Reflect.get(read, key));
-    if (typeof key !== "string" || !isWellFormed(key) || !Object.prototype.propertyIsEnumerable.call(given, key)) return false;
-    return Array.isArray(given) ? /^\d+$/.test(key) : !(given instanceof Map || given instanceof Set || given instanceof Date);
-  });
-}
-
-/** The type and the checksum of each. */
-function typedArraysOf(value: unknown, seen = new Set<object>()): string[] {
-  if (typeof value !== "object" || value === null || seen.has(value)) return [];
-  seen.add(value);
-  if (ArrayBuffer.isView(value)) {
-    const type = Object.prototype.toString.call(value);
-    // These hold bytes, which every form keeps.
-    return /Uint8|DataView/.test(type) ? [] : [`${type} ${crc32(ownBytes(value))}`];
-  }
-  const parts: unknown[] = value instanceof Map || value instanceof Set ? [...value] : Object.values(value);
-  return parts.flatMap((part) => typedArraysOf(part, seen));
-}
-
-function keepsPrivateData(given: object, read: object): boolean {
-  const textOfData = (data: unknown) => JSON.stringify(data, (_, part: unknown) => (typeof part === "bigint" ? String(part) : part));
-  return privateReaders(given).every((reader) => textOfData(reader.call(given)) === textOfData(reader.call(read)));
 }

@@ -116,6 +116,32 @@ test("hit and miss equal what was computed", () =>
     }),
   ));
 
+test("update stores what it returns, beside what it keeps", () =>
+  fc.assert(
+    fc.asyncProperty(valuesOf(leaf), valuesOf(leaf), valuesOf(leaf), async (kept, first, second) => {
+      reset();
+      const cache = new Cache<object>("values");
+      await cache.getOrCompute("key", () => ({ kept }));
+      for (const change of [{ field: first }, { field: second, id: 7n }]) {
+        const expected = { kept, ...change };
+        assert.deepEqual([await cache.update("key", (old) => ({ ...old, ...change })), await cache.get("key")], [expected, expected]);
+      }
+    }),
+  ));
+
+test("update refuses what has no form or loses data, and stores the rest as `set` does", async (t) => {
+  t.mock.method(console, "warn", () => undefined);
+  const cache = new Cache("values");
+  for (const row of [...REFUSED, ...CHANGED, ...CHANGED_AS_VALUES]) {
+    const [odd, words] = row;
+    await cache.set("key", []);
+    const update = cache.update("key", () => [odd]);
+    const isRefused = REFUSED.includes(row) || odd instanceof Account || typeof odd === "string";
+    await (isRefused ? assert.rejects(update, (error: Error) => error.name === "EncodeError" && error.message.includes(words)) : update);
+    assert.equal(hex(storedBytes()), hex(released.encode(isRefused ? [] : [odd])), words);
+  }
+});
+
 test("released reader gets the value that it got before, or an error", () =>
   fc.assert(
     fc.asyncProperty(valuesOf(leaf), async (value) => {

@@ -4,16 +4,17 @@ import { beforeEach, test } from "node:test";
 import { fail, failure } from "../src/calls";
 import { Guard } from "../src/guard";
 import { Cache, InvalidError, Lock, NotHeldError, RateLimiter, setting, withLock } from "../src/index";
+import { host } from "../src/memory/index";
 import { advance, breakLock, reset, setOutage, setRate, setSetting } from "../src/testing";
 import { CASES, OUTAGE_CASES, sleep } from "./cases";
 import { REFUSAL_CASES } from "./refusal-cases";
-import { UPDATE_CASES, UPDATE_OUTAGE_CASES } from "./update-cases";
+import { UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_2_CASES } from "./update-cases";
 
 const pass = async (time: number) => advance(time);
 
 beforeEach(reset);
 
-for (const [name, run] of Object.entries({ ...CASES, ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => run(name, pass));
+for (const [name, run] of Object.entries({ ...CASES, ...UPDATE_CASES, ...WORLD_1_2_CASES, ...REFUSAL_CASES })) test(name, () => run(name, pass));
 
 for (const [name, run] of Object.entries({ ...OUTAGE_CASES, ...UPDATE_OUTAGE_CASES })) {
   test(name, () => {
@@ -63,6 +64,39 @@ test("limiter with the platform's rate rounds waits up, and does not drift", asy
   }
   advance(60_000);
   assert.equal((await limiter.take("key")).remaining, 2);
+});
+
+const DEFAULT = { tag: "default" } as const;
+const hostCache = Object.getPrototypeOf(
+  host.Cache.open("any", { expire: DEFAULT, herd: DEFAULT, identity: DEFAULT, serializer: DEFAULT, compressor: DEFAULT }),
+);
+
+test("increment, touch and setIfAbsent are one `apply` each, if the bindings can pass it", async (t) => {
+  const [{ mock }, cache] = [t.mock.method(hostCache, "apply"), new Cache("pages")];
+  assert.deepEqual([await cache.setIfAbsent("key", 1), await cache.increment("key", -3), await cache.touch("key")], [true, -2, true]);
+  t.mock.method(host, "passesNegatives", () => false);
+  assert.deepEqual([await cache.increment("key", -1), await cache.increment("key"), mock.callCount()], [-3, -2, 4]);
+});
+
+test("increment to an unsafe sum is taken back, or says that it may have happened", async (t) => {
+  const [cache, { apply }] = [new Cache("pages"), hostCache];
+  let meanwhile: () => unknown;
+  t.mock.method(hostCache, "apply", function (this: unknown, ...given: unknown[]) {
+    return [apply.apply(this, given), meanwhile()][0];
+  });
+  const cases: [() => unknown, boolean, unknown][] = [
+    [() => undefined, false, Number.MAX_SAFE_INTEGER],
+    [() => cache.delete("key"), true, undefined],
+    [() => cache.set("key", 0), true, 0],
+    [() => setOutage(true), true, 2n ** 53n],
+  ];
+  for (const [other, mayHaveHappened, left] of cases) {
+    meanwhile = other;
+    await cache.set("key", Number.MAX_SAFE_INTEGER);
+    await assert.rejects(cache.increment("key"), { name: "InvalidError", mayHaveHappened });
+    setOutage(false);
+    assert.equal(await cache.get("key"), left);
+  }
 });
 
 test("note has a limit", () => assert.rejects(new Lock("job", { class: "a", note: "a".repeat(1025) }).acquire(), { name: "LimitError" }));

@@ -1,4 +1,4 @@
-// The cases of updates and rate limiters, which run both in memory and in a component. They need a world with 1.1.0.
+// The cases of updates and rate limiters, which run both in memory and in a component. They need a world with 1.1.0 or later.
 
 import * as sdk from "../src/index";
 import { Cache, DELETE, InvalidError, KEEP, Lock, RateLimiter, withLock } from "../src/index";
@@ -26,6 +26,18 @@ export const UPDATE_CASES: Record<string, Case> = {
     equal(seen, [undefined, undefined, undefined, null, null, 0, undefined]);
     await cache.update("key", () => new Set([1]), { content: 1 });
     equal([await cache.get("key"), await cache.get("key", { content: 1 })], [undefined, new Set([1])]);
+  },
+
+  async "update stores what its `parse` reads back, and keeps what that strips"(name) {
+    const parse = (read: unknown) => {
+      const { cents } = read as { cents: unknown };
+      return typeof cents === "bigint" && cents >= 0n ? { cents } : refuse();
+    };
+    const [newer, older] = [new Cache(name), new Cache(name, { parse })];
+    await newer.getOrCompute("key", () => ({ cents: 100n, cart: new Map([["tea", ascii("a")]]) }));
+    equal(await older.update("key", (old) => ({ cents: (old?.cents ?? 0n) - 30n })), { cents: 70n });
+    await rejects(older.update("key", () => ({ cents: -1n })), sdk.EncodeError, /refused/);
+    equal(await newer.get("key"), { cents: 70n, cart: new Map([["tea", ascii("a")]]) });
   },
 
   async "update computes again after a write in between"(name) {
@@ -144,6 +156,44 @@ export const UPDATE_CASES: Record<string, Case> = {
   },
 };
 
+export const WORLD_1_2_CASES: Record<string, Case> = {
+  async "limiter peeks without taking, and resets one key"(name) {
+    const limiter = new RateLimiter(name, { count: 1, period: HOUR, capacity: 3 });
+    const outline = ({ allowed, remaining, retryAfter, fullAfter = NaN }: sdk.Decision) =>
+      [allowed, remaining, Math.ceil(retryAfter / MINUTE), Math.ceil(fullAfter / MINUTE)];
+    equal(outline(await limiter.peek("key")), [true, 3, 0, 0]);
+    equal(outline(await limiter.take("key", 2)), [true, 1, 0, 120]);
+    equal(outline(await limiter.peek("key")), [true, 1, 0, 120]);
+    equal(outline(await limiter.peek("key", 2)), [false, 1, 60, 120]);
+    await limiter.take("other", 3);
+    await limiter.reset("key");
+    equal(outline(await limiter.peek("key", 3)), [true, 3, 0, 0]);
+    equal(outline(await limiter.take("other", 0)), [true, 0, 0, 180]);
+    for (const cost of [4, -1, 0.5]) await rejects(limiter.peek("key", cost), InvalidError);
+    await rejects(limiter.reset(""), InvalidError);
+  },
+
+  async "update of a stale value discards its refresh"(name, pass) {
+    const cache = new Cache<number>(name, { herd: { herdTimeout: MINUTE, extendTimeout: MINUTE }, expire: HOUR });
+    await cache.set("key", 1, { expire: 10 });
+    await pass(30);
+    await cache.getOrCompute("key", async () => {
+      equal([await cache.increment("key"), await cache.update("key", (old = 0) => old + 1)], [2, 3]);
+      return 9;
+    });
+    equal(await cache.increment("key"), 4);
+  },
+};
+
+export const WORLD_1_1_CASES: Record<string, Case> = {
+  async "world of 1.1 takes units, and says how to get peek and reset"(name) {
+    const limiter = new RateLimiter(name, { count: 1, period: HOUR });
+    await Promise.all([limiter.peek("key"), limiter.reset("key")].map((call) => rejects(call, InvalidError, /imports@1\.2\.0/)));
+    const { allowed, fullAfter } = await limiter.take("key");
+    equal([allowed, fullAfter], [true, undefined]);
+  },
+};
+
 export const UPDATE_OUTAGE_CASES: Record<string, Case> = {
   async "outage fails updates and limiters"(name) {
     await Promise.all(eachCall(name).map((call) => rejects(call, sdk.UnavailableError)));
@@ -152,7 +202,7 @@ export const UPDATE_OUTAGE_CASES: Record<string, Case> = {
 
 export const OLD_WORLD_CASES: Record<string, Case> = {
   async "older world has locks and caches, and says how to get updates"(name) {
-    await Promise.all(eachCall(name).map((call) => rejects(call, InvalidError, /imports@1\.1\.0/)));
+    await Promise.all(eachCall(name).map((call) => rejects(call, InvalidError, /imports@1\.2\.0/)));
     equal([await withLock(name, () => new Cache(name).getOrCompute("key", () => 2)), await new Cache(name).get("key")], [2, 2]);
   },
 };

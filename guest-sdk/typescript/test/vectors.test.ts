@@ -42,6 +42,22 @@ for (const row of rows) {
     assert.deepEqual(decodeItem(stored().cbor), decodeItem(cbor));
   });
 
+  test(`vector ${row.name} is kept and written by an update`, async (t) => {
+    t.mock.method(console, "warn", () => undefined);
+    await cache.set("key", 0);
+    stored().cbor = cbor;
+    if (row.typescript.startsWith("error: ")) return assert.rejects(cache.update("key", () => 1), { name: "DecodeError" });
+    const value = await cache.update("key", (read) => read);
+    assert.equal(Buffer.from(stored().cbor).toString("hex"), row.cbor);
+    await cache.update("other", () => value);
+    assert.deepEqual(await cache.get("other"), value);
+    // An exact form is never a field.
+    if (/^(python|typescript)-/.test(row.name)) return;
+    stored().cbor = Buffer.from(`a2616e016178${row.cbor}`, "hex");
+    await cache.update("key", (read) => ({ ...(read as object), n: 2 }));
+    assert.equal(Buffer.from(stored().cbor).toString("hex"), `a2616e026178${row.cbor}`);
+  });
+
   test(`vector ${row.name} passes the template of a serializer, and a naive one keeps or refuses it`, () => {
     const { serialize, deserialize } = defineSerializer(template);
     assert.equal(Buffer.from(deserialize(serialize(cbor))).toString("hex"), row.cbor);

@@ -17,6 +17,9 @@ function $lower64(type, min, max, value) {
 }
 `;
 
+/** Tells `component-host.ts` that the bindings are corrected. */
+const MARK = 'contentGlobal[Symbol.for("bellwether.repairedBindings")] = true;\n';
+
 const NO_HTTP =
   "`fetch` needs wasi:http, which this component does not import: remove `--disable http` from the script `build` in package.json, " +
   "and let the platform allow the server, as with `--allow HOST`. A stage cannot send requests.";
@@ -40,7 +43,7 @@ export function repairBindings(source, features) {
   // The engine's own `fetch` would trap without a word.
   const canFetch = features.includes("http") || source.includes("wasi:http/outgoing-handler");
   const refusal = `contentGlobal.fetch = () => contentGlobal.Promise.reject(new contentGlobal.TypeError(${JSON.stringify(NO_HTTP)}));\n`;
-  return repaired + LOWERING + (canFetch ? "" : refusal);
+  return repaired + LOWERING + MARK + (canFetch ? "" : refusal);
 }
 
 /**

@@ -13,13 +13,14 @@ export function bundleOptions() {
   const hasEnvironment = imports("wasi:cli/environment@0.2.10");
   // A module cannot find out which imports its world has, so these conditions choose the modules of the SDK that use them.
   const conditions = [
+    imports("bellwether:sync/types@1.2.") ? ["bellwether-1.2"] : [],
     imports("bellwether:sync/types@1.1.") ? ["bellwether-1.1"] : [],
     imports("bellwether:sync/types@0.") ? [] : ["bellwether-1"],
     imports("wasi:config/store@0.2.0-rc.1") ? ["wasi-config"] : [],
     hasEnvironment ? ["wasi-environment"] : [],
   ];
   return {
-    // The host provides what imports like "bellwether:sync/lock@1.1.0" name, and the platform the other interfaces of its world.
+    // The host provides what imports like "bellwether:sync/lock@1.2.0" name, and the platform the other interfaces of its world.
     external: [/^(bellwether|wasi):/, ...modules],
     resolve: { conditionNames: [...conditions.flat(), "import", "default"] },
     // The engine of the component knows numbers such as `200n`.

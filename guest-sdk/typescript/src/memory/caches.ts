@@ -3,8 +3,8 @@
 import { attempt, fail, failure, timeOf, valueFormOf } from "../calls";
 import { crc32 } from "../crc32";
 import type * as wit from "../host";
-import { take } from "./rate-limits";
-import { revise } from "./revisions";
+import { limit } from "./rate-limits";
+import { type Access, apply, revise } from "./revisions";
 import { type Entry, checkAvailable, checkKey, checkLimit, checkName, checkSize, checkTime, refuse, store } from "./store";
 import { checkValue } from "./values";
 
@@ -122,23 +122,31 @@ class Cache implements wit.Cache {
   }
 
   revise(key: string, { content }: wit.EntryOptions): [Uint8Array | undefined, wit.Revision] {
+    return revise(this.#access(key, content));
+  }
+
+  apply(key: string, operation: wit.Operation, options: wit.EntryOptions & wit.FillOptions): wit.Applied {
+    return apply(this.#access(key, options.content), operation, options);
+  }
+
+  limit(key: string, action: wit.LimitAction, { rate }: { rate?: wit.Rate }): wit.LimitOutcome {
+    return limit(this.#name, key, action, rate);
+  }
+
+  [Symbol.dispose](): void {
+    // The entries belong to the store.
+  }
+
+  #access(key: string, content: Content): Access {
     this.#checkKeys([key], content);
     const read = () => this.#entry(key, content);
-    return revise({
+    return {
       form: this.#form,
       read,
       check: checkOptions,
       write: (cbor, { expire, tags }, old) => this.#write(read(), cbor, expire, tags, old),
       remove: () => remove(read()),
-    });
-  }
-
-  take(key: string, cost: number, { rate }: { rate?: wit.Rate }): wit.Decision {
-    return take(this.#name, key, cost, rate);
-  }
-
-  [Symbol.dispose](): void {
-    // The entries belong to the store.
+    };
   }
 
   #checkKeys(keys: string[], content: Content): void {
@@ -176,7 +184,9 @@ class Cache implements wit.Cache {
     const lifetime = expire ?? this.#expire;
     if (lifetime !== undefined && this.#herd !== undefined) checkTime("expiry with the herd timeout", lifetime + this.#herd.herdTimeout);
     const expires = old?.expires ?? store.now + Number(lifetime ?? Infinity);
-    remove(entry);
+    if (old === undefined) remove(entry);
+    // The result of a refresh is discarded, but no second one begins before its end.
+    if (entry.claim !== undefined) entry.claim.isVoided = true;
     entry.writes = (entry.writes ?? 0) + 1;
     entry.value = { cbor: cbor.slice(), tags, expires, staleUntil: old?.staleUntil ?? expires + Number(this.#herd?.herdTimeout ?? 0) };
   }
@@ -194,7 +204,7 @@ class Cache implements wit.Cache {
       fill: (cbor, { expire, tags }) => {
         if (claim === undefined) return "without-store";
         checkAvailable();
-        if (!isValid() || tags.some((tag) => claim.invalidated.has(tag))) return "outdated";
+        if (!isValid() || claim.isVoided === true || tags.some((tag) => claim.invalidated.has(tag))) return "outdated";
         this.#write(entry, cbor, expire, [...claim.tags, ...tags]);
         return "stored";
       },

@@ -14,6 +14,7 @@ export const host: Host = {
   ...caches,
   ...locks,
   now: () => performance.now(),
+  passesNegatives: () => true,
   setting: (name) => store.settings.get(name) ?? (Object.hasOwn(process.env, name) ? process.env[name] : undefined),
   howToSet: (name) => `give it with \`setSetting("${name}", value)\` in a test, and with \`--config-value\` or \`--env\` in a component`,
   computing: new AsyncLocalStorage(),

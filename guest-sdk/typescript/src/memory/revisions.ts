@@ -1,4 +1,4 @@
-// Revisions of entries in memory.
+// Revisions and other changes of entries in memory.
 
 import { fail, failure } from "../calls";
 import { add } from "../counter";
@@ -27,7 +27,7 @@ export function revise(access: Access): [Uint8Array | undefined, wit.Revision] {
       access.check(options);
       if (change.tag === "keep") return { tag: "done" };
       const entry = access.read();
-      if (entry.value === seen.value && entry.writes === seen.writes) return apply(access, entry.value, change, options);
+      if (entry.value === seen.value && entry.writes === seen.writes) return perform(access, entry.value, change, options);
       if (++conflicts >= MAX_CONFLICTS) fail(failure("unavailable", "the entry keeps changing: do not write it in the function of `update`"));
       [seen, isOpen] = [{ ...entry }, true];
       return { tag: "conflict", val: entry.value?.cbor };
@@ -39,11 +39,24 @@ export function revise(access: Access): [Uint8Array | undefined, wit.Revision] {
   return [seen.value?.cbor, revision];
 }
 
-function apply(access: Access, old: Entry["value"], change: wit.Change, { expire, tags }: wit.FillOptions): wit.CommitOutcome {
+export function apply(access: Access, operation: wit.Operation, options: wit.FillOptions): wit.Applied {
+  access.check(options);
+  const old = access.read().value;
+  if (operation.tag === (old === undefined ? "touch" : "set-if-absent")) return { tag: "skipped" };
+  if (operation.tag === "touch") return perform(access, old, operation, { ...options, tags: [] });
+  return perform(access, old, operation.tag === "set-if-absent" ? { tag: "set", val: operation.val } : operation, options);
+}
+
+function perform(access: Access, old: Entry["value"], change: wit.Change, { expire, tags }: wit.FillOptions): wit.CommitOutcome & wit.Applied {
   const options = { expire, tags: tags.length > 0 ? tags : (old?.tags ?? []) };
   if (change.tag === "delete") access.remove();
   if (change.tag === "set") access.write(change.val, options, expire === undefined ? old : undefined);
-  if (change.tag === "touch" && old !== undefined) access.write(old.cbor, options, undefined);
+  if (change.tag === "touch" && old !== undefined) {
+    // Only the expiry changes, so a refresh goes on.
+    const { claim } = access.read();
+    access.write(old.cbor, options, undefined);
+    access.read().claim = claim;
+  }
   if (change.tag !== "increment") return { tag: "done" };
   const { sum, cbor } = add(old?.cbor, change.val, access.form);
   access.write(cbor, options, old);

@@ -17,7 +17,7 @@ export interface Entry {
   writes?: number;
   failure?: { why: string; until: number; tags: string[] };
   /** The caller that is computing it. `invalidated` has the tags that were invalidated since it began. */
-  claim?: { until: number; tags: string[]; invalidated: Set<string> };
+  claim?: { until: number; tags: string[]; invalidated: Set<string>; isVoided?: boolean };
 }
 
 export interface Holder {

@@ -4,10 +4,11 @@ import type { ExecutionContext, Handler, Settings } from "../../src/http";
 import { Cache, setting, withLock } from "../../src/index";
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
 import { REFUSAL_CASES } from "../refusal-cases";
-import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES } from "../update-cases";
+import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 
-const ALL_CASES = { ...CASES, ...OUTAGE_CASES, ...UPDATE_CASES, ...UPDATE_OUTAGE_CASES, ...OLD_WORLD_CASES, ...REFUSAL_CASES };
+const WORLD_CASES = { ...OLD_WORLD_CASES, ...WORLD_1_1_CASES, ...WORLD_1_2_CASES };
+const ALL_CASES = { ...CASES, ...OUTAGE_CASES, ...UPDATE_CASES, ...UPDATE_OUTAGE_CASES, ...WORLD_CASES, ...REFUSAL_CASES };
 const counters = new Cache<number>("counters");
 let requests = 0;
 

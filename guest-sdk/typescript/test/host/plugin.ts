@@ -17,7 +17,7 @@ function call(text: string): string {
 
 before(() => {
   mkdirSync(cwd, { recursive: true });
-  copyFileSync("build/1.1.0/bundle.mjs", `${cwd}/bundle.mjs`);
+  copyFileSync("build/1.2.0/bundle.mjs", `${cwd}/bundle.mjs`);
   const options = ["--bundle-config", "bundle.mjs", "--wit", "../../host/integers.wit", "--disable", "http", "--disable", "fetch-event"];
   execFileSync("jco", ["componentize", "../../host/integers.ts", ...options, "--out", "plugin.wasm"], { cwd });
 });

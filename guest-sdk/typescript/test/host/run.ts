@@ -12,15 +12,16 @@ import { after, before, test } from "node:test";
 
 import { CASES, OUTAGE_CASES, sleep } from "../cases";
 import { REFUSAL_CASES } from "../refusal-cases";
-import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES } from "../update-cases";
+import { OLD_WORLD_CASES, UPDATE_CASES, UPDATE_OUTAGE_CASES, WORLD_1_1_CASES, WORLD_1_2_CASES } from "../update-cases";
 import { WEB_CASES } from "../web-cases";
 import { startServer } from "../web-server";
 
-const CONTRACT = process.env.CONTRACT ?? "1.1.0";
+const CONTRACT = process.env.CONTRACT ?? "1.2.0";
 const PROJECT = `build/${CONTRACT}`;
 const COMPONENT = `${PROJECT}/handler.wasm`;
-/** The projects of older worlds have the `bundle.mjs` of a released program. */
-const IS_RELEASED = CONTRACT !== "1.1.0";
+/** The projects of worlds before 1.1.0 have the `bundle.mjs` of a released program. */
+const IS_RELEASED = CONTRACT < "1.1.0";
+const WORLD_CASES = CONTRACT === "1.1.0" ? WORLD_1_1_CASES : WORLD_1_2_CASES;
 const web = await startServer();
 const children: ChildProcess[] = [];
 let [primary, url, built, log] = ["", "", "", ""];
@@ -99,12 +100,12 @@ after(web.stop);
 
 for (const name of Object.keys(CASES)) test(name, () => runCase(name));
 
-for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : { ...UPDATE_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
+for (const name of Object.keys(IS_RELEASED ? OLD_WORLD_CASES : { ...UPDATE_CASES, ...WORLD_CASES, ...REFUSAL_CASES })) test(name, () => runCase(name));
 
 test("bundle options choose the contract of the world", () => {
   const script = 'import("../../../src/bundler/index.mjs").then((sdk) => console.log(sdk.bundleOptions().resolve.conditionNames.join()))';
   const conditions = execFileSync(process.execPath, ["--eval", script], { cwd: PROJECT, encoding: "utf8" });
-  assert.equal(/bellwether-([\d.]+)/.exec(conditions)?.[1], { "1.1.0": "1.1", "1.0.0": "1" }[CONTRACT]);
+  assert.equal(/bellwether-([\d.]+)/.exec(conditions)?.[1], { "1.2.0": "1.2", "1.1.0": "1.1", "1.0.0": "1" }[CONTRACT]);
 });
 
 for (const name of Object.keys(WEB_CASES)) test(name, async () => assert.equal(await post(`/web/${encodeURIComponent(name)}`, web.url), "passed"));

@@ -1,0 +1,107 @@
+// Compares a value with what is read back from its stored form.
+
+import { Float, Tagged, ownBytes } from "./cbor";
+import { isSameBytes } from "./cbor-items";
+import { crc32 } from "./crc32";
+import { privateReaders } from "./private-fields";
+import { isShared } from "./shared-tags";
+import { isWellFormed } from "./text";
+
+/** Whether both have the same types and data. A bigint may be read as a number at each place where `old` has an integer. */
+export function isSame(given: unknown, read: unknown, old?: unknown, seen = new Map<object, object>()): boolean {
+  if (typeof given === "bigint" && (typeof old === "bigint" || Number.isInteger(old))) return Object.is(dataOf(given), dataOf(read));
+  if (!isObject(given) || !isObject(read)) return Object.is(given, read);
+  // A `parse` can build cycles.
+  if (seen.get(given) === read) return true;
+  seen.set(given, read);
+  if (Object.getPrototypeOf(given) !== Object.getPrototypeOf(read)) return false;
+  const [a, b] = [dataOf(given), dataOf(read)];
+  if (!isObject(a) || !isObject(b) || a instanceof Uint8Array) return isSameLeaf(a, b);
+  if (isInstance(given) && !keepsPrivateData(given, read)) return false;
+  const [keys, was] = [new Set([...Object.keys(a), ...Object.keys(b)]), Object(dataOf(old)) as object];
+  return [...keys].every((key) => isSame(Reflect.get(a, key), Reflect.get(b, key), Reflect.get(was, key), seen));
+}
+
+/**
+ * The first thing in which `read` contradicts `given`: other data, or one class of the program for another. A type that has become its plain
+ * form is no conflict. Nor is a property that only one of them has, because `parse` decides that.
+ */
+export function conflictOf(given: unknown, read: unknown): "data" | "class" | undefined {
+  // A tag can be read as the type that it stands for.
+  if (given instanceof Tagged && !isShared(given)) return read instanceof Tagged ? conflictOf(given.value, read.value) : undefined;
+  if (isInstance(given) && isInstance(read) && !(read instanceof (Object.getPrototypeOf(given) as object).constructor)) return "class";
+  const [a, b] = [dataOf(given), dataOf(read)];
+  if (!isObject(a) || !isObject(b) || a instanceof Uint8Array) return isSameLeaf(a, b) ? undefined : "data";
+  if (Array.isArray(a) ? !Array.isArray(b) || a.length !== b.length : Array.isArray(b)) return "data";
+  for (const [key, part] of Object.entries(a)) {
+    const isCompared = part !== undefined && (given instanceof Map || Object.hasOwn(b, key));
+    const conflict = isCompared ? conflictOf(part, Reflect.get(b, key)) : undefined;
+    if (conflict !== undefined) return conflict;
+  }
+  return undefined;
+}
+
+/** Whether `read` has all that a form can lose of `given`. It may lack ordinary properties or have other data, because `parse` decides that. */
+export function keepsTypes(given: unknown, read: unknown): boolean {
+  if (typeof given === "string") return isWellFormed(given) || given === read;
+  if (typeof given === "bigint" || given === undefined) return typeof read === typeof given;
+  if (typeof given !== "object" || given === null || given instanceof Float) return true;
+  if (given instanceof Tagged && read instanceof Tagged) return keepsTypes(given.value, read.value);
+  const prototype: unknown = Object.getPrototypeOf(given);
+  const isPlain = prototype === null || prototype === Object.prototype;
+  if (typeof read !== "object" || read === null) return isPlain;
+  if (!isPlain && Object.getPrototypeOf(read) !== prototype) return false;
+  if (ArrayBuffer.isView(given)) return true;
+  if (!isPlain && prototype !== Array.prototype && !keepsPrivateData(given, read)) return false;
+  if (Array.isArray(given) && Object.keys(given).length < given.length) return false;
+  if ((given instanceof Map || given instanceof Set) && !keepsTypes([...given], [...(read as Iterable<unknown>)])) return false;
+  return (isShared(given) ? Object.keys(given) : Reflect.ownKeys(given)).every((key) => {
+    const part: unknown = Reflect.get(given, key);
+    if (Object.hasOwn(read, key)) return (isPlain && part === undefined) || keepsTypes(part, Reflect.get(read, key));
+    if (typeof key !== "string" || !isWellFormed(key) || !Object.prototype.propertyIsEnumerable.call(given, key)) return false;
+    return Array.isArray(given) ? /^\d+$/.test(key) : !(given instanceof Map || given instanceof Set || given instanceof Date);
+  });
+}
+
+/** The type and the checksum of each. */
+export function typedArraysOf(value: unknown, seen = new Set<object>()): string[] {
+  if (typeof value !== "object" || value === null || seen.has(value)) return [];
+  seen.add(value);
+  if (ArrayBuffer.isView(value)) {
+    const type = Object.prototype.toString.call(value);
+    // These hold bytes, which every form keeps.
+    return /Uint8|DataView/.test(type) ? [] : [`${type} ${crc32(ownBytes(value))}`];
+  }
+  const parts: unknown[] = value instanceof Map || value instanceof Set ? [...value] : Object.values(value);
+  return parts.flatMap((part) => typedArraysOf(part, seen));
+}
+
+function keepsPrivateData(given: object, read: object): boolean {
+  const textOfData = (data: unknown) => JSON.stringify(data, (_, part: unknown) => (typeof part === "bigint" ? String(part) : part));
+  return privateReaders(given).every((reader) => textOfData(reader.call(given)) === textOfData(reader.call(read)));
+}
+
+/** The outermost level of a value as a primitive, as bytes, or as an object whose data is in its properties. */
+function dataOf(value: unknown): unknown {
+  if (typeof value === "bigint") return Number.isSafeInteger(Number(value)) ? Number(value) : value;
+  if (value instanceof Date || value instanceof Float) return value.valueOf();
+  if (value instanceof Set) return [...value];
+  if (value instanceof Map) return [...value.keys()].every((key) => typeof key === "string") ? Object.fromEntries(value) : [...value];
+  if (value instanceof ArrayBuffer) return new Uint8Array(value);
+  return ArrayBuffer.isView(value) ? ownBytes(value) : (value ?? null);
+}
+
+function isSameLeaf(a: unknown, b: unknown): boolean {
+  return a instanceof Uint8Array && b instanceof Uint8Array ? isSameBytes(a, b) : Object.is(a, b);
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === "object" && value !== null;
+}
+
+/** Whether it has a class of the program. */
+function isInstance(value: unknown): value is object {
+  if (Object.prototype.toString.call(value) !== "[object Object]") return false;
+  const name = (Object.getPrototypeOf(value) as { constructor?: { name: string } } | null)?.constructor?.name;
+  return name !== undefined && name !== "Object";
+}
