@@ -7,6 +7,7 @@ use clap::Args;
 use xshell::cmd;
 
 use crate::background::Job;
+use crate::linked_workspace::extract;
 use crate::steps::Steps;
 use crate::system_packages;
 
@@ -39,6 +40,9 @@ pub(crate) struct Options {
     /// A fault of servers by its name in the report, as `split`; can be given again. All if none is given.
     #[arg(long)]
     fault: Vec<String>,
+    /// Builds every second client from this commit, as during an upgrade. Its history needs the present format.
+    #[arg(long, value_name = "COMMIT")]
+    beside: Option<String>,
     /// Prints the schedule of faults, and does nothing.
     #[arg(long)]
     plan: bool,
@@ -59,7 +63,19 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     flags.extend(options.plan.then(|| "--plan".into()));
     flags.extend(options.keep.iter().flat_map(|keep| ["--keep".into(), keep.display().to_string()]));
     let shell = steps.shell();
-    Ok(cmd!(shell, "cargo run --quiet --package {PROGRAM} -- run {flags...}").run()?)
+    let released = options.beside.as_deref().map(|commit| build_released(steps, commit)).transpose()?;
+    let released = released.map(|program| ("BELLWETHER_CHAOS_BESIDE", program));
+    Ok(cmd!(shell, "cargo run --quiet --package {PROGRAM} -- run {flags...}").envs(released).run()?)
+}
+
+fn build_released(steps: &Steps, commit: &str) -> Result<PathBuf> {
+    let shell = steps.shell();
+    let commit = cmd!(shell, "git rev-parse --verify --short --end-of-options {commit}").read()?;
+    let root = steps.target().join("released-chaos").join(&commit);
+    extract(steps, &commit, &[], &root)?;
+    let _there = shell.push_dir(&root);
+    cmd!(shell, "cargo build --quiet --locked --package {PROGRAM} --target-dir target").env("CARGO_INCREMENTAL", "0").run()?;
+    Ok(root.join("target/debug").join(PROGRAM))
 }
 
 /// Loses, repeats and delays each request of short scenarios on healthy servers, and checks what happened.

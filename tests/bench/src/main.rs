@@ -94,6 +94,9 @@ enum Part {
     /// Increments a counter.
     #[command(hide = true)]
     Incrementer { url: String },
+    /// Increments a counter in turn with INCR.
+    #[command(hide = true)]
+    DistantCounter { url: String },
     /// Answers HTTP requests without a guest.
     #[cfg(feature = "components")]
     #[command(hide = true)]
@@ -149,6 +152,7 @@ fn run(args: Args) -> anyhow::Result<()> {
     match args.part {
         Some(Part::Lock(part)) => single_threaded()?.block_on(lock::run_part(part)),
         Some(Part::Incrementer { url }) => runtime::Runtime::new()?.block_on(cache::update::increment_on_command(&url)),
+        Some(Part::DistantCounter { url }) => runtime::Runtime::new()?.block_on(cache::distant::count_on_command(&url)),
         Some(Part::Reader(options)) => single_threaded()?.block_on(herd::reader::run(options)),
         #[cfg(feature = "components")]
         Some(Part::NativeHttp(options)) => {
@@ -188,6 +192,8 @@ async fn measure(args: Args) -> anyhow::Result<()> {
     }
     if wanted(What::Cache) {
         cache::run(&server.url(), rounds, &mut report).await?;
+        #[cfg(feature = "components")]
+        cache::distant::through_serializer(component(args.stage.as_deref())?, rounds, &mut report).await?;
         #[cfg(feature = "components")]
         cache::components::stage(&server.url(), component(args.stage.as_deref())?, rounds, &mut report).await?;
     }

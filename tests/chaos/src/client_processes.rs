@@ -28,6 +28,9 @@ const STARVED_PAUSE_MS: std::ops::Range<u64> = 30..180;
 /// For how long it runs in between.
 const STARVED_TURN: Duration = Duration::from_millis(15);
 
+/// Names this program as a release has built it. Every second client then runs that.
+const RELEASED_CLIENT: &str = "BELLWETHER_CHAOS_BESIDE";
+
 /// What all clients are started with.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientSettings {
@@ -191,7 +194,8 @@ impl ClientProcesses {
         let number = self.started;
         self.started += 1;
         let ClientSettings { store, register, seed, kinds, some_trust_grants } = &self.settings;
-        let mut command = Command::new(std::env::current_exe()?);
+        let released = std::env::var_os(RELEASED_CLIENT).filter(|_| number % 2 == 1);
+        let mut command = Command::new(released.map_or_else(std::env::current_exe, |program| Ok(program.into()))?);
         command.arg("client").args(["--store", store, "--register", &register.to_string(), "--process", &number.to_string()]);
         command.args(["--seed", &seed.wrapping_add(number.into()).to_string()]);
         command.args(kinds.iter().flat_map(|kind| ["--kind", kind.name()]));

@@ -21,6 +21,7 @@ use crate::report::Report;
 pub(crate) mod components;
 mod compute;
 mod compute_many;
+pub(crate) mod distant;
 mod entry;
 mod many;
 mod near;
@@ -42,6 +43,7 @@ pub(crate) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow
     compute_many::run(url, rounds, report).await?;
     many::run(url, rounds, report).await?;
     update::run(url, rounds, report).await?;
+    distant::run(rounds, report).await?;
     near::run(url, rounds, report).await?;
     entry::overhead(url, report).await?;
     entry::claims(url, rounds, report).await?;

@@ -29,6 +29,10 @@ pub(super) async fn run(caches: Caches, locks: Locks, mut random: fastrand::Rng,
             1 => counters::add_under_lock(&cache, "one", &locks, second).await,
             _ => counters::outcome(&cache.increment("one", 1, None).await),
         });
+        // A touch that fails, or is late, must not change the count either.
+        if random.u8(..4) == 0 {
+            _ = cache.touch("one", Some(Duration::from_hours(24))).await;
+        }
         sleep(Duration::from_millis(random.u64(..120))).await;
     }
     Ok(())

@@ -47,8 +47,12 @@ pub(super) enum CacheCall {
     Invalidate,
     /// As `wasi:keyvalue` does.
     Increment,
-    /// Increments the entry by an update.
+    /// Increments the entry as a counter.
     Add,
+    /// Does that twice at once, so that both share a request.
+    AddTwice,
+    /// Does that by a read and a swap, as 0.1.0 does.
+    AddBySwap,
     AddUnderLock,
     Touch,
     Take,
@@ -93,7 +97,10 @@ impl CacheUser {
         if matches!(call, CacheCall::Delete | CacheCall::Clear | CacheCall::Invalidate) {
             self.record(began, EntryEventKind::Removing);
         }
-        if matches!(call, CacheCall::Increment | CacheCall::Add | CacheCall::AddUnderLock | CacheCall::Take) {
+        if matches!(
+            call,
+            CacheCall::Increment | CacheCall::Add | CacheCall::AddBySwap | CacheCall::AddUnderLock | CacheCall::Take
+        ) {
             self.record(began, EntryEventKind::Incrementing);
         }
         match call {
@@ -129,6 +136,15 @@ impl CacheUser {
                 self.record(began, counters::outcome(&self.store.increment(&cache.entry_key(KEY).await?, 1, None).await));
             }
             CacheCall::Add => self.record(began, counters::outcome(&cache.increment(KEY, 1, None).await)),
+            CacheCall::AddTwice => {
+                (0..2).for_each(|_| self.record(began, EntryEventKind::Incrementing));
+                for sum in futures_util::future::join_all([(); 2].map(|()| cache.increment(KEY, 1, None))).await {
+                    self.record(began, counters::outcome(&sum));
+                }
+            }
+            CacheCall::AddBySwap => {
+                self.record(began, counters::outcome(&cache.update(KEY, |count: Option<i64>| count.unwrap_or(0) + 1).await));
+            }
             CacheCall::AddUnderLock => self.record(began, counters::add_under_lock(&cache, KEY, locks, SHORT_LEASE).await),
             CacheCall::Touch => _ = cache.touch(KEY, None).await?,
             CacheCall::Take => self.record(began, counters::take(&self.caches).await),

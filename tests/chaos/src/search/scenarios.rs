@@ -138,8 +138,8 @@ fn of_lock(kind: LockKind) -> Vec<Scenario> {
 
 fn of_caches() -> Vec<Scenario> {
     use CacheCall::{
-        Abandon, Add, AddUnderLock, Clear, Compute, Delete, Fail, Fill, Get, Increment, Invalidate, Lookup, LookupMany, Set,
-        SetStale, Spoil, Take, Touch, Wait,
+        Abandon, Add, AddBySwap, AddTwice, AddUnderLock, Clear, Compute, Delete, Fail, Fill, Get, Increment, Invalidate, Lookup,
+        LookupMany, Set, SetStale, Spoil, Take, Touch, Wait,
     };
     use Step::{Cache as K, CopiesEnd, LeasesEnd, Renews, Returns};
     let plain = CacheSetup::default();
@@ -169,6 +169,9 @@ fn of_caches() -> Vec<Scenario> {
     add("copy", near, &[K(A, Get), K(B, Set), K(A, Get), K(A, Get), K(B, Delete), CopiesEnd, K(A, Get)]);
     add("counter", plain, &[K(A, Increment), K(B, Increment), K(A, Increment)]);
     add("update", herd, &[K(A, Add), K(B, Add), K(A, Touch), K(B, Add), K(C, Add)]);
+    add("script-beside-swap", plain, &[K(A, Add), K(B, AddBySwap), K(A, AddTwice), K(C, Touch), K(B, AddBySwap), K(C, Add)]);
+    add("joint-swap", herd, &[K(A, AddTwice), K(B, Add), K(C, Add)]);
+    add("touch-refresh", herd, &[K(B, SetStale), K(A, Lookup), K(B, Touch), K(B, Delete), K(A, Fill), K(B, Get)]);
     add("update-under-lock", plain, &[K(A, AddUnderLock), LeasesEnd, K(B, AddUnderLock), K(C, Add), K(C, Add)]);
     add("touch", tagged, &[K(B, Set), K(A, Touch), K(B, Invalidate), K(A, Touch), K(B, Get)]);
     add("take", plain, &[K(A, Take), K(B, Take), K(A, Take)]);
