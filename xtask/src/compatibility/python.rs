@@ -22,7 +22,7 @@ pub(super) fn run(steps: &Steps) -> Result<()> {
     let (python, mut breaks) = (tools.program("python"), Breaks::default());
     for release in RELEASES {
         let root = folder.join(release);
-        extract(steps, release, &[TEMPLATES, SDK], &root)?;
+        extract(steps, release, &[TEMPLATES, SDK, "tests/languages"], &root)?;
         let templates = KINDS.map(|kind| (format!("{TEMPLATES}/{kind}"), "."));
         // The other tests of a released SDK use its private modules, or need a host.
         for (project, tests) in templates.into_iter().chain([(SDK.to_owned(), "tests/test_memory.py")]) {

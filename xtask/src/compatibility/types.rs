@@ -90,6 +90,7 @@ pub(super) fn write_template_manifest(root: &Path, template: &str) -> Result<()>
     let text = fs::read_to_string(if own.exists() { own } else { common })?;
     let crates = root.join(template.replace("/rust/", "/crates/")).with_extension("toml");
     let text = text.replace("{{crates}}", &if crates.exists() { fs::read_to_string(crates)? } else { String::new() });
+    let text = text.replace("{{workspace}}", "");
     let mut manifest: Table = text.replace("{{name}}", "project").replace("{{sdk}}", "{ workspace = true }").parse()?;
     manifest.retain(|key, _| key != "workspace" && key != "profile");
     write(&root.join(template).join("Cargo.toml"), &toml::to_string(&manifest)?)
@@ -118,6 +119,7 @@ fn adapt_manifest(mut manifest: Table, release: &str, root: &Path, package: &str
         toml::toml! { name = name path = path }.into()
     });
     manifest.retain(|key, _| key != "bin" && key != "lib");
+    section(&mut manifest, "package")?.remove("default-run");
     manifest.insert("test".into(), Value::Array(tests.collect()));
     // The programs of a package know its library by the old name.
     if let Some(Value::String(old_name)) = old_name.filter(|_| directory.join("src/lib.rs").exists()) {
