@@ -4,6 +4,7 @@
 //! from the list, writes once, and answers them. No caller depends on another one before that write.
 
 use std::collections::BTreeMap;
+use std::mem::ManuallyDrop;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -161,7 +162,8 @@ impl Increment {
             attempt = &mut answer => return Role::Follower(attempt.unwrap_or_else(|_| Err(self.unanswered()))),
             prepared = preparation => prepared,
         };
-        if place.leave() {
+        // Its drop would lock the lists a second time.
+        if ManuallyDrop::new(place).leave() {
             return Role::Leader(prepared);
         }
         drop(prepared);

@@ -147,7 +147,7 @@ impl Cache {
         let set = async {
             let deadline = self.update_deadline();
             self.inner.expiry.exact_lifetime(expire)?;
-            let mut revision = Revision::read_at_once(self, &self.stored_key(key.parts()).await?, deadline).await?;
+            let mut revision = Revision::read_at_once(self, &self.stored_key(key.parts()).await?, deadline).await?.1;
             while !revision.has_value() && revision.attempt(CborChange::Set(value.clone()), expire, &self.tags).await?.is_none() {
                 revision.read_again().await?;
             }

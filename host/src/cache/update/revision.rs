@@ -81,17 +81,17 @@ impl Revision {
     pub(super) async fn read_in_turn(cache: &Cache, key: &str, deadline: Instant) -> Result<(Option<Bytes>, Self), Error> {
         let turn = cache.inner.key_turns.take(key, deadline).await.ok_or_else(|| contended(cache, key))?;
         turn.count_attempt();
+        let (value, revision) = Self::read_at_once(cache, key, deadline).await?;
+        Ok((value, Self { turn: Some(turn), ..revision }))
+    }
+
+    /// Reads the entry without a turn. That is enough for a change that only the first of many callers has to write.
+    pub(super) async fn read_at_once(cache: &Cache, key: &str, deadline: Instant) -> Result<(Option<Bytes>, Self), Error> {
         let (value, seen) = Seen::read(cache, key).await.map_err(Error::not_written)?;
         Ok((
             value,
-            Self { cache: cache.clone(), key: key.to_owned(), seen, turn: Some(turn), deadline, conflicts: 0, is_prepaid: false },
+            Self { cache: cache.clone(), key: key.to_owned(), seen, turn: None, deadline, conflicts: 0, is_prepaid: false },
         ))
-    }
-
-    /// Reads the entry without a turn, for a change that only the first of many callers has to write.
-    pub(super) async fn read_at_once(cache: &Cache, key: &str, deadline: Instant) -> Result<Self, Error> {
-        let (_, seen) = Seen::read(cache, key).await.map_err(Error::not_written)?;
-        Ok(Self { cache: cache.clone(), key: key.to_owned(), seen, turn: None, deadline, conflicts: 0, is_prepaid: false })
     }
 
     pub(super) fn has_value(&self) -> bool {

@@ -41,7 +41,7 @@ impl Cache {
                     _ => return Box::pin(self.touch_by_swap(&key, expire, deadline)).await,
                 }
             }
-            Box::pin(self.forget_lost_claim(&key)).await;
+            self.forget_lost_claim(&key).await;
             Ok(true)
         };
         self.timed(Operation::Touch, touch).boxed()
