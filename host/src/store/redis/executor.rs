@@ -1,13 +1,14 @@
 //! Sends requests to the server that owns their key, pipelines them, and retries once where that is safe.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use redis::{Cmd, Pipeline, Value};
+use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep_until};
 
-use super::connection::backlog::Turn;
+use super::connection::backlog::{Lane, Turn};
 use super::connection::deadline::has_passed;
 use super::connection::identity::{ServerKind, is_replica};
 use super::connection::request_error::RequestError;
@@ -32,12 +33,17 @@ const RECONNECTING: Duration = Duration::from_millis(100);
 /// in one, even if three nodes do not have the same number of keys each.
 const PIPELINE: usize = 192;
 
+/// The turns that a claim takes. Up to three requests follow it while its lease runs: two reads of its tags, and its value.
+const TURNS_OF_A_CLAIM: usize = 4;
+
 /// Executes requests within their time limit.
 #[derive(Debug)]
 pub(super) struct Executor {
     topology: Topology,
     path: Path,
     timeout: Duration,
+    /// The last server at which the holder of a claim had to wait. In a cluster, one node can have the tag of all entries.
+    congested: Mutex<Weak<Server>>,
 }
 
 /// A request without a final answer.
@@ -82,7 +88,7 @@ enum Unsent {
 impl Executor {
     /// An executor for the servers of `topology`. A request may take `timeout`.
     pub(super) fn new(topology: Topology, timeout: Duration) -> Self {
-        Self { path: topology.path(), topology, timeout }
+        Self { path: topology.path(), topology, timeout, congested: Mutex::default() }
     }
 
     /// Fails if requests for this key would fail at once because the server is known to be down. Without a key, it checks a server
@@ -122,13 +128,14 @@ impl Executor {
         if let Some(live) =
             open_connection(&owner, path, effect).filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request))
         {
-            match live.ask(&*owner, &request.command(), effect).await {
+            // The module `backlog` says why these waits are unconstrained.
+            match unconstrained(live.ask(&*owner, &request.command(), effect)).await {
                 Ok(reply) if !matches!(reply, Value::ServerError(_)) && !request.is_denied_by(&reply) => return Ok(reply),
                 reply => Box::pin(self.receive(&owner, &live, vec![(&mut pending[0], reply)])).await,
             }
         }
         // Boxed, because nearly all calls do not need it.
-        Box::pin(self.run(&mut pending, begun)).await;
+        unconstrained(Box::pin(self.run(&mut pending, begun))).await;
         let [pending] = pending;
         self.answer(pending)
     }
@@ -146,7 +153,7 @@ impl Executor {
             Ok(turn) => turn,
             Err(fault) => return vec![Err(fault); pending.len()],
         };
-        self.run(&mut pending, begun).await;
+        unconstrained(self.run(&mut pending, begun)).await;
         pending.into_iter().map(|pending| self.answer(pending)).collect()
     }
 
@@ -158,11 +165,28 @@ impl Executor {
         count: usize,
     ) -> Result<(Option<Turn<'a>>, Instant), RequestError> {
         let Some(lane) = like.lane() else { return Ok((None, Instant::now())) };
-        let (turn, begun) = server.turn(self.path, lane, count).await;
+        if matches!(lane, Lane::Claims) && server.has_waiting_claims(self.path) {
+            *self.congested.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(server);
+        }
+        let (turn, mut begun) = server.turn(self.path, lane, if like.claims() { count * TURNS_OF_A_CLAIM } else { count }).await;
+        // Otherwise claims would pile up, until the process could no longer renew them in time.
+        if like.claims()
+            && !server.is_down()
+            && let Some(congested) = self.congested()
+        {
+            drop(congested.turn(self.path, Lane::Claims, 1).await);
+            begun = Instant::now();
+        }
         if server.is_down() && begun.elapsed() + self.timeout / 10 > self.timeout {
             return Err(RequestError::TimedOut(self.timeout));
         }
         Ok((Some(turn), begun))
+    }
+
+    /// The server whose queue a new claim has to pass first.
+    fn congested(&self) -> Option<Arc<Server>> {
+        let server = self.congested.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        server.filter(|server| server.has_waiting_claims(self.path) && !server.is_down())
     }
 
     /// The connection that a request takes.

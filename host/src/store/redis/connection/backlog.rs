@@ -4,6 +4,9 @@
 //!
 //! A caller that nobody polls neither takes up its turn nor ends it. So the backlog resets all turns if most of them stay out
 //! of use although the server has answered everything.
+//!
+//! One task can have thousands of callers, as with `join_all`, and must not look like that. Once tokio's budget for a task is spent,
+//! the task polls all its callers in vain, again and again. So the waits for a turn and for a reply are outside of that budget.
 
 use std::sync::atomic::{
     AtomicBool, AtomicU64, AtomicUsize,
@@ -14,6 +17,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::{unconstrained, yield_now};
 use tokio::time::sleep;
 
 /// How many requests of a lane are on their way at most.
@@ -45,6 +49,9 @@ struct Shared {
     /// Rises when a turn ends, or a waiter is woken and polled. New callers do not show that the earlier ones run.
     moves: AtomicU64,
     is_watched: AtomicBool,
+    /// The turns were reset, and no caller has been polled a second time since. A task that is still starting callers would otherwise
+    /// get new turns at each reset, and its claims would expire before it reads their replies.
+    is_reset: AtomicBool,
     round: Mutex<Round>,
 }
 
@@ -80,15 +87,22 @@ struct Watchdog(Option<Arc<Shared>>);
 
 impl Default for Backlog {
     fn default() -> Self {
-        let (waiters, moves, is_watched, round) = Default::default();
-        Self(Arc::new(Shared { turns: RwLock::new(all_turns()), waiters, moves, is_watched, round }))
+        let (waiters, moves, is_watched, is_reset, round) = Default::default();
+        Self(Arc::new(Shared { turns: RwLock::new(all_turns()), waiters, moves, is_watched, is_reset, round }))
     }
 }
 
 impl Backlog {
     /// A turn for this many requests, if one is free.
     pub(crate) fn free_turn(&self, requests: usize) -> Option<Turn<'_>> {
+        if self.0.is_reset.load(Relaxed) {
+            return None;
+        }
         Some(self.0.begin(self.0.turns().try_acquire_many_owned(turns_of(requests)).ok()?))
+    }
+
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.0.waiters.load(Relaxed) > 0
     }
 
     /// Whether requests are on their way.
@@ -100,12 +114,17 @@ impl Backlog {
     pub(crate) async fn turn(&self, requests: usize, barrier: impl Barrier) -> Turn<'_> {
         let _waiter = Waiter::join(&self.0);
         loop {
+            if self.0.is_reset.load(Relaxed) {
+                yield_now().await;
+                self.0.is_reset.store(false, Relaxed);
+                self.0.moves.fetch_add(1, Relaxed);
+            }
             // In this order, so that a watchdog which ends in between wakes this caller.
             let turns = self.0.turns();
             if !self.0.is_watched.swap(true, SeqCst) {
                 tokio::spawn(Watchdog(Some(Arc::clone(&self.0))).run(barrier.clone()));
             }
-            let permit = turns.acquire_many_owned(turns_of(requests)).await;
+            let permit = unconstrained(turns.acquire_many_owned(turns_of(requests))).await;
             self.0.moves.fetch_add(1, Relaxed);
             if let Ok(permit) = permit {
                 return self.0.begin(permit);
@@ -172,6 +191,7 @@ impl Shared {
 
     /// Writes off the turns that were given, and wakes all waiters. Those that are polled ask again.
     fn start_anew(&self) {
+        self.is_reset.store(true, Relaxed);
         let before = std::mem::replace(&mut *self.turns.write().unwrap_or_else(PoisonError::into_inner), all_turns());
         before.close();
     }
@@ -260,6 +280,20 @@ mod tests {
             drop(backlog.turn(1, answered).await);
         }
         assert!(began.elapsed() <= 3 * STALL, "{:?}", began.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn backlog_keeps_its_bound_while_a_slow_task_starts_its_callers() {
+        let (backlog, mut turns, mut waiting) = (Backlog::default(), Vec::new(), Vec::new());
+        for _ in 0..10 * CALLS {
+            let mut call = Box::pin(backlog.turn(usize::MAX, answered));
+            match backlog.free_turn(usize::MAX).or_else(|| call.as_mut().now_or_never()) {
+                Some(turn) => turns.push(turn),
+                None => waiting.push(call),
+            }
+            sleep(STALL).await;
+        }
+        assert_eq!(turns.len(), CALLS as usize);
     }
 
     #[tokio::test(start_paused = true)]

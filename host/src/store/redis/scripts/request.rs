@@ -265,6 +265,11 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Whether it can begin a claim, whose lease runs from then on.
+    pub(crate) fn claims(&self) -> bool {
+        matches!(self, Self::SetNew(..) | Self::Entry(EntryScript::Claim(..)))
+    }
+
     /// Where it waits while many others are on their way. Requests for locks do not.
     pub(crate) fn lane(&self) -> Option<Lane> {
         match self {

@@ -259,6 +259,10 @@ impl Server {
         (turn, if self.is_down() { arrived } else { Instant::now() })
     }
 
+    pub(crate) fn has_waiting_claims(&self, path: Path) -> bool {
+        path.of(&self.requests).claims.has_waiters()
+    }
+
     pub(crate) fn is_down(&self) -> bool {
         self.has_trouble.load(Ordering::Relaxed) && matches!(self.known().state.condition(), Condition::Down { .. })
     }
