@@ -190,19 +190,27 @@ fn serve_uses_instances_again_as_the_flag_or_the_configuration_says() {
     assert!(run(&["serve", guest, "--reuse", "0"]).failed(2).contains("--reuse"));
 }
 
+/// Another build of `test-http`, whose code is cached. The compiler has a low priority, so beside other tests it can take any time.
+fn second_build() -> tempfile::NamedTempFile {
+    let (wasm, file) = (std::fs::read(component("test-http")).unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let at = wasm.windows(7).position(|bytes| bytes == b"build 1").unwrap();
+    std::fs::write(&file, [&wasm[..at], b"build 2", &wasm[at + 7..]].concat()).unwrap();
+    run(&["compile", file.path().to_str().unwrap()]).ok();
+    file
+}
+
 #[test]
 fn serve_loads_a_changed_component_again() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("app.wasm");
-    let wasm = std::fs::read(component("test-http")).unwrap();
-    std::fs::write(&file, &wasm).unwrap();
+    std::fs::copy(component("test-http"), &file).unwrap();
     let (child, address) = serve(&[file.to_str().unwrap(), "--watch"]);
     assert!(get(&address, "/build").contains("build 1"));
-    let at = wasm.windows(7).position(|bytes| bytes == b"build 1").unwrap();
-    std::fs::write(&file, [&wasm[..at], b"build 2", &wasm[at + 7..]].concat()).unwrap();
-    let began = std::time::Instant::now();
+    std::fs::copy(second_build(), &file).unwrap();
+    let began = Instant::now();
     while !get(&address, "/build").contains("build 2") {
         assert!(began.elapsed().as_secs() < 120, "it is not loaded again");
+        std::thread::sleep(Duration::from_millis(100));
     }
     terminate(&child);
     finish(child);
@@ -210,14 +218,11 @@ fn serve_loads_a_changed_component_again() {
 
 #[test]
 fn serve_follows_a_tag_in_a_registry() {
-    let (registry, next) = (OciRegistry::start().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let (registry, next) = (OciRegistry::start().unwrap(), second_build());
     let (first, tag) = (component("test-http"), registry.reference("app:live"));
     run(&["push", first.to_str().unwrap(), &tag]).ok();
     let serving = Serving::of(&mut bellwether(&["serve", &tag, "--watch", "--listen", "127.0.0.1:0"]));
     assert!(serving.get("/build", "").contains("build 1"));
-    let wasm = std::fs::read(first).unwrap();
-    let at = wasm.windows(7).position(|bytes| bytes == b"build 1").unwrap();
-    std::fs::write(&next, [&wasm[..at], b"build 2", &wasm[at + 7..]].concat()).unwrap();
     run(&["push", next.path().to_str().unwrap(), &tag]).ok();
     let began = Instant::now();
     while !serving.get("/build", "").contains("build 2") {
