@@ -12,18 +12,22 @@ use crate::report::Report;
 const CASES: [(&str, usize, u32, &str); 6] = [
     ("plugin-readme-whole", 1, 1, "none"),
     ("plugin-readme-whole-64", 64, 1, "none"),
-    ("plugin-readme", 1, 1, "≥ 0.55 ×"),
-    ("plugin-readme-64", 64, 1, "≥ 0.4 ×"),
+    ("plugin-readme", 1, 1, "≥ 0.59 ×"),
+    ("plugin-readme-64", 64, 1, "≥ 0.5 ×"),
     ("plugin-readme-reuse", 1, 128, "≥ 0.7 ×"),
     ("plugin-readme-64-reuse", 64, 128, "≥ 0.6 ×"),
 ];
+
+/// What the service counts for one call, with its unit.
+const COUNTS: [(&str, &str); 3] = [("allocations", "blocks"), ("allocated", "bytes"), ("large-allocations", "blocks")];
 
 /// Measures the selected cases. `plugin` is the component `example-tickets`.
 pub(crate) async fn run(url: &str, plugin: &Path, rounds: usize, report: &mut Report) -> Result<()> {
     let (service, rounds) = (std::env::current_exe()?.with_file_name("readme-service"), rounds * 3);
     for (case, callers, reuse, goal) in CASES {
         let floor_case = format!("{case}-floor");
-        if !report.wants(case) && !report.wants(&floor_case) {
+        let count_cases = COUNTS.map(|(name, unit)| (format!("{case}-{name}"), unit));
+        if !report.wants(case) && !report.wants(&floor_case) && !count_cases.iter().any(|(case, _)| report.wants(case)) {
             continue;
         }
         let mut command = Command::new(&service);
@@ -34,9 +38,12 @@ pub(crate) async fn run(url: &str, plugin: &Path, rounds: usize, report: &mut Re
         }
         let output = command.output().await.with_context(|| format!("cannot start {}", service.display()))?;
         ensure!(output.status.success(), "the service has failed: {}", String::from_utf8_lossy(&output.stderr));
-        let [ours, floor, native]: [f64; 3] = serde_json::from_slice(&output.stdout)?;
-        for (case, rate, goal) in [(case, ours, goal), (&floor_case, floor, "none")] {
-            report.print(&Figure::new(case, "1/s", (rate, native), rounds).against("the same natively").goal(goal))?;
+        let [ours, floor, native]: [(f64, [f64; 3]); 3] = serde_json::from_slice(&output.stdout)?;
+        for (case, rate, goal) in [(case, ours.0, goal), (&floor_case, floor.0, "none")] {
+            report.print(&Figure::new(case, "1/s", (rate, native.0), rounds).against("the same natively").goal(goal))?;
+        }
+        for ((case, unit), counts) in count_cases.iter().zip(ours.1.into_iter().zip(native.1)) {
+            report.print(&Figure::new(case, unit, counts, 1).against("the same natively"))?;
         }
     }
     Ok(())

@@ -1,8 +1,9 @@
 //! The README's service, for the cases `plugin-readme*`. It is a program of its own, so that it has `#[tokio::main]` and the system's
 //! allocator, as a user's service does.
 //!
-//! It prints the calls per second of each side, as a list in JSON.
+//! It prints a list in JSON. For each side, that has the calls per second and the [allocations] of one call.
 
+mod allocations;
 mod bare_host;
 
 use std::path::PathBuf;
@@ -90,18 +91,25 @@ async fn main() -> Result<()> {
     let mut rates = vec![Vec::new(); args.sides.len()];
     for _ in 0..=args.rounds {
         for (side, rates) in args.sides.iter().zip(&mut rates) {
-            rates.push(service.round(*side, args.callers).await?);
+            let began = Instant::now();
+            rates.push(f64::from(service.round(*side, args.callers).await?) / began.elapsed().as_secs_f64());
         }
     }
     // The first round warms all sides up.
     let median = |rates: &mut Vec<f64>| *rates[1..].select_nth_unstable_by(args.rounds / 2, f64::total_cmp).1;
-    println!("{}", serde_json::to_string(&rates.iter_mut().map(median).collect::<Vec<_>>())?);
+    let mut figures = Vec::new();
+    for (side, rates) in args.sides.iter().zip(&mut rates) {
+        let (calls, counts) = allocations::count(service.round(*side, args.callers)).await;
+        let calls = u64::from(calls?);
+        figures.push((median(rates), counts.map(|count| count / calls)));
+    }
+    println!("{}", serde_json::to_string(&figures)?);
     Ok(())
 }
 
 impl Service {
-    /// Returns the calls per second. Each caller has its own show, whose price has to rise with each sale.
-    async fn round(self: &Arc<Self>, side: Side, callers: usize) -> Result<f64> {
+    /// Returns the number of calls. Each caller has its own show, whose price has to rise with each sale.
+    async fn round(self: &Arc<Self>, side: Side, callers: usize) -> Result<u32> {
         let began = Instant::now();
         let caller = |number| {
             let (service, show) = (Arc::clone(self), format!("show-{number}"));
@@ -114,8 +122,7 @@ impl Service {
                 Ok(calls)
             })
         };
-        let calls: u32 = try_join_all((0..callers).map(caller)).await?.into_iter().sum::<Result<_>>()?;
-        Ok(f64::from(calls) / began.elapsed().as_secs_f64())
+        try_join_all((0..callers).map(caller)).await?.into_iter().sum()
     }
 
     async fn sell(&self, side: Side, show: &str) -> Result<u32> {
