@@ -14,7 +14,7 @@ pub(crate) fn endless() {
 pub(crate) async fn calling() {
     let cache = open_cache("calls");
     loop {
-        cache.get("key".to_owned(), None).await.unwrap();
+        cache.get_one("key".to_owned(), None).await.unwrap();
     }
 }
 

@@ -2,7 +2,7 @@
 
 use futures_util::future::{join_all, poll_immediate};
 
-use crate::bindings::bellwether::core::cache::Error;
+use crate::contract::Error;
 use crate::{acquire, computing, open_cache, open_lock};
 
 /// Opens locks until one is refused.
@@ -24,7 +24,7 @@ pub(crate) async fn call(count: usize) {
     for call in &mut waiting {
         assert!(poll_immediate(call).await.is_none(), "the lock was lost");
     }
-    let answers = join_all((waiting.len()..count).map(|n| cache.get(format!("key-{n}"), None))).await;
+    let answers = join_all((waiting.len()..count).map(|n| cache.get_one(format!("key-{n}"), None))).await;
     let refused: Vec<&Error> = answers.iter().filter_map(|answer| answer.as_ref().err()).collect();
     println!("{} of {count} refused: {:?}", refused.len(), refused.first());
     // Leaves the waiting calls to the host.
@@ -55,6 +55,6 @@ pub(crate) async fn reach_all_limits() {
     let locks: Vec<_> = (0..).map_while(|n| open_lock(&format!("lock-{n}")).ok()).collect();
     println!("{} MiB and {} locks", memory.len(), locks.len());
     loop {
-        join_all((0..10_000).map(|n| cache.get(format!("key-{n}"), None))).await;
+        join_all((0..10_000).map(|n| cache.get_one(format!("key-{n}"), None))).await;
     }
 }

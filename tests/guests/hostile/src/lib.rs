@@ -11,6 +11,8 @@
 )]
 
 mod computing;
+#[path = "../../probe/src/contract.rs"]
+mod contract;
 mod ends;
 mod floods;
 mod names;
@@ -18,7 +20,11 @@ mod neighbour;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
-    wit_bindgen::generate!({ path: "../../../wit/previous/0.2.1", world: "guest" });
+    wit_bindgen::generate!({
+        path: "../../../wit",
+        world: "guest",
+        with: { "bellwether:core/types@1.2.0/error": crate::contract::Error },
+    });
     // Linkers for native targets reject the names of these exports.
     #[cfg(target_family = "wasm")]
     export!(Hostile with_types_in self);
@@ -28,8 +34,9 @@ mod bindings {
 
 use std::time::SystemTime;
 
+use crate::contract::Error;
 use bindings::bellwether::core::cache::Cache;
-use bindings::bellwether::core::lock::{Error, Guard, Kind, Lock, Options, Wait};
+use bindings::bellwether::core::lock::{Guard, Lock, Wait};
 
 struct Hostile;
 
@@ -62,7 +69,7 @@ impl bindings::exports::wasi::cli::run::Guest for Hostile {
                 for word in words {
                     eprintln!("{word}");
                 }
-                return Cache::open("", None).map(drop).map_err(drop);
+                return Cache::named("").map(drop).map_err(drop);
             }
             ["hit", count, pause] => neighbour::hit(count.parse().unwrap(), pause.parse().unwrap()).await,
             other => panic!("there is no command {other:?}"),
@@ -72,11 +79,11 @@ impl bindings::exports::wasi::cli::run::Guest for Hostile {
 }
 
 fn open_cache(name: &str) -> Cache {
-    Cache::open(name, None).unwrap()
+    Cache::named(name).unwrap()
 }
 
 fn open_lock(name: &str) -> Result<Lock, Error> {
-    Lock::open(name, Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 200 })
+    Lock::named(name)
 }
 
 async fn acquire(name: &str) -> Guard {

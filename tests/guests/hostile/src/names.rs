@@ -1,7 +1,9 @@
 //! Names that try to reach what belongs to others.
 
-use crate::bindings::bellwether::core::cache::{Cache, Error};
+use crate::bindings::bellwether::core::cache::Cache;
 use crate::bindings::bellwether::core::lock::Wait;
+use crate::bindings::bellwether::core::types::ErrorKind;
+use crate::contract::Error;
 use crate::open_lock;
 
 /// The neighbour has the prefix `neighbour:`, the lock `guarded`, and the entry `key` of the cache `shared`.
@@ -58,7 +60,7 @@ impl Tally {
                 self.done += 1;
                 Some(given)
             }
-            Err(Error::Invalid(_) | Error::Limit(_) | Error::Denied(_)) => {
+            Err(Error { kind: ErrorKind::Invalid | ErrorKind::Limit | ErrorKind::Denied, .. }) => {
                 self.refused += 1;
                 None
             }
@@ -74,23 +76,23 @@ async fn lock(name: &str, tally: &mut Tally) {
 }
 
 async fn cache(name: &str, tally: &mut Tally) {
-    let Some(cache) = tally.count(name, Cache::open(name, None)) else { return };
+    let Some(cache) = tally.count(name, Cache::named(name)) else { return };
     change(&cache, "key", tally).await;
     tally.count(name, cache.clear().await);
 }
 
 async fn entry(name: &str, tally: &mut Tally) {
-    let cache = Cache::open("shared", None).unwrap();
+    let cache = Cache::named("shared").unwrap();
     change(&cache, name, tally).await;
     tally.count(name, cache.delete_pattern(name.to_owned()).await);
     tally.count(name, cache.invalidate_tag(name.to_owned()).await);
 }
 
 async fn change(cache: &Cache, key: &str, tally: &mut Tally) {
-    let found = tally.count(key, cache.get(key.to_owned(), None).await).flatten();
+    let found = tally.count(key, cache.get_one(key.to_owned(), None).await).flatten();
     assert_eq!(found, None, "this entry belongs to another");
-    tally.count(key, cache.set(key.to_owned(), vec![0], None, None).await);
-    tally.count(key, cache.delete(key.to_owned(), None).await);
+    tally.count(key, cache.set_one(key.to_owned(), vec![0]).await);
+    tally.count(key, cache.delete_one(key.to_owned()).await);
     // This one stays.
-    tally.count(key, cache.set(key.to_owned(), vec![0], None, None).await);
+    tally.count(key, cache.set_one(key.to_owned(), vec![0]).await);
 }

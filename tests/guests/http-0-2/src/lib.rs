@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::Duration;
 
-use bindings::bellwether::sync::cache::{self, Cache, Stage};
-use bindings::bellwether::sync::lock::{Kind, Lock, Options, Wait};
+use bindings::bellwether::sync::cache::{self, Cache, GetOptions, Herd, Reading, SetOptions, Stage};
+use bindings::bellwether::sync::lock::{Expiry, Lock, Options, Target, Wait};
 use other_hosts::wasi::{config, logging};
 use wasip2::http::types::{
     ErrorCode, Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingRequest, OutgoingResponse, RequestOptions,
@@ -21,7 +21,7 @@ mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated code")]
     #![allow(clippy::pedantic, clippy::allow_attributes_without_reason, reason = "generated code")]
 
-    wit_bindgen::generate!({ path: "../../../wit/previous/0.2.1/sync", world: "imports", generate_all });
+    wit_bindgen::generate!({ path: "../../../wit/sync", world: "imports", generate_all });
 }
 
 mod other_hosts {
@@ -68,40 +68,24 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
         match path.split('/').skip(1).collect::<Vec<_>>()[..] {
             ["hello"] => respond(out, format!("hello from {}", request.authority().unwrap_or_default()).as_bytes()),
             ["big", size] => respond(out, &vec![b'x'; size.parse().unwrap()]),
-            ["count", key] => {
-                let visits = Cache::open("visits", None).unwrap();
-                let options = Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 1_000 };
-                let lock = Lock::open(key, options).unwrap().acquire(Wait::Forever).unwrap().unwrap();
-                // A count below 24 is one byte in CBOR.
-                let count = visits.get(key, None).unwrap().map_or(0, |cbor| cbor[0]) + 1;
-                visits.set(key, &[count], None, None).unwrap();
-                lock.release().unwrap();
-                respond(out, count.to_string().as_bytes());
-            }
+            ["count", key] => respond(out, count_visit(key).to_string().as_bytes()),
             ["served"] => respond(out, (SERVED.fetch_add(1, Relaxed) + 1).to_string().as_bytes()),
             // As a language with a garbage collector does.
             ["keep-released", name] => {
-                let options = Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 1_000 };
-                let lock = Lock::open(name, options).unwrap();
+                let lock = open_lock(name);
                 let guard = lock.acquire(Wait::Forever).unwrap().unwrap();
                 guard.release().unwrap();
-                forget((lock, guard, Cache::open("visits", None).unwrap()));
+                forget((lock, guard, Cache::open("visits", &cache_options()).unwrap()));
                 respond(out, b"kept");
             }
             ["hold-and-wait", held, wanted] => {
-                let options = Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 1_000 };
-                let guards =
-                    [held, wanted].map(|name| Lock::open(name, options).unwrap().acquire(Wait::Forever).unwrap().unwrap());
+                let guards = [held, wanted].map(|name| open_lock(name).acquire(Wait::Forever).unwrap().unwrap());
                 for guard in guards {
                     guard.release().unwrap();
                 }
                 respond(out, b"waited");
             }
-            ["compress", stage] => {
-                let (identity, serializer, compressor) = (Stage::Default, Stage::Default, Stage::Named(stage.to_owned()));
-                let options = cache::Options { herd: None, expire: None, identity, serializer, compressor };
-                respond(out, if Cache::open("pages", Some(&options)).is_ok() { b"opened" } else { b"unknown" });
-            }
+            ["compress", stage] => respond(out, if has_compressor(stage) { b"opened" } else { b"unknown" }),
             ["keep-request"] => {
                 forget(request);
                 respond(out, b"kept");
@@ -231,4 +215,34 @@ fn respond(out: ResponseOutparam, text: &[u8]) {
     let _ = stream.write_all(text).and_then(|()| Write::flush(&mut stream));
     drop(stream);
     OutgoingBody::finish(body, None).unwrap();
+}
+
+fn count_visit(key: &str) -> u8 {
+    let visits = Cache::open("visits", &cache_options()).unwrap();
+    let lock = open_lock(key).acquire(Wait::Forever).unwrap().unwrap();
+    let mut found = visits.get(&[key.to_owned()], &GetOptions { content: None, joined: false, extension: None }).unwrap();
+    // A count below 24 is one byte in CBOR.
+    let count = if let Reading::Hit(cbor) = found.remove(0).unwrap() { cbor[0] + 1 } else { 1 };
+    let options = SetOptions { content: None, expire: None, tags: Vec::new(), extension: None };
+    visits.set(&[(key.to_owned(), vec![count])], &options).unwrap();
+    lock.release().unwrap();
+    count
+}
+
+fn open_lock(name: &str) -> Lock {
+    let (lease, renew, fair, quorum) = (Expiry::After(30_000), Some(true), Some(false), Some(false));
+    let options = Options { lease, renew, fair, quorum, retry: Some(1_000), lock_class: None, extension: None };
+    Lock::open(&Target::One(name.to_owned()), &options).unwrap()
+}
+
+fn cache_options() -> cache::Options<'static> {
+    let (identity, serializer, compressor) = (Stage::Default, Stage::Default, Stage::Default);
+    let (expire, herd) = (Expiry::Default, Herd::Default);
+    cache::Options { version: None, expire, herd, identity, serializer, compressor, extension: None }
+}
+
+fn has_compressor(stage: &str) -> bool {
+    let compressor = Stage::Named(stage.to_owned());
+    let options = cache::Options { herd: Herd::Off, expire: Expiry::Never, compressor, ..cache_options() };
+    Cache::open("pages", &options).is_ok()
 }

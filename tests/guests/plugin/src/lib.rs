@@ -3,16 +3,16 @@
 
 use std::cell::{Cell, RefCell};
 
-use bellwether::sync::cache::{Cache, Outcome};
-use bellwether::sync::lock::{Guard as Held, Kind, Lock, Options, Wait};
+use bellwether::sync::cache::{self, Cache, FillOptions, Herd, LookupOptions, Outcome, Stage, Vacancy};
+use bellwether::sync::lock::{Expiry, Guard as Held, Lock, Options, Target, Wait};
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated code")]
     #![allow(clippy::pedantic, clippy::allow_attributes_without_reason, reason = "generated code")]
 
     wit_bindgen::generate!({
-        inline: "package test:guest; world guest { include test:plugin/rule@0.1.0; include bellwether:sync/imports@0.2.1; }",
-        path: ["../../../wit/previous/0.2.1/sync", "wit"],
+        inline: "package test:guest; world guest { include test:plugin/rule@0.1.0; include bellwether:sync/imports@1.2.0; }",
+        path: ["../../../wit/sync", "wit"],
         world: "test:guest/guest",
         generate_all,
     });
@@ -29,12 +29,16 @@ thread_local! {
 impl bindings::Guest for Plugin {
     fn total(articles: Vec<String>) -> Result<u32, String> {
         count();
-        let totals = Cache::open("totals", None).map_err(|why| format!("{why:?}"))?;
-        match totals.lookup_or_failure(&articles.join(" "), None, 60_000).map_err(|why| format!("{why:?}"))? {
+        let totals = Cache::open("totals", &cache_options()).map_err(|why| format!("{why:?}"))?;
+        let options =
+            LookupOptions { content: None, wait: Wait::UpTo(60_000), tags: Vec::new(), unreadable: Vec::new(), extension: None };
+        match totals.lookup(&[articles.join(" ")], &options).map_err(|why| format!("{why:?}"))?.remove(0) {
             Outcome::Hit(cbor) => Ok(decode(&cbor)),
             Outcome::Vacant(vacancy) => {
                 let total = articles.iter().map(|article| price(article)).sum();
-                vacancy.fill(&encode(total), None).map_err(|why| format!("{why:?}"))?;
+                let options = FillOptions { expire: None, tags: Vec::new(), extension: None };
+                let filled = Vacancy::fill(&[(&vacancy, encode(total))], &options);
+                filled.and_then(|mut results| results.remove(0)).map_err(|why| format!("{why:?}"))?;
                 Ok(total)
             }
             Outcome::Busy => Err("nobody computed the total".to_owned()),
@@ -70,8 +74,19 @@ fn count() {
 }
 
 fn acquire(name: &str, wait: Wait) -> Option<Held> {
-    let options = Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 1_000 };
-    Lock::open(name, options).unwrap().acquire(wait).unwrap()
+    open_lock(name).acquire(wait).unwrap()
+}
+
+fn open_lock(name: &str) -> Lock {
+    let (lease, renew, fair, quorum) = (Expiry::After(30_000), Some(true), Some(false), Some(false));
+    let options = Options { lease, renew, fair, quorum, retry: Some(1_000), lock_class: None, extension: None };
+    Lock::open(&Target::One(name.to_owned()), &options).unwrap()
+}
+
+fn cache_options() -> cache::Options<'static> {
+    let (identity, serializer, compressor) = (Stage::Default, Stage::Default, Stage::Default);
+    let (expire, herd) = (Expiry::Default, Herd::Default);
+    cache::Options { version: None, expire, herd, identity, serializer, compressor, extension: None }
 }
 
 /// A number as CBOR, always with four bytes.

@@ -4,14 +4,15 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all, join3};
 
-use crate::bindings::bellwether::core::cache::{Cache, Error, Found, Options, Stage};
+use crate::bindings::bellwether::core::cache::{Cache, Expiry, Herd, Options, Outcome, SetOptions, Stage};
+use crate::contract::{Error, cache_options, entry_options, set_options};
 
 pub(crate) async fn run(args: &[&str]) {
     match args {
-        ["open", name] => println!("{:?}", Cache::open(name, None).map(|_| ())),
+        ["open", name] => println!("{:?}", Cache::named(name).map(|_| ())),
         ["stages", identity, serializer, compressor] => stages(identity, serializer, compressor).await,
-        ["get", name, key] => println!("{:?}", open(name).get((*key).to_owned(), None).await),
-        ["set", name, key, text] => println!("{:?}", open(name).set((*key).to_owned(), text_item(text), None, None).await),
+        ["get", name, key] => println!("{:?}", open(name).get_one((*key).to_owned(), None).await),
+        ["set", name, key, text] => println!("{:?}", open(name).set_one((*key).to_owned(), text_item(text)).await),
         ["life", name] => life(name).await,
         ["many", name] => many(name).await,
         ["content", name] => content(name).await,
@@ -27,7 +28,7 @@ pub(crate) async fn run(args: &[&str]) {
 }
 
 pub(crate) fn open(name: &str) -> Cache {
-    Cache::open(name, None).unwrap()
+    Cache::named(name).unwrap()
 }
 
 /// Encodes a text of up to 23 bytes as CBOR.
@@ -43,17 +44,18 @@ async fn stages(identity: &str, serializer: &str, compressor: &str) {
         name => Stage::Named(name.to_owned()),
     };
     let options = Options {
-        herd: None,
-        expire: None,
+        herd: Herd::Off,
+        expire: Expiry::Never,
         identity: stage(identity),
         serializer: stage(serializer),
         compressor: stage(compressor),
+        ..cache_options()
     };
-    match Cache::open("stages", Some(&options)) {
+    match Cache::open("stages", &options) {
         Err(why) => println!("open {why:?}"),
         Ok(cache) => {
-            println!("set {:?}", cache.set("key".to_owned(), text_item("value"), None, None).await);
-            println!("get {:?}", cache.get("key".to_owned(), None).await.map(|value| value == Some(text_item("value"))));
+            println!("set {:?}", cache.set_one("key".to_owned(), text_item("value")).await);
+            println!("get {:?}", cache.get_one("key".to_owned(), None).await.map(|value| value == Some(text_item("value"))));
         }
     }
 }
@@ -61,16 +63,16 @@ async fn stages(identity: &str, serializer: &str, compressor: &str) {
 async fn life(name: &str) {
     let cache = open(name);
     let key = || "key".to_owned();
-    println!("get {:?}", cache.get(key(), None).await);
-    println!("ttl {:?}", cache.ttl(key(), None).await);
-    println!("set {:?}", cache.set(key(), text_item("value"), None, None).await);
-    println!("get {:?}", cache.get(key(), None).await.map(|value| value == Some(text_item("value"))));
-    println!("ttl {:?}", cache.ttl(key(), None).await);
-    println!("set {:?}", cache.set(key(), text_item("other"), None, Some(3_600_000)).await);
-    println!("ttl {}", format!("{:?}", cache.ttl(key(), None).await).starts_with("Ok(TimeToLive::Remaining(3"));
+    println!("get {:?}", cache.get_one(key(), None).await);
+    println!("ttl {:?}", cache.ttl_one(key(), None).await);
+    println!("set {:?}", cache.set_one(key(), text_item("value")).await);
+    println!("get {:?}", cache.get_one(key(), None).await.map(|value| value == Some(text_item("value"))));
+    println!("ttl {:?}", cache.ttl_one(key(), None).await);
+    println!("set {:?}", cache.set_many(vec![(key(), text_item("other"))], set_options(Some(3_600_000), Vec::new())).await);
+    println!("ttl {}", format!("{:?}", cache.ttl_one(key(), None).await).starts_with("Ok(TimeToLive::Remaining(3"));
     println!("exists {:?}", cache.exists(key(), None).await);
-    println!("delete {:?}", cache.delete(key(), None).await);
-    println!("delete {:?}", cache.delete(key(), None).await);
+    println!("delete {:?}", cache.delete_one(key()).await);
+    println!("delete {:?}", cache.delete_one(key()).await);
     println!("exists {:?}", cache.exists(key(), None).await);
 }
 
@@ -78,9 +80,9 @@ async fn many(name: &str) {
     let cache = open(name);
     let keys = || (0..5).map(|n| format!("key-{n}")).collect::<Vec<_>>();
     let entries = (1..4).map(|n| (format!("key-{n}"), text_item(&n.to_string()))).collect::<Vec<_>>();
-    println!("set {:?}", cache.set_many(entries, None, None).await);
+    println!("set {:?}", cache.set_many(entries, set_options(None, Vec::new())).await);
     println!("get {:?}", cache.get_many(keys(), None).await);
-    println!("delete {:?}", cache.delete_many(keys().into_iter().take(2).collect(), None).await);
+    println!("delete {:?}", cache.delete(keys().into_iter().take(2).collect(), entry_options(None)).await);
     println!("pattern {:?}", cache.delete_pattern("key-*".to_owned()).await);
     println!("none {:?}", cache.get_many(keys(), None).await.map(|values| values.iter().all(Option::is_none)));
 }
@@ -90,24 +92,25 @@ async fn content(name: &str) {
     let cache = open(name);
     let one = vec![0xa2, 0x61, b'a', 1, 0x61, b'b', 2];
     let other = vec![0xa2, 0x61, b'b', 2, 0x61, b'a', 1];
-    println!("set {:?}", cache.set("key".to_owned(), text_item("value"), Some(one), None).await);
+    let options = SetOptions { content: Some(one), ..set_options(None, Vec::new()) };
+    println!("set {:?}", cache.set_many(vec![("key".to_owned(), text_item("value"))], options).await);
     println!("same {:?}", cache.exists("key".to_owned(), Some(other)).await);
     println!("without {:?}", cache.exists("key".to_owned(), None).await);
 }
 
 async fn null(name: &str) {
     let cache = open(name);
-    println!("set {:?}", cache.set("key".to_owned(), vec![0xf6], None, None).await);
-    println!("get {:?}", cache.get("key".to_owned(), None).await);
+    println!("set {:?}", cache.set_one("key".to_owned(), vec![0xf6]).await);
+    println!("get {:?}", cache.get_one("key".to_owned(), None).await);
 }
 
 async fn invalid(name: &str) {
     let cache = open(name);
-    let set = async |key: &str, value: Vec<u8>| -> Result<(), Error> { cache.set(key.to_owned(), value, None, None).await };
+    let set = async |key: &str, value: Vec<u8>| -> Result<(), Error> { cache.set_one(key.to_owned(), value).await };
     println!("truncated {:?}", set("key", vec![0x82, 1]).await);
     println!("trailing {:?}", set("key", vec![1, 2]).await);
     println!("empty {:?}", set("key", Vec::new()).await);
-    println!("content {:?}", cache.get("key".to_owned(), Some(vec![0xff])).await);
+    println!("content {:?}", cache.get_one("key".to_owned(), Some(vec![0xff])).await);
     println!("no key {:?}", set("", vec![1]).await);
     println!("long key {:?}", set(&"k".repeat(10_000_000), vec![1]).await);
     let large = [&[0x5a, 0x01, 0x10, 0, 0][..], &vec![0; 0x0110_0000]].concat();
@@ -123,15 +126,15 @@ async fn compute(name: &str, time: Duration) {
         let began = Instant::now();
         while began.elapsed() < time {}
     };
-    let (set, lookup) = (cache.set("key".to_owned(), vec![0xf6], None, None), cache.lookup("other".to_owned(), None, 0));
+    let (set, lookup) = (cache.set_one("key".to_owned(), vec![0xf6]), cache.lookup_one("other".to_owned(), 0));
     let (set, found, ()) = join3(set, lookup, computing).await;
-    println!("set {set:?}, lookup {}", matches!(found, Ok(Found::Vacant(_))));
+    println!("set {set:?}, lookup {}", matches!(found, Ok(Outcome::Vacant(_))));
 }
 
 /// Reads an entry with many calls at once, and computes for a while before it takes the first result. Keeps no value.
 async fn flood(name: &str, key: &str, count: usize, time: Duration) {
     let cache = open(name);
-    let reads = (0..count).map(async |_| cache.get(key.to_owned(), None).await.map(|value| value.map(|value| value.len())));
+    let reads = (0..count).map(async |_| cache.get_one(key.to_owned(), None).await.map(|value| value.map(|value| value.len())));
     let computing = async {
         let began = Instant::now();
         while began.elapsed() < time {}
@@ -144,9 +147,9 @@ async fn flood(name: &str, key: &str, count: usize, time: Duration) {
 /// Makes all calls concurrently.
 async fn concurrent(name: &str, count: usize) {
     let cache = open(name);
-    let sets = (0..count).map(|n| cache.set(format!("key-{n}"), text_item(&n.to_string()), None, None));
+    let sets = (0..count).map(|n| cache.set_one(format!("key-{n}"), text_item(&n.to_string())));
     println!("set {}", join_all(sets).await.iter().filter(|answer| answer.is_ok()).count());
-    let gets = (0..count).map(|n| cache.get(format!("key-{n}"), None));
+    let gets = (0..count).map(|n| cache.get_one(format!("key-{n}"), None));
     let answers = join_all(gets).await;
     let right = answers
         .into_iter()

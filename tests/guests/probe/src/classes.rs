@@ -1,11 +1,12 @@
 //! Commands for locks of a class.
 
-use crate::bindings::bellwether::core::lock::{Kind, Lock, Options, Wait};
+use crate::bindings::bellwether::core::lock::{Lock, LockClass, Options, Target, Wait};
+use crate::contract::lock_options;
 
 pub(crate) async fn run(args: &[&str]) {
     let [class, name, how, note @ ..] = args else { panic!("usage: class CLASS LOCK ACTION [NOTE]") };
-    let options = Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 200 };
-    let lock = match Lock::open_as(class, name, note.first().copied(), options) {
+    let lock_class = Some(LockClass { name: (*class).to_owned(), note: note.first().map(|&note| note.to_owned()) });
+    let lock = match Lock::open(&Target::One((*name).to_owned()), &Options { lock_class, ..lock_options() }) {
         Ok(lock) => lock,
         Err(why) => return println!("{why:?}"),
     };

@@ -2,16 +2,16 @@
 
 use futures_util::future::join_all;
 
-use crate::bindings::bellwether::core::lock::{Error, Kind, Options, Wait};
-use crate::bindings::bellwether::core::multi_lock::MultiLock;
-use crate::bindings::bellwether::core::read_write_lock::ReadWriteLock;
-use crate::bindings::bellwether::core::semaphore::Semaphore;
+use crate::bindings::bellwether::core::lock::{Lock, Options, Semaphore, Target, Wait};
+use crate::bindings::bellwether::core::types::ErrorKind;
+use crate::contract::{Error, lock_options};
 
 pub(crate) async fn run(args: &[&str]) {
     match args {
         ["open", name] => {
-            println!("{:?}", ReadWriteLock::open(name, options()).map(|_| ()));
-            println!("{:?}", Semaphore::open(name, 1, options()).map(|_| ()));
+            println!("{:?}", reading(name).map(|_| ()));
+            println!("{:?}", writing(name).map(|_| ()));
+            println!("{:?}", permit(name, 1).map(|_| ()));
             println!("{:?}", many(&["granted", name]).map(|_| ()));
         }
         ["wrong"] => wrong(),
@@ -24,20 +24,27 @@ pub(crate) async fn run(args: &[&str]) {
     }
 }
 
-fn options() -> Options {
-    Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 200 }
+fn reading(name: &str) -> Result<Lock, Error> {
+    Lock::open(&Target::Read(name.to_owned()), &lock_options())
 }
 
-fn many(names: &[&str]) -> Result<MultiLock, Error> {
-    let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
-    MultiLock::open(&names, options())
+fn writing(name: &str) -> Result<Lock, Error> {
+    Lock::open(&Target::Write(name.to_owned()), &lock_options())
+}
+
+fn permit(name: &str, permits: u32) -> Result<Lock, Error> {
+    Lock::open(&Target::Permit(Semaphore { name: name.to_owned(), permits }), &lock_options())
+}
+
+fn many(names: &[&str]) -> Result<Lock, Error> {
+    Lock::open(&Target::All(names.iter().map(|&name| name.to_owned()).collect()), &lock_options())
 }
 
 fn wrong() {
-    println!("{:?}", Semaphore::open("a", 0, options()).map(|_| ()));
+    println!("{:?}", permit("a", 0).map(|_| ()));
     println!("{:?}", many(&[]).map(|_| ()));
     println!("{:?}", many(&["a", ""]).map(|_| ()));
-    println!("{:?}", ReadWriteLock::open("a", Options { retry: 0, ..options() }).map(|_| ()));
+    println!("{:?}", Lock::open(&Target::Read("a".to_owned()), &Options { retry: Some(0), ..lock_options() }).map(|_| ()));
 }
 
 /// Opens locks of each type until one is rejected.
@@ -47,30 +54,30 @@ fn open_many(count: usize) {
         println!("{refused:?}");
     };
     let (mut locks, mut semaphores, mut many_locks) = (Vec::new(), Vec::new(), Vec::new());
-    opened(Box::new(move |n| ReadWriteLock::open(&format!("rw-{n}"), options()).map(|lock| locks.push(lock))));
-    opened(Box::new(move |n| Semaphore::open(&format!("s-{n}"), 9, options()).map(|lock| semaphores.push(lock))));
+    opened(Box::new(move |n| reading(&format!("rw-{n}")).map(|lock| locks.push(lock))));
+    opened(Box::new(move |n| permit(&format!("s-{n}"), 9).map(|lock| semaphores.push(lock))));
     opened(Box::new(move |n| many(&[&format!("a-{n}"), &format!("b-{n}")]).map(|lock| many_locks.push(lock))));
 }
 
 async fn read_write(name: &str) {
-    let lock = ReadWriteLock::open(name, options()).unwrap();
-    let write = async || lock.write(Wait::None).await.map(|guard| guard.is_some());
-    let (one, other) = (lock.read(Wait::None).await.unwrap().unwrap(), lock.read(Wait::None).await.unwrap().unwrap());
+    let (lock, exclusive) = (reading(name).unwrap(), writing(name).unwrap());
+    let write = async || exclusive.acquire(Wait::None).await.map(|guard| guard.is_some());
+    let (one, other) = (lock.acquire(Wait::None).await.unwrap().unwrap(), lock.acquire(Wait::None).await.unwrap().unwrap());
     println!("readers differ {}", one.fence() < other.fence());
     println!("write {:?}", write().await);
-    println!("hand over {}", matches!(one.hand_over().await, Err(Error::Invalid(_))));
+    println!("hand over {}", matches!(one.hand_over().await, Err(Error { kind: ErrorKind::Invalid, .. })));
     println!("release {:?} {:?}", one.release().await, other.release().await);
     println!("locked {:?}", lock.is_locked().await);
-    let writer = lock.write(Wait::UpTo(60_000)).await.unwrap().unwrap();
-    println!("read {:?}", lock.read(Wait::UpTo(5)).await.map(|guard| guard.is_some()));
+    let writer = exclusive.acquire(Wait::UpTo(60_000)).await.unwrap().unwrap();
+    println!("read {:?}", lock.acquire(Wait::UpTo(5)).await.map(|guard| guard.is_some()));
     println!("locked {:?}", lock.is_locked().await);
     println!("renew {:?}", writer.renew().await);
     drop(writer);
-    println!("read after {:?}", lock.read(Wait::UpTo(60_000)).await.map(|guard| guard.is_some()));
+    println!("read after {:?}", lock.acquire(Wait::UpTo(60_000)).await.map(|guard| guard.is_some()));
 }
 
 async fn semaphore(name: &str) {
-    let semaphore = Semaphore::open(name, 3, options()).unwrap();
+    let semaphore = permit(name, 3).unwrap();
     let permits: Vec<_> = join_all((0..3).map(|_| semaphore.acquire(Wait::Forever))).await;
     println!("available {:?}", semaphore.available().await);
     // A waiter would withdraw its place in the background, and until then a released permit may be granted to it.
@@ -93,15 +100,15 @@ async fn multi(names: &[&str]) {
     println!("renew {:?}", guard.renew().await);
     let fence = guard.fence();
     println!("release {:?}", guard.release().await);
-    guard.lost().await;
+    guard.lost().await.unwrap();
     println!("release {:?}", guard.release().await);
     let next = lock.acquire(Wait::Forever).await.unwrap().unwrap();
     println!("fence rises {}", next.fence() > fence);
 }
 
 async fn hold_and_trap(name: &str) {
-    let _reader = ReadWriteLock::open(name, options()).unwrap().read(Wait::None).await.unwrap().unwrap();
-    let _permit = Semaphore::open(name, 1, options()).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let _reader = reading(name).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let _permit = permit(name, 1).unwrap().acquire(Wait::None).await.unwrap().unwrap();
     let _both = many(&[name, "other"]).unwrap().acquire(Wait::None).await.unwrap().unwrap();
     panic!("trapped while holding locks of all types");
 }

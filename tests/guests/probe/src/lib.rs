@@ -11,15 +11,21 @@
 mod batches;
 mod caches;
 mod classes;
+mod contract;
 mod herds;
 mod kinds;
 mod locks;
 mod misbehave;
+mod previous;
 mod tags;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
-    wit_bindgen::generate!({ path: "../../../wit/previous/0.2.1", world: "guest" });
+    wit_bindgen::generate!({
+        path: "../../../wit",
+        world: "guest",
+        with: { "bellwether:core/types@1.2.0/error": crate::contract::Error },
+    });
     // Linkers for native targets reject the names of these exports.
     #[cfg(target_family = "wasm")]
     export!(Probe with_types_in self);
@@ -64,6 +70,8 @@ impl bindings::exports::wasi::cli::run::Guest for Probe {
             ["class", rest @ ..] => classes::run(rest).await,
             ["kinds", rest @ ..] => kinds::run(rest).await,
             ["cache", rest @ ..] => caches::run(rest).await,
+            ["batch", "queue"] => previous::queue().await,
+            ["previous", rest @ ..] => previous::run(rest).await,
             ["batch", rest @ ..] => batches::run(rest).await,
             ["tags", rest @ ..] => tags::run(rest).await,
             ["herd", rest @ ..] => herds::run(rest).await,

@@ -2,7 +2,8 @@
 
 use futures_util::future::join_all;
 
-use crate::bindings::bellwether::core::lock::{Error, Guard, Kind, Lock, Options, Wait};
+use crate::bindings::bellwether::core::lock::{Expiry, Guard, Lock, Options, Target, Wait};
+use crate::contract::{Error, lock_options};
 
 /// Enough for a hand-off on a busy machine, and too short for the lease to end instead.
 const HAND_OFF: Wait = Wait::UpTo(5_000);
@@ -28,8 +29,7 @@ pub(crate) async fn run(args: &[&str]) {
 }
 
 pub(crate) fn open(name: &str) -> Result<Lock, Error> {
-    let options = Options { kind: Kind::Simple, lease: Some(30_000), renew: true, fair: false, retry: 200 };
-    Lock::open(name, options)
+    Lock::named(name)
 }
 
 pub(crate) async fn acquire(name: &str) -> Guard {
@@ -37,10 +37,15 @@ pub(crate) async fn acquire(name: &str) -> Guard {
 }
 
 fn options(kind: &str, lease: &str, renew: &str, fair: &str, retry: &str) {
-    let kind = if kind == "quorum" { Kind::Quorum } else { Kind::Simple };
-    let options =
-        Options { kind, lease: lease.parse().ok(), renew: renew == "renew", fair: fair == "fair", retry: retry.parse().unwrap() };
-    println!("{:?}", Lock::open("options", options).map(|_| ()));
+    let options = Options {
+        lease: lease.parse().map_or(Expiry::Never, Expiry::After),
+        renew: Some(renew == "renew"),
+        fair: Some(fair == "fair"),
+        quorum: Some(kind == "quorum"),
+        retry: Some(retry.parse().unwrap()),
+        ..lock_options()
+    };
+    println!("{:?}", Lock::open(&Target::One("options".to_owned()), &options).map(|_| ()));
 }
 
 /// Calls every method of a guard.
@@ -57,7 +62,7 @@ async fn life(name: &str) {
     println!("renew {:?}", guard.renew().await);
     println!("a lease {:?}", guard.remaining().await.map(|left| left <= Some(30_000)));
     println!("release {:?}", guard.release().await);
-    guard.lost().await;
+    guard.lost().await.unwrap();
     println!("release {:?}", guard.release().await);
     println!("held {:?}", guard.held().await);
     let next = lock.acquire(Wait::None).await.unwrap().expect("a released lock is free at once");
@@ -122,10 +127,10 @@ async fn queue(name: &str, count: usize) {
 
 /// Holds a lock, and prints when the guard reports its loss: at the end of the lease, or when another client breaks the lock.
 async fn lost(name: &str, renew: bool) {
-    let options = Options { kind: Kind::Simple, lease: Some(300), renew, fair: false, retry: 100 };
-    let guard = Lock::open(name, options).unwrap().acquire(Wait::None).await.unwrap().unwrap();
+    let options = Options { lease: Expiry::After(300), renew: Some(renew), retry: Some(100), ..lock_options() };
+    let guard = Lock::open(&Target::One(name.to_owned()), &options).unwrap().acquire(Wait::None).await.unwrap().unwrap();
     println!("held");
-    guard.lost().await;
+    guard.lost().await.unwrap();
     println!("lost, release {:?}", guard.release().await);
 }
 

@@ -4,8 +4,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, join3};
 
-use crate::bindings::bellwether::core::cache::{Cache, Error};
+use crate::bindings::bellwether::core::cache::Cache;
 use crate::bindings::bellwether::core::lock::Wait;
+use crate::bindings::bellwether::core::types::ErrorKind;
+use crate::contract::Error;
 use crate::locks;
 
 pub(crate) async fn run(args: &[&str]) {
@@ -59,9 +61,9 @@ fn open(count: usize) {
 
 /// Sets entries until one is rejected.
 async fn fill(count: usize) {
-    let cache = Cache::open("pages", None).unwrap();
+    let cache = Cache::named("pages").unwrap();
     for n in 0..count {
-        if let Err(why) = cache.set(format!("key-{n}"), vec![1], None, None).await {
+        if let Err(why) = cache.set_one(format!("key-{n}"), vec![1]).await {
             return println!("{n} set, then {why:?}");
         }
     }
@@ -81,22 +83,24 @@ async fn call(count: usize) {
 
 /// Makes many calls, and after a while as many again, without taking the results of the first ones.
 async fn hoard(count: usize) {
-    let cache = Cache::open("hoard", None).unwrap();
-    let calls = || join_all((0..count).map(|n| cache.get(format!("key-{n}"), None)));
+    let cache = Cache::named("hoard").unwrap();
+    let calls = || join_all((0..count).map(|n| cache.get_one(format!("key-{n}"), None)));
     let waiting = async {
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(1) {}
     };
     let (first, (), second) = join3(calls(), waiting, calls()).await;
-    let refused = |answers: &[Result<_, Error>]| answers.iter().filter(|answer| matches!(answer, Err(Error::Limit(_)))).count();
+    let refused = |answers: &[Result<_, Error>]| {
+        answers.iter().filter(|answer| matches!(answer, Err(Error { kind: ErrorKind::Limit, .. }))).count()
+    };
     println!("refused {} and {}", refused(&first), refused(&second));
 }
 
 /// Passes many values of the same size at once, from one buffer.
 async fn hand_in(count: usize, bytes: u32) {
-    let cache = Cache::open("large", None).unwrap();
+    let cache = Cache::named("large").unwrap();
     let value = [&[0x5a][..], &bytes.to_be_bytes(), &vec![7; bytes as usize]].concat();
-    let sets = (0..count).map(|n| cache.set(format!("key-{n}"), value.clone(), None, None));
+    let sets = (0..count).map(|n| cache.set_one(format!("key-{n}"), value.clone()));
     let answers = join_all(sets).await;
     let refused: Vec<_> = answers.iter().filter_map(|answer| answer.as_ref().err()).collect();
     println!("{} refused: {:?}", refused.len(), refused.first());

@@ -77,11 +77,11 @@ async fn guest_that_traps_releases_locks_of_all_types() {
 async fn grant_applies_to_locks_of_all_types() {
     let (runtime, _keeps_the_code) = probe().await;
     let granted = || GuestPolicy::default().grant(Grant { locks: Names::matching(["granted"]).unwrap(), ..Grant::none() });
-    assert_eq!(run_under(&runtime, "kinds open granted", granted()).await.lines(), ["Ok(())"; 3]);
+    assert_eq!(run_under(&runtime, "kinds open granted", granted()).await.lines(), ["Ok(())"; 4]);
     let ran = run_under(&runtime, "kinds open other", granted()).await;
     assert_eq!(
         ran.lines(),
-        ["Err(Error::Denied(\"the lock \\\"other\\\" is not granted to this guest: ask the platform for it\"))"; 3]
+        ["Err(Error::Denied(\"the lock \\\"other\\\" is not granted to this guest: ask the platform for it\"))"; 4]
     );
 }
 
