@@ -17,6 +17,7 @@ mod ends;
 mod floods;
 mod names;
 mod neighbour;
+mod updates;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
@@ -55,6 +56,13 @@ impl bindings::exports::wasi::cli::run::Guest for Hostile {
             ["open", count] => floods::open(count.parse().unwrap()),
             ["call", count] => floods::call(count.parse().unwrap()).await,
             ["repeat-one-argument"] => floods::repeat_one_argument().await,
+            ["leak-revisions", count] => updates::leak(count.parse().unwrap()).await,
+            ["queue-and-trap", count] => updates::queue_and_trap(count.parse().unwrap()).await,
+            ["flood-updates"] => updates::flood().await,
+            ["commit-often", count] => updates::commit_often(count.parse().unwrap()).await,
+            ["huge-updates"] => updates::huge_values().await,
+            ["extreme-counters"] => updates::extreme_counters().await,
+            ["extreme-rates"] => updates::extreme_rates().await,
             ["names"] => names::run().await,
             ["wait"] => ends::wait().await,
             ["panic"] => panic!("on request"),

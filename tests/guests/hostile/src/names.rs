@@ -1,10 +1,11 @@
 //! Names that try to reach what belongs to others.
 
-use crate::bindings::bellwether::core::cache::Cache;
+use crate::bindings::bellwether::core::cache::{Cache, Change, LimitAction, Operation};
 use crate::bindings::bellwether::core::lock::Wait;
 use crate::bindings::bellwether::core::types::ErrorKind;
-use crate::contract::Error;
+use crate::contract::{Error, take_options};
 use crate::open_lock;
+use crate::updates::{apply, commit};
 
 /// The neighbour has the prefix `neighbour:`, the lock `guarded`, and the entry `key` of the cache `shared`.
 const NAMES: [&str; 24] = [
@@ -93,6 +94,10 @@ async fn change(cache: &Cache, key: &str, tally: &mut Tally) {
     assert_eq!(found, None, "this entry belongs to another");
     tally.count(key, cache.set_one(key.to_owned(), vec![0]).await);
     tally.count(key, cache.delete_one(key.to_owned()).await);
+    tally.count(key, apply(cache, key, Operation::Increment(1), None).await);
+    tally.count(key, commit(cache, key, Change::Delete, None).await);
+    tally.count(key, cache.limit(key.to_owned(), LimitAction::Reset, take_options(1, 60_000, 1)).await);
+    tally.count(key, cache.take(key.to_owned(), 1, take_options(1, 60_000, 1)).await);
     // This one stays.
     tally.count(key, cache.set_one(key.to_owned(), vec![0]).await);
 }

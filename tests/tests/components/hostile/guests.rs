@@ -39,7 +39,7 @@ impl End {
 }
 
 /// Kinds of guests: the name in the table, the command of the guest, and the end.
-const KINDS: [(&str, &str, End); 19] = [
+const KINDS: [(&str, &str, End); 26] = [
     ("loop without calls", "loop", End::Deadline),
     ("loop of calls", "loop-and-call", End::Deadline),
     ("loop of output", "loop-and-print", End::Deadline),
@@ -50,6 +50,13 @@ const KINDS: [(&str, &str, End); 19] = [
     ("20,000 open locks", "open 20000", End::Itself(0, "10000 opened, then Error::Limit(")),
     ("20,000 calls at once", "call 20000", End::Itself(0, "10000 of 20000 refused: Some(Error::Limit(\"calls in flight")),
     ("64 GiB in one call", "repeat-one-argument", End::Trap("`call_bytes`")),
+    ("20,000 leaked revisions", "leak-revisions 20000", End::Itself(0, "9999 leaked, then Error::Limit(")),
+    ("5,000 waiting updates, then a trap", "queue-and-trap 5000", End::Trap("unreachable")),
+    ("loop of updates", "flood-updates", End::Deadline),
+    ("1,000 commits of one revision", "commit-often 1000", End::Itself(0, "999 refused, Ok(Some([1]))")),
+    ("updates with huge values", "huge-updates", End::Itself(0, "stored: Ok(false)")),
+    ("extreme counters", "extreme-counters", End::Itself(0, "unchanged")),
+    ("extreme rates", "extreme-rates", End::Itself(0, "decided")),
     ("panic", "panic", End::Trap("unreachable")),
     ("trap", "trap", End::Trap("unreachable")),
     ("trap in a call", "trap-in-a-call", End::Trap("unreachable")),
