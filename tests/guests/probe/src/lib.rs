@@ -13,6 +13,7 @@ mod caches;
 mod classes;
 mod contract;
 mod herds;
+mod imports;
 mod kinds;
 mod locks;
 mod misbehave;
@@ -75,6 +76,7 @@ impl bindings::exports::wasi::cli::run::Guest for Probe {
             ["batch", rest @ ..] => batches::run(rest).await,
             ["tags", rest @ ..] => tags::run(rest).await,
             ["herd", rest @ ..] => herds::run(rest).await,
+            ["import", function, end] => imports::run(function, end).await,
             ["misbehave", rest @ ..] => misbehave::run(rest).await,
             other => panic!("the probe does not know {other:?}"),
         }

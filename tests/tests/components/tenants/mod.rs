@@ -5,6 +5,7 @@ mod changes;
 pub(crate) mod code;
 pub(crate) mod harness;
 mod host_memory;
+mod imports;
 mod life_cycle;
 mod lock_classes;
 mod native;
