@@ -58,7 +58,10 @@ impl<N: Granted> Call<N> {
 
     /// Begins a call that the guest may also make after its grant was withdrawn, such as the release of a lock.
     pub(super) fn begin_without_grant(guest: &mut Caller<'_>, this: &Resource<Entry<N>>) -> Result<Self, Failure> {
-        guest.with(|view| Ok(Self::within_quota(&view, view.shared(this).map_err(Failure::Trap)?, 0)?))
+        guest.with(|view| {
+            view.ctx.update_limits();
+            Ok(Self::within_quota(&view, view.shared(this).map_err(Failure::Trap)?, 0)?)
+        })
     }
 
     /// Begins a call that consumes its resource. The resource is removed even if the call is refused.

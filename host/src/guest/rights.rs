@@ -104,7 +104,7 @@ impl BellwetherCtx {
         self.rights.followed().map_or(Ok(()), |policy| policy.check(handle))
     }
 
-    fn update_limits(&self) {
+    pub(super) fn update_limits(&self) {
         let Rights::Live { policy, limited } = &self.rights else { return };
         let changes = policy.source.changes();
         if limited.load(Relaxed) != changes {
