@@ -51,9 +51,6 @@ struct Readme;
 
 #[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
 mod account;
-mod backoff;
-#[cfg(feature = "component")]
-mod blocking;
 pub mod cache;
 #[doc(hidden)]
 pub mod cbor;
@@ -69,47 +66,32 @@ mod engine;
 #[doc(hidden)]
 pub mod envelope;
 pub mod error;
-mod fallback;
+mod files;
 #[doc(hidden)]
 pub mod glob;
 #[cfg(feature = "component")]
 pub mod guest;
 #[cfg(feature = "http-cache")]
 pub mod http_cache;
-#[doc(hidden)]
-pub mod limited_read;
 pub mod lock;
-mod long_wait;
-mod migrating_task;
 #[doc(hidden)]
 pub mod names;
 #[cfg(feature = "component")]
 pub mod oci;
-#[doc(hidden)]
-pub mod own_files;
 mod rate;
-mod recorders;
 #[cfg(feature = "component")]
 pub mod runtime;
 #[doc(hidden)]
 pub mod spans;
 pub mod stage;
 pub mod store;
-#[cfg(test)]
-mod test_log;
-#[cfg(test)]
-mod test_recorder;
-#[doc(hidden)]
-pub mod text;
+mod telemetry;
 #[cfg(any(feature = "redis", feature = "http", feature = "oci"))]
 #[doc(hidden)]
 pub mod tls;
 #[doc(hidden)]
 pub mod units;
-#[cfg(feature = "component")]
-mod weak_map;
-#[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
-mod weak_set;
+mod util;
 
 /// The version of wasmtime that runs components, for `bindgen!` and for [`runtime::PluginWorld`].
 #[cfg(feature = "component")]
@@ -119,6 +101,8 @@ pub use cache::{Cache, Caches};
 #[doc(hidden)]
 pub use compat::renamed::root::*;
 pub use error::Error;
+#[doc(hidden)]
+pub use files::{limited_read, own_files, text};
 pub use lock::Locks;
 #[doc(inline)]
 pub use names::Prefix;

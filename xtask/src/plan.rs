@@ -95,7 +95,7 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["tests/src/"], &[Soak, OtherServers, SplitComponents, Oras, Dashboard, BenchPeers]),
         (&["host/src/store/", "host/src/lock/", "host/src/cache/", "tests/chaos/"], &[FullSearch]),
         (&["tests/bench/"], &[BenchPeers]),
-        (&["host/src/oci/", "host/src/runtime/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
+        (&["host/src/oci/", "host/src/runtime/load/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
         (&["deploy/"], &[DeployFiles, Dashboard]),
         (&[".github/"], &[DeployFiles]),
         (&["packaging/"], &[DeployFiles, PackedPackages]),

@@ -26,7 +26,7 @@ fn new_copies_only_what_builds() {
     let files = folder(&[]);
     run_in(&files, &["new", "http", "app"]).ok();
     let copy = files.path().join("app/vendor/bellwether-guest");
-    for unused in ["host/wasi", "host/src/oci", "host/src/store/redis", "host/src/cbor/tests", "host/src/test_log.rs"] {
+    for unused in ["host/wasi", "host/src/oci", "host/src/store/redis", "host/src/cbor/tests", "host/src/telemetry/test_log.rs"] {
         assert!(!copy.join(unused).exists(), "{unused}");
     }
     assert!(copy.join("guest-sdk/src/bindings/guest.rs").exists());

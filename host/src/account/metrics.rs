@@ -1,6 +1,6 @@
 //! The metrics that have a tenant as their label.
 
-use crate::recorders::{Metric, to_recorders};
+use crate::telemetry::recorders::{Metric, to_recorders};
 
 const CALLS: &str = "bellwether_tenant_calls_total";
 const PROCESSOR: &str = "bellwether_tenant_processor_microseconds_total";

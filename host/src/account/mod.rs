@@ -17,9 +17,9 @@ use self::metrics::TenantMetrics;
 use self::processor_clock::Stopwatch;
 use self::rates::Pace;
 use crate::error::{Error, SpentQuota, TenantClosed};
-use crate::recorders::Metric;
+use crate::telemetry::recorders::Metric;
 use crate::units::show_time;
-use crate::weak_set::WeakSet;
+use crate::util::weak_set::WeakSet;
 
 mod caller;
 pub(crate) mod metrics;

@@ -11,9 +11,9 @@ use super::Cache;
 use super::faults::{is_outage, is_refusal};
 use crate::envelope::EntryHeader;
 use crate::error::Error;
-use crate::fallback::Fallback;
-use crate::long_wait::MentionedNames;
 use crate::store::Watch;
+use crate::telemetry::fallback::Fallback;
+use crate::telemetry::long_wait::MentionedNames;
 
 /// The shortest time between two warnings of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -47,8 +47,8 @@ use tokio::time::Instant;
 
 use crate::envelope::EntryHeader;
 use crate::error::{Error, Limit, StageKind, UnavailableReason};
-use crate::recorders::{Metric, RaisedGauge, to_recorders};
 use crate::stage::one_build;
+use crate::telemetry::recorders::{Metric, RaisedGauge, to_recorders};
 
 const READS: &str = "bellwether_cache_reads_total";
 const WRITES: &str = "bellwether_cache_writes_total";

@@ -121,7 +121,7 @@ pub use options::{CacheLimits, EnvelopeChoice, Herd, NearLimits};
 pub use rate_limiter::RateLimiter;
 pub use read::lookup::Found;
 pub use settings::{CacheSettings, Pinned};
-pub(crate) use settings::{Defaults, UPDATE_TIMEOUT};
+pub(crate) use settings::{Defaults, FormerView, UPDATE_TIMEOUT};
 pub use update::{AsChange, Change};
 
 #[doc(hidden)]

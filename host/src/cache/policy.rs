@@ -6,10 +6,10 @@ use super::freshness::{EntryLifetime, FreshnessRules};
 use super::outage::OutageRules;
 use super::rate_limiter::RateSetting;
 use super::{CacheLimits, CacheSettings, Caches, EnvelopeChoice, Herd, Pinned, Rate, UPDATE_TIMEOUT};
-use crate::backoff::random;
 use crate::clock::Millis;
 use crate::error::{Denied, Error, Invalid, StageKind};
 use crate::stage::StageChoice;
+use crate::util::backoff::random;
 
 /// What the platform has decided for one cache. It borrows the settings, because a plugin may open a cache in every call.
 #[derive(Clone, Copy)]

@@ -1,14 +1,14 @@
 //! The settings of a cache, and the three places where they can be given.
 
+use std::any::Any;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 #[cfg(doc)]
 use super::Cache;
 use super::near::NearCaches;
 use super::{CacheLimits, Caches, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Rate, StageChoice, metrics};
-use crate::compat::caches::FormerView;
 use crate::error::{Error, Invalid, StageKind};
 
 /// The default of [`CacheSettings::update_timeout`].
@@ -102,6 +102,22 @@ pub(crate) struct Defaults {
     /// The caches that [metrics] name.
     pub(crate) in_metrics: Vec<String>,
     pub(crate) former_view: FormerView,
+}
+
+/// Owns what the deprecated `Caches::policy` returns a reference to. No cache depends on it.
+#[derive(Debug, Default)]
+pub(crate) struct FormerView {
+    /// Only `compat` knows its type.
+    pub(crate) policy: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// Whether `Caches::with_policy` got a tuning, which is then returned even if it turns nothing on.
+    pub(crate) has_tuning: bool,
+}
+
+/// Defaults are cloned to be changed, so the clone has to convert them again.
+impl Clone for FormerView {
+    fn clone(&self) -> Self {
+        Self { policy: OnceLock::new(), has_tuning: self.has_tuning }
+    }
 }
 
 impl CacheSettings {

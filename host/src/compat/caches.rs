@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::cache::outage::OutageRules;
 use crate::cache::{
-    Cache, CacheBuilder, CacheLimits, CacheSettings, Caches, Defaults, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Pinned,
-    StageChoice,
+    Cache, CacheBuilder, CacheLimits, CacheSettings, Caches, Defaults, EnvelopeChoice, ForeignLayout, FormerView, Herd,
+    NearLimits, Pinned, StageChoice,
 };
 use crate::error::Error;
 
@@ -75,21 +75,6 @@ impl Default for Resilience {
     fn default() -> Self {
         let OutageRules { computes, replaces_unreadable, stale_copies, soft_timeout, refresh_timeout } = OutageRules::default();
         Self { computes, replaces_unreadable, stale_copies, soft_timeout, refresh_timeout }
-    }
-}
-
-/// Owns what [`Caches::policy`] returns a reference to. No cache depends on it.
-#[derive(Debug, Default)]
-pub(crate) struct FormerView {
-    policy: OnceLock<Box<CachePolicy>>,
-    /// Whether [`Caches::with_policy`] got a tuning, which is then returned even if it turns nothing on.
-    has_tuning: bool,
-}
-
-/// Defaults are cloned to be changed, so the clone has to convert them again.
-impl Clone for FormerView {
-    fn clone(&self) -> Self {
-        Self { policy: OnceLock::new(), has_tuning: self.has_tuning }
     }
 }
 
@@ -226,8 +211,14 @@ impl Caches {
     #[must_use]
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "ask an opened cache, for example with `Cache::limits`")]
+    #[allow(clippy::expect_used, reason = "only this function stores the value")]
     pub fn policy(&self) -> &CachePolicy {
-        self.defaults.former_view.policy.get_or_init(|| Box::new(self.defaults.to_policy()))
+        self.defaults
+            .former_view
+            .policy
+            .get_or_init(|| Box::new(self.defaults.to_policy()))
+            .downcast_ref()
+            .expect("it is a policy")
     }
 }
 

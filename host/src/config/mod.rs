@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use self::store::ConfiguredStore;
 use crate::error::{Error, Invalid};
+use crate::files::text::decode;
 use crate::runtime::{GuestPolicy, RuntimeBuilder};
 use crate::store::StoreBuilder;
-use crate::text::decode;
 
 mod build;
 mod caches;
@@ -52,7 +52,7 @@ impl Config {
     pub fn load(path: impl AsRef<Path>) -> Result<Self, Error> {
         let path = path.as_ref();
         let what = path.display().to_string();
-        match crate::limited_read::text_file(path)
+        match crate::files::limited_read::text_file(path)
             .map_err(|why| why.to_string())
             .and_then(|file| decode(file).map_err(|why| why.to_string()))
         {

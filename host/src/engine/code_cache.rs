@@ -15,7 +15,7 @@ use wasmtime::Engine;
 use super::code_eviction;
 use crate::component_info::ComponentDigest;
 use crate::error::{Error, Invalid};
-use crate::own_files::{FileError, OwnFolder};
+use crate::files::own_files::{FileError, OwnFolder};
 
 /// Where compiled code is kept between starts, and the components that were pulled from registries.
 ///

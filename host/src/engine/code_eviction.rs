@@ -5,7 +5,7 @@ use std::fs::{self, DirEntry};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use crate::own_files::OwnFolder;
+use crate::files::own_files::OwnFolder;
 
 /// The folder around the next three. Earlier releases have a folder there for each version of wasmtime.
 pub(super) const CODE: &str = "modules";

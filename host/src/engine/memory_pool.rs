@@ -33,7 +33,7 @@ pub(crate) struct MemoryPool {
 }
 
 /// The places of one instance. Drop them after it.
-pub(crate) struct Places {
+pub(crate) struct PoolPermit {
     pool: Arc<MemoryPool>,
     count: u64,
 }
@@ -100,10 +100,10 @@ impl MemoryPool {
     }
 
     /// The places for an instance of such a copy, if they are free.
-    pub(crate) fn take(self: &Arc<Self>, component: &CompiledComponent) -> Option<Places> {
+    pub(crate) fn take(self: &Arc<Self>, component: &CompiledComponent) -> Option<PoolPermit> {
         let count = places(component)?;
         self.free.fetch_update(SeqCst, SeqCst, |free| free.checked_sub(count)).ok()?;
-        Some(Places { pool: Arc::clone(self), count })
+        Some(PoolPermit { pool: Arc::clone(self), count })
     }
 }
 
@@ -120,7 +120,7 @@ fn places(component: &CompiledComponent) -> Option<u64> {
         .filter(|count| *count <= MAX_PLACES)
 }
 
-impl Drop for Places {
+impl Drop for PoolPermit {
     fn drop(&mut self) {
         self.pool.free.fetch_add(self.count, SeqCst);
     }

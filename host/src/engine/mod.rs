@@ -29,7 +29,7 @@ pub(crate) use config::Target;
 pub(crate) use epoch_ticker::{EpochTicker, KeepTicking, ShortWork};
 pub(crate) use footprint::{Footprint, INSTANCES, MEMORIES};
 pub(crate) use idle::{IdleInstances, Reusable, Revision};
-pub(crate) use memory_pool::{MemoryPool, Places};
+pub(crate) use memory_pool::{MemoryPool, PoolPermit};
 pub(crate) use part_compiler::PartCompiler;
 pub(crate) use replaceable::Replaceable;
 pub(crate) use shared_code::SharedCode;

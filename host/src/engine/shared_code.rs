@@ -15,16 +15,16 @@ pub(super) fn digest(wasm: &[u8]) -> CodeDigest {
 
 /// Compiled code `T` by the digest of its source, for as long as it is in use.
 #[derive(Debug)]
-pub(crate) struct SharedCode<T>(Mutex<HashMap<ComponentDigest, Arc<Place<T>>>>);
+pub(crate) struct SharedCode<T>(Mutex<HashMap<ComponentDigest, Arc<CodeEntry<T>>>>);
 
 #[derive(Debug)]
-struct Place<T> {
+struct CodeEntry<T> {
     /// Locked during a compilation, so that other loads of the same component wait for its result.
     compiling: Mutex<()>,
     code: Mutex<Weak<T>>,
 }
 
-impl<T> Place<T> {
+impl<T> CodeEntry<T> {
     fn is_in_use(&self) -> bool {
         lock(&self.code).strong_count() > 0
     }
@@ -63,13 +63,13 @@ impl<T> SharedCode<T> {
         lock(&self.0).iter().filter(|(_, place)| place.is_in_use()).map(|(digest, _)| *digest.as_bytes()).collect()
     }
 
-    fn place(&self, digest: ComponentDigest) -> Arc<Place<T>> {
+    fn place(&self, digest: ComponentDigest) -> Arc<CodeEntry<T>> {
         let mut places = lock(&self.0);
         if !places.contains_key(&digest) {
             // A compilation follows, which takes far longer than this search.
             places.retain(|_, place| Arc::strong_count(place) > 1 || place.is_in_use());
         }
-        let new = || Arc::new(Place { compiling: Mutex::default(), code: Mutex::default() });
+        let new = || Arc::new(CodeEntry { compiling: Mutex::default(), code: Mutex::default() });
         Arc::clone(places.entry(digest).or_insert_with(new))
     }
 }

@@ -27,7 +27,7 @@ use super::{Target, images};
 use crate::clock::millis;
 use crate::component_info::ComponentDigest;
 use crate::error::{Error, Invalid, Limit, NoRoom, SystemResource};
-use crate::own_files::{self, FileError, Replace};
+use crate::files::own_files::{self, FileError, Replace};
 
 /// The limits of the compiler for one component, and of the code that is kept of all.
 ///

@@ -26,7 +26,7 @@ use super::request::Plan;
 use super::status::{CacheStatus, ForwardReason};
 use super::storage::{check_successor, prepare};
 use super::uri::Target;
-use super::vary::{Place, Vary};
+use super::vary::{EntryAddress, Vary};
 use crate::clock::after;
 
 /// The cache and the service behind it, for one request.
@@ -101,7 +101,7 @@ impl<S> Exchange<S> {
         if Handle::try_current().is_err() {
             return Box::pin(self.forward(Request::from_parts(parts, body), bypass("runtime"))).await;
         }
-        let place = Place::first(target, parts.headers.contains_key(AUTHORIZATION));
+        let place = EntryAddress::first(target, parts.headers.contains_key(AUTHORIZATION));
         match self.store.find(&parts, &directives, place, shares).await {
             Answer::Stored(stored) => Ok(self.store.respond(&parts.method, &parts.headers, stored)),
             Answer::Compute(claim) => {

@@ -12,7 +12,7 @@ use super::entry::{Entry, StoredResponse, write_pass, write_response, write_vari
 use super::freshness::{Keep, StoredHead, is_failure};
 use super::lookup::{Computation, ResponseStore};
 use super::storage::{Storable, tags};
-use super::vary::{Parent, Place, Vary};
+use super::vary::{EntryAddress, Parent, Vary};
 use crate::cache::{Content, Key, Ttl, Vacancy};
 use crate::clock::millis;
 use crate::envelope::Claim;
@@ -181,7 +181,12 @@ impl ResponseStore {
     }
 
     /// Has an entry that leads to a response last as long as that.
-    async fn extend(&self, place: &Place, Parent { content, random, names }: &Parent, kept: Duration) -> Result<(), Error> {
+    async fn extend(
+        &self,
+        place: &EntryAddress,
+        Parent { content, random, names }: &Parent,
+        kept: Duration,
+    ) -> Result<(), Error> {
         let key = Key::new(&place.key, content.as_deref().map(Content::from_cbor).transpose()?);
         // It may have been written a moment ago, for this very response.
         if !matches!(self.cache.ttl(key).await?, Ttl::Remaining(left) if left + FOR_WAITERS.due < kept) {

@@ -9,10 +9,10 @@ use tokio::time::sleep;
 
 use super::lookup::ResponseStore;
 use super::uri::{NO_HOST, key_of_text};
-use super::vary::Place;
-use crate::backoff::{back_off, random};
+use super::vary::EntryAddress;
 use crate::cache::{Content, Key};
 use crate::error::{Error, Invalid};
+use crate::util::backoff::{back_off, random};
 
 /// How often an invalidation is tried again.
 const ATTEMPTS: u32 = 60;
@@ -41,7 +41,7 @@ impl ResponseStore {
 
     /// Ends all responses that are stored for the URIs with these keys. False if there was no entry.
     async fn invalidate(&self, keys: &[String]) -> Result<bool, Error> {
-        let entries = keys.iter().flat_map(|key| Place::roots().map(|content| (key.clone(), content)));
+        let entries = keys.iter().flat_map(|key| EntryAddress::roots().map(|content| (key.clone(), content)));
         let deleted = try_join_all(entries.map(async |(key, content)| {
             let content = content.as_deref().map(Content::from_cbor).transpose()?;
             self.cache.delete_without_charge(Key::new(key, content)).await

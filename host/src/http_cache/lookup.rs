@@ -17,7 +17,7 @@ use super::options::HttpCacheOptions;
 use super::shared_reads::SharedReads;
 use super::status::ForwardReason;
 use super::uri::IgnoredParameters;
-use super::vary::Place;
+use super::vary::EntryAddress;
 use crate::cache::{Cache, Found, Vacancy};
 use crate::clock::after;
 use crate::error::Error;
@@ -52,7 +52,7 @@ pub(super) enum Answer {
 #[derive(Debug)]
 pub(super) struct Computation {
     pub(super) vacancy: Vacancy,
-    pub(super) place: Place,
+    pub(super) place: EntryAddress,
     /// The response that is to be replaced.
     pub(super) stale: Option<StoredResponse>,
     pub(super) why: ForwardReason,
@@ -81,7 +81,13 @@ impl ResponseStore {
     }
 
     /// Finds the response for a request. If there is none and the response is to be shared, one request gets it for all.
-    pub(super) async fn find(&self, request: &Parts, directives: &RequestDirectives, mut place: Place, shares: bool) -> Answer {
+    pub(super) async fn find(
+        &self,
+        request: &Parts,
+        directives: &RequestDirectives,
+        mut place: EntryAddress,
+        shares: bool,
+    ) -> Answer {
         let (asked, deadline) = (self.now(), after(Instant::now(), self.options.max_wait));
         let mut pause = FIRST_PAUSE;
         loop {
@@ -146,7 +152,7 @@ impl ResponseStore {
     }
 
     /// Reads an entry. Only a request whose response can be shared is to compute it if it is missing. `None` after the deadline.
-    async fn read(&self, place: &Place, shares: bool, deadline: Instant) -> Result<Option<Found<Bytes>>, Error> {
+    async fn read(&self, place: &EntryAddress, shares: bool, deadline: Instant) -> Result<Option<Found<Bytes>>, Error> {
         let content = place.content.as_deref();
         if !shares {
             let value = Box::pin(self.cache.get_cbor(&place.key, content)).await?;
@@ -163,7 +169,7 @@ impl ResponseStore {
         self.reads.read(place, lookup, || self.cache.count_shared_hit()).await
     }
 
-    async fn begin(&self, vacancy: Vacancy, place: Place, miss: ForwardReason, asked: u64) -> Answer {
+    async fn begin(&self, vacancy: Vacancy, place: EntryAddress, miss: ForwardReason, asked: u64) -> Answer {
         let stale = vacancy.stale_cbor().await.unwrap_or_else(|error| {
             self.warn(&error, "a stale response cannot be read: the handler sends a new one");
             None
@@ -182,7 +188,7 @@ impl ResponseStore {
     }
 
     /// Claims an entry, whatever it has, for a response that was requested at `began`. `None` if another request has the claim.
-    pub(super) async fn claim(&self, place: &Place, began: Instant) -> Result<Option<Vacancy>, Error> {
+    pub(super) async fn claim(&self, place: &EntryAddress, began: Instant) -> Result<Option<Vacancy>, Error> {
         self.cache.claim_early(&place.key, place.content.as_deref(), began).await
     }
 }

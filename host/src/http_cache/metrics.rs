@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use super::status::{CacheStatus, ForwardReason};
-use crate::recorders::{Metric, to_recorders};
+use crate::telemetry::recorders::{Metric, to_recorders};
 
 const REQUESTS: &str = "bellwether_http_cache_requests_total";
 

@@ -10,7 +10,7 @@ use foldhash::HashMap;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::vary::Place;
+use super::vary::EntryAddress;
 use crate::cache::Found;
 use crate::error::Error;
 
@@ -33,7 +33,7 @@ impl SharedReads {
     /// else, each request makes its own lookup. `count_hit` is called for a shared value.
     pub(super) async fn read<F: Future<Output = Result<Option<Found<Bytes>>, Error>>>(
         &self,
-        place: &Place,
+        place: &EntryAddress,
         lookup: impl FnOnce() -> F,
         count_hit: impl FnOnce(),
     ) -> Result<Option<Found<Bytes>>, Error> {
@@ -100,7 +100,11 @@ mod tests {
             Ok(own.map(|own| Found::Hit(own.into())))
         };
         match reads
-            .read(&Place::first(Target { key: key.to_owned(), is_https: false, spelling: None }, authorized), lookup, || ())
+            .read(
+                &EntryAddress::first(Target { key: key.to_owned(), is_https: false, spelling: None }, authorized),
+                lookup,
+                || (),
+            )
             .await
             .unwrap()
         {

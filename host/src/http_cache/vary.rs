@@ -50,7 +50,7 @@ const ROOTS: [Option<&[u8]>; 4] = [None, Some(b"authorized"), Some(b"https"), So
 
 /// Where the response to a request is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct EntryAddress {
     /// The key of all entries of a URI.
     pub(super) key: String,
     /// What tells them apart, as CBOR.
@@ -71,7 +71,7 @@ pub(super) struct Parent {
     pub(super) names: Vec<HeaderName>,
 }
 
-impl Place {
+impl EntryAddress {
     /// The first entry for a request.
     pub(super) fn first(Target { key, is_https, spelling }: Target, authorized: bool) -> Self {
         let [plain, with_credentials, secure, other] = ROOTS;

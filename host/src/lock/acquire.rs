@@ -16,11 +16,11 @@ use super::quorum::{ConfirmTarget, ConfirmTime, EarlyPoll, confirm, route};
 use super::time_limit::TimeLimit;
 use super::wait_queue::{DirectAttempt, TokenInUse, WaiterHandle, Wakeup};
 use super::{Lock, metrics, runtime};
-use crate::backoff::{back_off, random};
 use crate::clock::{Millis, Wait, after};
 use crate::error::{Error, Limit, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::names::LockKeys;
 use crate::store::{AcquireRequest, Attempt, QueueMode, Renewal, Route, Token};
+use crate::util::backoff::{back_off, random};
 
 /// Acquires the lock; see [`Lock::acquire`]. The futures that a free lock does not need are boxed, to keep this one small.
 pub(super) async fn acquire(lock: &Lock, wait: Wait) -> Result<Option<Guard>, Error> {

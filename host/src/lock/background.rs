@@ -13,11 +13,11 @@ use super::metrics;
 use super::owner::Owner;
 use super::wait_queue::WaitQueues;
 use super::wait_queue::queue::HandoffOffer;
-use crate::backoff::{back_off, random};
 use crate::clock::{Millis, after};
 use crate::error::{Error, UnavailableReason};
 use crate::names::{LockKeys, LockMode, LockType, Prefix};
 use crate::store::{AcquireRequest, ReleaseOutcome, Token, is_forgotten_release};
+use crate::util::backoff::{back_off, random};
 
 /// The tasks under way.
 #[derive(Debug)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Lock, WaitReason};
-use crate::long_wait::Waiter;
-use crate::recorders::RaisedGauge;
+use crate::telemetry::long_wait::Waiter;
+use crate::telemetry::recorders::RaisedGauge;
 
 /// An acquire of one lock, or of several together.
 pub(super) struct LockWaiter<'a> {

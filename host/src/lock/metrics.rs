@@ -36,7 +36,7 @@ use tokio::time::Instant;
 use super::options::{Kind, ValidatedOptions};
 use crate::error::{Error, LossReason};
 use crate::names::LockMode;
-use crate::recorders::{Metric, RaisedGauge, to_recorders};
+use crate::telemetry::recorders::{Metric, RaisedGauge, to_recorders};
 
 const WAIT: &str = "bellwether_lock_wait_seconds";
 const LONG_WAITS: &str = "bellwether_lock_long_waits";

@@ -51,11 +51,11 @@ use self::owner::Owner;
 use self::wait_queue::WaitQueues;
 use self::wait_reason::RetryError;
 use crate::error::{Error, Invalid};
-use crate::long_wait::{MentionedNames, watch};
 use crate::names::{KeyPrefixes, LockKeys, LockMode, Prefix};
 use crate::spans::{self, ErrorType as _, step_span};
 use crate::store::{Store, Token};
-use crate::weak_set::WeakSet;
+use crate::telemetry::long_wait::{MentionedNames, watch};
+use crate::util::weak_set::WeakSet;
 
 pub use crate::account::Caller;
 #[doc(inline)]

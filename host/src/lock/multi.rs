@@ -19,13 +19,13 @@ use super::options::{HandoffLease, ValidatedOptions};
 use super::time_limit::TimeLimit;
 use super::wait_queue::TokenInUse;
 use super::{Guard, Kind, Lock, LockOptions, Locks, LossReport, WaitReason, metrics, runtime};
-use crate::backoff::{back_off, random};
 use crate::clock::{Millis, Wait, after};
 use crate::error::{Error, Invalid, Limit, LossReason};
-use crate::long_wait::watch;
 use crate::names::{LockKeys, LockMode};
 use crate::spans::{self, ErrorType as _, step_span};
 use crate::store::{AcquireRequest, AttemptAll, Token};
+use crate::telemetry::long_wait::watch;
+use crate::util::backoff::{back_off, random};
 
 /// The most names that one lock can have.
 const MAX_NAMES: usize = 100;

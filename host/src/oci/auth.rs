@@ -10,9 +10,9 @@ use serde_json::Value;
 
 use super::transport::{self, Body, Transport};
 use super::{Login, Registry, faults};
-use crate::blocking::blocking;
 use crate::error::RegistryFault;
 use crate::units::show_time;
+use crate::util::blocking::blocking;
 
 /// The most bytes of the answer that has a token.
 const MAX_ANSWER: u64 = 1 << 20;

@@ -9,11 +9,11 @@ use super::cache::{Kind, RepositoryCache};
 use super::layout::{Content, Layer, MAX_MANIFEST};
 use super::session::{Direction, Session};
 use super::{Reference, Registries, Registry};
-use crate::blocking::blocking;
 use crate::component_info::{ComponentDigest, ComponentInfo};
 use crate::engine::{CodeCache, CompileLimits, OpenCodeCache};
 use crate::error::{Error, Invalid, RegistryFault, WrongDigest};
-use crate::weak_map::WeakMap;
+use crate::util::blocking::blocking;
+use crate::util::weak_map::WeakMap;
 
 /// How many indexes and manifests can lead to a component.
 const MAX_MANIFESTS: usize = 4;

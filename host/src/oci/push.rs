@@ -5,9 +5,9 @@ use bytes::Bytes;
 use super::layout::{Layer, describe};
 use super::session::{Direction, Session};
 use super::{Reference, Registries};
-use crate::blocking::blocking;
 use crate::component_info::{ComponentDigest, ComponentInfo};
 use crate::error::{Error, Invalid};
+use crate::util::blocking::blocking;
 
 impl Registries {
     /// Uploads a component under the tag of a reference, and returns the reference that names it by digest. `name` appears in errors

@@ -13,9 +13,9 @@ use super::reference::parse_digest;
 use super::registries::Progress;
 use super::transport::{self, Body, Transport};
 use super::{Reference, Registry, faults};
-use crate::blocking::blocking;
 use crate::component_info::ComponentDigest;
 use crate::error::{Error, RegistryFault, Unavailable, UnavailableReason};
+use crate::util::blocking::blocking;
 
 /// The most bytes of an error response that are read.
 const MAX_ERROR: u64 = 64 << 10;

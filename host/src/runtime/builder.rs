@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use tokio_util::task::TaskTracker;
 
-use super::code::Code;
 use super::former_rights::FormerRights;
-use super::loading::{Loader, OwnTurns};
+use super::load::code::Code;
+use super::load::loader::{Loader, OwnTurns};
+use super::load::unknown_imports::UnknownImports;
 use super::stages::{LoadedStages, Stage, StageOptions};
-use super::unknown_imports::UnknownImports;
 use super::{CodeCache, CompileLimits, ComponentSource, FetchedComponent, Inner, Runtime, StageLimits, Wasm};
 use crate::cache::{CacheSettings, Caches, NearLimits, StageChoice};
 use crate::error::Error;
@@ -380,7 +380,7 @@ impl RuntimeBuilder {
                 stages: loaded_stages,
                 prefix,
                 code,
-                slots: super::slots::Slots::new(self.reserved_instances),
+                slots: super::instance::slots::Slots::new(self.reserved_instances),
                 loader,
                 #[cfg(feature = "http")]
                 http: Arc::new(super::http::HttpClient::new(self.uses_proxies, self.trace_headers)),

@@ -162,7 +162,7 @@ impl std::panic::RefUnwindSafe for PlatformError {}
 
 /// What refused a guest more memory.
 #[derive(Debug, Clone)]
-pub(super) enum MemoryRefusal {
+pub(crate) enum MemoryRefusal {
     /// Its own limit, in bytes.
     Limit(u64),
     /// The quota of its tenant.
@@ -187,6 +187,10 @@ impl GuestError {
 
     pub(super) fn quota(guest: &str, quota: Box<SpentQuota>) -> Self {
         Self::Quota { guest: guest.to_owned(), quota, message: String::new() }
+    }
+
+    pub(super) fn start(guest: &str, why: impl Into<String>) -> Self {
+        Self::Start { guest: guest.to_owned(), why: why.into() }
     }
 
     pub(super) fn closed(guest: &str, why: TenantClosed) -> Self {

@@ -1,5 +1,6 @@
 //! Guests: compiled once, then run any number of times, also at the same time.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -8,16 +9,18 @@ use wasmtime::Store;
 use wasmtime::component::Linker;
 use wasmtime_wasi::I32Exit;
 
-use super::builds::{Builds, Exports};
-use super::check::Command;
 use super::error::GuestError;
-use super::loaded::{Loaded, Prepared};
+use super::instance::Sandbox;
+use super::instance::state::{GuestState, Host};
+use super::load::Loaded;
+use super::load::builds::{Builds, Exports};
+use super::load::check::Command;
+use super::load::source::Wasm;
+use super::load::unknown_imports::UnknownImports;
+use super::load::{accepted, check, linker};
 use super::policy::GuestPolicy;
 use super::run::{ExitStatus, GuestRun};
-use super::source::Wasm;
-use super::state::{GuestState, Host};
-use super::unknown_imports::UnknownImports;
-use super::{ComponentDigest, ComponentInfo, ComponentSource, Plugins, Tenant, accepted, check, linker};
+use super::{ComponentDigest, ComponentInfo, ComponentSource, Plugins, Tenant};
 use crate::engine::CompiledComponent;
 use crate::error::Error;
 use crate::spans;
@@ -131,13 +134,13 @@ impl Guest {
     /// # Errors
     /// [`GuestError`] if the guest trapped, exceeded a limit, or could not be started.
     pub async fn run(&self, run: GuestRun) -> Result<ExitStatus, GuestError> {
-        let mut turn = self.loaded.admit(&run).await?;
-        let (build, mut prepared) = self.builds.prepare(&self.loaded, &mut turn, run, false).await?;
-        let (loaded, outputs) = (self.loaded.clone(), prepared.outputs.clone());
+        let mut call = self.loaded.admit(&run).await?;
+        let (build, mut sandbox) = self.builds.prepare(&self.loaded, &mut call, run, false).await?;
+        let (loaded, outputs) = (self.loaded.clone(), sandbox.outputs.clone());
         let running = async move {
-            let scope = prepared.begin_call(&loaded);
+            let scope = sandbox.begin_call(&loaded);
             // The store is dropped at the end of this call, so the guest's locks do not wait for readers of its output.
-            let end = scope.run(start(&loaded, &build.exports, prepared)).await.flatten();
+            let end = scope.run(pin!(start(&loaded, &build.exports, sandbox))).await.flatten();
             for output in outputs.iter().flatten() {
                 if let Err(why) = output.written().await {
                     end.as_ref().map_err(Clone::clone)?;
@@ -147,7 +150,7 @@ impl Guest {
             end
         };
         let span = self.loaded.span();
-        let end = self.loaded.run_in(span.clone(), turn, Box::pin(running)).await;
+        let end = self.loaded.run_in(span.clone(), call, Box::pin(running)).await;
         if end.as_ref().is_ok_and(|status| !status.success()) {
             spans::fail(&span, "exit_status");
         }
@@ -156,8 +159,8 @@ impl Guest {
     }
 }
 
-async fn start(loaded: &Loaded, command: &Command, mut prepared: Prepared) -> Result<ExitStatus, GuestError> {
-    let store = &mut prepared.store;
+async fn start(loaded: &Loaded, command: &Command, mut sandbox: Sandbox) -> Result<ExitStatus, GuestError> {
+    let store = &mut sandbox.store;
     let end = match command {
         Command::P3(command) => match command.instantiate_async(&mut *store).await {
             Ok(command) => {

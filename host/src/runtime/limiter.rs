@@ -6,10 +6,10 @@ use futures_util::future::BoxFuture;
 use tokio_util::task::TaskTracker;
 use wasmtime::{Engine, Store};
 
-use super::compute_threads::{RecentMoves, Run};
-use super::deadline::{Deadline, until};
+use super::call::compute_threads::{RecentMoves, Run};
+use super::call::supervisor::{Deadline, Supervisor};
 use super::error::GuestError;
-use super::limits::GuestMeter;
+use super::instance::limits::GuestMeter;
 use super::metrics;
 use crate::engine::EpochTicker;
 use crate::error::{Error, Invalid};
@@ -102,7 +102,8 @@ impl GuestLimiter {
             }
         };
         let running = Run::new(Box::pin(work), Arc::clone(&self.moves), self.ending.clone());
-        metrics::counted(until(name, deadline.map(Deadline::after), false, running)).await
+        let supervisor = Supervisor { guest: name, deadline: deadline.map(Deadline::after), account: None, is_measured: false };
+        metrics::counted(supervisor.watch(running)).await
     }
 
     /// Waits until guests have ended whose run was dropped, or exceeded its deadline, while they were computing.

@@ -9,8 +9,8 @@ use std::time::Instant;
 use futures_util::FutureExt as _;
 
 use super::error::GuestError;
-use crate::recorders::{Metric, to_recorders};
 use crate::spans::ErrorType;
+use crate::telemetry::recorders::{Metric, to_recorders};
 
 const RUNNING: &str = "bellwether_guests_running";
 const STARTS: &str = "bellwether_guest_starts_total";

@@ -26,48 +26,23 @@ use crate::lock::Locks;
 use crate::names::Prefix;
 use crate::store::Store;
 
-mod accepted;
 mod builder;
-mod builds;
 mod call;
-#[doc(hidden)]
-pub mod call_macro;
-mod call_meter;
-mod check;
-mod code;
-mod compile;
-mod compute_threads;
-mod deadline;
 mod error;
 pub(crate) mod former_rights;
 mod guest;
 #[cfg(feature = "http")]
 mod http;
+mod instance;
 mod limiter;
-mod limits;
-mod linker;
-mod loaded;
-mod loading;
+mod load;
 pub mod metrics;
-mod network;
-mod output;
-mod output_quota;
-mod platform_imports;
 mod plugin;
 mod policy;
-mod pool;
-mod pooled_code;
 mod run;
-mod slots;
-mod source;
 mod stages;
-mod state;
-mod std_stream;
 mod tenant;
-mod unknown_imports;
-mod wasi_config;
-mod wasi_logging;
-mod withdrawal;
+mod wasi;
 
 pub use crate::account::{Budget, TenantQuotas, Usage};
 pub use crate::component_info::{ComponentDigest, ComponentInfo, ComponentKind, Language, Need};
@@ -75,8 +50,9 @@ pub use crate::engine::compiler_process;
 pub use crate::guest::{CallLimits, Caller};
 pub use crate::stage::component::{CodeCache, CompileLimits, StageLimits, StageSettings};
 pub use builder::{RuntimeBuilder, StoreChoice};
-pub use call_meter::{CallMeter, CallUsage};
-pub use compile::{Compiled, Compiler};
+#[doc(hidden)]
+pub use call::call_macro;
+pub use call::meter::{CallMeter, CallUsage};
 pub use error::{GuestError, PlatformError};
 #[cfg(feature = "http")]
 #[allow(deprecated, reason = "released programs use this path")]
@@ -84,18 +60,19 @@ pub use former_rights::HttpLimits;
 pub use guest::Guest;
 #[cfg(feature = "http")]
 pub use http::{HttpGuest, ResponseBody};
+pub use instance::limits::GuestMeter;
+pub use instance::state::Host;
 pub use limiter::GuestLimiter;
-pub use limits::GuestMeter;
-pub use network::AllowedHost;
-pub use output::{Capture, Output, OutputLine};
-pub use platform_imports::Plugins;
+pub use load::compile::{Compiled, Compiler};
+pub use load::platform_imports::Plugins;
+pub use load::source::{ComponentSource, FetchedComponent, Wasm};
 pub use plugin::{Plugin, PluginInstance, PluginWorld};
 pub use policy::GuestPolicy;
 pub use run::{ExitStatus, GuestRun, Input};
-pub use source::{ComponentSource, FetchedComponent, Wasm};
 pub use stages::{PreparedStages, StageOptions};
-pub use state::Host;
 pub use tenant::{Shutdown, Tenant};
+pub use wasi::network::AllowedHost;
+pub use wasi::output::{Capture, Output, OutputLine};
 
 #[doc(hidden)]
 #[deprecated(since = "0.1.0", note = "use `CallLimits`")]
@@ -115,9 +92,9 @@ pub(crate) struct Inner {
     caches: RwLock<Caches>,
     stages: stages::LoadedStages,
     prefix: Prefix,
-    code: code::Code,
-    slots: slots::Slots,
-    loader: loading::Loader,
+    code: load::code::Code,
+    slots: instance::slots::Slots,
+    loader: load::loader::Loader,
     #[cfg(feature = "http")]
     http: Arc<http::HttpClient>,
     pub(crate) former_rights: FormerRights,
@@ -169,7 +146,7 @@ impl Runtime {
     pub async fn wait_idle(&self) {
         self.inner.ending_guests.wait().await;
         let caches = self.caches();
-        tokio::join!(self.inner.locks.wait_idle(), caches.wait_idle(), std_stream::BACKLOG.drain());
+        tokio::join!(self.inner.locks.wait_idle(), caches.wait_idle(), wasi::std_stream::BACKLOG.drain());
     }
 }
 

@@ -23,6 +23,7 @@
 //! Each [`call!`](crate::call) has an instance of its own, so that no call can leave anything behind for the next. [`Plugin::start`] starts an instance
 //! for several calls, and [`GuestPolicy::reuse`](super::GuestPolicy::reuse) lets the runtime use instances again.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -30,20 +31,23 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use wasmtime::Store;
 use wasmtime::component::{Accessor, InstancePre, Linker};
 
-use super::builds::{Builds, Exports};
-use super::code::Build;
+use super::call::Call;
+use super::call::permits::Permits;
 use super::error::GuestError;
-use super::linker::PlatformLinkers;
-use super::loaded::{Loaded, Prepared};
-use super::pool::{Pool, Ticket};
+use super::instance::Sandbox;
+use super::instance::pool::{Pool, Ticket};
+use super::instance::state::{GuestState, Host};
+use super::instance::withdrawal::IdleWatch;
+use super::load::Loaded;
+use super::load::builds::{Builds, Exports};
+use super::load::check;
+use super::load::code::Build;
+use super::load::linker::PlatformLinkers;
+use super::load::source::Wasm;
+use super::load::unknown_imports::UnknownImports;
 use super::run::GuestRun;
-use super::source::Wasm;
-use super::state::{GuestState, Host};
-use super::tenant::calls::Turn;
 use super::tenant::held::Held;
-use super::unknown_imports::UnknownImports;
-use super::withdrawal::IdleWatch;
-use super::{ComponentDigest, ComponentSource, Plugins, Tenant, check};
+use super::{ComponentDigest, ComponentSource, Plugins, Tenant};
 use crate::account::MemoryShare;
 use crate::engine::CompiledComponent;
 use crate::error::Error;
@@ -216,7 +220,7 @@ impl<W: PluginWorld> Plugin<W> {
         self.builds.replace_on_this_thread(&self.loaded, wasm)
     }
 
-    /// Calls a function of a new instance, or with [reuse](super::GuestPolicy::reuse) of one that has served earlier calls. `call` gets the
+    /// Calls a function of a new instance, or with [reuse](super::GuestPolicy::reuse) of one that has served earlier calls. `function` gets the
     /// instance and its store, whose data is a [`Host`]. [`call!`](crate::call) writes that closure for you.
     ///
     /// The locks that the instance still holds afterwards are released. Dropping the future ends the call, and releases them too. The
@@ -224,30 +228,31 @@ impl<W: PluginWorld> Plugin<W> {
     ///
     /// # Errors
     /// [`GuestError`] if the plugin trapped, exceeded a limit, or could not be started.
-    pub async fn call<R, F>(&self, call: F) -> Result<R, GuestError>
+    pub async fn call<R, F>(&self, function: F) -> Result<R, GuestError>
     where
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let mut turn = self.loaded.admit(&self.settings).await?;
-        let (start, ticket) = self.for_one_call(&mut turn).await?;
-        let work = async move { start.await?.perform(call).await.map(|(live, answer)| live.end_call(ticket, answer)) };
-        self.loaded.run(turn, Box::pin(work)).await
+        let mut call = self.loaded.admit(&self.settings).await?;
+        let (start, ticket) = self.for_one_call(&mut call).await?;
+        let work = async move { start.await?.perform(function).await.map(|(live, answer)| live.end_call(ticket, answer)) };
+        self.loaded.run(call, Box::pin(work)).await
     }
 
     /// The same as [`Plugin::call`] for an `async func` of the world.
     ///
     /// # Errors
     /// As [`Plugin::call`].
-    pub async fn call_concurrent<R, F>(&self, call: F) -> Result<R, GuestError>
+    pub async fn call_concurrent<R, F>(&self, function: F) -> Result<R, GuestError>
     where
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        let mut turn = self.loaded.admit(&self.settings).await?;
-        let (start, ticket) = self.for_one_call(&mut turn).await?;
-        let work = async move { start.await?.perform_concurrent(call).await.map(|(live, answer)| live.end_call(ticket, answer)) };
-        self.loaded.run(turn, Box::pin(work)).await
+        let mut call = self.loaded.admit(&self.settings).await?;
+        let (start, ticket) = self.for_one_call(&mut call).await?;
+        let work =
+            async move { start.await?.perform_concurrent(function).await.map(|(live, answer)| live.end_call(ticket, answer)) };
+        self.loaded.run(call, Box::pin(work)).await
     }
 
     /// Starts an instance for several calls. They can leave data in it for the next ones, and hold locks between them.
@@ -255,33 +260,33 @@ impl<W: PluginWorld> Plugin<W> {
     /// # Errors
     /// As [`Plugin::call`].
     pub async fn start(&self) -> Result<PluginInstance<W>, GuestError> {
-        let mut turn = self.loaded.admit(&self.settings).await?;
-        let start = self.starting(&mut turn, true).await?;
+        let mut call = self.loaded.admit(&self.settings).await?;
+        let start = self.starting(&mut call, true).await?;
         let account = Arc::clone(self.loaded.account());
         let work = async move { Ok(Held::new(&account, start.await?)) };
-        let live = self.loaded.run(turn, Box::pin(work)).await?;
-        let access = live.with(|live| GuestState::of(live.0.prepared.store.data()).system_access.clone()).flatten();
+        let live = self.loaded.run(call, Box::pin(work)).await?;
+        let access = live.with(|live| GuestState::of(live.0.sandbox.store.data()).system_access.clone()).flatten();
         let watch = access.map(|access| IdleWatch::new(&self.loaded.tenant, access, &live));
         Ok(PluginInstance { loaded: self.loaded.clone(), settings: self.settings.clone(), live: Some(live), watch })
     }
 
     /// An instance that may have served other calls, once it is awaited.
-    async fn for_one_call(&self, turn: &mut Turn) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
-        let (used, ticket) = self.pool.begin_call(&self.loaded, turn.reuse);
+    async fn for_one_call(&self, call: &mut Call) -> Result<(Starting<W>, Option<Ticket<Live<W>>>), GuestError> {
+        let (used, ticket) = self.pool.begin_call(&self.loaded, call.reuse);
         let start: Starting<W> = match used {
             Some(live) => Box::pin(std::future::ready(Ok(live))),
-            None => self.starting(turn, false).await?,
+            None => self.starting(call, false).await?,
         };
         Ok((start, ticket))
     }
 
     /// A new instance for one caller, once it is awaited.
-    async fn starting(&self, turn: &mut Turn, is_lasting: bool) -> Result<Starting<W>, GuestError> {
+    async fn starting(&self, call: &mut Call, is_lasting: bool) -> Result<Starting<W>, GuestError> {
         let start: Starting<W> = if let Some(live) = self.pool.take_warm() {
             Box::pin(std::future::ready(Ok(live)))
         } else {
-            let (build, prepared) = self.builds.prepare(&self.loaded, turn, self.settings.clone(), is_lasting).await?;
-            self.starting_new(build, prepared)
+            let (build, sandbox) = self.builds.prepare(&self.loaded, call, self.settings.clone(), is_lasting).await?;
+            self.starting_new(build, sandbox)
         };
         self.start_missing();
         Ok(start)
@@ -289,41 +294,42 @@ impl<W: PluginWorld> Plugin<W> {
 
     /// Starts as many instances as are missing, if there is room. Has to be called inside a tokio runtime.
     fn start_missing(&self) {
-        for place in self.pool.missing(&self.loaded) {
+        for warm in self.pool.missing(&self.loaded) {
             let Ok(build) = self.builds.present(&self.loaded) else { return };
-            let (plugin, turn) = (self.clone(), self.loaded.background_turn(&self.settings));
-            let Some(admission) = self.loaded.admit_warm(&turn, &build.code) else { return };
+            let (plugin, call) = (self.clone(), self.loaded.admit_start(&self.settings, None, None));
+            let Some(capacity) = self.loaded.reserve_warm(&call, &build.code) else { return };
             tokio::spawn(async move {
                 // A call that finds no instance starts one itself, and reports why it cannot.
-                let Ok(mut prepared) = plugin.loaded.prepare_in(admission, plugin.settings.clone(), &build.code) else { return };
-                if let Some(share) = prepared.memory_share() {
+                let Ok(mut sandbox) = plugin.loaded.sandbox(capacity, plugin.settings.clone(), &build.code) else { return };
+                if let Some(share) = sandbox.memory_share() {
                     share.defer();
                 }
-                let start = plugin.starting_new(build, prepared);
-                let unwanted = place.unwanted.clone();
+                let start = plugin.starting_new(build, sandbox);
+                let unwanted = warm.unwanted.clone();
                 let work = async move {
-                    let mut place = place;
+                    let mut warm = warm;
                     if let Ok(mut started) = start.await
-                        && started.0.prepared.memory_share().is_none_or(MemoryShare::settle)
+                        && started.0.sandbox.memory_share().is_none_or(MemoryShare::settle)
                     {
-                        place.fill(started);
+                        warm.fill(started);
                     }
                     Ok(())
                 };
-                let _ = unwanted.run_until_cancelled(plugin.loaded.run_uncounted(turn, Box::pin(work))).await;
+                let _ = unwanted.run_until_cancelled(plugin.loaded.run_uncounted(call, Box::pin(work))).await;
             });
         }
     }
 
-    fn starting_new(&self, build: Arc<Build<OfWorld<W>>>, mut prepared: Prepared) -> Starting<W> {
+    fn starting_new(&self, build: Arc<Build<OfWorld<W>>>, mut sandbox: Sandbox) -> Starting<W> {
         let loaded = self.loaded.clone();
         Box::pin(async move {
-            match prepared.begin_call(&loaded).run(W::start(&build.exports.0, &mut prepared.store)).await? {
+            let started = sandbox.begin_call(&loaded).run(pin!(W::start(&build.exports.0, &mut sandbox.store))).await?;
+            match started {
                 Ok(world) => {
-                    prepared.started();
-                    Ok(Live(Box::new(Running { world, prepared, loaded })))
+                    sandbox.started();
+                    Ok(Live(Box::new(Running { world, sandbox, loaded })))
                 }
-                Err(why) => Err(loaded.error(prepared.store.data(), &why, false)),
+                Err(why) => Err(loaded.error(sandbox.store.data(), &why, false)),
             }
         })
     }
@@ -355,24 +361,24 @@ impl<W: PluginWorld> PluginInstance<W> {
     ///
     /// # Errors
     /// As [`Plugin::call`]; [`GuestError::Start`] if the instance has ended.
-    pub async fn call<R, F>(&mut self, call: F) -> Result<R, GuestError>
+    pub async fn call<R, F>(&mut self, function: F) -> Result<R, GuestError>
     where
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        self.run(|live| live.perform(call)).await
+        self.run(|live| live.perform(function)).await
     }
 
     /// The same as [`PluginInstance::call`] for an `async func` of the world.
     ///
     /// # Errors
     /// As [`PluginInstance::call`].
-    pub async fn call_concurrent<R, F>(&mut self, call: F) -> Result<R, GuestError>
+    pub async fn call_concurrent<R, F>(&mut self, function: F) -> Result<R, GuestError>
     where
         R: Send + 'static,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send + 'static,
     {
-        self.run(|live| live.perform_concurrent(call)).await
+        self.run(|live| live.perform_concurrent(function)).await
     }
 
     /// Whether it has ended: another call would fail.
@@ -391,9 +397,9 @@ impl<W: PluginWorld> PluginInstance<W> {
         F: Future<Output = Result<(Live<W>, R), GuestError>> + Send + 'static,
     {
         let live = &self.live;
-        let is_holder = || live.as_ref().and_then(|held| held.with(|live| live.0.prepared.holds_locks())).unwrap_or(false);
-        let turn = match self.loaded.admit_instance(&self.settings, None, is_holder).await {
-            Ok(turn) => turn,
+        let is_holder = || live.as_ref().and_then(|held| held.with(|live| live.0.sandbox.holds_locks())).unwrap_or(false);
+        let call = match self.loaded.admit_with(&self.settings, Permits::default(), is_holder).await {
+            Ok(call) => call,
             Err(why) => {
                 if is_holder() {
                     self.live = None;
@@ -401,20 +407,19 @@ impl<W: PluginWorld> PluginInstance<W> {
                 return Err(why);
             }
         };
-        let held = self.live.take().ok_or_else(|| GuestError::Start {
-            guest: self.loaded.name.to_string(),
-            why: "this instance has ended in an earlier call: start another one".to_owned(),
+        let held = self.live.take().ok_or_else(|| {
+            GuestError::start(&self.loaded.name, "this instance has ended in an earlier call: start another one")
         })?;
         let live = held.take();
         self.check_rights()?;
         let mut live = live.map_err(|why| self.loaded.closed(why))?;
-        live.0.prepared.renew_limits();
-        let call = perform(live);
+        live.0.sandbox.renew_limits();
+        let performing = perform(live);
         let work = async move {
-            let (live, answer) = call.await?;
+            let (live, answer) = performing.await?;
             Ok((held.put(live).ok().map(|()| held), answer))
         };
-        let (live, answer) = self.loaded.run(turn, Box::pin(work)).await?;
+        let (live, answer) = self.loaded.run(call, Box::pin(work)).await?;
         // A withdrawal at the end of the call has found the place of the instance empty.
         self.live = live.filter(|_| self.check_rights().is_ok());
         Ok(answer)
@@ -428,13 +433,13 @@ struct Live<W>(Box<Running<W>>);
 
 struct Running<W> {
     world: W,
-    prepared: Prepared,
+    sandbox: Sandbox,
     loaded: Loaded,
 }
 
-impl<W> AsMut<Prepared> for Live<W> {
-    fn as_mut(&mut self) -> &mut Prepared {
-        &mut self.0.prepared
+impl<W> AsMut<Sandbox> for Live<W> {
+    fn as_mut(&mut self) -> &mut Sandbox {
+        &mut self.0.sandbox
     }
 }
 
@@ -447,31 +452,31 @@ impl<W: PluginWorld> Live<W> {
         answer
     }
 
-    async fn perform<R, F>(mut self, call: F) -> Result<(Self, R), GuestError>
+    async fn perform<R, F>(mut self, function: F) -> Result<(Self, R), GuestError>
     where
         F: for<'a> FnOnce(&'a W, &'a mut Store<Host>) -> BoxFuture<'a, wasmtime::Result<R>>,
     {
-        let Running { world, prepared, loaded } = &mut *self.0;
-        let (scope, store) = (prepared.begin_call(loaded), &mut prepared.store);
-        let answer = scope.run(call(world, store)).await?;
+        let Running { world, sandbox, loaded } = &mut *self.0;
+        let (scope, store) = (sandbox.begin_call(loaded), &mut sandbox.store);
+        let answer = scope.run(pin!(function(world, store))).await?;
         self.end(answer)
     }
 
-    async fn perform_concurrent<R, F>(mut self, call: F) -> Result<(Self, R), GuestError>
+    async fn perform_concurrent<R, F>(mut self, function: F) -> Result<(Self, R), GuestError>
     where
         R: Send,
         F: for<'a> FnOnce(&'a W, &'a Accessor<Host>) -> BoxFuture<'a, wasmtime::Result<R>> + Send,
     {
-        let Running { world, prepared, loaded } = &mut *self.0;
-        let (scope, store) = (prepared.begin_call(loaded), &mut prepared.store);
-        let answer = scope.run(store.run_concurrent(async |store| call(world, store).await)).await?.flatten();
+        let Running { world, sandbox, loaded } = &mut *self.0;
+        let (scope, store) = (sandbox.begin_call(loaded), &mut sandbox.store);
+        let answer = scope.run(pin!(store.run_concurrent(async |store| function(world, store).await))).await?.flatten();
         self.end(answer)
     }
 
     fn end<R>(self, answer: wasmtime::Result<R>) -> Result<(Self, R), GuestError> {
         match answer {
             Ok(answer) => Ok((self, answer)),
-            Err(why) => Err(self.0.loaded.error(self.0.prepared.store.data(), &why, true)),
+            Err(why) => Err(self.0.loaded.error(self.0.sandbox.store.data(), &why, true)),
         }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::former_rights::GuestLimits;
-use super::network::AllowedHost;
 use super::run::GuestRun;
+use super::wasi::network::AllowedHost;
 use crate::account::TenantQuotas;
 use crate::guest::{CallLimits, Grant};
 

@@ -5,8 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::former_rights::GuestLimits;
-use super::output::{Capture, Output, OutputLine};
 use super::policy::{names_of, set_variable};
+use super::wasi::output::{Capture, Output, OutputLine};
 use crate::guest::Grant;
 
 /// The settings of one run of a guest. By default it has no arguments, no environment and an empty standard input, and its output is

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod context;
+mod layers;
 mod links;
 mod markdown;
 mod tests;

@@ -1,8 +1,8 @@
 //! The budget of the process, and the pool. Each test has a process of its own, because all runtimes share the budget.
 
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bellwether::guest::{Directory, Grant};
@@ -14,7 +14,7 @@ use tokio::sync::RwLock;
 use tokio::task::JoinHandle;
 
 use crate::fixtures::granted;
-use crate::tenants::harness::{DAY, KINDS, runtime, until, with_quotas};
+use crate::tenants::harness::{DAY, KINDS, PATIENCE, runtime, until, with_quotas};
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -56,30 +56,35 @@ impl Metrics {
     }
 }
 
-/// A platform whose function `ask` waits while its database is locked.
+/// A platform whose function `ask` waits while its database is locked. Then it calls `inner`, if that is set.
 struct Platform {
     runtime: Runtime,
     functions: Plugins,
     database: Arc<RwLock<()>>,
     asked: Arc<AtomicUsize>,
+    inner: Arc<OnceLock<Plugin<wit::Asker>>>,
 }
 
 impl Platform {
     async fn new(builder: RuntimeBuilder) -> Self {
         let runtime = builder.code_cache(CodeCache::Off).build().await.unwrap();
         let (database, asked): (Arc<RwLock<()>>, Arc<AtomicUsize>) = Default::default();
-        let shared = (Arc::clone(&database), Arc::clone(&asked));
+        let inner = Arc::<OnceLock<Plugin<wit::Asker>>>::default();
+        let shared = (Arc::clone(&database), Arc::clone(&asked), Arc::clone(&inner));
         let functions = runtime.platform_functions(|linker| {
             linker.root().func_wrap_async("ask", move |_, (): ()| {
-                let (database, asked) = shared.clone();
+                let (database, asked, inner) = shared.clone();
                 Box::new(async move {
                     asked.fetch_add(1, SeqCst);
                     drop(database.read().await);
+                    if let Some(inner) = inner.get() {
+                        call!(inner, call_run(false)).await?;
+                    }
                     Ok(())
                 })
             })
         });
-        Self { functions: functions.unwrap(), runtime, database, asked }
+        Self { functions: functions.unwrap(), runtime, database, asked, inner }
     }
 
     /// A plugin that returns 1 if its memory was fresh. `more` is a part of its module.
@@ -151,6 +156,31 @@ fn call_waits_for_room_within_its_deadline_and_idle_instances_give_way() {
         let started = join_all((0..8).map(|_| hasty.start())).await;
         assert!(started.iter().all(Result::is_ok) && metrics.get(WAITING) == 0);
     });
+}
+
+async fn fill_the_budget_and_call_inside(metrics: Metrics) {
+    let platform = Platform::new(Runtime::builder()).await;
+    let plugin = platform.add("shop", with_quotas(|quotas| quotas.wait(PATIENCE))).await;
+    let (plugin, stalled) = (platform.inner.get_or_init(|| plugin), platform.database.write().await);
+    let mut calls = Vec::new();
+    while metrics.get(WAITING) == 0 {
+        calls.extend((0..200).map(|_| ask(plugin)));
+        until("the calls", async || metrics.get(WAITING) + platform.asked.load(SeqCst) == calls.len()).await;
+    }
+    drop(stalled);
+    for end in join_all(calls).await {
+        assert_eq!(end.unwrap(), Ok(1));
+    }
+}
+
+#[test]
+fn inner_calls_have_room_in_a_small_budget() {
+    alone("-v 33554432", fill_the_budget_and_call_inside);
+}
+
+#[test]
+fn inner_calls_can_wait_although_their_queue_is_long() {
+    alone("-v 10000000000", fill_the_budget_and_call_inside);
 }
 
 #[test]

@@ -24,17 +24,17 @@ pub(in crate::cache) struct DelayedTasks(Arc<Mutex<Schedule>>);
 pub(in crate::cache) struct DelayedTask(Kind);
 
 enum Kind {
-    Listed(DelayedTasks, Place),
+    Listed(DelayedTasks, TaskKey),
     Spawned(AbortOnDropHandle<()>),
 }
 
 /// When a task is due, and its number.
-type Place = (Instant, u64);
+type TaskKey = (Instant, u64);
 
 #[derive(Default)]
 struct Schedule {
-    waiting: BTreeMap<Place, BoxFuture<'static, ()>>,
-    begun: HashMap<Place, AbortOnDropHandle<()>>,
+    waiting: BTreeMap<TaskKey, BoxFuture<'static, ()>>,
+    begun: HashMap<TaskKey, AbortOnDropHandle<()>>,
     last_number: u64,
     /// The runtime of all listed tasks: the first one that was asked for.
     runtime: Option<Id>,
@@ -62,12 +62,12 @@ impl DelayedTasks {
         }
         let due = Instant::now() + delay.min(MAX_TIME);
         schedule.last_number += 1;
-        let place = (due, schedule.last_number);
-        schedule.waiting.insert(place, Box::pin(task));
+        let key = (due, schedule.last_number);
+        schedule.waiting.insert(key, Box::pin(task));
         if schedule.timer.as_ref().is_none_or(|(_, next)| due < *next) {
             schedule.timer = Some((AbortOnDropHandle::new(runtime.spawn(begin_due_tasks(Arc::downgrade(&self.0), due))), due));
         }
-        DelayedTask(Kind::Listed(self.clone(), place))
+        DelayedTask(Kind::Listed(self.clone(), key))
     }
 }
 
@@ -75,11 +75,11 @@ impl DelayedTask {
     pub(in crate::cache) fn cancel(&self) {
         match &self.0 {
             Kind::Spawned(task) => task.abort(),
-            Kind::Listed(tasks, place) => {
+            Kind::Listed(tasks, key) => {
                 let mut schedule = lock(&tasks.0);
-                let waiting = schedule.waiting.remove(place);
+                let waiting = schedule.waiting.remove(key);
                 if waiting.is_none() && !schedule.begun.is_empty() {
-                    schedule.begun.remove(place);
+                    schedule.begun.remove(key);
                 }
                 // What the task owns can have delayed tasks of its own.
                 drop(schedule);
@@ -106,8 +106,8 @@ async fn begin_due_tasks(schedule: Weak<Mutex<Schedule>>, mut next: Instant) {
             return;
         };
         let later = schedule.waiting.split_off(&(Instant::now(), u64::MAX));
-        for (place, task) in std::mem::replace(&mut schedule.waiting, later) {
-            schedule.begun.insert(place, AbortOnDropHandle::new(tokio::spawn(task)));
+        for (key, task) in std::mem::replace(&mut schedule.waiting, later) {
+            schedule.begun.insert(key, AbortOnDropHandle::new(tokio::spawn(task)));
         }
         let Some(((due, _), _)) = schedule.waiting.first_key_value() else {
             schedule.timer = None;

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::in_process::ComputeOutcome;
 use super::lease::{Background, ClaimLease, ReleaseOnDrop};
-use crate::backoff::{back_off, jittered, random};
 use crate::cache::Cache;
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::budget::read_memory::{ReadMemory, Reservation};
@@ -27,6 +26,7 @@ use crate::clock::after;
 use crate::envelope::{Claim, tags};
 use crate::error::Error;
 use crate::store::{ClaimOutcome, ClaimRenewal, ClaimRequest, Store, Watch};
+use crate::util::backoff::{back_off, jittered, random};
 
 /// The flights of all caches of one store, and the releases of claims in the background. Cheap to clone.
 #[derive(Debug, Clone, Default)]

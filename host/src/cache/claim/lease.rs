@@ -11,12 +11,12 @@ use tokio_util::task::TaskTracker;
 
 use super::delayed_tasks::{DelayedTask, DelayedTasks};
 use crate::account::Account;
-use crate::backoff::{back_off, random};
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::clock::{Millis, after, millis};
 use crate::envelope::Claim;
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::store::{ClaimRelease, ClaimRenewal, ClaimRequest, StaleValue, Store};
+use crate::util::backoff::{back_off, random};
 
 /// A claim that is renewed until this is dropped, and released then.
 pub(in crate::cache) struct ClaimLease {

@@ -19,16 +19,16 @@ use super::options::NearLimits;
 use super::pipeline::format::EntryFormat;
 use super::{Cache, Inner};
 use crate::account::{Account, Holding};
-use crate::backoff::random;
 use crate::clock::after;
 use crate::envelope::is_tagged;
 use crate::store::{InvalidationListener, Store, Tracking, Ttl};
+use crate::util::backoff::random;
 
 mod invalidation;
 mod places;
 
 use invalidation::{Copies, InvalidationState, ReadToken, copies};
-use places::Places;
+use places::TrackedCaches;
 
 /// How long a handle without a place waits before it asks again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ pub(super) struct NearCaches {
 /// The caches that have copies.
 #[derive(Default)]
 struct OpenedNearCaches {
-    places: RwLock<Places>,
+    places: RwLock<TrackedCaches>,
     /// How many were ever opened. Writers take no lock while there was none.
     count: AtomicU64,
     /// Whether the store keeps its entries in this process, so that copies would save nothing.

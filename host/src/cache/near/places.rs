@@ -1,4 +1,4 @@
-//! Which caches have copies. Places are few, because the server checks the prefix of each for every write.
+//! Which caches have copies. TrackedCaches are few, because the server checks the prefix of each for every write.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,12 +17,12 @@ const IDLE: Duration = Duration::from_mins(1);
 /// How often a place can change hands. Without a limit, 65 caches that take turns would never have a hit.
 const EVICTIONS: Budget<u64> = Budget { amount: 8, period: Duration::from_secs(1) };
 
-pub(super) struct Places {
-    taken: Vec<Place>,
+pub(super) struct TrackedCaches {
+    taken: Vec<TrackedCache>,
     evictions: Spending,
 }
 
-struct Place {
+struct TrackedCache {
     near: Arc<NearCache>,
     /// `None`: the platform.
     owner: Option<Weak<Account>>,
@@ -36,7 +36,7 @@ fn party_of(account: Option<&Arc<Account>>) -> Party {
     account.filter(|account| account.is_metered()).map(|account| Arc::as_ptr(account).addr())
 }
 
-impl Place {
+impl TrackedCache {
     fn new(near: &Arc<NearCache>, account: Option<&Arc<Account>>) -> Self {
         if let Some(account) = account {
             account.hold(near);
@@ -49,13 +49,13 @@ impl Place {
     }
 }
 
-impl Default for Places {
+impl Default for TrackedCaches {
     fn default() -> Self {
         Self { taken: Vec::new(), evictions: Spending::new(EVICTIONS) }
     }
 }
 
-impl Places {
+impl TrackedCaches {
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<NearCache>> {
         self.taken.iter().map(|place| &place.near)
     }
@@ -65,7 +65,7 @@ impl Places {
     pub(super) fn find(&mut self, account: Option<&Arc<Account>>, is_it: impl Fn(&NearCache) -> bool) -> Option<Arc<NearCache>> {
         let place = self.taken.iter_mut().find(|place| is_it(&place.near) && place.near.has_place())?;
         if place.is_abandoned() {
-            *place = Place::new(&place.near, account);
+            *place = TrackedCache::new(&place.near, account);
         }
         Some(Arc::clone(&place.near))
     }
@@ -95,6 +95,6 @@ impl Places {
     }
 
     pub(super) fn add(&mut self, near: &Arc<NearCache>, account: Option<&Arc<Account>>) {
-        self.taken.push(Place::new(near, account));
+        self.taken.push(TrackedCache::new(near, account));
     }
 }

@@ -16,7 +16,6 @@ use super::delivery::Delivery;
 use super::fetch::{Fetch, Fetched};
 use super::long_wait::EntryWaiter;
 use super::rules::{Action, End, Event, Progress, Purpose, Rules};
-use crate::backoff::random;
 use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
 use crate::cache::claim::flights::{Expected, FlightOutcome};
 use crate::cache::claim::in_process::{ComputeOutcome, ComputePermit, RunningComputation};
@@ -32,9 +31,10 @@ use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{MAX_TIME, Wait, after};
 use crate::envelope::EntryHeader;
 use crate::error::{Error, limited};
-use crate::fallback::Fallback;
-use crate::long_wait::watch;
 use crate::store::ClaimRequest;
+use crate::telemetry::fallback::Fallback;
+use crate::telemetry::long_wait::watch;
+use crate::util::backoff::random;
 
 /// How a call reads its entries.
 pub(in crate::cache) struct Request<R> {

@@ -7,7 +7,6 @@ use futures_util::future::{join_all, try_join, try_join_all};
 
 use super::rules::Purpose;
 use crate::account::Account;
-use crate::backoff::random;
 use crate::cache::budget::read_memory::{ReadMemory, Reservation, SHORT};
 use crate::cache::faults::is_mistake;
 use crate::cache::freshness::{Freshness, freshness_at};
@@ -15,6 +14,7 @@ use crate::cache::near::{CopyLifetime, NearCache};
 use crate::cache::{CHUNK_ENTRIES, Cache};
 use crate::envelope::{EntryHeader, is_tagged};
 use crate::error::Error;
+use crate::util::backoff::random;
 
 /// What the store has under a key.
 #[derive(Debug, Clone)]

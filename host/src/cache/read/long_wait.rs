@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::cache::Cache;
-use crate::long_wait::Waiter;
-use crate::recorders::RaisedGauge;
+use crate::telemetry::long_wait::Waiter;
+use crate::telemetry::recorders::RaisedGauge;
 
 /// A lookup that may wait for the value of another caller.
 pub(super) struct EntryWaiter<'a> {

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::*;
 use crate::stage::{MaybeReady, Serializer};
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
-use crate::test_recorder::TestRecorder;
+use crate::telemetry::test_recorder::TestRecorder;
 
 const SECOND: Duration = Duration::from_secs(1);
 const KEY: &str = "cache:pages:a";

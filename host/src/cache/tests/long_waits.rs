@@ -4,8 +4,8 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
-use crate::test_log::TestLog;
-use crate::test_recorder::TestRecorder;
+use crate::telemetry::test_log::TestLog;
+use crate::telemetry::test_recorder::TestRecorder;
 
 const SECOND: Duration = Duration::from_secs(1);
 const WAITING: &str = "still waiting for a value";

@@ -1,7 +1,7 @@
 //! Metrics of caches.
 
 use super::*;
-use crate::test_recorder::TestRecorder;
+use crate::telemetry::test_recorder::TestRecorder;
 
 const SECOND: Duration = Duration::from_secs(1);
 

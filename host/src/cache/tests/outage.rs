@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use crate::error::UnavailableReason;
 use crate::store::unreliable::{Fault, Op, UnreliableStore};
-use crate::test_recorder::TestRecorder;
+use crate::telemetry::test_recorder::TestRecorder;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -67,7 +67,7 @@ struct Increment {
 }
 
 /// A place in a list, until it is dropped.
-struct Place<'a> {
+struct QueueEntry<'a> {
     increment: &'a Increment,
     way: Way,
     number: u64,
@@ -156,7 +156,7 @@ impl Increment {
 
     /// Lists the increment until `preparation` is done, or a leader takes it.
     async fn prepare<T>(&self, way: Way, preparation: impl Future<Output = T>) -> Role<T> {
-        let (place, mut answer) = Place::new(self, way);
+        let (place, mut answer) = QueueEntry::new(self, way);
         let prepared = tokio::select! {
             biased;
             attempt = &mut answer => return Role::Follower(attempt.unwrap_or_else(|_| Err(self.unanswered()))),
@@ -228,7 +228,7 @@ fn answer(followers: Vec<Waiter>, mut attempt: Attempt) -> Attempt {
     attempt
 }
 
-impl<'a> Place<'a> {
+impl<'a> QueueEntry<'a> {
     fn new(increment: &'a Increment, way: Way) -> (Self, oneshot::Receiver<Attempt>) {
         let ((answer, receiver), mut lists) = (oneshot::channel(), increment.lists());
         let (number, waiter) = (lists.next_number, Waiter { cache: increment.cache.clone(), by: increment.by, answer });
@@ -249,7 +249,7 @@ impl<'a> Place<'a> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
         self.leave();
     }

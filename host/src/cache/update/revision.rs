@@ -9,7 +9,6 @@ use tokio::time::{Instant, sleep};
 
 use super::counter;
 use super::turns::KeyTurn;
-use crate::backoff::{conflict_pause, random};
 use crate::cache::budget::metered_store::MeteredStore;
 use crate::cache::budget::read_memory::Reservation;
 use crate::cache::freshness::EntryLifetime;
@@ -21,6 +20,7 @@ use crate::clock::{MAX_TIME, Millis, after};
 use crate::envelope::{EntryHeader, EntryOrigin, Tag, has_no_value, is_tagged, tags};
 use crate::error::{Error, Invalid, Unavailable, UnavailableReason};
 use crate::store::{Replacement, Reply, SwapRequest, Ttl};
+use crate::util::backoff::{conflict_pause, random};
 
 /// `change` of the contract.
 #[derive(Debug, Clone)]

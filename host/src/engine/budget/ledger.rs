@@ -15,6 +15,9 @@ const RESOURCES: [SystemResource; 3] = [SystemResource::Mappings, SystemResource
 const INSTANCE_THRESHOLD: u64 = 16;
 const CODE_THRESHOLD: u64 = 8;
 
+/// For how many levels of inner calls room is kept.
+const INNER_LEVELS: u64 = 8;
+
 /// The most mappings or descriptors of an ordinary component.
 const SMALL_CODE: u64 = 4;
 
@@ -78,8 +81,10 @@ impl Mul<u64> for Amount {
 pub(crate) enum Purpose {
     /// An instance of a stage. Running guests need these to finish, so they can have the very last part.
     Stage,
-    /// An instance for a call inside `depth` others, which wait for it.
-    Call { tenant: u64, depth: u64 },
+    /// An instance for a call inside `depth` others, which wait for it. One that `calls_others` leaves room for them.
+    Call { tenant: u64, depth: u64, calls_others: bool },
+    /// An inner call that has no room otherwise. A tenant gets one at each depth, so that its calls can finish one after another.
+    Overdraft { tenant: u64, depth: u64 },
     /// An instance that is started in advance.
     Warm { tenant: u64 },
     /// Code counts for the tenant that loaded it first. `None` is the platform.
@@ -91,10 +96,15 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
+    /// Whether running calls wait for it.
+    pub(super) fn is_inner(self) -> bool {
+        matches!(self, Self::Call { depth: 1.., .. })
+    }
+
     /// The purpose under which it is counted.
     fn holder(self) -> Self {
         match self {
-            Self::Call { tenant, .. } | Self::Warm { tenant } => Self::Call { tenant, depth: 0 },
+            Self::Call { tenant, .. } | Self::Warm { tenant } => Self::Call { tenant, depth: 0, calls_others: false },
             other => other,
         }
     }
@@ -114,7 +124,17 @@ impl Ledger {
         self.held.get(&purpose.holder()).copied().unwrap_or_default()
     }
 
-    pub(super) fn check(&self, purpose: Purpose, need: Amount) -> Result<(), NoRoom> {
+    /// Decides whether this may be drawn, and returns the purpose to book it under.
+    pub(super) fn check(&self, purpose: Purpose, need: Amount) -> Result<Purpose, NoRoom> {
+        self.check_share(purpose, need).or_else(|why| match purpose {
+            Purpose::Call { tenant, depth: depth @ 1.., .. } => {
+                self.check_share(Purpose::Overdraft { tenant, depth }, need).or(Err(why))
+            }
+            _ => Err(why),
+        })
+    }
+
+    fn check_share(&self, purpose: Purpose, need: Amount) -> Result<Purpose, NoRoom> {
         let held = self.held(purpose);
         for (at, resource) in RESOURCES.into_iter().enumerate().filter(|(at, _)| need.0[*at] > 0) {
             let (capacity, need, is_first) = (self.capacity.0[at], need.0[at], held.0[at] == 0);
@@ -124,6 +144,14 @@ impl Ledger {
             let free_beyond = |part: u64| free.checked_sub(capacity / part).ok_or(full);
             let most = match purpose {
                 Purpose::Stage => u64::MAX,
+                Purpose::Overdraft { depth, .. } if free < left_for_inner_calls(capacity, need, depth) => return Err(full),
+                Purpose::Overdraft { .. } => need,
+                // The only call of a process would wait in vain.
+                Purpose::Call { calls_others: true, .. }
+                    if free < left_for_inner_calls(capacity, need, 0) && self.has_calls(at) =>
+                {
+                    return Err(full);
+                }
                 Purpose::Call { .. } if is_first => free_beyond(64).map(|_| u64::MAX)?,
                 Purpose::Call { .. } if held <= capacity / 512 => free_beyond(32).map(|_| u64::MAX)?,
                 Purpose::Call { depth, .. } => free_beyond(16)?.saturating_mul(INSTANCE_THRESHOLD * (depth + 1)),
@@ -147,7 +175,11 @@ impl Ledger {
                 return Err(NoRoom { resource, is_share: true });
             }
         }
-        Ok(())
+        Ok(purpose)
+    }
+
+    fn has_calls(&self, resource: usize) -> bool {
+        self.held.iter().any(|(purpose, held)| matches!(purpose, Purpose::Call { .. }) && held.0[resource] > 0)
     }
 
     /// Whether it would fit if there were no instances.
@@ -175,6 +207,13 @@ impl Ledger {
     }
 }
 
+/// What a call at this depth leaves free: a part for stages, and room for an instance like its own at each deeper level. The
+/// innermost call can then always run. A small budget has fewer levels.
+fn left_for_inner_calls(capacity: u64, need: u64, depth: u64) -> u64 {
+    let levels = (capacity / need / 16).clamp(1, INNER_LEVELS);
+    (capacity / 128).saturating_add(levels.saturating_sub(depth) * need.max(capacity / 128 / INNER_LEVELS))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -187,11 +226,12 @@ mod tests {
 
     /// Draws as long as that is allowed, and returns how often.
     fn fill(ledger: &mut Ledger, purpose: Purpose) -> usize {
-        std::iter::from_fn(|| ledger.check(purpose, INSTANCE).ok().map(|()| ledger.book(purpose, |had| had + INSTANCE))).count()
+        std::iter::from_fn(|| ledger.check(purpose, INSTANCE).ok().map(|purpose| ledger.book(purpose, |had| had + INSTANCE)))
+            .count()
     }
 
     fn call(tenant: u64) -> Purpose {
-        Purpose::Call { tenant, depth: 0 }
+        Purpose::Call { tenant, depth: 0, calls_others: false }
     }
 
     #[test]
@@ -199,7 +239,7 @@ mod tests {
         let mut ledger = ledger();
         assert_eq!(fill(&mut ledger, call(0)), 5_647);
         assert_eq!(ledger.check(call(0), INSTANCE), Err(NoRoom { resource: SystemResource::Mappings, is_share: true }));
-        assert!(fill(&mut ledger, Purpose::Call { tenant: 0, depth: 1 }) > 150);
+        assert!(fill(&mut ledger, Purpose::Call { tenant: 0, depth: 1, calls_others: false }) > 150);
         assert!(fill(&mut ledger, call(1)) > 150);
     }
 
@@ -210,6 +250,19 @@ mod tests {
         assert!((100..200).any(|tenant| fill(&mut ledger, call(tenant)) == 0));
         assert_eq!(fill(&mut ledger, Purpose::Stage), 100);
         assert_eq!(ledger.used, ledger.capacity);
+    }
+
+    #[test]
+    fn budget_has_room_for_an_inner_call_however_the_calls_around_it_have_filled_it() {
+        for (capacities, levels) in [(21..320, 1), (1_280..1_300, 8), (64_000..64_001, 8)] {
+            for (capacity, tenants) in capacities.flat_map(|capacity| [(capacity, 1), (capacity, 300)]) {
+                let mut ledger = Ledger { capacity: Amount([capacity, 0, 0]), ..Ledger::default() };
+                for depth in 0..=levels {
+                    let calls = (0..tenants).map(|tenant| fill(&mut ledger, Purpose::Call { tenant, depth, calls_others: true }));
+                    assert!(calls.sum::<usize>() > 0, "{capacity} for {tenants} at depth {depth}");
+                }
+            }
+        }
     }
 
     #[test]
@@ -225,7 +278,7 @@ mod tests {
         let mut ledger = ledger();
         assert_eq!([Purpose::Pool, Purpose::PooledCode].map(|purpose| fill(&mut ledger, purpose)), [1_600, 400]);
         (0..10).for_each(|tenant| _ = fill(&mut ledger, Purpose::Code { tenant: Some(tenant) }));
-        assert_eq!(ledger.check(Purpose::Code { tenant: Some(10) }, Amount::CODE), Ok(()));
+        assert!(ledger.check(Purpose::Code { tenant: Some(10) }, Amount::CODE).is_ok());
         assert!(fill(&mut ledger, call(0)) > 200);
     }
 

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use super::{Amount, BUDGET};
-use crate::recorders::{Metric, to_recorders};
+use crate::telemetry::recorders::{Metric, to_recorders};
 
 const CAPACITY: &str = "bellwether_budget_capacity";
 const USED: &str = "bellwether_budget_used";

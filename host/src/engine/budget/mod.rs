@@ -17,7 +17,7 @@ use self::system::Reading;
 pub(super) use self::system::counts_unused_memory;
 use super::lock;
 use crate::error::NoRoom;
-use crate::weak_set::WeakSet;
+use crate::util::weak_set::WeakSet;
 
 mod ledger;
 pub(crate) mod metrics;
@@ -26,7 +26,7 @@ mod system;
 /// The one budget of this process.
 pub(crate) static BUDGET: LazyLock<ProcessBudget> = LazyLock::new(|| ProcessBudget::new(Reading::take));
 
-/// The most calls that wait: of one tenant, and of all. The first one of a tenant can always wait.
+/// The most calls that wait: of one tenant, and of all. The first one of a tenant can always wait, and so can inner calls.
 const QUEUE: usize = 1_024;
 const ALL_QUEUES: usize = 16 * QUEUE;
 
@@ -98,7 +98,7 @@ impl ProcessBudget {
             self.read_again(state);
             state = lock(&self.state);
         }
-        state.ledger.check(purpose, need)?;
+        let purpose = state.ledger.check(purpose, need)?;
         let share = self.grant(&mut state, purpose, need);
         metrics::report_use(state.ledger.used);
         Ok(share)
@@ -134,7 +134,9 @@ impl ProcessBudget {
 
     fn enqueue(&'static self, purpose: Purpose, need: Amount) -> Option<oneshot::Receiver<Share>> {
         let mut state = lock(&self.state);
-        if state.queues.get(&purpose).is_some_and(|queue| queue.len() >= QUEUE || state.waiting() >= ALL_QUEUES) {
+        if !purpose.is_inner()
+            && state.queues.get(&purpose).is_some_and(|queue| queue.len() >= QUEUE || state.waiting() >= ALL_QUEUES)
+        {
             return None;
         }
         let (answer, place) = oneshot::channel();
@@ -212,7 +214,7 @@ impl State {
         (self.ledger.used - self.used_at_reading) * STEP - self.ledger.capacity != Amount::default()
     }
 
-    /// The tenant that has the least comes first, and of its calls the innermost.
+    /// Inner calls come first, because their end frees more room. Then comes the tenant that has the least, and of its calls the innermost.
     fn next_waiter(&mut self) -> Option<(Purpose, Waiter)> {
         let Self { queues, ledger, .. } = self;
         queues.retain(|_, queue| {
@@ -221,9 +223,10 @@ impl State {
         });
         let fitting = queues
             .iter_mut()
-            .filter(|(purpose, queue)| queue.front().is_some_and(|first| ledger.check(**purpose, first.need).is_ok()));
-        let (purpose, queue) = fitting.min_by_key(|(purpose, _)| (ledger.held(**purpose).0, Reverse(**purpose)))?;
-        Some((*purpose, queue.pop_front()?))
+            .filter_map(|(wanted, queue)| Some((*wanted, ledger.check(*wanted, queue.front()?.need).ok()?, queue)));
+        let (_, purpose, queue) =
+            fitting.min_by_key(|(wanted, ..)| (!wanted.is_inner(), ledger.held(*wanted).0, Reverse(*wanted)))?;
+        Some((purpose, queue.pop_front()?))
     }
 }
 
@@ -239,6 +242,9 @@ impl Drop for SettleOnDrop {
 impl Share {
     /// Whether a call waits to which an idle instance with this share would have to give way.
     pub(crate) fn is_wanted(&self) -> bool {
+        if matches!(self.purpose, Purpose::Overdraft { .. }) {
+            return true;
+        }
         self.budget.has_waiters.load(Relaxed) && self.amount != Amount::default() && {
             let State { ledger, queues, .. } = &*lock(&self.budget.state);
             let mut refusals =
@@ -276,7 +282,7 @@ mod tests {
 
     const INSTANCE: Amount = Amount([10, 0, 0]);
     const LIMIT: Amount = Amount([7_200, 0, 0]);
-    const CALL: Purpose = Purpose::Call { tenant: 1, depth: 0 };
+    const CALL: Purpose = Purpose::Call { tenant: 1, depth: 0, calls_others: false };
 
     fn budget() -> &'static ProcessBudget {
         Box::leak(Box::new(ProcessBudget::new(|| Some(Reading { limit: LIMIT, used: Amount::default() }))))
@@ -328,7 +334,7 @@ mod tests {
         let before = lock(&idle.0).len();
         assert!(budget.draw(Purpose::Code { tenant: Some(2) }, LIMIT).is_err());
         assert_eq!(lock(&idle.0).len(), before, "they have ended for something that can never fit");
-        let running = fill(budget, Purpose::Call { tenant: 2, depth: 0 });
+        let running = fill(budget, Purpose::Call { tenant: 2, depth: 0, calls_others: false });
         assert!(running.len().abs_diff(lock(&idle.0).len()) <= 2, "{}", running.len());
     }
 

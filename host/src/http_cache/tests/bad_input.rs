@@ -8,7 +8,7 @@ use super::super::freshness::{Reuse, StoredHead};
 use super::super::range::Part;
 use super::super::storage::{check, prepare};
 use super::super::uri::{IgnoredParameters, Target, key_of_text};
-use super::super::vary::{Place, Vary};
+use super::super::vary::{EntryAddress, Vary};
 use super::super::{answer::answer, conditional};
 use super::*;
 
@@ -92,7 +92,7 @@ proptest! {
         let _ = conditional::confirmed(&head, asked.clone(), requested, received);
         conditional::revalidate(&mut asked.clone(), Some(&head.headers));
         if let Vary::On(names) = Vary::of(&sent) {
-            let _ = Place::first(Target::of(&Request::new(()).into_parts().0, &IgnoredParameters(Vec::new())).unwrap(), true).next(&names, b"", &asked);
+            let _ = EntryAddress::first(Target::of(&Request::new(()).into_parts().0, &IgnoredParameters(Vec::new())).unwrap(), true).next(&names, b"", &asked);
         }
         let ignored = IgnoredParameters(vec!["a".to_owned()]);
         let _ = key_of_text(&uri, &ignored);

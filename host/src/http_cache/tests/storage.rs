@@ -124,7 +124,7 @@ async fn cdn_cache_control_overrules_the_other_headers_if_it_is_well_formed() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_are_counted_by_their_outcome() {
-    let recorder = crate::test_recorder::TestRecorder::of("bellwether_http_cache_");
+    let recorder = crate::telemetry::test_recorder::TestRecorder::of("bellwether_http_cache_");
     let _local = ::metrics::set_default_local_recorder(&recorder);
     let site = Site::counting(&[("cache-control", "max-age=10, stale-while-revalidate=60")]);
     for pause in [0, 0, 0, 20] {

@@ -16,7 +16,6 @@ use super::schedule::ScheduleEntry;
 use super::{Lease, LeaseAction};
 use crate::clock::{Millis, after};
 use crate::error::{Error, Invalid, LossReason, NotHeld, Unavailable, UnavailableReason};
-use crate::fallback::Fallback;
 use crate::lock::background::PendingRelease;
 use crate::lock::class::EndNotice;
 use crate::lock::leftovers::LONG_LEASE;
@@ -27,6 +26,7 @@ use crate::lock::{Lock, Shared, metrics};
 use crate::names::LockKeys;
 use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, Renewal, Route, Store, Token};
+use crate::telemetry::fallback::Fallback;
 
 /// How late the notification of a grant may arrive at most.
 const LATE_GRANT: Duration = Duration::from_secs(10);

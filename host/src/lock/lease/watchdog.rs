@@ -23,9 +23,9 @@ use crate::clock::Millis;
 use crate::error::{Error, LossReason, NotHeld, Unavailable, UnavailableReason};
 use crate::lock::quorum::RenewalWaiter;
 use crate::lock::{Shared, metrics};
-use crate::migrating_task::{self, MigratingTask};
 use crate::spans::{self, step_span};
 use crate::store::{LeaseStatus, Route, Store};
+use crate::util::migrating_task::{self, MigratingTask};
 
 /// The guards to renew.
 #[derive(Debug)]

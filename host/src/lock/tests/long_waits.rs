@@ -5,9 +5,9 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::lock::long_wait::LockWaiter;
-use crate::long_wait::Waiter as _;
-use crate::test_log::TestLog;
-use crate::test_recorder::TestRecorder;
+use crate::telemetry::long_wait::Waiter as _;
+use crate::telemetry::test_log::TestLog;
+use crate::telemetry::test_recorder::TestRecorder;
 
 const WAITING: &str = "still waiting for a lock";
 

@@ -3,7 +3,7 @@
 use futures_util::FutureExt;
 
 use super::*;
-use crate::test_recorder::TestRecorder;
+use crate::telemetry::test_recorder::TestRecorder;
 
 #[tokio::test(start_paused = true)]
 async fn metrics_measure_waits_and_holds_by_outcome() {

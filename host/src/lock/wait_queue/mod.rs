@@ -18,10 +18,10 @@ use self::queue_task::{QueueTaskEnd, run_queue};
 use super::options::ValidatedOptions;
 use super::owner::Owner;
 use super::wait_reason::WaitReason;
-use crate::backoff::random;
 use crate::error::Error;
 use crate::names::LockKeys;
 use crate::store::{AcquireRequest, Attempt, QueueMode, ReleaseOutcome, Store, Token};
+use crate::util::backoff::random;
 
 mod direct_attempts;
 mod poll_timer;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::backoff::{back_off, jittered};
 use crate::clock::{Millis, after};
 use crate::lock::options::LATE_POLL_MARGIN;
+use crate::util::backoff::{back_off, jittered};
 
 /// When to ask next.
 #[derive(Debug)]

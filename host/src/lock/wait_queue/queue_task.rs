@@ -10,15 +10,15 @@ use tokio::time::{Instant, sleep_until};
 use super::queue::{PLACES, QueueAction, WaiterId, Wakeup};
 use super::tokens::Turn;
 use super::{ServedQueue, WaitQueues};
-use crate::backoff::random;
 use crate::error::Error;
-use crate::fallback::Fallback;
 use crate::lock::acquire::may_pass;
 use crate::lock::background::release_unclaimed_grant;
 use crate::lock::metrics;
 use crate::lock::owner::Owner;
 use crate::names::LockKeys;
 use crate::store::{Attempt, Notification, Token, Watch, WatchEvent};
+use crate::telemetry::fallback::Fallback;
+use crate::util::backoff::random;
 
 /// How long the task runs on without waiters.
 const LINGER: Duration = Duration::from_secs(1);

@@ -26,12 +26,12 @@ type End = Option<Result<(), GuestError>>;
 
 /// A handler that runs. Dropping this ends it.
 pub(super) struct Handler {
-    place: Place,
+    state: State,
     /// How long it can go on after its response.
     rest: Duration,
 }
 
-enum Place {
+enum State {
     Inline { work: BoxFuture<'static, End>, relay: Arc<Relay>, waker: Waker },
     Task(JoinHandle<End>),
     Ended(End),
@@ -50,14 +50,14 @@ impl Handler {
         let relay = Arc::new(Relay { is_woken: AtomicBool::new(true), caller: AtomicWaker::new() });
         // After a panic the work is dropped, and nobody sees what it has left behind.
         let work = Box::pin(AssertUnwindSafe(work).catch_unwind().map(Result::ok));
-        Self { place: Place::Inline { work, waker: Waker::from(Arc::clone(&relay)), relay }, rest }
+        Self { state: State::Inline { work, waker: Waker::from(Arc::clone(&relay)), relay }, rest }
     }
 
     /// Moves it to a task of its own, unless it has one or has ended.
     pub(super) fn detach(&mut self) {
-        self.place = match std::mem::replace(&mut self.place, Place::Ended(None)) {
-            Place::Inline { work, .. } => Place::Task(tokio::spawn(work.in_current_span())),
-            place => place,
+        self.state = match std::mem::replace(&mut self.state, State::Ended(None)) {
+            State::Inline { work, .. } => State::Task(tokio::spawn(work.in_current_span())),
+            state => state,
         };
     }
 
@@ -65,7 +65,7 @@ impl Handler {
     pub(super) async fn head<T>(&mut self, mut head: Receiver<T>) -> Result<T, Canceled> {
         poll_fn(|cx| {
             self.advance();
-            let Place::Inline { relay, waker, .. } = &self.place else { return Pin::new(&mut head).poll(cx) };
+            let State::Inline { relay, waker, .. } = &self.state else { return Pin::new(&mut head).poll(cx) };
             // A handler that computes sends it from another thread.
             let head = Pin::new(&mut head).poll(&mut Context::from_waker(waker));
             if head.is_pending() {
@@ -79,27 +79,27 @@ impl Handler {
     /// Waits for its end.
     pub(super) async fn end(&mut self) -> End {
         self.detach();
-        match &mut self.place {
-            Place::Task(task) => task.await.ok().flatten(),
-            Place::Ended(end) => end.take(),
-            Place::Inline { .. } => None,
+        match &mut self.state {
+            State::Task(task) => task.await.ok().flatten(),
+            State::Ended(end) => end.take(),
+            State::Inline { .. } => None,
         }
     }
 
     /// Lets one without a task do what it can do now.
     pub(super) fn advance(&mut self) {
-        let Place::Inline { work, relay, waker } = &mut self.place else { return };
+        let State::Inline { work, relay, waker } = &mut self.state else { return };
         relay.caller.take();
         if relay.is_woken.swap(false, SeqCst)
             && let Poll::Ready(end) = work.as_mut().poll(&mut Context::from_waker(waker))
         {
-            self.place = Place::Ended(end);
+            self.state = State::Ended(end);
         }
     }
 
     /// Lets one with a task finish what it does after its response.
     pub(super) fn finish(&mut self) {
-        let (Place::Task(mut task), rest) = (std::mem::replace(&mut self.place, Place::Ended(None)), self.rest) else { return };
+        let (State::Task(mut task), rest) = (std::mem::replace(&mut self.state, State::Ended(None)), self.rest) else { return };
         if !task.is_finished()
             && let Ok(runtime) = Handle::try_current()
         {
@@ -114,7 +114,7 @@ impl Handler {
 
 impl Drop for Handler {
     fn drop(&mut self) {
-        if let Place::Task(task) = &self.place {
+        if let State::Task(task) = &self.state {
             task.abort();
         }
     }

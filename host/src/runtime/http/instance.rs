@@ -15,18 +15,19 @@ use wasmtime_wasi_http::p2::bindings::http::types::{IncomingRequest, Scheme};
 use wasmtime_wasi_http::{WasiBody, WasiHttpView as _};
 
 use super::body::Progress;
-use crate::runtime::code::Build;
 use crate::runtime::error::GuestError;
-use crate::runtime::loaded::{Loaded, Prepared};
-use crate::runtime::pool::{Ticket, log_end};
-use crate::runtime::state::{GuestState, Host};
+use crate::runtime::instance::Sandbox;
+use crate::runtime::instance::pool::{Ticket, log_end};
+use crate::runtime::instance::state::{GuestState, Host};
+use crate::runtime::load::Loaded;
+use crate::runtime::load::code::Build;
 
 /// Gets the beginning of a response.
 pub(super) type Head = oneshot::Sender<wasmtime::Result<Response<WasiBody>>>;
 
 /// An instance, which starts with its first request.
 pub(super) struct Instance {
-    prepared: Prepared,
+    sandbox: Sandbox,
     build: Arc<Build<ProxyPre<Host>>>,
     exports: Option<Proxy>,
 }
@@ -40,8 +41,8 @@ pub(super) struct Exchange {
 
 impl Instance {
     /// Boxed, because it moves with every request.
-    pub(super) fn new(prepared: Prepared, build: Arc<Build<ProxyPre<Host>>>) -> Box<Self> {
-        Box::new(Self { prepared, build, exports: None })
+    pub(super) fn new(sandbox: Sandbox, build: Arc<Build<ProxyPre<Host>>>) -> Box<Self> {
+        Box::new(Self { sandbox, build, exports: None })
     }
 
     /// Handles a request. Then the instance ends, unless it has a ticket and all went well.
@@ -53,8 +54,7 @@ impl Instance {
     ) -> Result<(), GuestError> {
         // Dropped before the store, however this ends.
         let breaking = BreakOnDrop(Some(&progress));
-        let scope = self.prepared.begin_call(loaded);
-        // The future is pinned here. Otherwise each function on the way would keep room for a copy of about 2 KiB.
+        let scope = self.sandbox.begin_call(loaded);
         let end = scope.run(pin!(self.handle(request, head))).await?;
         let has_responded = match end {
             Ok(has_responded) => has_responded,
@@ -78,12 +78,12 @@ impl Instance {
             Some(exports) => &*exports,
             unstarted @ None => {
                 // Boxed, so that requests to a running instance stay small.
-                let exports = Box::pin(self.build.exports.instantiate_async(&mut self.prepared.store)).await?;
-                self.prepared.started();
+                let exports = Box::pin(self.build.exports.instantiate_async(&mut self.sandbox.store)).await?;
+                self.sandbox.started();
                 &*unstarted.insert(exports)
             }
         };
-        GuestState::set_https(self.prepared.store.data_mut(), request.uri().scheme() == Some(&http::uri::Scheme::HTTPS));
+        GuestState::set_https(self.sandbox.store.data_mut(), request.uri().scheme() == Some(&http::uri::Scheme::HTTPS));
         let (sender, mut response) = oneshot::channel();
         let handling = async |store: &Accessor<Host>| {
             let handling = store.with(|mut store| Handling::new(store.as_context_mut(), exports, request, Host::http, sender))?;
@@ -91,7 +91,7 @@ impl Instance {
             poll_fn(|cx| store.poll_no_interesting_tasks(cx)).await;
             wasmtime::error::Ok(())
         };
-        let mut running = pin!(self.prepared.store.run_concurrent(handling));
+        let mut running = pin!(self.sandbox.store.run_concurrent(handling));
         let (mut head, mut has_responded) = (Some(head), false);
         let end = poll_fn(|cx| {
             let end = running.as_mut().poll(cx);
@@ -109,7 +109,7 @@ impl Instance {
     }
 
     fn error(&self, why: &wasmtime::Error, loaded: &Loaded) -> GuestError {
-        let host = self.prepared.store.data();
+        let host = self.sandbox.store.data();
         if let Some(why) = GuestState::of(host).last_error() {
             // The trap may be no more than the consequence.
             tracing::warn!(guest = &*loaded.name, "a handler failed. The last error that it got from a lock or cache is: {why}");
@@ -126,7 +126,7 @@ fn is_shortage(why: &wasmtime::Error) -> bool {
 }
 
 /// Has handlers of WASI 0.2 see the scheme of their request, which wasmtime always gives as `http`.
-pub(in crate::runtime) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
+pub(crate) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     let scheme = |store: StoreContextMut<'_, Host>, _: (Resource<IncomingRequest>,)| {
         Ok((Some(if GuestState::of(store.data()).is_https { Scheme::Https } else { Scheme::Http }),))
     };
@@ -136,9 +136,9 @@ pub(in crate::runtime) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::
     Ok(())
 }
 
-impl AsMut<Prepared> for Box<Instance> {
-    fn as_mut(&mut self) -> &mut Prepared {
-        &mut self.prepared
+impl AsMut<Sandbox> for Box<Instance> {
+    fn as_mut(&mut self) -> &mut Sandbox {
+        &mut self.sandbox
     }
 }
 

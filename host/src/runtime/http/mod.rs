@@ -41,20 +41,20 @@ use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime_wasi_http::handler::ProxyPre;
 use wasmtime_wasi_http::{p2, p3};
 
-use super::builds::{Builds, Exports};
 use super::call::Call;
-use super::deadline::{Deadline, wait_on_task};
+use super::call::permits::Permits;
 use super::error::GuestError;
-use super::loaded::Loaded;
+use super::instance::pool::Pool;
+use super::instance::state::Host;
+use super::load::Loaded;
+use super::load::builds::{Builds, Exports};
+use super::load::source::Wasm;
+use super::load::unknown_imports::UnknownImports;
+use super::load::{accepted, check, linker};
 use super::policy::GuestPolicy;
-use super::pool::Pool;
 use super::run::GuestRun;
-use super::source::Wasm;
-use super::state::Host;
-use super::tenant::calls::Turn;
-use super::unknown_imports::UnknownImports;
-use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant, accepted, check, linker};
-use crate::account::turns::{Permit, Rank, Turns};
+use super::{CallLimits, ComponentDigest, ComponentSource, Plugins, Tenant};
+use crate::account::turns::Turns;
 use crate::clock::after;
 use crate::component_info::ComponentInfo;
 use crate::engine::CompiledComponent;
@@ -260,10 +260,15 @@ impl HttpGuest {
         }
         let (progress, is_head) = (Arc::<Progress>::default(), request.method() == http::Method::HEAD);
         let request = request.map(|body| LimitedBody::wrap(body, max, &progress));
-        let turn = self.turn(http_concurrency, http_wait).await?;
+        let Shared { loaded, settings, turns, .. } = &*self.0;
+        let permits = Permits::of_request(loaded, settings, turns, http_concurrency, http_wait).await.ok_or_else(|| {
+            let why = format!("{http_concurrency} requests are being handled, which is the limit");
+            let closed = loaded.account().check_open().err().map(|why| failed(&loaded.closed(why)));
+            closed.unwrap_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))
+        })?;
         let (head, response) = oneshot::channel();
         let exchange = Exchange { request, head, progress: Arc::clone(&progress) };
-        let mut handler = self.start(exchange, turn, http_response).await.map_err(|why| failed(&why))?;
+        let mut handler = self.start(exchange, permits, http_response).await.map_err(|why| failed(&why))?;
         let response = match in_time(http_response, &progress, handler.head(response)).await {
             // Whatever the handler made of a part of the body.
             Ok(_) if progress.is_too_large.load(Relaxed) => return Err(too_large(max)),
@@ -295,34 +300,18 @@ impl HttpGuest {
         Ok(Response::from_parts(head, body))
     }
 
-    async fn turn(&self, concurrency: usize, wait: Duration) -> Result<Permit, Refusal> {
-        // The requests that have the turns may wait for the call around this one. The tenant's quotas bound such calls.
-        let turn = match self.0.turns.take_within(concurrency, if Call::is_running_here() { Rank::Needed } else { Rank::Outer }) {
-            Ok(turn) => return Ok(turn),
-            // Boxed, so that requests that need not wait stay small.
-            Err(place) => match self.0.loaded.deadline(&self.0.settings) {
-                Some(limit) => Box::pin(wait_on_task(timeout(wait, place), move || Deadline::after(limit).at)).await,
-                None => Some(Box::pin(timeout(wait, place)).await),
-            },
-        };
-        turn.and_then(Result::ok).and_then(Result::ok).ok_or_else(|| {
-            let why = format!("{concurrency} requests are being handled, which is the limit");
-            Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)
-        })
-    }
-
     /// `rest` is how long the handler can go on after its response.
-    async fn start(&self, exchange: Exchange, turn: Permit, rest: Duration) -> Result<Handler, GuestError> {
+    async fn start(&self, exchange: Exchange, permits: Permits, rest: Duration) -> Result<Handler, GuestError> {
         let Shared { loaded, settings, pool, is_inline, .. } = &*self.0;
-        let mut tenant_turn = loaded.admit_instance(settings, Some(turn), || false).await?;
-        let (instance, ticket) = match pool.begin_call(loaded, tenant_turn.reuse) {
+        let mut call = loaded.admit_with(settings, permits, || false).await?;
+        let (instance, ticket) = match pool.begin_call(loaded, call.reuse) {
             (Some(instance), ticket) => (instance, ticket),
-            (None, ticket) => (Box::pin(self.new_instance(&mut tenant_turn)).await?, ticket),
+            (None, ticket) => (Box::pin(self.new_instance(&mut call)).await?, ticket),
         };
         let shared = Arc::clone(&self.0);
         let serving = Box::pin(async move { instance.serve(exchange, ticket, &shared.loaded).await });
         let shared = Arc::clone(&self.0);
-        let work = async move { shared.loaded.run(tenant_turn, serving).await };
+        let work = async move { shared.loaded.run(call, serving).await };
         let mut handler = Handler::inline(work, rest);
         if !is_inline {
             handler.detach();
@@ -330,10 +319,10 @@ impl HttpGuest {
         Ok(handler)
     }
 
-    async fn new_instance(&self, turn: &mut Turn) -> Result<Box<Instance>, GuestError> {
+    async fn new_instance(&self, call: &mut Call) -> Result<Box<Instance>, GuestError> {
         let Shared { loaded, builds, settings, .. } = &*self.0;
-        let (build, prepared) = builds.prepare(loaded, turn, settings.clone(), false).await?;
-        Ok(Instance::new(prepared, build))
+        let (build, sandbox) = builds.prepare(loaded, call, settings.clone(), false).await?;
+        Ok(Instance::new(sandbox, build))
     }
 }
 

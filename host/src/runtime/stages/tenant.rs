@@ -7,7 +7,7 @@ use crate::account::{Account, Holding};
 use crate::cache::Caches;
 use crate::error::{Error, Invalid};
 use crate::names::check_name;
-use crate::runtime::pool::Changes;
+use crate::runtime::instance::pool::Changes;
 use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
 use crate::stage::Stages;
 
@@ -88,7 +88,7 @@ impl Tenant {
 }
 
 /// The caches of a tenant, with the stages that it has at the moment.
-pub(in crate::runtime) struct TenantStages {
+pub(crate) struct TenantStages {
     account: Arc<Account>,
     /// What the `for_tenant` of stages gets.
     name: Box<str>,
@@ -114,7 +114,7 @@ impl Own {
 }
 
 impl TenantStages {
-    pub(in crate::runtime) fn new(platform: &Caches, name: &str, account: &Arc<Account>, changes: &Arc<Changes>) -> Self {
+    pub(crate) fn new(platform: &Caches, name: &str, account: &Arc<Account>, changes: &Arc<Changes>) -> Self {
         let own = Arc::new(Mutex::new(Own { platform: platform.with_account(name, account), stages: Vec::new(), caches: None }));
         account.hold(&own);
         Self {
@@ -126,7 +126,7 @@ impl TenantStages {
         }
     }
 
-    pub(in crate::runtime) fn caches(&self) -> Caches {
+    pub(crate) fn caches(&self) -> Caches {
         let own = lock(&self.own);
         own.caches.as_ref().unwrap_or(&own.platform).clone()
     }

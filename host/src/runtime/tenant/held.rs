@@ -6,20 +6,20 @@ use crate::account::{Account, Holding};
 use crate::error::TenantClosed;
 
 /// The place of a tenant's value, such as a started instance.
-pub(in crate::runtime) struct Held<T> {
+pub(crate) struct Held<T> {
     account: Arc<Account>,
     value: Mutex<Option<T>>,
 }
 
 impl<T: Send + 'static> Held<T> {
-    pub(in crate::runtime) fn new(account: &Arc<Account>, value: T) -> Arc<Self> {
+    pub(crate) fn new(account: &Arc<Account>, value: T) -> Arc<Self> {
         let held = Arc::new(Self { account: Arc::clone(account), value: Mutex::new(Some(value)) });
         account.hold(&held);
         held
     }
 
     /// Replaces the value, unless the tenant is gone.
-    pub(in crate::runtime) fn put(&self, value: T) -> Result<(), TenantClosed> {
+    pub(crate) fn put(&self, value: T) -> Result<(), TenantClosed> {
         let mut place = self.lock();
         self.account.check_open()?;
         let _former = place.replace(value);
@@ -29,12 +29,12 @@ impl<T: Send + 'static> Held<T> {
     }
 
     /// Takes the value until it is put back.
-    pub(in crate::runtime) fn take(&self) -> Result<T, TenantClosed> {
+    pub(crate) fn take(&self) -> Result<T, TenantClosed> {
         self.lock().take().ok_or_else(|| self.account.why_closed())
     }
 
     /// Looks at the value, unless it is taken or gone.
-    pub(in crate::runtime) fn with<R>(&self, look: impl FnOnce(&mut T) -> R) -> Option<R> {
+    pub(crate) fn with<R>(&self, look: impl FnOnce(&mut T) -> R) -> Option<R> {
         self.lock().as_mut().map(look)
     }
 

@@ -10,11 +10,11 @@ use super::narrowing::GivenPolicy;
 use crate::error::Denied;
 use crate::guest::{CallLimits, Grant, PolicySource};
 use crate::runtime::GuestPolicy;
-use crate::weak_set::WeakSet;
+use crate::util::weak_set::WeakSet;
 
 /// The policy that some guests have now.
 #[derive(Debug)]
-pub(in crate::runtime) struct LivePolicy {
+pub(crate) struct LivePolicy {
     current: RwLock<Arc<GuestPolicy>>,
     changes: AtomicU64,
     changed: Notify,
@@ -29,7 +29,7 @@ impl LivePolicy {
         Arc::new(Self { current: RwLock::new(Arc::new(policy)), changes, changed: Notify::new(), given: given.map(Mutex::new) })
     }
 
-    pub(in crate::runtime) fn current(&self) -> Arc<GuestPolicy> {
+    pub(crate) fn current(&self) -> Arc<GuestPolicy> {
         Arc::clone(&self.read())
     }
 

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use self::live_policy::Policies;
 use self::registry::PrefixClaim;
-use super::pool::Changes;
+use super::instance::pool::Changes;
 use super::stages::TenantStages;
 use super::{GuestPolicy, GuestRun, Inner, Runtime};
 use crate::account::turns::Turns;
@@ -19,7 +19,6 @@ use crate::guest::Directory;
 use crate::lock::Locks;
 use crate::names::{COMPANION, Prefix, check_name, escape};
 
-pub(super) mod calls;
 pub(super) mod held;
 mod live_policy;
 mod narrowing;
@@ -75,7 +74,7 @@ pub(super) struct TenantState {
     /// Whether [`Runtime::tenant`] made it. Otherwise it lives as long as its handles and guests.
     is_listed: bool,
     prefix: Prefix,
-    pub(super) loading: Arc<super::loading::OwnTurns>,
+    pub(super) loading: Arc<super::load::loader::OwnTurns>,
 }
 
 /// What [`Runtime::shutdown_within`] did.

@@ -10,13 +10,13 @@ use crate::account::metrics::TenantMetrics;
 use crate::error::{Error, Invalid, TenantClosed};
 use crate::names::{CACHES, KeyPrefixes};
 use crate::runtime::GuestPolicy;
-use crate::weak_set::WeakSet;
+use crate::util::weak_set::WeakSet;
 
 /// The label of the tenants that have none of their own.
 const OTHER: &str = "other";
 
 #[derive(Default)]
-pub(in crate::runtime) struct Registry {
+pub(crate) struct Registry {
     listed: Mutex<BTreeMap<Arc<str>, Listed>>,
     prefixes: Arc<Mutex<Prefixes>>,
     /// Also those that are not listed.
@@ -40,7 +40,7 @@ pub(super) struct PrefixClaim {
 }
 
 impl Registry {
-    pub(in crate::runtime) fn new(max_labels: usize, foreign_keys: KeyPrefixes) -> Self {
+    pub(crate) fn new(max_labels: usize, foreign_keys: KeyPrefixes) -> Self {
         let prefixes = Arc::new(Mutex::new(Prefixes { foreign_keys, ..Prefixes::default() }));
         Self { prefixes, max_labels, ..Self::default() }
     }
@@ -112,11 +112,11 @@ impl Registry {
     }
 
     /// Also those that are not listed.
-    pub(in crate::runtime) fn all(&self) -> Vec<Arc<TenantState>> {
+    pub(crate) fn all(&self) -> Vec<Arc<TenantState>> {
         self.all.members()
     }
 
-    pub(super) fn check_running(&self, tenant: &str) -> Result<(), TenantClosed> {
+    pub(crate) fn check_running(&self, tenant: &str) -> Result<(), TenantClosed> {
         if self.is_shut_down.load(SeqCst) { Err(TenantClosed::ShutDown { tenant: tenant.to_owned() }) } else { Ok(()) }
     }
 

@@ -17,7 +17,7 @@ use super::state::InstanceState;
 use super::threads::SLOW_TICKS;
 use crate::account::Account;
 use crate::engine::budget::{BUDGET, Purpose, Share};
-use crate::engine::{EpochTicker, KeepTicking, Places, Reusable, Revision, out_of_hostcall_fuel};
+use crate::engine::{EpochTicker, KeepTicking, PoolPermit, Reusable, Revision, out_of_hostcall_fuel};
 use crate::error::StageFault;
 
 /// How much an instance's memory may grow before the instance is replaced, in bytes. Large enough to reuse a stage that works on megabytes,
@@ -67,7 +67,7 @@ pub(super) struct Instance {
     /// `None` until it is kept for another call.
     pub(super) ticket: Option<Ticket>,
     /// One of the two, which is dropped after the store.
-    _admission: (Option<Places>, Option<Share>),
+    _admission: (Option<PoolPermit>, Option<Share>),
 }
 
 /// Decides at each epoch whether a call goes on.

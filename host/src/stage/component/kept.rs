@@ -9,7 +9,7 @@ use super::instance::Blueprint;
 use super::pool::Pool;
 use crate::engine::Revision;
 use crate::engine::budget::{Purpose, SpareInstances};
-use crate::weak_set::WeakSet;
+use crate::util::weak_set::WeakSet;
 
 /// The most memories. Most instances have one, and each takes some 4 GiB of addresses.
 const MAX_MEMORIES: usize = 2048;

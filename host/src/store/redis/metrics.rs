@@ -15,7 +15,7 @@
 use std::fmt::Display;
 
 use super::connection::request_error::RequestError;
-use crate::recorders::to_recorders;
+use crate::telemetry::recorders::to_recorders;
 
 const DOWN: &str = "bellwether_store_down";
 const FAILURES: &str = "bellwether_store_failures_total";

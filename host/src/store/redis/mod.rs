@@ -13,10 +13,10 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::error::Error;
-use crate::fallback::Fallback;
 use crate::names::LockKeys;
 use crate::store::address::{RedisAddress, Topology as Kind};
 use crate::store::{Replicas, Reply, Store, StoreBuilder, StoreOptions, Token, renewal_thread};
+use crate::telemetry::fallback::Fallback;
 
 mod clock;
 mod connection;

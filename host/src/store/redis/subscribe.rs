@@ -22,9 +22,9 @@ use super::executor::Executor;
 use super::locks::messages;
 use super::server::Server;
 use super::topology::{RetryAction, Topology};
-use crate::fallback::Fallback;
-use crate::migrating_task::{self, MigratingTask};
 use crate::store::{Notification, Watch, WatchEvent};
+use crate::telemetry::fallback::Fallback;
+use crate::util::migrating_task::{self, MigratingTask};
 
 /// How long a subscription outlives its last watch. A waiter that takes turns with others is back before that, and need not
 /// subscribe again.

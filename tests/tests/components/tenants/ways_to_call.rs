@@ -9,7 +9,9 @@ use bellwether::{GuestError, GuestPolicy, GuestRun, Runtime};
 use bellwether_tests::Server;
 use tokio::time::timeout;
 
-use super::harness::{DAY, KINDS, Kind, Script, build, call_instance, is_held, runtime, until, until_held, wasm};
+use super::harness::{
+    DAY, KINDS, Kind, PATIENCE, Script, build, call_instance, is_held, request, runtime, until, until_held, wasm,
+};
 use crate::fixtures::granted;
 
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -63,6 +65,20 @@ async fn deadline_frees_the_http_place_of_a_waiting_request_that_nobody_polls() 
     first.abort();
     tokio::time::sleep(2 * DEADLINE).await;
     handler.answers("nothing", "ok").await;
+}
+
+#[tokio::test]
+async fn removal_frees_the_permits_of_a_waiting_request_that_nobody_polls() {
+    let (runtime, quotas) = (runtime().await, TenantQuotas::default().calls(1).wait(DAY));
+    let tenant = runtime.tenant("shop", granted().tenant_quotas(quotas)).unwrap();
+    let handler = tenant.load_http(wasm()).await.unwrap();
+    let _first = Kind::Plugin.load(&tenant).await.unwrap().spawn("hold job; sleep");
+    until_held(&runtime, &tenant, "job").await;
+    let mut unpolled = pin!(request(&handler, "nothing"));
+    assert!(futures_util::poll!(&mut unpolled).is_pending());
+    tenant.remove().await;
+    timeout(PATIENCE, handler.wait_idle()).await.unwrap();
+    assert!(matches!(unpolled.await.extensions().get(), Some(GuestError::Closed { .. })));
 }
 
 #[tokio::test]

@@ -71,9 +71,9 @@ mod tests {
     use tokio::time::{Instant, timeout};
     use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
-    use super::super::{Connections, HttpClient, failure, send};
     use super::*;
     use crate::account::{Account, TenantQuotas};
+    use crate::runtime::http::outgoing::{Connections, HttpClient, failure, send};
 
     #[tokio::test(start_paused = true)]
     async fn connect_has_a_limit_of_its_own_only_after_its_request() {

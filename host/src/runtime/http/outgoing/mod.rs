@@ -94,7 +94,7 @@ impl OpenRequest {
 }
 
 impl Outgoing {
-    pub(in crate::runtime) fn new(tenant: &Tenant, guest: &str, policy: &Arc<LivePolicy>) -> Self {
+    pub(crate) fn new(tenant: &Tenant, guest: &str, policy: &Arc<LivePolicy>) -> Self {
         Self {
             client: Arc::clone(&tenant.runtime.http),
             connections: Arc::clone(&tenant.state.connections),

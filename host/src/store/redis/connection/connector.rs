@@ -24,11 +24,11 @@ use super::stream::{self, Stream};
 use super::tls::TlsConnector;
 use super::{ClosedFlag, PushHandler};
 use crate::error::{Error, Invalid};
-use crate::fallback::Fallback;
 use crate::store::StoreBuilder;
 use crate::store::address::{Encryption, Endpoint, Login, RedisAddress, Security, Topology, Verify};
 use crate::store::redis::sentinel::discovery::{NamedPrimary, discover_primary};
 use crate::store::redis::sentinel::reply::PrimaryInfo;
+use crate::telemetry::fallback::Fallback;
 
 /// Part of the error for a wrong service name. Waiting for the store does not help then.
 pub(in crate::store::redis) const UNKNOWN_SERVICE: &str = "knows no service";

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use tokio::time::Instant;
 
-use crate::fallback::Fallback;
+use crate::telemetry::fallback::Fallback;
 
 pub(super) mod backlog;
 pub(super) mod connector;

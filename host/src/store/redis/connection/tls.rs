@@ -204,7 +204,8 @@ fn certified_name(host: &str) -> Result<ServerName<'static>, ()> {
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, String> {
-    crate::limited_read::text_file(file).map_err(|why| format!("names a file {} that cannot be read: {why}", file.display()))
+    crate::files::limited_read::text_file(file)
+        .map_err(|why| format!("names a file {} that cannot be read: {why}", file.display()))
 }
 
 /// The certificates in a file. There has to be at least one.

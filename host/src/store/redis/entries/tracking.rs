@@ -18,7 +18,6 @@ use tokio::runtime::{Handle, Id};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::migrating_task::{self, MigratingTask};
 use crate::store::InvalidationListener;
 use crate::store::redis::connection::deadline::in_time;
 use crate::store::redis::connection::request_error::{RequestError, unexpected_reply};
@@ -27,6 +26,7 @@ use crate::store::redis::server::Server;
 use crate::store::redis::topology::Topology;
 use crate::store::redis::topology::role::Role;
 use crate::store::redis::topology::slots::{Shard, shards};
+use crate::util::migrating_task::{self, MigratingTask};
 
 /// The shortest and the longest pause before another attempt to track; doubled each time.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(25), Duration::from_secs(1));

@@ -19,7 +19,6 @@ use redis::Value;
 use super::{lease_status, numbers};
 use crate::clock::Millis;
 use crate::error::{Error, Unavailable, UnavailableReason};
-use crate::fallback::Fallback;
 use crate::names::LockKeys;
 use crate::store::redis::RedisStore;
 use crate::store::redis::connection::request_error::time_left;
@@ -29,6 +28,7 @@ use crate::store::{
     AcquireRequest, Adopted, Attempt, AttemptAll, LeaseStatus, LockStore, QueueMode, Release, ReleaseOutcome, Token,
     already_released,
 };
+use crate::telemetry::fallback::Fallback;
 
 /// How often an attempt begins. It begins again if its reservation has ended, or if the reply to its last step was lost.
 const ROUNDS: usize = 3;

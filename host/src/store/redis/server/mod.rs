@@ -19,7 +19,7 @@ use super::connection::request_error::RequestError;
 use super::connection::{Connection, Examiner, OpenConnection, Opened, Path, PushHandler};
 use super::metrics;
 use super::sentinel::Sentinels;
-use crate::fallback::Fallback;
+use crate::telemetry::fallback::Fallback;
 
 mod probes;
 mod state;

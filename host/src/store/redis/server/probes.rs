@@ -14,13 +14,13 @@ use tokio::time::{Instant, sleep};
 
 use super::state::Condition;
 use super::{Authority, Server};
-use crate::backoff::{jittered, random};
 use crate::store::redis::connection::connector::Purpose;
 use crate::store::redis::connection::identity::Identity;
 use crate::store::redis::connection::request_error::RequestError;
 use crate::store::redis::connection::{OpenConnection, Opened, Path, overdue_after};
 use crate::store::redis::sentinel::Sentinels;
 use crate::store::redis::sentinel::reply::PrimaryInfo;
+use crate::util::backoff::{jittered, random};
 
 /// How often a process checks where an address leads. Open connections stay with a server that has lost its name.
 pub(crate) const ADDRESS_CHECK: Duration = Duration::from_secs(8);

@@ -1,0 +1,148 @@
+//! Closes a running call at its deadline, with its tenant, or when its caller drops it. Nobody has to poll the call for that.
+//!
+//! The timer is around the whole run: wasmtime may not poll futures inside `run_concurrent` while the guest computes.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{Ordering::SeqCst, fence};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use futures_util::future::poll_immediate;
+use futures_util::task::AtomicWaker;
+use tokio::runtime::Handle;
+use tokio::task::unconstrained;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::compute_threads::{Run, at_home};
+use crate::account::{Account, Holding};
+use crate::clock::after;
+use crate::engine::lock;
+use crate::runtime::GuestError;
+
+/// How long a measured call waits for a guest that computes at its deadline. The guest ends at its next epoch.
+const LAST_EPOCH: Duration = Duration::from_millis(100);
+
+/// The time limit of one call.
+#[derive(Clone, Copy)]
+pub(crate) struct Deadline {
+    limit: Duration,
+    pub(crate) at: Instant,
+}
+
+impl Deadline {
+    pub(crate) fn after(limit: Duration) -> Self {
+        Self { limit, at: after(Instant::now(), limit) }
+    }
+
+    pub(crate) fn error(self, guest: &str) -> GuestError {
+        GuestError::Deadline { guest: guest.to_owned(), deadline: self.limit }
+    }
+
+    fn has_passed(self) -> bool {
+        Instant::now() >= self.at
+    }
+}
+
+/// What can end a call from outside.
+pub(crate) struct Supervisor<'a> {
+    pub(crate) guest: &'a str,
+    pub(crate) deadline: Option<Deadline>,
+    pub(crate) account: Option<&'a Account>,
+    /// Whether it has meters. They have all its time when it returns.
+    pub(crate) is_measured: bool,
+}
+
+impl Supervisor<'_> {
+    /// Waits until guest code ends, or has to end.
+    pub(crate) async fn watch<R: Send + 'static>(self, mut run: Run<Result<R, GuestError>>) -> Result<R, GuestError> {
+        // Most short calls never wait, so nobody else needs to reach them.
+        let end = match poll_immediate(&mut run).await {
+            Some(end) => end,
+            None => self.share(run).await,
+        };
+        // A removal during the last poll is also the cause of a trap.
+        end.or_else(|why| self.check_tenant().and(Err(why)))
+    }
+
+    /// Goes on with a run that has just been polled.
+    async fn share<R: Send + 'static>(&self, run: Run<Result<R, GuestError>>) -> Result<R, GuestError> {
+        let (alarm, timer) = self.deadline.map(|it| at_home(|| ((it, Handle::current()), sleep_until(it.at)))).unzip();
+        let StopOnDrop(shared) = &StopOnDrop(Arc::new(SharedRun { run: Mutex::new(run), caller: AtomicWaker::new(), alarm }));
+        self.account.inspect(|account| account.hold(shared));
+        // Without a budget, tokio would wake the alarm at once and not set the timer.
+        let timer = pin!(timer.map(unconstrained));
+        if let Some(timer) = timer.as_pin_mut() {
+            let _ = timer.poll(&mut Context::from_waker(&Waker::from(Arc::clone(shared))));
+        }
+        let mut was_polled = true;
+        let end = poll_fn(|cx| {
+            shared.caller.register(cx.waker());
+            if !std::mem::take(&mut was_polled)
+                && let mut run = lock(&shared.run)
+                && (self.check_deadline().is_ok() || run.has_result())
+                && let Poll::Ready(end) = Pin::new(&mut *run).poll(cx)
+            {
+                return Poll::Ready(Ok(end));
+            }
+            // After the lock is free, because `close` does not wait for it.
+            fence(SeqCst);
+            self.check_deadline().and_then(|()| self.check_tenant())?;
+            Poll::Pending
+        });
+        let end = end.await;
+        if end.is_err() && self.is_measured {
+            lock(&shared.run).stop();
+            let _ = Box::pin(timeout(LAST_EPOCH, poll_fn(|cx| lock(&shared.run).poll_stopped(cx)))).await;
+        }
+        end.flatten()
+    }
+
+    fn check_deadline(&self) -> Result<(), GuestError> {
+        self.deadline.filter(|deadline| deadline.has_passed()).map_or(Ok(()), |deadline| Err(deadline.error(self.guest)))
+    }
+
+    fn check_tenant(&self) -> Result<(), GuestError> {
+        self.account.map_or(Ok(()), Account::check_open).map_err(|why| GuestError::closed(self.guest, why))
+    }
+}
+
+/// A run that its caller, its timer and its tenant can all reach.
+struct SharedRun<T> {
+    run: Mutex<Run<T>>,
+    caller: AtomicWaker,
+    alarm: Option<(Deadline, Handle)>,
+}
+
+impl<T: Send> Holding for SharedRun<T> {
+    fn close(&self) {
+        // A run that is being polled ends at its next epoch.
+        if let Ok(mut run) = self.run.try_lock()
+            && !run.has_result()
+        {
+            run.stop();
+        }
+        self.caller.wake();
+    }
+}
+
+/// The timer wakes this.
+impl<T: Send + 'static> Wake for SharedRun<T> {
+    fn wake(self: Arc<Self>) {
+        self.caller.wake();
+        if let Some((deadline, home)) = self.alarm.clone() {
+            // On a task, because the end of an instance runs code of the platform.
+            home.spawn(async move { deadline.has_passed().then(|| self.close()) });
+        }
+    }
+}
+
+/// The others may have a reference at this moment, and the run must not outlive its caller.
+struct StopOnDrop<T>(Arc<SharedRun<T>>);
+
+impl<T> Drop for StopOnDrop<T> {
+    fn drop(&mut self) {
+        lock(&self.0.run).stop();
+    }
+}

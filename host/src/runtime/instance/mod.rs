@@ -1,0 +1,146 @@
+//! One instance of a guest: its store, its limits, and the capacity that it takes. With reuse, it outlives its call.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use wasmtime::Store;
+use wasmtime_wasi::I32Exit;
+
+use self::limits::GuestMeter;
+use self::pool::Wear;
+use self::slots::Slot;
+use self::state::{GuestState, Host, Outputs};
+use self::withdrawal::{SystemAccess, unless_withdrawn};
+use super::call::compute_threads::at_home;
+use super::call::context::CallContext;
+use super::load::Loaded;
+use super::load::code::GuestCode;
+use super::wasi::std_stream::StdStream;
+use super::{GuestError, GuestRun, PlatformError, metrics};
+use crate::account::MemoryShare;
+use crate::engine::PoolPermit;
+use crate::engine::budget::Share;
+use crate::guest::BellwetherView as _;
+
+pub(super) mod limits;
+pub(super) mod pool;
+pub(super) mod slots;
+pub(super) mod state;
+pub(super) mod withdrawal;
+
+/// A store for one instance.
+pub(crate) struct Sandbox {
+    pub(super) store: Store<Host>,
+    pub(super) outputs: Outputs,
+    pub(super) wear: Wear,
+    /// Dropped after the store.
+    capacity: Capacity,
+}
+
+/// The room that one instance has in the process.
+pub(crate) struct Capacity {
+    pub(super) pooled: Option<PoolPermit>,
+    pub(super) share: Share,
+    pub(super) _slot: Slot,
+}
+
+/// What guest code needs while it runs: see [`Sandbox::begin_call`].
+pub(crate) struct CallScope<'a> {
+    loaded: &'a Loaded,
+    system_access: Option<Arc<SystemAccess>>,
+}
+
+impl CallScope<'_> {
+    /// Awaits guest code, unless the instance loses a right that it has used. The caller pins the code, so that no function on
+    /// the way keeps room for a copy of it.
+    pub(super) async fn run<R>(self, guest_code: Pin<&mut impl Future<Output = R>>) -> Result<R, GuestError> {
+        let _ticking = self.loaded.code().ticker.keep_ticking();
+        let end = unless_withdrawn(self.system_access, guest_code).await;
+        end.map_err(|why| GuestError::Withdrawn { guest: self.loaded.name.to_string(), why })
+    }
+}
+
+impl Sandbox {
+    /// Begins a start or a call. Call it within the work of [`Loaded::run`], and run the guest's code in the result.
+    pub(super) fn begin_call<'a>(&mut self, loaded: &'a Loaded) -> CallScope<'a> {
+        let host = self.store.data_mut();
+        GuestState::begin_call(host);
+        if let Some(call) = CallContext::current() {
+            self.outputs.iter().flatten().for_each(|output| output.begin_call(call.caller.call()));
+            host.bellwether().ctx.set_caller(call.caller.clone());
+            GuestState::meter(host).report_to(&call.meters);
+        }
+        CallScope { loaded, system_access: GuestState::of(host).system_access.clone() }
+    }
+
+    /// Readies a started instance for its next call. Call it on the caller's tokio runtime.
+    pub(super) fn renew_limits(&mut self) {
+        self.resume();
+        GuestState::renew_limits(&mut self.store);
+    }
+
+    /// Whether other calls may wait for it.
+    pub(super) fn holds_locks(&mut self) -> bool {
+        self.store.data_mut().bellwether().holds_locks()
+    }
+
+    /// Lets it wait for another call.
+    pub(super) fn suspend(&mut self) -> Result<(), &'static str> {
+        GuestState::end_call(&mut self.store, &self.outputs)?;
+        self.wear.check(GuestState::meter(self.store.data_mut()).room())?;
+        if self.capacity.share.is_wanted() { Err("a call waits for its room in the process") } else { Ok(()) }
+    }
+
+    /// Readies an instance that has waited. Call it on the caller's tokio runtime.
+    pub(super) fn resume(&mut self) {
+        at_home(|| GuestState::resume(&mut self.store));
+    }
+
+    /// Call it between the start of the instance and its first call, if it may be used again.
+    pub(super) fn started(&mut self) {
+        self.wear.started(GuestState::meter(self.store.data_mut()).room());
+    }
+
+    pub(super) fn memory_share(&mut self) -> Option<&mut MemoryShare> {
+        GuestState::meter(self.store.data_mut()).share()
+    }
+}
+
+impl Loaded {
+    /// Makes a store with the policy's limits. Call it on the caller's tokio runtime: the guest's locks and caches work there, even
+    /// if the guest moves to other threads.
+    pub(super) fn sandbox(&self, capacity: Capacity, mut run: GuestRun, code: &Arc<GuestCode>) -> Result<Sandbox, GuestError> {
+        let policy = self.tenant.current_policy().of_run(&mut run);
+        let (tenant, guest) = (self.account().id(), &self.name);
+        let outputs = [run.stdout.open(StdStream::Stdout, tenant, guest), run.stderr.open(StdStream::Stderr, tenant, guest)];
+        let mut store = at_home(|| GuestState::new_store(&self.tenant, guest, run, &outputs, policy, code))?;
+        GuestMeter::admit(&mut store, GuestState::meter, code.component.footprint).map_err(|refusal| {
+            let why = wasmtime::Error::msg("it has too many instances, memories or tables: compose it of fewer components");
+            GuestError::of_trap(guest, &why, Some(refusal), "")
+        })?;
+        metrics::count_start(capacity.pooled.is_some());
+        Ok(Sandbox { store, outputs, wear: Wear::default(), capacity })
+    }
+
+    /// Why guest code ended that did not return. `started`: whether it had begun to run.
+    pub(super) fn error(&self, host: &Host, why: &wasmtime::Error, started: bool) -> GuestError {
+        let state = GuestState::of(host);
+        if let Some(why) = state.printed.exceeded() {
+            return GuestError::Output { guest: self.name.to_string(), why };
+        }
+        let explained = state.meter.explain(why);
+        let (why, refusal) = (explained.as_ref().unwrap_or(why), state.meter.refusal());
+        let mut error = if started || refusal.is_some() || why.is::<I32Exit>() || why.is::<PlatformError>() {
+            GuestError::of_trap(&self.name, why, refusal, &state.printed.last_errors())
+        } else {
+            GuestError::start(&self.name, format!("{why:#}"))
+        };
+        if let GuestError::Trapped { backtrace: text, .. }
+        | GuestError::Memory { backtrace: text, .. }
+        | GuestError::Start { why: text, .. } = &mut error
+        {
+            state.code.component.correct_offsets(text, why);
+        }
+        error
+    }
+}

@@ -1,0 +1,191 @@
+//! Which components can be guests here, decided by the names of their exports and imports, before anything is compiled.
+
+use std::borrow::Cow;
+
+use super::source::Wasm;
+use super::unknown_imports::UnknownImports;
+use crate::component_info::{ComponentInfo, ComponentKind, Import, Language, is_stage};
+use crate::error::{Error, Invalid};
+use crate::guest::{Calls, PACKAGES, Package};
+use crate::runtime::wasi;
+use crate::stage::component;
+
+/// The entry point in the world `guest`.
+const RUN: &str = "wasi:cli/run@0.3.0";
+
+/// The start of the names of bellwether's packages.
+const NAMESPACE: &str = "bellwether:";
+
+/// What programs and HTTP handlers can import besides [`PACKAGES`]: packages and the starts of their versions. The linker in `code.rs` has the
+/// same. Plugins can also import what their platform adds.
+const IMPORTS: &[(&str, &str)] = &[
+    ("wasi:cli", "0.2."),
+    ("wasi:cli", "0.3."),
+    ("wasi:clocks", "0.2."),
+    ("wasi:clocks", "0.3."),
+    ("wasi:filesystem", "0.2."),
+    ("wasi:filesystem", "0.3."),
+    #[cfg(feature = "http")]
+    ("wasi:http", "0.2."),
+    #[cfg(feature = "http")]
+    ("wasi:http", "0.3."),
+    ("wasi:io", "0.2."),
+    ("wasi:random", "0.2."),
+    ("wasi:random", "0.3."),
+    ("wasi:sockets", "0.2."),
+    ("wasi:sockets", "0.3."),
+];
+
+/// Drafts, which linkers match only exactly.
+const DRAFTS: [(&str, &str); 2] = [("wasi:keyvalue", "0.2.0-draft"), ("wasi:keyvalue", "0.2.0-draft2")];
+
+impl ComponentInfo {
+    /// Reads a component file, or bytes. That takes milliseconds, as nothing is compiled.
+    ///
+    /// ```no_run
+    /// # fn main() -> Result<(), bellwether::Error> {
+    /// use bellwether::runtime::ComponentInfo;
+    ///
+    /// let info = ComponentInfo::read("app.wasm")?;
+    /// println!("a {}, built against {:?}", info.kind(), info.contracts());
+    /// if let Some(why) = info.refusal() {
+    ///     println!("it {why}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Invalid::Component`] for a file that cannot be read, is no WebAssembly, or is damaged outside of its code.
+    pub fn read(wasm: impl Into<Wasm>) -> Result<Self, Error> {
+        let wasm = wasm.into();
+        Self::parse(&wasm.read(u64::MAX)?).map_err(|why| Invalid::Component { name: wasm.name(), why }.into())
+    }
+
+    /// Why this version cannot use it, and what to change; `None` if it accepts the component. The text continues a sentence about it. Only
+    /// compiling shows whether its code and its types are valid, and only its platform knows the exports and imports of a plugin.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        self.refusal_with(UnknownImports::Refuse)
+    }
+
+    /// The same for a runtime with [`trap_unknown_imports`](crate::runtime::RuntimeBuilder::trap_unknown_imports).
+    #[must_use]
+    pub fn refusal_with_traps(&self) -> Option<String> {
+        self.refusal_with(UnknownImports::Trap)
+    }
+
+    /// The imports that a runtime does not have, so that a platform has to [add them](crate::runtime::Runtime::platform_functions). Some of them may be only
+    /// types, which need nothing.
+    pub fn platform_imports(&self) -> impl Iterator<Item = &str> {
+        self.imports().filter(|name| !is_accepted(name) && !name.starts_with(NAMESPACE))
+    }
+
+    pub(crate) fn refusal_with(&self, unknown: UnknownImports) -> Option<String> {
+        match self.kind() {
+            ComponentKind::Stage => component::refusal(self),
+            ComponentKind::Plugin => None,
+            ComponentKind::HttpHandler { .. } if cfg!(feature = "http") => unknown_imports(self, unknown),
+            _ => of_program(self, unknown),
+        }
+    }
+}
+
+/// Why a component cannot be run as a program.
+pub(crate) fn of_program(info: &ComponentInfo, unknown: UnknownImports) -> Option<String> {
+    let synchronous = match info.kind() {
+        ComponentKind::CoreModule => return info.is_no_component(),
+        ComponentKind::Guest { asynchronous } => !asynchronous,
+        _ => return Some(without_run(&info.exports().collect::<Vec<_>>(), info.language())),
+    };
+    let run = info.exports().find(|name| synchronous && name.starts_with("wasi:cli/run@0.2."));
+    let waits = |import: &Import| {
+        let function = import.content.as_ref()?.asynchronous.as_deref()?;
+        Some(cannot_wait(&import.name, function, &format!("its synchronous `{}`", run?)))
+    };
+    unknown_imports(info, unknown).or_else(|| info.all_imports().iter().find_map(waits))
+}
+
+/// The text for a component with imports that the linker does not have.
+pub(crate) fn unknown_imports(info: &ComponentInfo, treatment: UnknownImports) -> Option<String> {
+    // What consists only of types need not be in the linker.
+    let needed = info.all_imports().iter().filter(|import| import.content.as_ref().is_some_and(|content| content.needs_host));
+    let unknown: Vec<_> = needed.map(|import| import.name.as_str()).filter(|name| !is_accepted(name)).collect();
+    if let Some(text) = unknown.iter().find_map(|name| other_version(name)) {
+        return Some(text);
+    }
+    let listed = unknown.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
+    let text = format!("imports {listed}, which guests cannot import. They can import {}", can_import());
+    match info.language() {
+        _ if unknown.is_empty() || treatment == UnknownImports::Trap => None,
+        Some(Language::JavaScript) if unknown.iter().all(|name| name.starts_with("wasi:http/")) => {
+            Some(format!("{text}. Build it with `jco componentize --disable http --disable fetch-event`"))
+        }
+        _ => Some(format!("{text}. If it never calls them, set `trap_unknown_imports` or give --trap-unknown-imports")),
+    }
+}
+
+pub(crate) fn is_accepted(name: &str) -> bool {
+    if wasi::config::INTERFACES.contains(&name) || wasi::logging::INTERFACES.contains(&name) {
+        return true;
+    }
+    let Some((path, version)) = name.split_once('@') else { return false };
+    let Some((package, interface)) = path.split_once('/') else { return false };
+    let is_own = |own: &Package| own.name == package && own.version == version && own.interfaces.contains(&interface);
+    let is_of = |(known, start): &(&str, &str)| *known == package && version.starts_with(start) && !version.contains('-');
+    PACKAGES.iter().any(is_own) || IMPORTS.iter().any(is_of) || DRAFTS.contains(&(package, version))
+}
+
+/// The text for an interface of bellwether that this version does not have.
+pub(crate) fn other_version(import: &str) -> Option<String> {
+    let text = || format!("imports `{import}`, which this version does not have: build it against {}", interfaces(" or "));
+    (import.starts_with(NAMESPACE) && !is_accepted(import)).then(text)
+}
+
+/// The text for a component without `run`.
+pub(crate) fn without_run(exports: &[&str], language: Option<Language>) -> String {
+    let how: Cow<'_, str> = match language {
+        None | Some(Language::Rust) => format!("with the guest SDK, `main!` exports `{RUN}`").into(),
+        Some(_) => "build it for the world `guest` of the files that `bellwether wit DIR` writes".into(),
+    };
+    let what_to_do = if exports.iter().any(|name| is_stage(name)) {
+        "it is a stage, so register it as one".to_owned()
+    } else if exports.iter().any(|name| name.starts_with("wasi:http/")) {
+        "it handles HTTP requests, so load it as `bellwether serve` does".to_owned()
+    } else if exports.is_empty() {
+        format!("it exports nothing at all; {how}")
+    } else {
+        format!("it exports {}; {how}", exports.join(", "))
+    };
+    format!("does not export `{RUN}`, so it cannot be run: {what_to_do}")
+}
+
+/// The text for a component with synchronous exports that imports an asynchronous function. It would trap when it waits.
+pub(crate) fn cannot_wait(import: &str, function: &str, exports: &str) -> String {
+    // Only a package of the same major version has the same functions.
+    let major = import.rsplit_once('@').and_then(|(_, version)| version.split('.').next());
+    let blocking = || PACKAGES.iter().filter(|package| package.calls == Calls::Blocking);
+    let synchronous = blocking().find(|package| package.version.split('.').next() == major).or_else(|| blocking().next());
+    let synchronous = synchronous.map(|Package { name, version, .. }| format!("{name}@{version}")).unwrap_or_default();
+    format!(
+        "imports the asynchronous `{import}` ({function}), and {exports} could not wait for it: import the same interface of `{synchronous}`, \
+         or export asynchronous functions, as `main!` of the guest SDK does"
+    )
+}
+
+/// What guests can import, as a part of a sentence.
+pub(crate) fn can_import() -> String {
+    format!(
+        "{}, `wasi:keyvalue`, `wasi:config`, `wasi:logging`, and WASI 0.2 and 0.3{}",
+        interfaces(" and "),
+        if cfg!(feature = "http") { "" } else { " without HTTP" }
+    )
+}
+
+/// All interfaces of bellwether, in the form `bellwether:core/{lock,cache}@0.1.0`.
+fn interfaces(and: &str) -> String {
+    let packages = PACKAGES
+        .iter()
+        .map(|Package { name, version, interfaces, .. }| format!("`{name}/{{{}}}@{version}`", interfaces.join(",")));
+    packages.collect::<Vec<_>>().join(and)
+}

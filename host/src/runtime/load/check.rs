@@ -1,0 +1,95 @@
+//! Checks whether a component can run here, and finds its entry point.
+
+use wasmtime::Engine;
+use wasmtime::component::types::ComponentItem;
+use wasmtime::component::{Component, InstancePre, Linker};
+use wasmtime_wasi::{p2, p3};
+
+use super::accepted;
+use crate::engine::CompiledComponent;
+use crate::runtime::instance::state::Host;
+
+/// A component that can be run, by its entry point.
+pub(crate) enum Command {
+    /// The asynchronous `run` of WASI 0.3.
+    P3(p3::bindings::CommandPre<Host>),
+    /// The synchronous `run` of WASI 0.2.
+    P2(p2::bindings::CommandPre<Host>),
+}
+
+/// Finds the entry point of a component. An error says why it cannot be run, and what to do.
+pub(crate) fn command(
+    component: &CompiledComponent,
+    link: impl FnOnce() -> Result<InstancePre<Host>, String>,
+) -> Result<Command, String> {
+    let engine = component.engine();
+    let run = Run::of(component, engine)?;
+    if let Run::P2(name) = &run {
+        refuse_async_imports(component, engine, &format!("its synchronous `{name}`"))?;
+    }
+    run.command(link()?)
+}
+
+/// Links a component. An error says which import is missing, and what to do.
+pub(crate) fn linked<T: 'static>(component: &CompiledComponent, linker: &Linker<T>) -> Result<InstancePre<T>, String> {
+    component.link(linker).map_err(|why| {
+        let ty = component.component_type();
+        let other_version = ty.imports(component.engine()).find_map(|(name, _)| accepted::other_version(name));
+        let text = || format!("imports what guests cannot import: {why:#}. They can import {}", accepted::can_import());
+        other_version.unwrap_or_else(text)
+    })
+}
+
+/// Refuses a component that could not wait for its imports.
+pub(crate) fn refuse_calls_that_trap(component: &Component) -> Result<(), String> {
+    let engine = component.engine();
+    let is_async = |item: ComponentItem| matches!(item, ComponentItem::ComponentFunc(function) if function.async_());
+    let ty = component.component_type();
+    let any_async = ty.exports(engine).any(|(_, item)| match item.ty {
+        ComponentItem::ComponentInstance(instance) => instance.exports(engine).any(|(_, item)| is_async(item.ty)),
+        item => is_async(item),
+    });
+    if any_async { Ok(()) } else { refuse_async_imports(component, engine, "its synchronous exports") }
+}
+
+/// The export by which a component is run.
+enum Run {
+    P3,
+    P2(String),
+}
+
+impl Run {
+    fn of(component: &Component, engine: &Engine) -> Result<Self, String> {
+        let ty = component.component_type();
+        let exports: Vec<&str> = ty.exports(engine).map(|(name, _)| name).collect();
+        if exports.iter().any(|name| name.starts_with("wasi:cli/run@0.3.")) {
+            return Ok(Self::P3);
+        }
+        if let Some(name) = exports.iter().find(|name| name.starts_with("wasi:cli/run@0.2.")) {
+            return Ok(Self::P2((*name).to_owned()));
+        }
+        Err(accepted::without_run(&exports, None))
+    }
+
+    fn command(self, instance: InstancePre<Host>) -> Result<Command, String> {
+        match self {
+            Self::P3 => p3::bindings::CommandPre::new(instance).map(Command::P3),
+            Self::P2(_) => p2::bindings::CommandPre::new(instance).map(Command::P2),
+        }
+        .map_err(|why| format!("exports a `run` whose type differs from that of `wasi:cli`: {why:#}"))
+    }
+}
+
+/// Refuses a component with synchronous exports that imports asynchronous functions. It would trap when it waits for one.
+fn refuse_async_imports(component: &Component, engine: &Engine, exports: &str) -> Result<(), String> {
+    let ty = component.component_type();
+    for (import, item) in ty.imports(engine) {
+        let ComponentItem::ComponentInstance(instance) = item.ty else { continue };
+        for (function, item) in instance.exports(engine) {
+            if matches!(item.ty, ComponentItem::ComponentFunc(func) if func.async_()) {
+                return Err(accepted::cannot_wait(import, function, exports));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,83 @@
+//! What guests can import. A linker belongs to one engine, so the pool has linkers of its own.
+
+use std::sync::Arc;
+
+use wasmtime::Engine;
+use wasmtime::component::{InstancePre, Linker};
+
+use super::check;
+use super::unknown_imports::{UnknownImports, define_as_traps};
+use crate::engine::CompiledComponent;
+use crate::runtime::instance::state::Host;
+use crate::runtime::wasi;
+
+/// The linkers of one engine.
+pub(crate) struct Linkers {
+    /// What every guest can import.
+    pub(crate) complete: Arc<Linker<Host>>,
+    /// The same without the interfaces that a platform may define itself.
+    base: Linker<Host>,
+}
+
+/// The imports of guests together with the functions of a platform.
+#[derive(Clone)]
+pub(crate) struct PlatformLinkers {
+    pub(crate) on_demand: Arc<Linker<Host>>,
+    /// `None` if these guests never use the pool.
+    pub(crate) pooled: Option<Arc<Linker<Host>>>,
+}
+
+impl Linkers {
+    pub(crate) fn new(engine: &Engine) -> wasmtime::Result<Self> {
+        let base = linker(engine)?;
+        Ok(Self { complete: completed(base.clone()), base })
+    }
+
+    /// A linker with the functions of a platform too.
+    pub(crate) fn with(
+        &self,
+        add: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>,
+    ) -> wasmtime::Result<Arc<Linker<Host>>> {
+        let mut linker = self.base.clone();
+        add(&mut linker)?;
+        linker.allow_shadowing(false);
+        Ok(completed(linker))
+    }
+}
+
+/// Links a program or an HTTP handler. An error says which import is missing, and what to do.
+pub(crate) fn link(
+    component: &CompiledComponent,
+    linker: &Linker<Host>,
+    unknown: UnknownImports,
+) -> Result<InstancePre<Host>, String> {
+    if unknown == UnknownImports::Refuse {
+        return check::linked(component, linker);
+    }
+    let mut linker = linker.clone();
+    define_as_traps(&mut linker, component).map_err(|why| format!("has imports that cannot be linked to traps: {why:#}"))?;
+    check::linked(component, &linker)
+}
+
+/// Adds the interfaces that a platform may define itself, where it has not.
+fn completed(mut linker: Linker<Host>) -> Arc<Linker<Host>> {
+    // Each fails only if the linker has it already.
+    for name in wasi::config::INTERFACES {
+        let _ = wasi::config::add_to_linker(&mut linker, name);
+    }
+    for name in wasi::logging::INTERFACES {
+        let _ = wasi::logging::add_to_linker(&mut linker, name);
+    }
+    Arc::new(linker)
+}
+
+/// A linker with all other interfaces of this host.
+fn linker(engine: &Engine) -> wasmtime::Result<Linker<Host>> {
+    let mut linker = Linker::new(engine);
+    bellwether_wasi::add_to_linker(&mut linker)?;
+    crate::runtime::wasi::network::add_to_linker(&mut linker)?;
+    #[cfg(feature = "http")]
+    crate::runtime::http::add_to_linker(&mut linker)?;
+    crate::guest::add_to_linker(&mut linker)?;
+    Ok(linker)
+}

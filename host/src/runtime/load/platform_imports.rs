@@ -1,0 +1,118 @@
+//! The functions and resources that a platform gives its guests.
+
+use std::sync::Arc;
+
+use wasmtime::component::types::ComponentItem;
+use wasmtime::component::{Component, Linker, ResourceType};
+
+use super::accepted::is_accepted;
+use super::linker::PlatformLinkers;
+use crate::error::{Error, Invalid};
+use crate::runtime::instance::state::Host;
+use crate::runtime::{Inner, Runtime, Tenant};
+
+/// The functions of the platform that guests can import: see [`Runtime::platform_functions`]. Clones share the linker.
+#[derive(Clone)]
+pub struct Plugins {
+    pub(crate) runtime: Arc<Inner>,
+    pub(crate) linkers: PlatformLinkers,
+}
+
+impl Runtime {
+    /// Prepares to load plugins, programs and HTTP handlers that can import functions of the platform. `imports` adds them to the linker,
+    /// with the `add_to_linker` that `bindgen!` has generated. They get a value of your own type from [`Host::own`] or [`Host::kept`],
+    /// and their caller from [`Caller::current`](crate::runtime::Caller::current).
+    ///
+    /// Such a function can await a call of another guest, also if it is an `async func`. It can end its guest with a
+    /// [`PlatformError`](crate::runtime::PlatformError).
+    ///
+    /// **`imports` runs twice,** because the [pool](crate::runtime::RuntimeBuilder::pooled_instances) has a linker of its own. State that is
+    /// created inside it would exist twice. So create the state of your functions outside of it, in an `Arc`.
+    ///
+    /// ```
+    /// use bellwether::runtime::{GuestPolicy, Host, Runtime};
+    /// use bellwether::wasmtime::component::HasSelf;
+    ///
+    /// mod rules {
+    ///     bellwether::wasmtime::component::bindgen!({
+    ///         inline: "package example:rules; world rule { import price: func(of: string) -> u32; export total: func() -> u32; }",
+    ///         exports: { default: async },
+    ///     });
+    /// }
+    /// bellwether::plugin_world!(rules::Rule, rules::RulePre);
+    ///
+    /// #[derive(Default)]
+    /// struct Prices(std::collections::HashMap<String, u32>);
+    ///
+    /// impl rules::RuleImports for Prices {
+    ///     fn price(&mut self, of: String) -> u32 {
+    ///         self.0.get(&of).copied().unwrap_or_default()
+    ///     }
+    /// }
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let runtime = Runtime::builder().build().await?;
+    /// let rules = runtime.platform_functions(|linker| rules::Rule::add_to_linker::<_, HasSelf<Prices>>(linker, Host::own))?;
+    /// let tenant = runtime.tenant("shop", GuestPolicy::default())?;
+    /// # let load = async {
+    /// let rule = tenant.load_plugin_with::<rules::Rule>(&rules, "rule.wasm").await?;
+    /// # Ok::<_, bellwether::Error>(rule) };
+    /// # assert!(load.await.is_err());
+    /// # Ok(()) }) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Invalid::Config`] if the linker already has one of the imports. Those of `wasi:config` and `wasi:logging` replace the runtime's.
+    pub fn platform_functions(
+        &self,
+        imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()> + Clone,
+    ) -> Result<Plugins, Error> {
+        let mut plugins = self.functions_on_demand(imports.clone())?;
+        let of_pool = self.inner.code.pool.as_ref().and_then(|pool| pool.linkers());
+        plugins.linkers.pooled = of_pool.map(|linkers| linkers.with(imports)).transpose().map_err(|why| refusal(&why))?;
+        Ok(plugins)
+    }
+
+    /// The same for guests that never use the pool.
+    pub(crate) fn functions_on_demand(
+        &self,
+        imports: impl FnOnce(&mut Linker<Host>) -> wasmtime::Result<()>,
+    ) -> Result<Plugins, Error> {
+        let on_demand = self.inner.code.linkers.with(imports).map_err(|why| refusal(&why))?;
+        Ok(Plugins { runtime: Arc::clone(&self.inner), linkers: PlatformLinkers { on_demand, pooled: None } })
+    }
+}
+
+fn refusal(why: &wasmtime::Error) -> Invalid {
+    Invalid::Config { what: "the imports of plugins".to_owned(), why: format!("{why:#}") }
+}
+
+impl Plugins {
+    /// The linker for a guest of this tenant.
+    pub(crate) fn linker_for(&self, tenant: &Tenant) -> Result<PlatformLinkers, Error> {
+        if Arc::ptr_eq(&self.runtime, &tenant.runtime) {
+            return Ok(self.linkers.clone());
+        }
+        let why = "belong to another runtime: call `platform_functions` on the runtime of this tenant".to_owned();
+        Err(Invalid::TenantSetting { tenant: tenant.id().to_owned(), setting: "plugins", why }.into())
+    }
+}
+
+/// Whether a component imports a resource that only a platform can define.
+pub(crate) fn has_platform_resources(component: &Component) -> bool {
+    let (engine, ty) = (component.engine(), component.component_type());
+    // An interface of the platform also exports the resources of WASI that it uses.
+    let (mut of_runtime, mut of_others) = (Vec::<ResourceType>::new(), Vec::new());
+    let resource = |item| if let ComponentItem::Resource(resource) = item { Some(resource) } else { None };
+    for (name, item) in ty.imports(engine) {
+        let resources = if is_accepted(name) { &mut of_runtime } else { &mut of_others };
+        match item.ty {
+            ComponentItem::ComponentInstance(instance) => {
+                resources.extend(instance.exports(engine).filter_map(|(_, item)| resource(item.ty)));
+            }
+            item => resources.extend(resource(item)),
+        }
+    }
+    of_others.iter().any(|resource| !of_runtime.contains(resource))
+}

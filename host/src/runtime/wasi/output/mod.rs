@@ -1,0 +1,319 @@
+//! The output of guests.
+//!
+//! [`Capture`] takes the place of wasmtime-wasi's `MemoryOutputPipe`, in which output beyond the limit is an error for the guest. Here it is
+//! counted and discarded.
+
+use std::io;
+use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use tokio::io::AsyncWrite;
+use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
+use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
+
+use self::lines::{Lines, Receiver, Sink};
+use super::std_stream::{CHUNK, StdOutput, StdStream, StdWriter, no_room};
+
+pub(crate) mod lines;
+
+pub use lines::OutputLine;
+
+/// Where a guest's standard output or standard error goes.
+#[derive(Debug, Clone, Default)]
+pub enum Output {
+    /// The output is discarded.
+    #[default]
+    Null,
+    /// To the same stream of this process. While nobody reads that, the guest waits, and nothing else does.
+    Inherit,
+    /// Where the capture says, such as into memory.
+    Capture(Capture),
+}
+
+impl Output {
+    /// The stream of a run; `None` if its output is discarded. `stream` is that of this process.
+    pub(crate) fn open(&self, stream: StdStream, tenant: &Arc<str>, guest: &Arc<str>) -> Option<GuestOutput> {
+        match self {
+            Self::Null => None,
+            Self::Inherit => Some(GuestOutput::Std { output: StdOutput::new(stream), lines: None, ignore_closed_pipe: false }),
+            Self::Capture(Capture(Target::Memory(buffer))) => Some(GuestOutput::Direct(DirectWriter::Memory(Arc::clone(buffer)))),
+            Self::Capture(Capture(Target::Std(output))) => {
+                Some(GuestOutput::Std { output: output.clone(), lines: None, ignore_closed_pipe: true })
+            }
+            Self::Capture(Capture(Target::Lines(receiver))) => {
+                let (receiver, tenant, guest) = (Arc::clone(receiver), Arc::clone(tenant), Arc::clone(guest));
+                let sink = Sink::Platform { receiver, tenant, guest, is_stderr: matches!(stream, StdStream::Stderr) };
+                Some(GuestOutput::Direct(DirectWriter::Lines(Lines::new(sink))))
+            }
+            Self::Capture(Capture(Target::StderrLines { mark })) => {
+                let output = StdOutput::new(StdStream::Stderr);
+                let lines = Some(Lines::new(Sink::Std { output: output.clone(), mark: Arc::clone(mark) }));
+                Some(GuestOutput::Std { output, lines, ignore_closed_pipe: true })
+            }
+        }
+    }
+}
+
+/// Keeps output in memory. Clones share the memory: give one clone to the run, and read the output from another.
+///
+/// Output beyond the limit is counted and discarded.
+///
+/// [`Capture::stdout`], [`Capture::stderr`] and [`Capture::stderr_lines`] keep nothing; they write to the streams of this process.
+#[derive(Debug, Clone)]
+pub struct Capture(Target);
+
+#[derive(Debug, Clone)]
+enum Target {
+    Memory(Arc<Mutex<Buffer>>),
+    Std(StdOutput),
+    Lines(Arc<Receiver>),
+    StderrLines { mark: Arc<str> },
+}
+
+#[derive(Debug)]
+pub(crate) struct Buffer {
+    bytes: Vec<u8>,
+    max: usize,
+    lost: u64,
+}
+
+impl Default for Capture {
+    /// Keeps up to 16 MiB.
+    fn default() -> Self {
+        Self::new(16 << 20)
+    }
+}
+
+impl Capture {
+    /// Keeps up to `max` bytes.
+    #[must_use]
+    pub fn new(max: usize) -> Self {
+        Self(Target::Memory(Arc::new(Mutex::new(Buffer { bytes: Vec::new(), max, lost: 0 }))))
+    }
+
+    /// Writes to the standard output of this process, as [`Output::Inherit`] does, but handles a reader that has gone away. The guest gets no
+    /// error then, because most guests would panic; [`Capture::reader_left`] returns instead.
+    #[must_use]
+    pub fn stdout() -> Self {
+        Self(Target::Std(StdOutput::new(StdStream::Stdout)))
+    }
+
+    /// Does the same as [`Capture::stdout`] for the standard error.
+    #[must_use]
+    pub fn stderr() -> Self {
+        Self(Target::Std(StdOutput::new(StdStream::Stderr)))
+    }
+
+    /// Writes whole lines to the standard error of this process, so that those of several instances do not mix. Each begins with
+    /// `mark`. Unless that is empty, control characters are escaped.
+    ///
+    /// The lines are those of [`GuestRun::output_lines`](crate::runtime::GuestRun::output_lines). While nobody reads them, the guest waits.
+    /// If the reader has gone away, they are discarded.
+    #[must_use]
+    pub fn stderr_lines(mark: &str) -> Self {
+        Self(Target::StderrLines { mark: mark.into() })
+    }
+
+    pub(crate) fn lines(receive: impl Fn(&OutputLine<'_>) + Send + Sync + 'static) -> Self {
+        Self(Target::Lines(Arc::new(Receiver(AssertUnwindSafe(Box::new(receive))))))
+    }
+
+    /// Waits until the guest writes to a stream whose reader has gone away, as with `| head`. Never returns for output that is kept in
+    /// memory or written as lines.
+    pub async fn reader_left(&self) {
+        if let Target::Std(output) = &self.0
+            && output.failed().await == io::ErrorKind::BrokenPipe
+        {
+            return;
+        }
+        std::future::pending::<()>().await;
+    }
+
+    /// The output so far.
+    #[must_use]
+    pub fn bytes(&self) -> Vec<u8> {
+        self.buffer().map(|buffer| buffer.bytes.clone()).unwrap_or_default()
+    }
+
+    /// The output so far as text, with `�` in place of invalid UTF-8.
+    #[must_use]
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.bytes()).into_owned()
+    }
+
+    /// The number of bytes that were discarded because of the limit.
+    #[must_use]
+    pub fn lost(&self) -> u64 {
+        self.buffer().map_or(0, |buffer| buffer.lost)
+    }
+
+    fn buffer(&self) -> Option<MutexGuard<'_, Buffer>> {
+        match &self.0 {
+            Target::Memory(buffer) => Some(lock(buffer)),
+            _ => None,
+        }
+    }
+}
+
+impl Buffer {
+    fn keep(&mut self, bytes: &[u8]) {
+        let room = self.max.saturating_sub(self.bytes.len());
+        let (fits, rest) = bytes.split_at(room.min(bytes.len()));
+        self.bytes.extend_from_slice(fits);
+        self.lost += rest.len() as u64;
+    }
+}
+
+fn lock(buffer: &Mutex<Buffer>) -> MutexGuard<'_, Buffer> {
+    // Ignores poisoning: at worst, a panic has left some bytes uncounted.
+    buffer.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// One of the two streams that a run prints to.
+#[derive(Debug, Clone)]
+pub(crate) enum GuestOutput {
+    Direct(DirectWriter),
+    Std {
+        output: StdOutput,
+        /// The way to `output`, if that gets whole lines.
+        lines: Option<Arc<Lines>>,
+        /// Whether the guest gets no error when nobody reads its output any longer.
+        ignore_closed_pipe: bool,
+    },
+}
+
+impl GuestOutput {
+    /// Marks the lines from now on as those of this call.
+    pub(crate) fn begin_call(&self, call: u64) {
+        if let Self::Direct(DirectWriter::Lines(lines)) = self {
+            lines.begin_call(call);
+        }
+    }
+
+    /// Delivers a last line without an end, so that the next call does not continue it.
+    pub(crate) fn end_line(&self) -> io::Result<()> {
+        match self {
+            Self::Direct(DirectWriter::Lines(lines)) | Self::Std { lines: Some(lines), .. } => lines.finish(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until everything has been written. Call it after the instance has ended.
+    ///
+    /// # Errors
+    /// The first error of a write.
+    pub(crate) async fn written(&self) -> io::Result<()> {
+        match self {
+            Self::Direct(DirectWriter::Memory(_)) => Ok(()),
+            Self::Direct(DirectWriter::Lines(lines)) => lines.finish(),
+            Self::Std { output, lines, ignore_closed_pipe } => {
+                lines.as_deref().map_or(Ok(()), Lines::finish)?;
+                match output.written().await {
+                    Err(why) if *ignore_closed_pipe && why.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+                    written => written,
+                }
+            }
+        }
+    }
+}
+
+impl IsTerminal for GuestOutput {
+    fn is_terminal(&self) -> bool {
+        matches!(self, Self::Std { output, lines, .. } if output.is_terminal() && !lines.as_deref().is_some_and(Lines::is_marked))
+    }
+}
+
+impl StdoutStream for GuestOutput {
+    fn async_stream(&self) -> Box<dyn AsyncWrite + Send + Sync> {
+        match self {
+            Self::Direct(writer) => Box::new(writer.clone()),
+            Self::Std { output, lines, ignore_closed_pipe } => {
+                Box::new(StdWriter::new(output.clone(), lines.clone(), *ignore_closed_pipe))
+            }
+        }
+    }
+
+    // The default implementation is a task, which may not have written everything when the guest ends.
+    fn p2_stream(&self) -> Box<dyn OutputStream> {
+        match self {
+            Self::Direct(writer) => Box::new(writer.clone()),
+            Self::Std { output, lines, ignore_closed_pipe } => {
+                Box::new(StdWriter::new(output.clone(), lines.clone(), *ignore_closed_pipe))
+            }
+        }
+    }
+}
+
+/// Writes to a target for which the guest never has to wait.
+#[derive(Debug, Clone)]
+pub(crate) enum DirectWriter {
+    Memory(Arc<Mutex<Buffer>>),
+    Lines(Arc<Lines>),
+}
+
+impl DirectWriter {
+    /// Returns how many bytes it took. Lines take the host's time, so it takes only a chunk of them at once.
+    fn accept(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Memory(buffer) => {
+                lock(buffer).keep(bytes);
+                Ok(bytes.len())
+            }
+            Self::Lines(lines) => {
+                let chunk = bytes.get(..CHUNK).unwrap_or(bytes);
+                lines.write(chunk).map(|()| chunk.len())
+            }
+        }
+    }
+}
+
+impl AsyncWrite for DirectWriter {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Poll::Ready(self.accept(bytes))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl OutputStream for DirectWriter {
+    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
+        let taken = self.accept(&bytes).map_err(|why| StreamError::LastOperationFailed(why.into()))?;
+        if taken < bytes.len() { Err(no_room()) } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> StreamResult<()> {
+        Ok(())
+    }
+
+    fn check_write(&mut self) -> StreamResult<usize> {
+        Ok(CHUNK)
+    }
+}
+
+#[wasmtime_wasi::async_trait]
+impl Pollable for DirectWriter {
+    async fn ready(&mut self) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn capture_keeps_output_up_to_its_limit_and_counts_the_rest() {
+        let capture = Capture::new(5);
+        for bytes in [b"abc".as_slice(), b"defg"] {
+            capture.buffer().into_iter().for_each(|mut buffer| buffer.keep(bytes));
+        }
+        assert_eq!((capture.text().as_str(), capture.lost()), ("abcde", 2));
+    }
+}

@@ -1,0 +1,67 @@
+//! Counts the ways in which locks and caches carry on when something fails.
+//!
+//! A fallback hides a fault from callers, and so from tests and operators too. While servers are healthy, none is used.
+
+use crate::telemetry::recorders::to_recorders;
+
+const FALLBACKS: &str = "bellwether_fallbacks_total";
+
+/// A slower or weaker way to a result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fallback {
+    /// A connection was opened in place of an earlier one.
+    #[cfg(feature = "redis")]
+    Reconnect,
+    /// A subscription was lost while somebody waited on it.
+    #[cfg(feature = "redis")]
+    Resubscribe,
+    /// A renewal used the shared connection, because the separate ones did not work.
+    SharedRenewal,
+    /// Requests for locks stayed on the shared connection, because theirs could not be opened.
+    #[cfg(feature = "redis")]
+    SharedLockRequest,
+    /// A connection logged in with earlier credentials, because their source was slow or failed.
+    #[cfg(feature = "redis")]
+    LastCredentials,
+    /// An operation on a lock went key by key, because its slot was half moved.
+    #[cfg(feature = "redis")]
+    MovingSlot,
+    /// A waiter got a lock by polling, and no notification came.
+    LockPoll,
+    /// A waiter found a value by polling, and no notification came.
+    CachePoll,
+    /// A value was computed without the store.
+    ComputeWithoutStore,
+    /// A computed value was returned, but could not be stored.
+    NotStored,
+    /// An entry that could not be read counted as a miss.
+    UnreadableEntry,
+}
+
+impl Fallback {
+    /// Records one use.
+    pub(crate) fn count(self) {
+        let kind = match self {
+            #[cfg(feature = "redis")]
+            Self::Reconnect => "reconnect",
+            #[cfg(feature = "redis")]
+            Self::Resubscribe => "resubscribe",
+            Self::SharedRenewal => "shared_renewal",
+            #[cfg(feature = "redis")]
+            Self::SharedLockRequest => "shared_lock_request",
+            #[cfg(feature = "redis")]
+            Self::LastCredentials => "last_credentials",
+            #[cfg(feature = "redis")]
+            Self::MovingSlot => "moving_slot",
+            Self::LockPoll => "lock_poll",
+            Self::CachePoll => "cache_poll",
+            Self::ComputeWithoutStore => "compute_without_store",
+            Self::NotStored => "not_stored",
+            Self::UnreadableEntry => "unreadable_entry",
+        };
+        to_recorders! {
+            describe_counter!(FALLBACKS, Unit::Count, "uses of a fallback, of which there are none while servers are healthy");
+            counter!(FALLBACKS, "kind" => kind).increment(1);
+        }
+    }
+}
