@@ -188,7 +188,7 @@ pub(crate) fn without_output(error: &GuestError) -> String {
 impl From<GuestError> for Failure {
     fn from(error: GuestError) -> Self {
         let status = match &error {
-            GuestError::Trapped { .. } | GuestError::Memory { .. } => status::TRAPPED,
+            GuestError::Trapped { .. } | GuestError::Memory { .. } | GuestError::Exception { .. } => status::TRAPPED,
             GuestError::Deadline { .. } | GuestError::ProcessorTime { .. } => status::DEADLINE,
             GuestError::Directory { .. } => status::NO_INPUT,
             GuestError::Quota { .. } | GuestError::NoRoom { .. } => status::LIMIT,

@@ -40,7 +40,8 @@ impl CompiledComponent {
     pub(crate) fn instance_need(&self) -> Amount {
         let memories = self.needs.map_or(UNKNOWN_MEMORIES, |needs| needs.memories.min(MEMORIES));
         let has_images = self.component.images > 0 || self.modules.iter().any(|module| module.images > 0);
-        (Amount::MEMORY + Amount::IMAGE * has_images.into()) * memories.into() + Amount::STACK * self.stacks()
+        (Amount::MEMORY + Amount::IMAGE * has_images.into()) * memories.into()
+            + Amount::stack(self.engine().get_async_stack_size()) * self.stacks()
     }
 
     /// Each component instance can wait on a stack of its own. Stages run on the stack of their caller.
@@ -84,7 +85,7 @@ impl CompiledComponent {
         !self.modules.is_empty()
     }
 
-    /// `None` if it imports modules of others.
+    /// `None` if it imports modules of others. Its heap counts as a memory.
     pub(crate) fn needs(&self) -> Option<Needs> {
         self.needs
     }

@@ -1,25 +1,56 @@
 //! The settings of wasmtime's engines.
 
-use wasmtime::{Config, Engine};
+use wasmtime::{Collector, Config, Engine, WasmFeatures};
 
 use crate::error::{Error, Invalid};
+
+/// All of WebAssembly 3.0. Wasmtime's defaults follow its Cargo features, which any crate of a service can turn on.
+const PROPOSALS: WasmFeatures = WasmFeatures::WASM3.union(WasmFeatures::COMPONENT_MODEL);
+
+/// The bytes of a guest's stack by default.
+pub(crate) const GUEST_STACK: usize = 512 << 10;
+
+/// What the functions of the host have when a guest has used all of its stack.
+const HOST_STACK: usize = 1536 << 10;
 
 /// What a component is compiled for. Each has its own settings of the engine, and so its own code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
-    Guest,
+    /// The size of the stack has no effect on the code.
+    Guest { stack: usize },
     /// Code without copy-on-write images copies its data into each instance.
-    Stage {
-        has_images: bool,
-    },
+    Stage { has_images: bool },
 }
 
 impl Target {
+    pub(crate) const GUEST: Self = Self::Guest { stack: GUEST_STACK };
+
+    /// For guests whose stack has this many bytes.
+    pub(crate) fn guest(stack: usize) -> Result<Self, Error> {
+        if (64 << 10..=256 << 20).contains(&stack) {
+            return Ok(Self::Guest { stack });
+        }
+        Err(Invalid::Config {
+            what: "`guest_stack`".to_owned(),
+            why: format!("is {stack} bytes: give a size from 64 KiB to 256 MiB"),
+        }
+        .into())
+    }
+
+    /// The bytes that are mapped for each stack. Stages run on the stack of their caller.
+    pub(super) fn mapped_stack(self) -> usize {
+        if let Self::Guest { stack } = self { stack + HOST_STACK } else { 0 }
+    }
+
     pub(super) fn config(self) -> Config {
         let mut config = Config::new();
-        config.epoch_interruption(true);
+        config.epoch_interruption(true).wasm_features(!PROPOSALS, false).wasm_features(PROPOSALS, true);
+        // This collector also frees cycles.
+        config.collector(Collector::Copying).shared_memory(false);
         match self {
-            Self::Guest => config.wasm_component_model_async(true),
+            Self::Guest { stack } => {
+                config.wasm_component_model_async(true).max_wasm_stack(stack).async_stack_size(self.mapped_stack())
+            }
             // Floating-point results are deterministic, so that an entry has the same name on all machines.
             Self::Stage { has_images } => config
                 .concurrency_support(false)
@@ -37,7 +68,7 @@ impl Target {
 
     /// The error for an engine that cannot be set up.
     pub(crate) fn unusable(self, why: String) -> Error {
-        let what = if self == Self::Guest { "the engine for guests" } else { "the stage engine" };
+        let what = if matches!(self, Self::Guest { .. }) { "the engine for guests" } else { "the stage engine" };
         Invalid::Config { what: what.to_owned(), why }.into()
     }
 }

@@ -1,8 +1,8 @@
 //! Estimates what wasmtime allocates for an instance without asking its limiter. A small file can instantiate its parts many times.
 
 use wasmparser::{
-    ComponentAlias, ComponentExternalKind as Kind, ComponentInstance, ComponentOuterAliasKind, ComponentTypeRef, Encoding,
-    Instance, Parser, Payload, WasmFeatures,
+    AbstractHeapType, ComponentAlias, ComponentExternalKind as Kind, ComponentInstance, ComponentOuterAliasKind,
+    ComponentTypeRef, Encoding, HeapType, Instance, Parser, Payload, RefType, WasmFeatures,
 };
 
 /// The most core instances of a guest, and the most tables. Each shared library of a component needs a few.
@@ -24,6 +24,9 @@ pub(crate) struct Footprint {
     pub(crate) bytes: u64,
     /// Its component instances that can have handles.
     pub(crate) handle_tables: u64,
+    /// Whether it has objects or exceptions. All its modules share one heap for them, which is as large a mapping as a memory.
+    pub(super) has_heap: bool,
+    pub(super) has_shared_memory: bool,
     /// Instances of modules that were passed around. Each counts as the largest one.
     unknown: u64,
 }
@@ -44,8 +47,12 @@ impl Footprint {
         let mut parser = Parser::new(0);
         parser.set_features(WasmFeatures::all());
         let (mut scope, mut outer, mut largest) = (Scope::default(), Vec::new(), 0_u64);
+        let (mut has_heap, mut has_shared_memory) = (false, false);
         for payload in parser.parse_all(bytes) {
-            match payload? {
+            match payload.inspect(|payload| has_heap |= needs_heap(payload))? {
+                Payload::MemorySection(memories) => {
+                    has_shared_memory |= memories.into_iter().flatten().any(|memory| memory.shared);
+                }
                 Payload::Version { encoding, .. } => {
                     let inner = Scope { is_module: encoding == Encoding::Module, ..Scope::default() };
                     outer.push(std::mem::replace(&mut scope, inner));
@@ -64,7 +71,7 @@ impl Footprint {
             }
         }
         let all = scope.components.pop().unwrap_or_default();
-        Ok(Self { bytes: all.bytes.saturating_add(all.unknown.saturating_mul(largest)), ..all })
+        Ok(Self { bytes: all.bytes.saturating_add(all.unknown.saturating_mul(largest)), has_heap, has_shared_memory, ..all })
     }
 
     fn add(&mut self, part: Option<&Self>) {
@@ -72,6 +79,22 @@ impl Footprint {
         self.bytes = self.bytes.saturating_add(part.bytes);
         self.handle_tables = self.handle_tables.saturating_add(part.handle_tables);
         self.unknown = self.unknown.saturating_add(part.unknown);
+    }
+}
+
+/// The bodies of functions are not read, because that would slow down every load. Without these declarations, they can cause only an
+/// empty heap. The budget finds that in its next reading of the system, and a pool has a spare memory for each instance.
+fn needs_heap(section: &Payload<'_>) -> bool {
+    use AbstractHeapType::{Func, NoFunc};
+    let is_object = |to: RefType| matches!(to.heap_type(), HeapType::Abstract { ty, .. } if !matches!(ty, Func | NoFunc));
+    match section {
+        Payload::TagSection(tags) => tags.count() > 0,
+        Payload::TypeSection(types) => types.clone().into_iter_err_on_gc_types().any(|function| function.is_err()),
+        Payload::TableSection(tables) => tables.clone().into_iter().flatten().any(|table| is_object(table.ty.element_type)),
+        Payload::GlobalSection(globals) => {
+            globals.clone().into_iter().flatten().filter_map(|global| global.ty.content_type.as_reference_type()).any(is_object)
+        }
+        _ => false,
     }
 }
 

@@ -44,11 +44,11 @@ impl MemoryPool {
         if counts_unused_memory() {
             return None;
         }
-        let stacks = if target == Target::Guest { PER_PLACE } else { 0 };
+        let stacks = if target.mapped_stack() > 0 { PER_PLACE } else { 0 };
         let table_bytes = (TABLE * size_of::<usize>()) as u64 * u64::from(PER_PLACE);
         let need = |size: u32| {
             (Amount::MEMORY + Amount::IMAGE + Amount::BYTE * table_bytes) * with_spare(size).into()
-                + Amount::STACK * stacks.into() * size.into()
+                + Amount::stack(target.mapped_stack()) * stacks.into() * size.into()
         };
         let mut sizes = std::iter::successors(Some(wanted), |size| Some(size / 2)).take_while(|size| *size > 0);
         let Some((size, share)) = sizes.find_map(|size| Some((size, BUDGET.try_draw(Purpose::Pool, need(size)).ok()?))) else {
@@ -59,6 +59,7 @@ impl MemoryPool {
         };
         let mut pool = PoolingAllocationConfig::new();
         pool.total_memories(with_spare(size))
+            .total_gc_heaps(with_spare(size))
             .total_tables(with_spare(size).saturating_mul(PER_PLACE))
             .total_stacks(size.saturating_mul(stacks).max(1))
             .max_tables_per_module(PER_PLACE)

@@ -25,7 +25,7 @@ mod trial;
 pub use code_cache::CodeCache;
 pub(crate) use code_cache::OpenCodeCache;
 pub(crate) use compiled::CompiledComponent;
-pub(crate) use config::Target;
+pub(crate) use config::{GUEST_STACK, Target};
 pub(crate) use epoch_ticker::{EpochTicker, KeepTicking, ShortWork};
 pub(crate) use footprint::{Footprint, INSTANCES, MEMORIES};
 pub(crate) use idle::{IdleInstances, Reusable, Revision};

@@ -66,7 +66,11 @@ impl PartCompiler {
             let needs = whole.code.resources_required().map(|it| Needs { memories: it.num_memories, tables: it.num_tables });
             Ok((Arc::new(whole), Vec::new(), Vec::new(), needs))
         })?;
-        Ok(CompiledComponent { component, modules, moves, needs, footprint: Footprint::read(wasm)? })
+        let footprint = Footprint::read(wasm)?;
+        // No limit would count its growth, and no deadline could end a wait on it.
+        wasmtime::ensure!(!footprint.has_shared_memory, "it has a shared memory: build it without threads");
+        let needs = needs.map(|needs| Needs { memories: needs.memories.saturating_add(footprint.has_heap.into()), ..needs });
+        Ok(CompiledComponent { component, modules, moves, needs, footprint })
     }
 
     /// Copies the code of another engine.

@@ -282,13 +282,13 @@ fn try_in_process(
     // The compiler reads everything before it compiles, and closes its standard error when it ends.
     let talk = move || {
         let sent = input.map_or(Ok(()), |mut input| input.write_all(&order));
-        let mut text = String::new();
+        let mut text = Vec::new();
         if let Some(errors) = errors {
             // What can be read of the error is enough.
-            let _ = errors.take(MAX_ERROR).read_to_string(&mut text);
+            let _ = errors.take(MAX_ERROR).read_to_end(&mut text);
         }
         // Without a receiver, the compiler was ended.
-        let _ = sender.send((sent, text));
+        let _ = sender.send((sent, String::from_utf8_lossy(&text).into_owned()));
     };
     std::thread::Builder::new().name("bellwether-compiler".to_owned()).spawn(talk).map_err(failed)?;
     // The compiler ends by itself when its time is spent.
@@ -301,10 +301,10 @@ fn try_in_process(
             "cannot be compiled, as the compiler does not get on: check the machine's load and the cache's disk".to_owned()
         );
     };
-    match compiler.0.wait() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) if status.code() == Some(REFUSED) => Err(text.trim_end().to_owned()),
-        _ => Err(format!(
+    match text.split_once(VERDICT).and_then(|(_, verdict)| verdict.split('\0').next()) {
+        Some("") => Ok(()),
+        Some(why) => Err(why.trim_end().to_owned()),
+        None => Err(format!(
             "cannot be compiled with {} MiB of memory: {}, or simplify its largest functions",
             limits.memory >> 20,
             raise("compile_memory", "memory")
@@ -318,17 +318,25 @@ const PATIENCE: u32 = 10;
 /// The most bytes of an error text.
 const MAX_ERROR: u64 = 64 << 10;
 
-/// The exit status of a compiler that refused a component and says why.
-const REFUSED: i32 = 3;
+/// The compiler prints this, and then its reason if it refuses the component. An exit status is lost in a service that ignores SIGCHLD.
+const VERDICT: &str = "\0verdict:";
+
+/// Only the first verdict counts. The last byte ends it, in case the program prints more as it exits.
+fn print_verdict(refusal: &str) {
+    // Without a reader, nobody waits for the result.
+    let _ = std::io::stderr().write_all(format!("{VERDICT}{refusal}\0").as_bytes());
+}
 
 /// Ends the compiler when it is no longer needed.
 struct Compiler(Child);
 
 impl Drop for Compiler {
     fn drop(&mut self) {
-        // Both fail only if it has ended.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        // If the system has reaped it, its id may be that of another process.
+        if matches!(self.0.try_wait(), Ok(None)) {
+            let _ = self.0.kill();
+            let _ = self.0.wait();
+        }
     }
 }
 
@@ -368,14 +376,9 @@ pub fn compiler_process() -> Option<ExitCode> {
         try_out(&parts, &wasm, splitting, &parts_in_use, |part| wait_for_turn(cache.as_ref()?, target, part))
             .map_err(|why| target.refusal(&why))
     };
-    Some(match compile() {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            // Without a reader, nobody waits for the result.
-            let _ = std::io::stderr().write_all(why.as_bytes());
-            ExitCode::from(u8::try_from(REFUSED).unwrap_or(u8::MAX))
-        }
-    })
+    let refusal = compile().err();
+    print_verdict(refusal.as_deref().unwrap_or_default());
+    Some(refusal.map_or(ExitCode::SUCCESS, |_| ExitCode::FAILURE))
 }
 
 /// Ends this process when it has computed for this time. A busy machine then makes the compiler slower, but does not make it fail.
@@ -385,9 +388,8 @@ fn limit_time(time: Duration) -> std::io::Result<()> {
         while processor_time().unwrap_or_else(|| began.elapsed()) < time {
             std::thread::sleep(Duration::from_millis(20));
         }
-        // Without a reader, nobody waits for the result.
-        let _ = std::io::stderr().write_all(too_slow(time).as_bytes());
-        std::process::exit(REFUSED)
+        print_verdict(&too_slow(time));
+        std::process::exit(1)
     };
     std::thread::Builder::new().spawn(watch).map(drop)
 }
@@ -422,7 +424,7 @@ impl Target {
     /// Continues a sentence about a component that wasmtime has refused.
     fn refusal(self, why: &wasmtime::Error) -> String {
         match self {
-            Self::Guest => format!("cannot be compiled: {why:#}"),
+            Self::Guest { .. } => format!("cannot be compiled: {why:#}"),
             Self::Stage { .. } => format!("is not a component that this version can run: {why:#}"),
         }
     }
@@ -430,7 +432,7 @@ impl Target {
     /// The name of a mark in the code cache.
     fn mark(self, digest: &CodeDigest) -> String {
         let kind = match self {
-            Self::Guest => "guest-",
+            Self::Guest { .. } => "guest-",
             Self::Stage { has_images: false } => "copying-stage-",
             Self::Stage { has_images: true } => "stage-",
         };
@@ -443,14 +445,14 @@ impl Target {
 
     fn to_text(self) -> String {
         match self {
-            Self::Guest => "guest".to_owned(),
+            Self::Guest { .. } => "guest".to_owned(),
             Self::Stage { has_images } => format!("stage {has_images}"),
         }
     }
 
     fn of_text(text: &str) -> Option<Self> {
         match text.split_once(' ') {
-            None if text == "guest" => Some(Self::Guest),
+            None if text == "guest" => Some(Self::GUEST),
             Some(("stage", images)) => images.parse().ok().map(|has_images| Self::Stage { has_images }),
             _ => None,
         }

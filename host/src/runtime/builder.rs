@@ -12,6 +12,7 @@ use super::load::unknown_imports::UnknownImports;
 use super::stages::{LoadedStages, Stage, StageOptions};
 use super::{CodeCache, CompileLimits, ComponentSource, FetchedComponent, Inner, Runtime, StageLimits, Wasm};
 use crate::cache::{CacheSettings, Caches, NearLimits, StageChoice};
+use crate::engine::{GUEST_STACK, Target};
 use crate::error::Error;
 use crate::lock::{LockClass, Locks, Quorum};
 use crate::names::{Holder, Prefix};
@@ -51,6 +52,7 @@ pub struct RuntimeBuilder {
     code_cache: CodeCache,
     compile_limits: CompileLimits,
     registries: Registries,
+    guest_stack: usize,
     reserved_instances: u32,
     pooled_instances: Option<u32>,
     unknown_imports: UnknownImports,
@@ -106,6 +108,7 @@ impl Default for RuntimeBuilder {
             code_cache: CodeCache::default(),
             compile_limits: CompileLimits::default(),
             registries: Registries::default(),
+            guest_stack: GUEST_STACK,
             reserved_instances: 0,
             pooled_instances: None,
             unknown_imports: UnknownImports::Refuse,
@@ -239,6 +242,15 @@ impl RuntimeBuilder {
         self
     }
 
+    /// Sets the bytes of each guest's call stack, from 64 KiB to 256 MiB. 512 KiB by default. A deeper recursion traps.
+    ///
+    /// No limit of `memory` counts this stack, and the pool keeps the part that was used. C and Rust have a second stack in their own
+    /// memory, whose size their linker sets.
+    pub fn guest_stack(mut self, bytes: usize) -> Self {
+        self.guest_stack = bytes;
+        self
+    }
+
     /// Sets whether programs and HTTP handlers are loaded even if they import what this host does not have. They trap if they call it. By
     /// default they are refused.
     pub fn trap_unknown_imports(mut self, traps: bool) -> Self {
@@ -340,7 +352,8 @@ impl RuntimeBuilder {
             .fold(self.configured_caches, |settings, (kind, name)| settings.stage(kind, StageChoice::Named(name)));
         let pooled =
             self.pooled_instances.unwrap_or(if self.reserved_instances > 0 { self.reserved_instances } else { POOLED_INSTANCES });
-        let code = Code::new(&self.code_cache, self.compile_limits, pooled, self.unknown_imports)?;
+        let code =
+            Code::new(Target::guest(self.guest_stack)?, &self.code_cache, self.compile_limits, pooled, self.unknown_imports)?;
         let store = match self.opened_store {
             None => self.store.open().await?,
             Some(store) => store,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error as ThisError;
-use wasmtime::{Trap, WasmBacktrace};
+use wasmtime::{ThrownException, Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
 use crate::engine::out_of_hostcall_fuel;
@@ -131,6 +131,16 @@ pub enum GuestError {
         /// What is missing.
         why: NoRoom,
     },
+    /// The guest threw an exception of WebAssembly, as C++ and Kotlin do, and did not catch it.
+    #[error("the guest {guest:?} threw an exception: {message}")]
+    Exception {
+        /// The guest's name.
+        guest: String,
+        /// The remedy, and the end of its standard error. Only its language can read the exception itself.
+        message: String,
+        /// The stack at the throw, one line for each frame; empty if unknown.
+        backtrace: String,
+    },
 }
 
 /// An error with which a function of the platform ends its guest, and which keeps its type for the guest's caller. Any other error of
@@ -174,7 +184,7 @@ impl GuestError {
     #[must_use]
     pub fn backtrace(&self) -> &str {
         match self {
-            Self::Trapped { backtrace, .. } | Self::Memory { backtrace, .. } => backtrace,
+            Self::Trapped { backtrace, .. } | Self::Memory { backtrace, .. } | Self::Exception { backtrace, .. } => backtrace,
             _ => "",
         }
     }
@@ -207,6 +217,7 @@ impl GuestError {
         match refusal.filter(|_| !is_unrelated_panic(printed)) {
             Some(MemoryRefusal::Limit(max)) => Self::Memory { guest, max, message, backtrace },
             Some(MemoryRefusal::Quota(quota)) => Self::Quota { guest, quota, message },
+            None if is_exception(trap) => Self::Exception { guest, message, backtrace },
             None => Self::Trapped { guest, message, backtrace },
         }
     }
@@ -218,7 +229,15 @@ fn is_unrelated_panic(printed: &str) -> bool {
     printed.contains("panicked at") && !OF_MEMORY.iter().any(|words| printed.contains(words))
 }
 
+/// One that leaves a part of a composed component becomes a trap on its way.
+fn is_exception(error: &wasmtime::Error) -> bool {
+    error.is::<ThrownException>() || error.downcast_ref() == Some(&Trap::UncaughtException)
+}
+
 fn message(trap: &wasmtime::Error) -> String {
+    if is_exception(trap) {
+        return "an exception cannot leave a component, so catch it and return an error".to_owned();
+    }
     if let Some(exit) = trap.downcast_ref::<I32Exit>() {
         return format!("it exited with status {}, where it had to return", exit.0);
     }

@@ -74,7 +74,7 @@ impl Running {
 impl ErrorType for GuestError {
     fn error_type(&self) -> &'static str {
         match self {
-            Self::Trapped { .. } | Self::Platform { .. } => "trapped",
+            Self::Trapped { .. } | Self::Platform { .. } | Self::Exception { .. } => "trapped",
             Self::Memory { .. } => "memory",
             Self::Deadline { .. } | Self::ProcessorTime { .. } => "deadline",
             Self::Output { .. } => "output",

@@ -115,9 +115,12 @@ fn proposals_are_accepted_and_refused_as_the_manual_says() {
         ("(func $f (return_call $f))", true),
         ("(type $t (func)) (func (param (ref $t)))", true),
         ("(func (param v128) (result v128) (i32x4.relaxed_trunc_f32x4_s (local.get 0)))", true),
-        ("(tag)", false),
-        ("(type (struct))", false),
-        ("(func (param externref))", false),
+        ("(tag)", true),
+        ("(type (struct))", true),
+        ("(func (param externref))", true),
+        ("(memory 1) (func (result i32) (i32.atomic.load (i32.const 0)))", true),
+        ("(func try catch_all end)", false),
+        ("(memory 1 (pagesize 1))", false),
         ("(memory 1 1 shared)", false),
     ] {
         let text = format!(

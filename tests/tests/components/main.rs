@@ -12,6 +12,7 @@ mod http;
 mod loads;
 mod plugins;
 mod process_budget;
+mod proposals;
 mod registries;
 mod shared_interpreters;
 mod stage_component;

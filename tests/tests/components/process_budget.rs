@@ -184,6 +184,35 @@ fn inner_calls_can_wait_although_their_queue_is_long() {
 }
 
 #[test]
+fn heap_takes_room_only_for_a_component_that_has_one() {
+    alone("-c 0", async |metrics| {
+        let platform = Platform::new(Runtime::builder().pooled_instances(4)).await;
+        let tenant = platform.runtime.tenant("shop", granted()).unwrap();
+        let (throws, allocates) = ("(tag $t) (func (throw $t))", "(type $s (struct)) (global anyref (struct.new $s))");
+        for (more, memories) in [("(table 1 funcref)", 1), (throws, 2), (allocates, 2), ("(table 1 externref)", 2)] {
+            let plugin = platform.load(&tenant, more).await.unwrap();
+            let addresses = || metrics.get(r#"bellwether_budget_used{resource="address_bytes"}"#);
+            let (before, _instance) = (addresses(), plugin.start().await.unwrap());
+            assert_eq!((addresses() - before) >> 32, memories, "{more}");
+
+            let before = metrics.get(POOLED);
+            until("the pool", async || {
+                join_all((0..8).map(|_| ask(&plugin))).await.into_iter().all(|end| end.unwrap().unwrap() == 1)
+                    && metrics.get(POOLED) > before
+            })
+            .await;
+            let (before, stalled) = (metrics.get(POOLED), platform.database.write().await);
+            platform.asked.store(0, SeqCst);
+            let calls: Vec<_> = (0..20).map(|_| ask(&plugin)).collect();
+            until("the calls", async || platform.asked.load(SeqCst) == calls.len()).await;
+            drop(stalled);
+            assert!(join_all(calls).await.into_iter().all(|end| end.unwrap() == Ok(1)));
+            assert_eq!(metrics.get(POOLED) - before, 4 / memories, "{more}");
+        }
+    });
+}
+
+#[test]
 fn loads_leave_descriptors_for_the_service_and_for_other_tenants() {
     alone("-n 128", async |_| {
         let platform = Platform::new(Runtime::builder()).await;

@@ -56,6 +56,23 @@ fn serve_can_link_unknown_imports_to_traps() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the env of GNU")]
+fn compiler_is_heard_in_a_program_that_ignores_its_children() {
+    let folder = tempfile::tempdir().unwrap();
+    for (body, refusal) in [("", None), ("i32.const 1", Some("type mismatch"))] {
+        let text = format!(
+            r#"(component (core module $m (func (export "f") {body})) (core instance $i (instantiate $m))
+                (func (export "f") (canon lift (core func $i "f"))))"#
+        );
+        std::fs::write(folder.path().join("f.wasm"), wat::parse_str(text).unwrap()).unwrap();
+        let mut command = Command::new("env");
+        command.args(["--ignore-signal=CHLD", crate::support::PROGRAM, "call", "f.wasm", "f()"]);
+        let end = command.current_dir(&folder).env("XDG_CACHE_HOME", folder.path()).output().unwrap();
+        assert!(refusal.map_or(end.status.success(), |why| String::from_utf8_lossy(&end.stderr).contains(why)), "{end:?}");
+    }
+}
+
+#[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "elsewhere the limit is elapsed time")]
 fn compiler_is_limited_by_its_processor_time() {
     let folder = tempfile::tempdir().unwrap();

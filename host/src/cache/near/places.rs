@@ -1,4 +1,4 @@
-//! Which caches have copies. TrackedCaches are few, because the server checks the prefix of each for every write.
+//! Which caches have copies. Places are few, because the server checks the prefix of each for every write.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -36,12 +36,15 @@ impl Amount {
     pub(crate) const MEMORY: Self = Self([3, (4 << 30) + (64 << 20), 0]);
     /// The image of its data, which cuts that memory into three.
     pub(crate) const IMAGE: Self = Self([2, 0, 0]);
-    /// A stack with its guard page.
-    pub(crate) const STACK: Self = Self([2, 2 << 20, 0]);
     /// Compiled code, which is executable between two parts that are not.
     pub(crate) const CODE: Self = Self([3, 0, 0]);
     pub(crate) const BYTE: Self = Self([0, 1, 0]);
     pub(crate) const DESCRIPTOR: Self = Self([0, 0, 1]);
+
+    /// A stack with its guard page.
+    pub(crate) fn stack(bytes: usize) -> Self {
+        Self([2, bytes as u64, 0])
+    }
 
     pub(super) fn of(self, resource: SystemResource) -> u64 {
         RESOURCES.into_iter().zip(self.0).find(|(counted, _)| *counted == resource).map_or(0, |(_, part)| part)

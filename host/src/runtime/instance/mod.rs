@@ -136,6 +136,7 @@ impl Loaded {
             GuestError::start(&self.name, format!("{why:#}"))
         };
         if let GuestError::Trapped { backtrace: text, .. }
+        | GuestError::Exception { backtrace: text, .. }
         | GuestError::Memory { backtrace: text, .. }
         | GuestError::Start { why: text, .. } = &mut error
         {

@@ -49,16 +49,17 @@ impl<E> Build<E> {
 impl Code {
     /// With a pool of up to `pooled` places.
     pub(crate) fn new(
+        target: Target,
         code_cache: &CodeCache,
         compile_limits: CompileLimits,
         pooled: u32,
         unknown_imports: UnknownImports,
     ) -> Result<Self, Error> {
-        let compiler = PartCompiler::new(Target::Guest, code_cache.open()?)?;
-        let linkers = Linkers::new(compiler.engine()).map_err(|why| Target::Guest.unusable(format!("{why:#}")))?;
+        let compiler = PartCompiler::new(target, code_cache.open()?)?;
+        let linkers = Linkers::new(compiler.engine()).map_err(|why| target.unusable(format!("{why:#}")))?;
         let ticker = EpochTicker::start("bellwether-guests", vec![compiler.engine().clone()])
-            .map_err(|why| Target::Guest.unusable(format!("no thread could be started: {why}")))?;
-        let pool = GuestPool::reserve(pooled, unknown_imports, &ticker);
+            .map_err(|why| target.unusable(format!("no thread could be started: {why}")))?;
+        let pool = GuestPool::reserve(target, pooled, unknown_imports, &ticker);
         Ok(Self {
             compile_limits,
             compiler,

@@ -45,7 +45,7 @@ impl RuntimeBuilder {
 
 impl Compiler {
     fn new(code_cache: &CodeCache, limits: CompileLimits, unknown_imports: UnknownImports) -> Result<Self, Error> {
-        let guests = Code::new(code_cache, limits.clone(), 0, unknown_imports)?;
+        let guests = Code::new(Target::GUEST, code_cache, limits.clone(), 0, unknown_imports)?;
         if guests.cache().is_none() {
             let why = "is off or cannot be written, so no code could be kept: name a directory for it".to_owned();
             return Err(Invalid::Config { what: "the code cache".to_owned(), why }.into());
@@ -68,7 +68,7 @@ impl Compiler {
         if kind == ComponentKind::Stage {
             return self.compile_stage(&wasm.name(), wasm, StageLimits::default());
         }
-        let is_new = needs_trial(&bytes, Target::Guest, self.guests.cache());
+        let is_new = needs_trial(&bytes, Target::GUEST, self.guests.cache());
         let (began, hits) = (Instant::now(), self.guests.cache_hits());
         let code = match info.refusal_with(self.guests.unknown_imports) {
             Some(why) => return Err(Invalid::Component { name: wasm.name(), why }.into()),

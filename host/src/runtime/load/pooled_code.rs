@@ -60,8 +60,13 @@ impl<E> PooledBuild<E> {
 }
 
 impl GuestPool {
-    pub(crate) fn reserve(places: u32, unknown_imports: UnknownImports, ticker: &EpochTicker) -> Option<Arc<Self>> {
-        let memories = MemoryPool::reserve(Target::Guest, places)?;
+    pub(crate) fn reserve(
+        target: Target,
+        places: u32,
+        unknown_imports: UnknownImports,
+        ticker: &EpochTicker,
+    ) -> Option<Arc<Self>> {
+        let memories = MemoryPool::reserve(target, places)?;
         ticker.add(memories.engine());
         let (linkers, copies) = Default::default();
         Some(Arc::new(Self { memories, linkers, unknown_imports, copies, copying: Arc::new(Semaphore::new(1)) }))

@@ -1,0 +1,98 @@
+//! Guests with exceptions, with garbage collection, and with a deep recursion.
+
+use std::time::Duration;
+
+use bellwether::runtime::{CallLimits, Plugin};
+use bellwether::{GuestError, Runtime, Tenant, call};
+
+use crate::fixtures::{CLUSTER, granted, unlisted, within};
+use crate::tenants::harness::{build, is_held, runtime, with_quotas};
+
+#[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
+mod wit {
+    bellwether::wasmtime::component::bindgen!({
+        inline: "package test:proposals; world numbers { export run: func(n: u32) -> u32; }",
+        exports: { default: async },
+    });
+}
+bellwether::plugin_world!(wit::Numbers, wit::NumbersPre);
+
+const LIST: &str = "(local.set $last (call $kibibyte (local.get $last)))";
+const CYCLE: &str = "(struct.set $node $next (local.tee $last (call $kibibyte (ref.null any))) (local.get $last))";
+const CATCH: &str = "(block $caught (result i32) (try_table (catch $failure $caught) (call $fail (local.get $n))) unreachable)";
+
+async fn load(tenant: &Tenant, code: &str) -> Plugin<wit::Numbers> {
+    tenant.load_plugin(wat::parse_str(include_str!("proposals.wat").replace("CODE", code)).unwrap()).await.unwrap()
+}
+
+fn n_times(code: &str) -> String {
+    format!("(loop {code} (br_if 0 (local.tee $n (i32.sub (local.get $n) (i32.const 1))))) (i32.const 0)")
+}
+
+#[tokio::test]
+async fn exception_that_is_not_caught_has_its_own_error_and_releases_the_locks() {
+    let runtime = build(Runtime::builder().store(CLUSTER.url()).prefix("exceptions:")).await;
+    for (id, reuse) in [("fresh", 1), ("reused", 100)] {
+        let tenant = runtime.tenant(id, granted().reuse(reuse)).unwrap();
+        let catches = load(&tenant, &format!("(call $hold) {CATCH}")).await;
+        let mut instance = catches.start().await.unwrap();
+        assert_eq!(call!(instance, call_run(7)).await, Ok(7));
+        assert!(is_held(&runtime, &tenant, "job").await);
+        drop(instance);
+
+        let throws = load(&tenant, "(call $hold) (call $fail (local.get $n)) unreachable").await;
+        for _ in 0..500 {
+            let why = call!(throws, call_run(7)).await.unwrap_err();
+            assert!(matches!(why, GuestError::Exception { .. }) && why.backtrace().contains("fail"), "{why:?}");
+            runtime.wait_idle().await;
+            assert!(!is_held(&runtime, &tenant, "job").await);
+        }
+        assert_eq!(tenant.usage().memory, 0);
+    }
+}
+
+#[tokio::test]
+async fn heap_counts_towards_the_memory_of_its_call_and_of_its_tenant() {
+    let (runtime, max) = (runtime().await, 4 << 20);
+    for (id, policy) in
+        [("call", within(CallLimits::default().memory(max))), ("tenant", with_quotas(|quotas| quotas.memory(max)))]
+    {
+        let tenant = runtime.tenant(id, policy).unwrap();
+        let (keeps, forgets) = (load(&tenant, &n_times(LIST)).await, load(&tenant, &n_times(CYCLE)).await);
+        assert_eq!(call!(forgets, call_run(50_000)).await, Ok(0));
+        assert_eq!(call!(keeps, call_run(900)).await, Ok(0));
+        let why = call!(keeps, call_run(5_000)).await.unwrap_err();
+        assert!(matches!((id, &why), ("call", GuestError::Memory { .. }) | ("tenant", GuestError::Quota { .. })), "{why:?}");
+        let usage = tenant.usage();
+        assert!(usage.memory == 0 && (1 << 20..=max).contains(&usage.peak_memory), "{usage:?}");
+    }
+}
+
+#[tokio::test]
+async fn exception_handler_catches_no_deadline() {
+    let tenant = unlisted(&runtime().await, within(CallLimits::default().deadline(Duration::from_millis(500))));
+    let code = format!("(loop $again (try_table (catch_all $again) (loop {CYCLE} (drop {CATCH}) (br 0)))) unreachable");
+    let plugin = load(&tenant, &code).await;
+    let end = call!(plugin, call_run(0)).await;
+    assert!(matches!(end, Err(GuestError::Deadline { .. })), "{end:?}");
+}
+
+#[tokio::test]
+async fn stack_has_the_size_that_the_platform_sets() {
+    let recursion = "(if (result i32) (local.get $n)
+        (then (i32.add (call $run (i32.sub (local.get $n) (i32.const 1))) (i32.const 1))) (else (call $hold) (i32.const 0)))";
+    for (builder, fits, overflows) in
+        [(Runtime::builder(), 1_000, 50_000), (Runtime::builder().guest_stack(16 << 20), 50_000, 2_000_000)]
+    {
+        let plugin = load(&unlisted(&build(builder).await, granted()), recursion).await;
+        // Often enough to get into the pool.
+        for _ in 0..200 {
+            assert_eq!(call!(plugin, call_run(fits)).await, Ok(fits));
+        }
+        assert!(call!(plugin, call_run(overflows)).await.unwrap_err().to_string().contains("stack exhausted"));
+    }
+    for bytes in [0, usize::MAX] {
+        let why = Runtime::builder().guest_stack(bytes).build().await.unwrap_err();
+        assert!(why.to_string().contains("from 64 KiB to 256 MiB"), "{why}");
+    }
+}
