@@ -4,11 +4,13 @@
 //! which a semaphore could not count.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot::{self, Receiver, Sender};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use crate::util::lock;
 
 /// How many inner calls one turn can stand for. That bounds the instances of a tenant whose guests call each other.
 pub(crate) const CHAIN: usize = 8;
@@ -87,7 +89,7 @@ impl Turns {
 
     /// A turn, or the place in the queue for one. Dropping that leaves the queue.
     pub(crate) fn take(self: &Arc<Self>, rank: Rank) -> Result<Permit, Receiver<Permit>> {
-        self.take_from(&mut self.lock(), rank)
+        self.take_from(&mut lock(&self.state), rank)
     }
 
     /// Waits for a turn within the limit. Never `None`, because the queue lives as long as `self`.
@@ -101,7 +103,7 @@ impl Turns {
     /// [`Turns::take`] for a caller that brings the limit along. That is seldom a new one.
     #[cfg(feature = "http")]
     pub(crate) fn take_within(self: &Arc<Self>, max: usize, rank: Rank) -> Result<Permit, Receiver<Permit>> {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         if state.count.max == Some(max) {
             return self.take_from(&mut state, rank);
         }
@@ -150,7 +152,7 @@ impl Turns {
 
     /// Changes the count, and gives turns to all that can have one then.
     fn change(self: &Arc<Self>, change: impl FnOnce(&mut Count)) {
-        let (mut state, mut granted) = (self.lock(), Vec::new());
+        let (mut state, mut granted) = (lock(&self.state), Vec::new());
         change(&mut state.count);
         while let Some(waiter) = state.next() {
             granted.push((waiter, self.grant(&mut state)));
@@ -165,10 +167,6 @@ impl Turns {
     fn grant(self: &Arc<Self>, state: &mut State) -> Permit {
         state.count.running += 1;
         Permit { turns: Arc::clone(self), _token: self.token() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -236,7 +234,7 @@ mod tests {
     fn turns_forget_waiters_that_left() {
         let turns = Turns::new(Some(0));
         (0..10_000).for_each(|_| drop(queue(&turns, Rank::Outer)));
-        assert!(turns.lock().outer.len() <= 8);
+        assert!(lock(&turns.state).outer.len() <= 8);
     }
 
     proptest! {

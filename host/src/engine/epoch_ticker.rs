@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use wasmtime::Engine;
 
-use super::lock;
+use crate::util::lock;
 
 /// The length of an epoch.
 const TICK: Duration = Duration::from_millis(5);

@@ -1,8 +1,6 @@
 //! What the instances of guests and stages have in common: wasmtime's engines, the compiler, the code cache, epochs, pools of
 //! memories, and the budget of the process.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub(crate) mod budget;
 mod code_cache;
 mod code_eviction;
@@ -40,9 +38,4 @@ pub(crate) use trial::{compile_within, needs_trial, too_large};
 /// Whether wasmtime refused a copy out of an instance as too large. It has no public type for this error.
 pub(crate) fn out_of_hostcall_fuel(error: &wasmtime::Error) -> bool {
     error.root_cause().to_string().contains("fuel allocated for hostcalls has been exhausted")
-}
-
-/// Ignores poisoning: no code that can panic runs under the locks of engines, stages and their pools.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use super::lock;
 use crate::component_info::ComponentDigest;
+use crate::util::lock;
 
 /// A digest as the compiler's process reads it.
 pub(super) type CodeDigest = [u8; 32];
@@ -43,13 +43,13 @@ impl<T> SharedCode<T> {
 
     /// The same for bytes whose digest is known.
     pub(crate) fn get_or_make<E>(&self, digest: ComponentDigest, make: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E> {
-        let place = self.place(digest);
-        let _compiling = lock(&place.compiling);
-        if let Some(code) = lock(&place.code).upgrade() {
+        let entry = self.entry(digest);
+        let _compiling = lock(&entry.compiling);
+        if let Some(code) = lock(&entry.code).upgrade() {
             return Ok(code);
         }
         let code = Arc::new(make()?);
-        *lock(&place.code) = Arc::downgrade(&code);
+        *lock(&entry.code) = Arc::downgrade(&code);
         Ok(code)
     }
 
@@ -60,17 +60,17 @@ impl<T> SharedCode<T> {
 
     /// Leaves out what is being compiled.
     pub(super) fn in_use(&self) -> Vec<CodeDigest> {
-        lock(&self.0).iter().filter(|(_, place)| place.is_in_use()).map(|(digest, _)| *digest.as_bytes()).collect()
+        lock(&self.0).iter().filter(|(_, entry)| entry.is_in_use()).map(|(digest, _)| *digest.as_bytes()).collect()
     }
 
-    fn place(&self, digest: ComponentDigest) -> Arc<CodeEntry<T>> {
-        let mut places = lock(&self.0);
-        if !places.contains_key(&digest) {
+    fn entry(&self, digest: ComponentDigest) -> Arc<CodeEntry<T>> {
+        let mut entries = lock(&self.0);
+        if !entries.contains_key(&digest) {
             // A compilation follows, which takes far longer than this search.
-            places.retain(|_, place| Arc::strong_count(place) > 1 || place.is_in_use());
+            entries.retain(|_, entry| Arc::strong_count(entry) > 1 || entry.is_in_use());
         }
         let new = || Arc::new(CodeEntry { compiling: Mutex::default(), code: Mutex::default() });
-        Arc::clone(places.entry(digest).or_insert_with(new))
+        Arc::clone(entries.entry(digest).or_insert_with(new))
     }
 }
 
@@ -94,7 +94,7 @@ mod tests {
         drop(first);
         assert_eq!(load(b"a", Ok(4)), Ok(Arc::new(4)));
         assert_eq!(load(b"c", Ok(5)), Ok(Arc::new(5)));
-        assert!(shared.0.lock().is_ok_and(|places| places.len() == 1));
+        assert!(shared.0.lock().is_ok_and(|entries| entries.len() == 1));
     }
 
     #[test]

@@ -25,8 +25,9 @@ use tracing::Instrument as _;
 use super::convert::Failure;
 use super::quota::CallShare;
 use crate::account::Account;
-use crate::engine::{EpochTicker, ShortWork, lock};
+use crate::engine::{EpochTicker, ShortWork};
 use crate::error::Error;
+use crate::util::lock;
 
 /// The part of [`Call::perform`](super::call::Call::perform) that is compiled once for each type of answer, and not for each function.
 pub(super) async fn perform_boxed<A: Send + 'static>(

@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use super::limits::CallLimits;
 use crate::account::{Account, MemoryShare};
 use crate::clock::{MAX_TIME, Millis};
-use crate::engine::lock;
 use crate::error::{Denied, Error, Limit, limited};
 use crate::lock::contract::{AnyGuard, check_lease};
 use crate::lock::{Kind, LockOptions};
+use crate::util::lock;
 
 /// Arguments up to this size are not charged to the tenant, so that one without memory can still use locks and keys.
 const SMALL_ARGUMENTS: usize = 1_024;

@@ -1,5 +1,7 @@
 //! Collections, tasks and retries that know nothing of locks, caches or guests.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub(crate) mod backoff;
 #[cfg(feature = "component")]
 pub(crate) mod blocking;
@@ -8,3 +10,8 @@ pub(crate) mod migrating_task;
 pub(crate) mod weak_map;
 #[cfg_attr(not(feature = "component"), allow(dead_code, unreachable_pub, reason = "only a runtime has tenants"))]
 pub(crate) mod weak_set;
+
+/// Ignores poisoning: no code of the library can panic while it leaves a change half-done under a lock.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::clock::MAX_TIME;
+use crate::util::lock;
 
 /// The tasks that wait to begin. Cheap to clone.
 #[derive(Clone, Default)]
@@ -115,10 +116,6 @@ async fn begin_due_tasks(schedule: Weak<Mutex<Schedule>>, mut next: Instant) {
         };
         (next, *promised) = (*due, *due);
     }
-}
-
-fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
-    schedule.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl fmt::Debug for DelayedTasks {

@@ -5,7 +5,7 @@
 //! after a few seconds, if the poller is not polled by its runtime any longer. No caller depends on another one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ use crate::envelope::{Claim, tags};
 use crate::error::Error;
 use crate::store::{ClaimOutcome, ClaimRenewal, ClaimRequest, Store, Watch};
 use crate::util::backoff::{back_off, jittered, random};
+use crate::util::lock;
 
 /// The flights of all caches of one store, and the releases of claims in the background. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -318,12 +319,12 @@ impl Flights {
 
     /// Whether callers in this process wait for the entry.
     pub(in crate::cache) fn has_waiters(&self, key: &str) -> bool {
-        self.lock().contains_key(key)
+        lock(&self.open).contains_key(key)
     }
 
     /// Gives a result to the callers in this process that wait for the entry. Later callers do not get it.
     pub(in crate::cache) fn share(&self, key: &str, outcome: ComputeOutcome) {
-        if let Some((flight, _)) = self.lock().get(key) {
+        if let Some((flight, _)) = lock(&self.open).get(key) {
             flight.shared.send_replace(Some(outcome));
         }
     }
@@ -338,20 +339,16 @@ impl Flights {
     }
 
     fn join<'a>(&'a self, key: &'a str, expected: Expected) -> FlightWaiter<'a> {
-        let mut open = self.lock();
+        let mut open = lock(&self.open);
         let (flight, waiters) =
             open.entry(key.to_owned()).or_insert_with(|| (Arc::new(Flight { expected, ..Flight::default() }), 0));
         *waiters += 1;
         FlightWaiter { flights: self, key, flight: flight.clone() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, OpenFlights> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     #[cfg(test)]
     pub(in crate::cache) fn len(&self) -> usize {
-        self.lock().len()
+        lock(&self.open).len()
     }
 }
 
@@ -393,7 +390,7 @@ impl FlightListener<'_> {
 
 impl Drop for FlightWaiter<'_> {
     fn drop(&mut self) {
-        let mut open = self.flights.lock();
+        let mut open = lock(&self.flights.open);
         if let Some((_, waiters)) = open.get_mut(self.key) {
             *waiters -= 1;
             if *waiters == 0 {
@@ -545,7 +542,7 @@ mod tests {
             let left = (0..ROUNDS).filter(|_| {
                 begin.wait();
                 end.wait();
-                flights.lock().remove("a").is_some()
+                lock(&flights.open).remove("a").is_some()
             });
             // Counted and not asserted: after a panic, the other threads would wait for the next round.
             left.count()

@@ -5,13 +5,14 @@
 //! claim in the store are registered too, because the store may go away before they end.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use foldhash::HashMap;
 use tokio::sync::watch;
 
 use crate::store::{Entry, FillRequest, SwapRequest};
+use crate::util::lock;
 
 /// The computations of this process, by the store's keys. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -103,7 +104,7 @@ impl Keyed for FillRequest {
 impl InProcess {
     /// Registers the computation of an entry that this process has claimed in the store.
     pub(in crate::cache) fn begin(&self, key: Arc<str>) -> ComputePermit {
-        self.insert(&mut self.lock(), key)
+        self.insert(&mut lock(&self.0.computations), key)
     }
 
     /// A right for which nobody waits, and that waits for nobody.
@@ -118,7 +119,7 @@ impl InProcess {
 
     /// Returns the right to compute an entry, or the computation of the caller that has it. See [`ComputePermit::is_retry`].
     pub(in crate::cache) fn try_join(&self, key: &str, is_retry: bool) -> Result<ComputePermit, RunningComputation> {
-        let mut computations = self.lock();
+        let mut computations = lock(&self.0.computations);
         if let Some(outcome) = computations.get(key) {
             return Err(RunningComputation(outcome.clone()));
         }
@@ -151,10 +152,6 @@ impl InProcess {
 
     fn update_count(&self, computations: &HashMap<Arc<str>, OutcomeReceiver>) {
         self.0.count.store(computations.len(), Ordering::Release);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, OutcomeReceiver>> {
-        self.0.computations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -202,7 +199,7 @@ impl ComputePermit {
         if self.outcome.is_closed() {
             return;
         }
-        let mut computations = self.in_process.lock();
+        let mut computations = lock(&self.in_process.0.computations);
         // After an invalidation, the key may belong to another computation.
         if computations.get(&self.key).is_some_and(|receiver| receiver.same_channel(&self.outcome.subscribe())) {
             computations.remove(&self.key);
@@ -228,7 +225,7 @@ impl<'a, T: Keyed> InvalidateComputations<'a, T> {
         if self.in_process.is_empty() {
             return;
         }
-        let mut computations = self.in_process.lock();
+        let mut computations = lock(&self.in_process.0.computations);
         match self.written {
             Written::Entries(written) => written.iter().for_each(|written| drop(computations.remove(written.key()))),
             Written::All(key_prefix) => computations.retain(|key, _| !key.starts_with(key_prefix)),

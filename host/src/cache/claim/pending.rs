@@ -4,7 +4,7 @@
 //! A claim is held by a [`ClaimGuard`] until the reader has its result, and by [`PendingClaims`] until the value is set.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use crate::clock::{after, millis};
 use crate::envelope::{Claim, EntryHeader, Tag, tags};
 use crate::error::Error;
 use crate::store::{ClaimOutcome, ClaimRequest, WriteCondition};
+use crate::util::lock;
 
 /// A claim that is released if this is dropped: the reader does not know about the claim then, and nobody else would be asked to
 /// compute the value before the claim's lease ends. Without a tokio runtime to release it in, it does end that way.
@@ -105,7 +106,7 @@ impl Cache {
     /// Forgets the claims of this handle, as its drop would. The set of a later run is no answer to them.
     #[cfg(feature = "component")]
     pub(crate) fn forget_claims(&self) {
-        *self.inner.pending_claims.lock() = ClaimsByKey::default();
+        *lock(&self.inner.pending_claims.claims) = ClaimsByKey::default();
     }
 }
 
@@ -151,7 +152,7 @@ impl PendingClaims {
 
     /// Remembers a claim. If there are too many, the oldest is forgotten.
     pub(in crate::cache) fn insert(&self, key: &str, claim: PendingClaim) {
-        let mut claims = self.lock();
+        let mut claims = lock(&self.claims);
         claims.remove(key);
         if claims.by_key.len() >= self.max
             && let Some((_, oldest)) = claims.by_age.pop_first()
@@ -166,21 +167,17 @@ impl PendingClaims {
 
     /// The claim of an entry, unless it is so old that nobody can still be computing the value.
     pub(in crate::cache) fn get(&self, key: &str, now: Instant) -> Option<PendingClaim> {
-        let claims = self.lock();
+        let claims = lock(&self.claims);
         let claim = claims.by_key.get(key).map(|(_, claim)| claim);
         claim.filter(|claim| now < after(claim.may_expire_at, MAX_DELAY)).cloned()
     }
 
     /// Forgets a claim that was answered, unless the entry has another one by now.
     pub(in crate::cache) fn remove(&self, key: &str, claim: Claim) {
-        let mut claims = self.lock();
+        let mut claims = lock(&self.claims);
         if claims.by_key.get(key).is_some_and(|(_, pending)| pending.claim == claim) {
             claims.remove(key);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ClaimsByKey> {
-        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -263,7 +260,7 @@ mod tests {
         claims.insert("too many", claim.clone());
         let (one, oldest) = (claims.get("1", now).is_some(), claims.get("2", now));
         assert_eq!((one, oldest), (true, None), "a renewed claim is not the oldest");
-        let claims = claims.lock();
+        let claims = lock(&claims.claims);
         assert_eq!((claims.by_key.len(), claims.by_age.len()), (max, max));
     }
 }

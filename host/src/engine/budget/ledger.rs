@@ -104,6 +104,11 @@ impl Purpose {
         matches!(self, Self::Call { depth: 1.., .. })
     }
 
+    /// The purpose under which it waits.
+    pub(super) fn queue(self) -> Self {
+        if let Self::Call { tenant, depth, .. } = self { Self::Call { tenant, depth, calls_others: false } } else { self }
+    }
+
     /// The purpose under which it is counted.
     fn holder(self) -> Self {
         match self {
@@ -147,8 +152,12 @@ impl Ledger {
             let free_beyond = |part: u64| free.checked_sub(capacity / part).ok_or(full);
             let most = match purpose {
                 Purpose::Stage => u64::MAX,
-                Purpose::Overdraft { depth, .. } if free < left_for_inner_calls(capacity, need, depth) => return Err(full),
-                Purpose::Overdraft { .. } => need,
+                Purpose::Overdraft { depth, .. }
+                    if free < left_for_inner_calls(capacity, need, depth) && self.has_overdraft_from(depth) =>
+                {
+                    return Err(full);
+                }
+                Purpose::Overdraft { .. } => free_beyond(128).map(|_| need)?,
                 // The only call of a process would wait in vain.
                 Purpose::Call { calls_others: true, .. }
                     if free < left_for_inner_calls(capacity, need, 0) && self.has_calls(at) =>
@@ -179,6 +188,11 @@ impl Ledger {
             }
         }
         Ok(purpose)
+    }
+
+    /// Without one, no call is about to free room, so a call that is larger than those around it takes what there is.
+    fn has_overdraft_from(&self, level: u64) -> bool {
+        self.held.keys().any(|purpose| matches!(purpose, Purpose::Overdraft { depth, .. } if *depth >= level))
     }
 
     fn has_calls(&self, resource: usize) -> bool {
@@ -266,6 +280,13 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn budget_has_room_for_an_inner_call_that_is_larger_than_its_caller() {
+        let mut ledger = Ledger { capacity: INSTANCE * 256, ..Ledger::default() };
+        (0..16).for_each(|tenant| _ = fill(&mut ledger, Purpose::Call { tenant, depth: 0, calls_others: true }));
+        assert!(ledger.check(Purpose::Call { tenant: 0, depth: 1, calls_others: true }, INSTANCE * 4).is_ok());
     }
 
     #[test]

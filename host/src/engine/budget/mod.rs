@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
@@ -15,8 +15,8 @@ use self::ledger::Ledger;
 pub(crate) use self::ledger::{Amount, Purpose};
 use self::system::Reading;
 pub(super) use self::system::counts_unused_memory;
-use super::lock;
 use crate::error::NoRoom;
+use crate::util::lock;
 use crate::util::weak_set::WeakSet;
 
 mod ledger;
@@ -56,6 +56,9 @@ struct State {
 }
 
 struct Waiter {
+    purpose: Purpose,
+    /// How many calls its queue has served.
+    served: Arc<AtomicU64>,
     need: Amount,
     answer: oneshot::Sender<Share>,
 }
@@ -109,19 +112,31 @@ impl ProcessBudget {
         self.try_draw(purpose, need).or_else(|why| self.make_room(purpose, need, why)).inspect_err(|_| metrics::count_refusal())
     }
 
-    /// The same for a call, which waits until `end`.
-    pub(crate) async fn wait(&'static self, purpose: Purpose, need: Amount, end: tokio::time::Instant) -> Result<Share, NoRoom> {
+    /// The same for a call, which waits until `end`. An inner call asks for a new end while its queue moves.
+    pub(crate) async fn wait(
+        &'static self,
+        purpose: Purpose,
+        need: Amount,
+        end: impl Fn() -> tokio::time::Instant,
+    ) -> Result<Share, NoRoom> {
         let why = match self.try_draw(purpose, need).or_else(|why| self.make_room(purpose, need, why)) {
             Ok(share) => return Ok(share),
             Err(why) => why,
         };
         // Dropped after the place in the queue.
         let _leaving = SettleOnDrop(self);
-        let share = match self.enqueue(purpose, need) {
-            Some(place) => tokio::time::timeout_at(end, place).await.ok().and_then(Result::ok),
-            None => None,
-        };
-        share.ok_or(why).inspect_err(|_| metrics::count_refusal())
+        if let Some((mut answer, served)) = self.enqueue(purpose, need) {
+            loop {
+                let before = served.load(Relaxed);
+                match tokio::time::timeout_at(end(), &mut answer).await {
+                    Ok(Ok(share)) => return Ok(share),
+                    Err(_) if purpose.is_inner() && served.load(Relaxed) > before && end() > tokio::time::Instant::now() => {}
+                    _ => break,
+                }
+            }
+        }
+        metrics::count_refusal();
+        Err(why)
     }
 
     /// Reports all its gauges.
@@ -132,24 +147,26 @@ impl ProcessBudget {
         metrics::report_waiting(state.waiting());
     }
 
-    fn enqueue(&'static self, purpose: Purpose, need: Amount) -> Option<oneshot::Receiver<Share>> {
+    fn enqueue(&'static self, purpose: Purpose, need: Amount) -> Option<(oneshot::Receiver<Share>, Arc<AtomicU64>)> {
         let mut state = lock(&self.state);
         if !purpose.is_inner()
-            && state.queues.get(&purpose).is_some_and(|queue| queue.len() >= QUEUE || state.waiting() >= ALL_QUEUES)
+            && state.queues.get(&purpose.queue()).is_some_and(|queue| queue.len() >= QUEUE || state.waiting() >= ALL_QUEUES)
         {
             return None;
         }
         let (answer, place) = oneshot::channel();
-        state.queues.entry(purpose).or_default().push_back(Waiter { need, answer });
+        let queue = state.queues.entry(purpose.queue()).or_default();
+        let served = queue.front().map(|first| Arc::clone(&first.served)).unwrap_or_default();
+        queue.push_back(Waiter { purpose, served: Arc::clone(&served), need, answer });
         // Something may have been returned since the refusal.
         self.settle(state);
-        Some(place)
+        Some((place, served))
     }
 
     fn make_room(&'static self, purpose: Purpose, need: Amount, why: NoRoom) -> Result<Share, NoRoom> {
         let state = lock(&self.state);
         // The first call in a queue has searched already.
-        if state.queues.contains_key(&purpose) || !state.ledger.could_fit(purpose, need) {
+        if state.queues.contains_key(&purpose.queue()) || !state.ledger.could_fit(purpose, need) {
             return Err(why);
         }
         drop(state);
@@ -184,7 +201,8 @@ impl ProcessBudget {
     fn settle(&'static self, mut state: MutexGuard<'_, State>) {
         let mut granted = Vec::new();
         if !state.queues.is_empty() {
-            while let Some((purpose, Waiter { need, answer })) = state.next_waiter() {
+            while let Some((purpose, Waiter { need, answer, served, .. })) = state.next_waiter() {
+                served.fetch_add(1, Relaxed);
                 granted.push((answer, self.grant(&mut state, purpose, need)));
             }
             self.has_waiters.store(!state.queues.is_empty(), Relaxed);
@@ -221,9 +239,9 @@ impl State {
             while queue.pop_front_if(|waiter| waiter.answer.is_closed()).is_some() {}
             !queue.is_empty()
         });
-        let fitting = queues
-            .iter_mut()
-            .filter_map(|(wanted, queue)| Some((*wanted, ledger.check(*wanted, queue.front()?.need).ok()?, queue)));
+        let fitting = queues.iter_mut().filter_map(|(wanted, queue)| {
+            Some((*wanted, ledger.check(queue.front()?.purpose, queue.front()?.need).ok()?, queue))
+        });
         let (_, purpose, queue) =
             fitting.min_by_key(|(wanted, ..)| (!wanted.is_inner(), ledger.held(*wanted).0, Reverse(*wanted)))?;
         Some((purpose, queue.pop_front()?))
@@ -247,8 +265,9 @@ impl Share {
         }
         self.budget.has_waiters.load(Relaxed) && self.amount != Amount::default() && {
             let State { ledger, queues, .. } = &*lock(&self.budget.state);
-            let mut refusals =
-                queues.iter().filter_map(|(wanted, queue)| Some((*wanted, ledger.check(*wanted, queue.front()?.need).err()?)));
+            let mut refusals = queues
+                .iter()
+                .filter_map(|(wanted, queue)| Some((*wanted, ledger.check(queue.front()?.purpose, queue.front()?.need).err()?)));
             refusals.any(|(wanted, why)| ledger.gives_way(self.purpose, wanted, why))
         }
     }
@@ -274,8 +293,7 @@ impl std::fmt::Debug for Share {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use std::sync::atomic::AtomicU64;
-
+    use futures_util::future::join_all;
     use futures_util::poll;
 
     use super::*;
@@ -298,11 +316,11 @@ mod tests {
         let (mut running, mut waiting) = (fill(budget, CALL), VecDeque::new());
         assert!(!running[0].is_wanted());
         for _ in 0..QUEUE {
-            let mut call = Box::pin(budget.wait(CALL, INSTANCE, end));
+            let mut call = Box::pin(budget.wait(CALL, INSTANCE, move || end));
             assert!(poll!(&mut call).is_pending());
             waiting.push_back(call);
         }
-        assert!(budget.wait(CALL, INSTANCE, end).await.is_err() && tokio::time::Instant::now() < end);
+        assert!(budget.wait(CALL, INSTANCE, move || end).await.is_err() && tokio::time::Instant::now() < end);
         assert!(running[0].is_wanted());
         drop((waiting.pop_front(), running.pop()));
         running.push(waiting.pop_front().unwrap().await.unwrap());
@@ -312,6 +330,20 @@ mod tests {
         assert!(!running[0].is_wanted());
         drop(running);
         assert_eq!(lock(&budget.state).ledger.used, Amount::default());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn budget_lets_inner_calls_wait_while_their_queue_moves() {
+        let (budget, inner) = (budget(), Purpose::Call { tenant: 1, depth: 1, calls_others: false });
+        let (mut running, second) = (fill(budget, inner), Duration::from_secs(1));
+        let call = async |_| {
+            let _share = budget.wait(inner, INSTANCE, || tokio::time::Instant::now() + second).await.ok()?;
+            tokio::time::sleep(second / 3).await;
+            Some(())
+        };
+        assert_eq!(join_all((0..20).map(call)).await, [None; 20]);
+        running.pop();
+        assert_eq!(join_all((0..20).map(call)).await, [Some(()); 20]);
     }
 
     struct Idle(Mutex<Vec<Share>>);

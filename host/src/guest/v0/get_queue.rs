@@ -20,7 +20,6 @@ use super::cache::{deliver, only};
 use super::{OldInterface, types};
 use crate::cache::Cache;
 use crate::cache::contract::{self, Answer as Read, GetOptions, JOINED_GETS};
-use crate::engine::lock;
 use crate::error::{Error, Invalid};
 use crate::guest::bindings::bellwether::core::types::Cbor;
 use crate::guest::cache::{self as present, Answers, CacheEntry};
@@ -29,6 +28,7 @@ use crate::guest::convert::Failure;
 use crate::guest::executor::CallExecutor;
 use crate::guest::interface::{Caller, call, returned};
 use crate::guest::view::{BellwetherCtxView, BellwetherView};
+use crate::util::lock;
 
 /// A queue in the guest's table.
 type GetQueueEntry = Entry<GetQueue>;

@@ -197,7 +197,8 @@ impl<R> Future for RunningCall<R> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { work, pause, call: Call { context, .. }, account } = self.get_mut();
-        account.check_open().map_err(|why| GuestError::closed(context.caller.guest(), why))?;
+        let check_open = || account.check_open().map_err(|why| GuestError::closed(context.caller.guest(), why));
+        check_open()?;
         if pause.is_none() && account.must_pause() {
             let account = Arc::clone(account);
             *pause = Some(Box::pin(async move { account.pause().await }));
@@ -208,6 +209,7 @@ impl<R> Future for RunningCall<R> {
         }
         account.check_processor_time().map_err(|quota| GuestError::quota(context.caller.guest(), quota))?;
         let _measured = account.measure();
-        context.compute(|| work.as_mut().poll(cx))?
+        // A removal during the poll is also the cause of a trap.
+        context.compute(|| work.as_mut().poll(cx))?.map_err(|why| check_open().err().unwrap_or(why))
     }
 }

@@ -120,8 +120,8 @@ impl Permits {
     ) -> Result<Capacity, GuestError> {
         const NO_SLOT: &str =
             "all reserved instances are in use: raise `reserve_instances`, or limit the `calls` and `memory` of tenants";
-        let (this, end) = (loaded.clone(), after(Instant::now(), loaded.account().quotas().wait));
-        let end = deadline.map_or(end, |deadline| deadline.at.min(end));
+        let (this, wait) = (loaded.clone(), loaded.account().quotas().wait);
+        let end = move || deadline.iter().map(|deadline| deadline.at).fold(after(Instant::now(), wait), Instant::min);
         let queue = async move {
             let slot = this.tenant.runtime.slots.take().await.ok_or_else(|| GuestError::start(&this.name, NO_SLOT))?;
             let share =

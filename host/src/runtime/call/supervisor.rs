@@ -18,10 +18,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::compute_threads::{Run, at_home};
 use crate::account::{Account, Holding};
 use crate::clock::after;
-use crate::engine::lock;
 use crate::runtime::GuestError;
+use crate::util::lock;
 
-/// How long a measured call waits for a guest that computes at its deadline. The guest ends at its next epoch.
+/// How long a call waits for a guest that still computes, for its meters or for a removal. The guest ends at its next epoch.
 const LAST_EPOCH: Duration = Duration::from_millis(100);
 
 /// The time limit of one call.
@@ -58,16 +58,9 @@ impl Supervisor<'_> {
     /// Waits until guest code ends, or has to end.
     pub(crate) async fn watch<R: Send + 'static>(self, mut run: Run<Result<R, GuestError>>) -> Result<R, GuestError> {
         // Most short calls never wait, so nobody else needs to reach them.
-        let end = match poll_immediate(&mut run).await {
-            Some(end) => end,
-            None => self.share(run).await,
-        };
-        // A removal during the last poll is also the cause of a trap.
-        end.or_else(|why| self.check_tenant().and(Err(why)))
-    }
-
-    /// Goes on with a run that has just been polled.
-    async fn share<R: Send + 'static>(&self, run: Run<Result<R, GuestError>>) -> Result<R, GuestError> {
+        if let Some(end) = poll_immediate(&mut run).await {
+            return end;
+        }
         let (alarm, timer) = self.deadline.map(|it| at_home(|| ((it, Handle::current()), sleep_until(it.at)))).unzip();
         let StopOnDrop(shared) = &StopOnDrop(Arc::new(SharedRun { run: Mutex::new(run), caller: AtomicWaker::new(), alarm }));
         self.account.inspect(|account| account.hold(shared));
@@ -92,7 +85,7 @@ impl Supervisor<'_> {
             Poll::Pending
         });
         let end = end.await;
-        if end.is_err() && self.is_measured {
+        if end.is_err() && (self.is_measured || self.check_tenant().is_err()) {
             lock(&shared.run).stop();
             let _ = Box::pin(timeout(LAST_EPOCH, poll_fn(|cx| lock(&shared.run).poll_stopped(cx)))).await;
         }

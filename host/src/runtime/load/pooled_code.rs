@@ -13,8 +13,9 @@ use super::builds::Exports;
 use super::code::{Build, GuestCode};
 use super::linker::{Linkers, PlatformLinkers};
 use super::unknown_imports::UnknownImports;
-use crate::engine::{EpochTicker, MemoryPool, PoolPermit, SharedCode, Target, lock};
+use crate::engine::{EpochTicker, MemoryPool, PoolPermit, SharedCode, Target};
 use crate::runtime::instance::state::Host;
+use crate::util::lock;
 
 /// A build is copied when it starts this often within a period.
 const OFTEN: u32 = 8;

@@ -1,6 +1,6 @@
 //! A tenant's own stages, which are added, replaced and removed while it runs.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::{LoadedStage, StageOptions, position, register};
 use crate::account::{Account, Holding};
@@ -10,6 +10,7 @@ use crate::names::check_name;
 use crate::runtime::instance::pool::Changes;
 use crate::runtime::{ComponentDigest, ComponentSource, Tenant};
 use crate::stage::Stages;
+use crate::util::lock;
 
 /// The most stages of its own that a tenant can have.
 const MAX_STAGES: usize = 64;
@@ -190,8 +191,4 @@ fn name_tenant(error: Error, tenant: &str) -> Error {
 
 fn invalid_stages(tenant: &str, why: String) -> Error {
     Invalid::TenantSetting { tenant: tenant.to_owned(), setting: "stages", why }.into()
-}
-
-fn lock(own: &Mutex<Own>) -> MutexGuard<'_, Own> {
-    own.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,9 +1,10 @@
 //! Values that end with their tenant, even while the platform still has a handle of them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use crate::account::{Account, Holding};
 use crate::error::TenantClosed;
+use crate::util::lock;
 
 /// The place of a tenant's value, such as a started instance.
 pub(crate) struct Held<T> {
@@ -20,7 +21,7 @@ impl<T: Send + 'static> Held<T> {
 
     /// Replaces the value, unless the tenant is gone.
     pub(crate) fn put(&self, value: T) -> Result<(), TenantClosed> {
-        let mut place = self.lock();
+        let mut place = lock(&self.value);
         self.account.check_open()?;
         let _former = place.replace(value);
         // The former value can take a while to end.
@@ -30,16 +31,12 @@ impl<T: Send + 'static> Held<T> {
 
     /// Takes the value until it is put back.
     pub(crate) fn take(&self) -> Result<T, TenantClosed> {
-        self.lock().take().ok_or_else(|| self.account.why_closed())
+        lock(&self.value).take().ok_or_else(|| self.account.why_closed())
     }
 
     /// Looks at the value, unless it is taken or gone.
     pub(crate) fn with<R>(&self, look: impl FnOnce(&mut T) -> R) -> Option<R> {
-        self.lock().as_mut().map(look)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<T>> {
-        self.value.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.value).as_mut().map(look)
     }
 }
 

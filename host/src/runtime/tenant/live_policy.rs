@@ -10,6 +10,7 @@ use super::narrowing::GivenPolicy;
 use crate::error::Denied;
 use crate::guest::{CallLimits, Grant, PolicySource};
 use crate::runtime::GuestPolicy;
+use crate::util::lock;
 use crate::util::weak_set::WeakSet;
 
 /// The policy that some guests have now.
@@ -111,8 +112,4 @@ impl PoliciesGuard<'_> {
         }
         live.publish(policy);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

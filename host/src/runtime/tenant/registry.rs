@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::{TenantState, invalid_prefix};
 use crate::account::metrics::TenantMetrics;
 use crate::error::{Error, Invalid, TenantClosed};
 use crate::names::{CACHES, KeyPrefixes};
 use crate::runtime::GuestPolicy;
+use crate::util::lock;
 use crate::util::weak_set::WeakSet;
 
 /// The label of the tenants that have none of their own.
@@ -179,10 +180,6 @@ impl Prefixes {
 
 fn duplicate(id: &str) -> Error {
     Invalid::DuplicateTenant { tenant: id.to_owned() }.into()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

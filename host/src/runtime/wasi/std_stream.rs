@@ -7,7 +7,7 @@
 use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, LazyLock, Mutex, mpsc};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use super::output::lines::Lines;
+use crate::util::lock;
 
 /// The most bytes that a guest can write in one call.
 pub(crate) const CHUNK: usize = 64 << 10;
@@ -176,7 +177,7 @@ impl StdOutput {
 
     /// The first error of a write.
     pub(crate) fn failure(&self) -> Option<io::ErrorKind> {
-        self.state().failed
+        lock(&self.shared.state).failed
     }
 
     /// Gives bytes to the thread. Callers should wait for room before.
@@ -185,14 +186,14 @@ impl StdOutput {
             return Ok(());
         }
         let sender = THREAD.as_ref().map_err(|why| io::Error::from(*why))?;
-        self.state().unwritten += bytes.len();
+        lock(&self.shared.state).unwritten += bytes.len();
         BACKLOG.add(bytes.len());
         // The thread never ends, because the sender is static.
         sender.send(Chunk { output: self.clone(), bytes }).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
     fn end_write(&self, count: usize, written: io::Result<()>) {
-        let mut state = self.state();
+        let mut state = lock(&self.shared.state);
         state.unwritten = state.unwritten.saturating_sub(count);
         state.failed = state.failed.or(written.err().map(|why| why.kind()));
         drop(state);
@@ -216,18 +217,13 @@ impl StdOutput {
 
     /// Looks at this output alone, and not at the backlog.
     fn is(&self, until: Until) -> io::Result<bool> {
-        let state = self.state();
+        let state = lock(&self.shared.state);
         match (state.failed, until) {
             (Some(why), _) => Err(why.into()),
             (None, Until::Room) => Ok(state.unwritten < BUFFER),
             (None, Until::Written) => Ok(state.unwritten == 0),
             (None, Until::Failed) => Ok(false),
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing that holds the lock can panic.
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -306,7 +302,7 @@ impl AsyncWrite for StdWriter {
 impl OutputStream for StdWriter {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
         // A guest that asks several handles for room before it writes to them gets more than there is, but not without end.
-        let overflows = self.output.state().unwritten > 4 * BUFFER;
+        let overflows = lock(&self.output.shared.state).unwritten > 4 * BUFFER;
         let is_promised = bytes.len() <= std::mem::take(&mut self.permit);
         let fits = BACKLOG.has_room() && (self.lines.is_none() || bytes.len() <= CHUNK);
         if overflows || !(is_promised || fits) {

@@ -32,8 +32,6 @@
 
 use std::time::Duration;
 
-use crate::engine::lock;
-
 mod accepted;
 mod builds;
 mod caller;

@@ -11,13 +11,14 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use super::StageLimits;
 use super::instance::{Blueprint, Instance};
 use super::kept::Ticket;
 use super::threads::{Slowness, Turns};
-use super::{StageLimits, lock};
 use crate::account::{Account, Holding};
 use crate::engine::{IdleInstances, Reusable as _};
 use crate::error::StageFault;
+use crate::util::lock;
 
 /// It outlasts the builds of its stage, so that a call need not look it up.
 pub(super) struct Pool {

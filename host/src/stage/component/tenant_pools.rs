@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, Weak};
 
-use super::lock;
 use super::pool::Pool;
 use crate::account::Account;
+use crate::util::lock;
 
 /// The pools of one component for one account, or for callers without any.
 #[derive(Debug)]

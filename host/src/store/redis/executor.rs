@@ -168,14 +168,15 @@ impl Executor {
         if matches!(lane, Lane::Claims) && server.has_waiting_claims(self.path) {
             *self.congested.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(server);
         }
-        let (turn, mut begun) = server.turn(self.path, lane, if like.claims() { count * TURNS_OF_A_CLAIM } else { count }).await;
+        let claims = matches!(lane, Lane::NewClaims);
+        let (turn, mut begun) = server.turn(self.path, lane, if claims { count * TURNS_OF_A_CLAIM } else { count }).await;
         // Otherwise claims would pile up, until the process could no longer renew them in time.
-        if like.claims()
+        if claims
             && !server.is_down()
             && let Some(congested) = self.congested()
         {
-            drop(congested.turn(self.path, Lane::Claims, 1).await);
-            begun = Instant::now();
+            drop(Box::pin(congested.turn(self.path, Lane::Claims, 1)).await);
+            begun = if server.is_down() { begun } else { Instant::now() };
         }
         if server.is_down() && begun.elapsed() + self.timeout / 10 > self.timeout {
             return Err(RequestError::TimedOut(self.timeout));

@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use wasmtime_wasi_http::WasiBody;
 use super::connect_timeout::TimedConnector;
 use super::{REQUEST_BYTES, TraceHeaders};
 use crate::account::{Account, Holding, charged};
+use crate::util::lock;
 
 /// The most unused connections of a tenant to one host.
 const IDLE_CONNECTIONS: usize = 128;
@@ -54,7 +55,7 @@ impl Connections {
 
     /// `None` as [`HttpClient::connector`].
     pub(super) fn pools(self: &Arc<Self>, client: &HttpClient) -> Option<Arc<Pools>> {
-        let (connector, mut kept) = (client.connector()?, self.lock());
+        let (connector, mut kept) = (client.connector()?, lock(&self.pools));
         if let Some(pools) = &*kept {
             return Some(Arc::clone(pools));
         }
@@ -73,15 +74,11 @@ impl Connections {
         self.account.hold(self);
         Some(pools)
     }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Arc<Pools>>> {
-        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Holding for Connections {
     fn close(&self) {
-        *self.lock() = None;
+        *lock(&self.pools) = None;
     }
 }
 

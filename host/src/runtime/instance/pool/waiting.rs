@@ -1,6 +1,6 @@
 //! The instances of a guest that wait for a call: those that have served one, and those that were started in advance.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use super::changes::{Changes, Follower};
 use crate::account::Holding;
 use crate::engine::budget::{Purpose, SpareInstances};
 use crate::engine::{IdleInstances, Reusable, Revision};
+use crate::util::lock;
 
 /// How long an instance waits that has served a call.
 const IDLE_TIME: Duration = Duration::from_secs(10);
@@ -84,13 +85,13 @@ impl<I> Waiting<I> {
 
     /// An instance that has served a call, if one waits.
     pub(super) fn take_used(&self, present: Revision) -> Option<I> {
-        let (thread, mut state) = (thread::current().id(), self.lock());
+        let (thread, mut state) = (thread::current().id(), lock(&self.state));
         first_current(present, || state.used.take_preferred(RECENT, |waiter| waiter.last_thread == thread))
     }
 
     /// An instance that has served no call, if one waits.
     pub(super) fn take_warm(&self, present: Revision) -> Option<I> {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         first_current(present, || state.warm.take_latest())
     }
 
@@ -99,7 +100,7 @@ impl<I> Waiting<I> {
     where
         I: Send + 'static,
     {
-        let (waiter, mut state) = (Waiter::new(instance, revision), self.lock());
+        let (waiter, mut state) = (Waiter::new(instance, revision), lock(&self.state));
         if !waiter.is_current(self.revision()) || state.used.len() >= MAX_IDLE || state.used.put(waiter).is_some() {
             return;
         }
@@ -112,7 +113,7 @@ impl<I> Waiting<I> {
 
     /// The starts that have to begin now, so that `wanted` of them are warm.
     pub(super) fn missing(self: &Arc<Self>, wanted: usize) -> Vec<WarmStart<I>> {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let missing = wanted.saturating_sub(state.warm.len() + state.starting);
         state.starting += missing;
         let (revision, unwanted) = (self.revision(), state.unwanted.get_or_insert_default());
@@ -123,7 +124,7 @@ impl<I> Waiting<I> {
     fn expire(&self) -> Option<Instant> {
         loop {
             // One at a time, so that calls need not wait for all of them.
-            let mut state = self.lock();
+            let mut state = lock(&self.state);
             let next = state.used.earliest().map(|waiter| waiter.since + IDLE_TIME);
             if next.is_none_or(|end| end > Instant::now()) {
                 state.has_timer = next.is_some();
@@ -131,10 +132,6 @@ impl<I> Waiting<I> {
             }
             state.used.take_earliest();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State<I>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -153,7 +150,7 @@ impl<I> State<I> {
 
 impl<I: Send> Follower for Waiting<I> {
     fn end_outdated(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let present = self.revision();
         state.used.take_all(|waiter| !waiter.is_current(present));
         state.warm.take_all(|waiter| !waiter.is_current(present));
@@ -162,7 +159,7 @@ impl<I: Send> Follower for Waiting<I> {
 
 impl<I: Send> SpareInstances for Waiting<I> {
     fn give_way(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.used.take_earliest().is_some() || state.end_warm()
     }
 
@@ -173,7 +170,7 @@ impl<I: Send> SpareInstances for Waiting<I> {
 
 impl<I: Send> Holding for Waiting<I> {
     fn close(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.used.close();
         state.warm.close();
         drop(state);
@@ -181,7 +178,7 @@ impl<I: Send> Holding for Waiting<I> {
     }
 
     fn release_idle(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.used.take_all(|_| true);
         state.end_warm();
     }
@@ -203,7 +200,7 @@ impl<I> WarmStart<I> {
 
 impl<I> Drop for WarmStart<I> {
     fn drop(&mut self) {
-        let mut state = self.of.lock();
+        let mut state = lock(&self.of.state);
         state.starting -= 1;
         if let Some(waiter) = self.started.take().map(|instance| Waiter::new(instance, self.revision))
             && waiter.is_current(self.of.revision())
@@ -230,7 +227,7 @@ impl<I> Timer<I> {
 impl<I> Drop for Timer<I> {
     fn drop(&mut self) {
         if let Some(waiting) = self.0.upgrade() {
-            let mut state = waiting.lock();
+            let mut state = lock(&waiting.state);
             state.has_timer = false;
             state.used.take_all(|_| true);
         }
@@ -265,7 +262,7 @@ mod tests {
                 assert_eq!(idle.take_used(FIRST), Some("busy"));
                 idle.put_used("busy", FIRST);
             }
-            assert_eq!(idle.lock().used.len(), 1);
+            assert_eq!(lock(&idle.state).used.len(), 1);
             sleep(2 * IDLE_TIME).await;
             assert_eq!((idle.take_used(FIRST), tokio::runtime::Handle::current().metrics().num_alive_tasks()), (None, 0));
         }

@@ -6,7 +6,7 @@
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use self::lines::{Lines, Receiver, Sink};
 use super::std_stream::{CHUNK, StdOutput, StdStream, StdWriter, no_room};
+use crate::util::lock;
 
 pub(crate) mod lines;
 
@@ -165,11 +166,6 @@ impl Buffer {
         self.bytes.extend_from_slice(fits);
         self.lost += rest.len() as u64;
     }
-}
-
-fn lock(buffer: &Mutex<Buffer>) -> MutexGuard<'_, Buffer> {
-    // Ignores poisoning: at worst, a panic has left some bytes uncounted.
-    buffer.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// One of the two streams that a run prints to.

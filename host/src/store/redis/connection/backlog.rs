@@ -32,8 +32,10 @@ const STALL: Duration = Duration::from_millis(50);
 /// Which backlog of a server a request joins.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Lane {
-    /// Reads, claims and plain writes.
+    /// Reads and plain writes.
     Calls,
+    /// What begins a claim. It can be held back, and reads go on meanwhile.
+    NewClaims,
     /// What ends or renews a claim. Its lease runs, so it does not wait behind the other calls.
     Claims,
 }

@@ -265,16 +265,12 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Whether it can begin a claim, whose lease runs from then on.
-    pub(crate) fn claims(&self) -> bool {
-        matches!(self, Self::SetNew(..) | Self::Entry(EntryScript::Claim(..)))
-    }
-
     /// Where it waits while many others are on their way. Requests for locks do not.
     pub(crate) fn lane(&self) -> Option<Lane> {
         match self {
             // Each computation with tags reads them twice while it has its claim.
             Self::Entry(EntryScript::Tag(_)) => Some(Lane::Claims),
+            Self::SetNew(..) | Self::Entry(EntryScript::Claim(..)) => Some(Lane::NewClaims),
             _ if self.is_refusable() => Some(Lane::Calls),
             Self::Entry(_) => Some(Lane::Claims),
             _ => None,

@@ -62,8 +62,8 @@ pub(crate) enum Authority {
 /// A connection for requests, and the callers that wait for it.
 struct Requests {
     connection: Connection,
-    calls: Backlog,
-    claims: Backlog,
+    /// One for each [`Lane`].
+    backlogs: [Backlog; 3],
 }
 
 /// The state and the connections are under one lock, so that no connection to a former server is overlooked.
@@ -78,8 +78,7 @@ struct Known {
 impl Server {
     /// Not connected yet. A reply may take `timeout`.
     pub(crate) fn new(connector: Connector, timeout: Duration, authority: Authority) -> Arc<Self> {
-        let requests =
-            |path| Requests { connection: Connection::new(path), calls: Backlog::default(), claims: Backlog::default() };
+        let requests = |path| Requests { connection: Connection::new(path), backlogs: Default::default() };
         Arc::new(Self {
             connector,
             timeout,
@@ -126,9 +125,8 @@ impl Server {
     /// Gives locks their own connection if requests for entries are on their way, and returns whether they have it. They keep it,
     /// so that their requests stay in order.
     pub(crate) fn keep_locks_apart(&self) -> bool {
-        let Requests { calls, claims, .. } = Path::Shared.of(&self.requests);
         if !self.is_apart(Path::Locks)
-            && (calls.is_in_use() || claims.is_in_use())
+            && Path::Shared.of(&self.requests).backlogs.iter().any(Backlog::is_in_use)
             && self.known().locks_shared_until < Some(Instant::now())
         {
             self.are_locks_apart.store(true, Ordering::Relaxed);
@@ -238,8 +236,7 @@ impl Server {
     /// Waits until this many requests may be sent. Also returns from when their time counts: a backlog costs them none, unless it
     /// came from an outage.
     pub(crate) async fn turn(self: &Arc<Self>, path: Path, lane: Lane, requests: usize) -> (Turn<'_>, Instant) {
-        let Requests { calls, claims, .. } = path.of(&self.requests);
-        let (backlog, arrived) = (if matches!(lane, Lane::Calls) { calls } else { claims }, Instant::now());
+        let (backlog, arrived) = (&path.of(&self.requests).backlogs[lane as usize], Instant::now());
         if let Some(turn) = backlog.free_turn(requests) {
             return (turn, arrived);
         }
@@ -260,7 +257,7 @@ impl Server {
     }
 
     pub(crate) fn has_waiting_claims(&self, path: Path) -> bool {
-        path.of(&self.requests).claims.has_waiters()
+        path.of(&self.requests).backlogs[Lane::Claims as usize].has_waiters()
     }
 
     pub(crate) fn is_down(&self) -> bool {
