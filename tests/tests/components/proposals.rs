@@ -52,6 +52,24 @@ async fn exception_that_is_not_caught_has_its_own_error_and_releases_the_locks()
 }
 
 #[tokio::test]
+async fn exception_does_not_cross_between_the_parts_of_a_composed_component() {
+    let text = r#"(component
+        (component $inner (core module $m (tag $t) (func (export "fail") (throw $t))) (core instance $i (instantiate $m))
+            (func (export "fail") (canon lift (core func $i "fail"))))
+        (component $outer (import "fail" (func $fail)) (core func $lowered (canon lower (func $fail)))
+            (core module $m (import "" "fail" (func $fail))
+                (func (export "run") (param i32) (result i32) (block (try_table (catch_all 0) (call $fail))) (i32.const 1)))
+            (core instance $i (instantiate $m (with "" (instance (export "fail" (func $lowered))))))
+            (func (export "run") (param "n" u32) (result u32) (canon lift (core func $i "run"))))
+        (instance $inner (instantiate $inner))
+        (instance $outer (instantiate $outer (with "fail" (func $inner "fail"))))
+        (export "run" (func $outer "run")))"#;
+    let plugin = unlisted(&runtime().await, granted()).load_plugin::<wit::Numbers>(wat::parse_str(text).unwrap()).await.unwrap();
+    let end = call!(plugin, call_run(0)).await;
+    assert!(matches!(end, Err(GuestError::Exception { .. })), "{end:?}");
+}
+
+#[tokio::test]
 async fn heap_counts_towards_the_memory_of_its_call_and_of_its_tenant() {
     let (runtime, max) = (runtime().await, 4 << 20);
     for (id, policy) in

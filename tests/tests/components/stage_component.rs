@@ -159,6 +159,33 @@ async fn stage_memory_is_limited() {
 }
 
 #[tokio::test]
+async fn stage_can_have_objects_and_exceptions_within_its_limits() {
+    // It throws for an empty input. Otherwise it allocates 64 KiB for each byte, and returns no bytes.
+    let text = r#"(component
+        (core module $m (type $bytes (array i8)) (tag $empty) (memory (export "memory") 1) (global $last (mut anyref) (ref.null any))
+            (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 64))
+            (func (export "run") (param i32 i32) (result i32)
+                (if (i32.eqz (local.get 1)) (then (throw $empty)))
+                (global.set $last (array.new_default $bytes (i32.shl (local.get 1) (i32.const 16))))
+                (i32.const 0)))
+        (core instance $i (instantiate $m))
+        (alias core export $i "memory" (core memory $memory)) (alias core export $i "realloc" (core func $realloc))
+        (func $run (param "value" (list u8)) (result (result (list u8) (error string)))
+            (canon lift (core func $i "run") (memory $memory) (realloc $realloc)))
+        (instance $stage (export "serialize" (func $run)) (export "deserialize" (func $run)))
+        (export "bellwether:core/serializer@1.2.0" (instance $stage)))"#;
+    for fresh in [false, true] {
+        let limits = StageLimits { memory: 4 << 20, fresh, ..limits() };
+        let stage = ENGINE.load("objects", &wat::parse_str(text).unwrap(), limits).unwrap().serializer().unwrap();
+        assert!(matches!(fault(&stage, "").await, StageFault::Trapped(why) if why.contains("exception")));
+        assert_eq!(fault(&stage, &"x".repeat(100)).await, StageFault::Memory { max: 4 << 20 });
+        for _ in 0..1_000 {
+            assert_eq!(ask(&stage, "x").await, "");
+        }
+    }
+}
+
+#[tokio::test]
 async fn stage_output_is_limited_before_it_is_copied() {
     // A virtual machine can take many seconds for a gigabyte that it has never touched.
     let stage = serializer(StageLimits { memory: 3 << 30, deadline: Duration::from_mins(3), ..limits() });
