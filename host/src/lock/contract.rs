@@ -85,6 +85,13 @@ pub enum AnyGuard {
 
 /// Evaluates an expression for the guard of either type.
 macro_rules! either {
+    ($any:expr, $guard:ident => await $future:expr) => {
+        match $any {
+            AnyGuard::OneName($guard) => $future.await,
+            // Boxed, so that the usual call does not reserve room for this future.
+            AnyGuard::ManyNames($guard) => Box::pin($future).await,
+        }
+    };
     ($any:expr, $guard:ident => $expression:expr) => {
         match $any {
             AnyGuard::OneName($guard) => $expression,
@@ -180,23 +187,23 @@ impl AnyGuard {
     }
 
     pub async fn extend(&self, by: Duration) -> Result<(), Error> {
-        either!(self, guard => guard.extend(by).await)
+        either!(self, guard => await guard.extend(by))
     }
 
     pub async fn renew(&self) -> Result<(), Error> {
-        either!(self, guard => guard.renew().await)
+        either!(self, guard => await guard.renew())
     }
 
     pub async fn remaining(&self) -> Result<Option<Duration>, Error> {
-        either!(self, guard => guard.remaining().await)
+        either!(self, guard => await guard.remaining())
     }
 
     pub async fn lost(&self) -> LossReason {
-        either!(self, guard => guard.lost().await)
+        either!(self, guard => await guard.lost())
     }
 
     pub async fn release(&self) -> Result<(), Error> {
-        either!(self, guard => guard.release().await)
+        either!(self, guard => await guard.release())
     }
 
     pub async fn hand_over(&self) -> Result<String, Error> {

@@ -123,20 +123,40 @@ impl Executor {
         let (_turn, begun) = self.turn(&owner, request, 1).await?;
         let effect = request.effect();
         let is_usual = !effect.can_be_paused || owner.admit_write(begun) == WriteAdmission::Sent;
-        let mut pending = [Pending::new(*request)];
         let path = self.path_of(request, &owner);
-        if let Some(live) =
-            open_connection(&owner, path, effect).filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request))
-        {
-            // The module `backlog` says why these waits are unconstrained.
-            match unconstrained(live.ask(&*owner, &request.command(), effect)).await {
-                Ok(reply) if !matches!(reply, Value::ServerError(_)) && !request.is_denied_by(&reply) => return Ok(reply),
-                reply => Box::pin(self.receive(&owner, &live, vec![(&mut pending[0], reply)])).await,
-            }
+        let rest = {
+            let live =
+                open_connection(&owner, path, effect).filter(|live| is_usual && !live.is_idle(begun) && can_serve(live, request));
+            let first = match live {
+                Some(live) => {
+                    // The module `backlog` says why these waits are unconstrained.
+                    let reply = unconstrained(live.ask(&*owner, &request.command(), effect)).await;
+                    if reply.as_ref().is_ok_and(|reply| !matches!(reply, Value::ServerError(_)) && !request.is_denied_by(reply)) {
+                        return reply;
+                    }
+                    Some((live, reply))
+                }
+                None => None,
+            };
+            // Boxed, because nearly all calls do not need it.
+            Box::pin(self.complete(request, &owner, first, begun))
+        };
+        unconstrained(rest).await
+    }
+
+    /// Goes on with a request that could not be sent at once, or whose `first` reply is not final.
+    async fn complete(
+        &self,
+        request: &Request<'_>,
+        owner: &Arc<Server>,
+        first: Option<(Arc<OpenConnection>, Result<Value, RequestError>)>,
+        begun: Instant,
+    ) -> Result<Value, RequestError> {
+        let mut pending = Pending::new(*request);
+        if let Some((live, reply)) = first {
+            self.receive(owner, &live, vec![(&mut pending, reply)]).await;
         }
-        // Boxed, because nearly all calls do not need it.
-        unconstrained(Box::pin(self.run(&mut pending, begun))).await;
-        let [pending] = pending;
+        self.run(std::slice::from_mut(&mut pending), begun).await;
         self.answer(pending)
     }
 

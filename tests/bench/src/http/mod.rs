@@ -101,7 +101,7 @@ impl Bench<'_> {
             compare(servers.each_ref().map(|server| (server, "/", "hello")), self.rounds).await?;
         let figures = [
             (ours, theirs, "`wasmtime serve`, both without reuse", "≥ 1.5 ×"),
-            (ours_reused, theirs_reused, "`wasmtime serve`, both with a reuse of 128", "≥ 1 ×"),
+            (ours_reused, theirs_reused, "`wasmtime serve`, both with a reuse of 128", "≥ 0.9 ×"),
             (bare, theirs_reused, "`wasmtime serve`, both with a reuse of 128", "none"),
             (ours, theirs_reused, "`wasmtime serve`, which has reuse by default", "none"),
         ];

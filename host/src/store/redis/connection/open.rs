@@ -393,12 +393,12 @@ impl OpenConnection {
 impl Wait<'_> {
     /// Sends the request, which wakes the driver. All requests have the same first timer, because tokio wakes its own driver by a
     /// system call for each one that is shorter.
-    async fn first_step<F: Future>(&mut self, reply: Pin<&mut F>) -> Option<F::Output> {
-        self.step(overdue_after(self.live.timeout), self.live.socket.driver.turns(), reply).await
+    fn first_step<F: Future>(&mut self, reply: Pin<&mut F>) -> impl Future<Output = Option<F::Output>> {
+        self.step(overdue_after(self.live.timeout), self.live.socket.driver.turns(), reply)
     }
 
-    async fn next_step<F: Future>(&mut self, reply: Pin<&mut F>) -> Option<F::Output> {
-        self.step(STEP, self.live.socket.driver.wake(), reply).await
+    fn next_step<F: Future>(&mut self, reply: Pin<&mut F>) -> impl Future<Output = Option<F::Output>> {
+        self.step(STEP, self.live.socket.driver.wake(), reply)
     }
 
     async fn step<F: Future>(&mut self, length: Duration, turns: u64, reply: Pin<&mut F>) -> Option<F::Output> {
