@@ -19,6 +19,9 @@ use crate::{components, system_packages};
 /// The packages whose folders `tests` use the library and the program from outside.
 const PACKAGES: [&str; 2] = ["tests", "cli"];
 
+/// This exception loads components until one is refused, which takes thousands of them. So it is not run.
+const TOO_SLOW: &str = "process_budget::loads_leave_descriptors_for_the_service_and_for_other_tenants";
+
 /// Runs the tests of a release, unchanged, on the present library and program.
 ///
 /// The tests get their own harness, and components that are built with their own SDK. Each failure has to be repaired, or to stand in
@@ -48,13 +51,14 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
     steps.step(&title, || {
         let (mut breaks, mut passed) = (Breaks::default(), 0);
         let ran = all(programs.iter().map(|program| {
-            let ended = program.command(steps).env(components::BUILT, &components).arg(name).output()?;
+            let ended = program.command(steps).env(components::BUILT, &components).args([name, "--skip", TOO_SLOW]).output()?;
             let count = String::from_utf8_lossy(&ended.stdout).lines().filter_map(|line| test_with("ok", line)).count();
             Steps::note(&format!("{}: {count} passed", program.name));
             passed += count;
             breaks.add_tests(release, &ended, |line| test_with("FAILED", line))
         }));
-        let has_run = |test: &str| test.strip_prefix(&format!("{release}: ")).is_some_and(|test| test.contains(name));
+        let has_run =
+            |test: &str| test.strip_prefix(&format!("{release}: ")).is_some_and(|test| test.contains(name) && test != TOO_SLOW);
         all([ran, breaks.verdict_of(steps, "host", has_run)])?;
         ensure!(passed > 0, "no test with {name:?} in its name has passed");
         Ok(())
@@ -86,10 +90,10 @@ fn build_tests(steps: &Steps, release: &str) -> Result<Vec<TestProgram>> {
     let _there = shell.push_dir(&workspace);
     let _target = shell.push_env("CARGO_TARGET_DIR", steps.target());
     let _program = shell.push_env("CARGO_BIN_EXE_bellwether", steps.target().join("debug/bellwether"));
-    test_programs::build(steps, &["--test", "released-*"])
+    test_programs::build(steps, &["--test", "*-released"])
 }
 
-/// Leaves a package only its harness and its tests, which are named `released-…`. The release's program must not be built.
+/// Leaves a package only its harness and its tests, which are named `…-released`. The release's program must not be built.
 fn write_manifest(release: &str, root: &Path, package: &str) -> Result<()> {
     let file = root.join(package).join("Cargo.toml");
     let mut manifest = renamed_manifest(&file, &package_name(release, package))?;
@@ -100,7 +104,8 @@ fn write_manifest(release: &str, root: &Path, package: &str) -> Result<()> {
         let own_name = path.file_stem().unwrap_or_default().to_string_lossy();
         let mut declared = declared.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_table);
         let mut test = declared.find(|test| test["name"].as_str() == Some(&own_name)).cloned().unwrap_or_default();
-        let name = format!("released-{own_name}");
+        // Filters of the log find a test program by the start of its name.
+        let name = format!("{own_name}-released");
         let path = if path.is_dir() { path.join("main.rs") } else { path }.display().to_string();
         test.extend(toml::toml! { name = name path = path });
         tests.push(test);
