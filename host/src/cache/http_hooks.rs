@@ -38,6 +38,7 @@ impl Cache {
         let request = ClaimRequest { early: u64::MAX, ..self.claim_request(None)? };
         match self
             .inner
+            .ongoing
             .flights
             .claim(&self.cache_store(None), &key, &request, Expected::Anything, &mut Reservation::default())
             .await?

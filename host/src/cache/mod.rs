@@ -152,11 +152,8 @@ pub struct Caches {
     /// By the names of caches.
     settings: Arc<BTreeMap<String, CacheSettings>>,
     metrics: metrics::ByName,
-    flights: Flights,
+    ongoing: Arc<Ongoing>,
     near: NearCaches,
-    in_process: InProcess,
-    key_turns: KeyTurns,
-    increments: WaitingIncrements,
     warnings: Arc<Warnings>,
     read_memory: Option<Arc<ReadMemory>>,
     write_quota: Option<Arc<WriteQuota>>,
@@ -183,17 +180,23 @@ struct Inner {
     pending_claims: PendingClaims,
     miss_streak: MissStreak,
     read_window: ReadWindow,
-    flights: Flights,
+    ongoing: Arc<Ongoing>,
     near: LazyNearCache,
     outage: outage::OutageRules,
-    in_process: InProcess,
-    key_turns: KeyTurns,
-    increments: WaitingIncrements,
     warnings: Arc<Warnings>,
     /// For the reads of a guest; `None`: without a limit.
     read_memory: Option<Arc<ReadMemory>>,
     /// For the writes of a guest; `None`: without a limit.
     write_quota: Option<Arc<WriteQuota>>,
+}
+
+/// The work that all handles of one store have under way. It is behind one pointer, because each new instance of a guest clones it.
+#[derive(Debug, Default)]
+struct Ongoing {
+    flights: Flights,
+    in_process: InProcess,
+    key_turns: KeyTurns,
+    increments: WaitingIncrements,
 }
 
 /// How many entries one request to the store reads or writes. Of a larger call, the first requests are on their way while the
@@ -210,7 +213,6 @@ impl Caches {
     pub fn new(store: Arc<dyn Store>) -> Self {
         metrics::describe();
         let metrics = metrics::ByName::new(&[]);
-        let (flights, near) = (Flights::default(), NearCaches::new(NearLimits::default()));
         let (prefix, stages, tenant) = (Prefix::default(), Stages::builtin(), None);
         Self {
             store: MeteredStore::new(store, None),
@@ -224,11 +226,8 @@ impl Caches {
             defaults: Arc::default(),
             settings: Arc::default(),
             metrics,
-            flights,
-            near,
-            in_process: InProcess::default(),
-            key_turns: KeyTurns::default(),
-            increments: WaitingIncrements::default(),
+            ongoing: Arc::default(),
+            near: NearCaches::new(NearLimits::default()),
             warnings: Arc::default(),
             read_memory: None,
             write_quota: None,
@@ -338,12 +337,9 @@ impl Caches {
             pending_claims,
             miss_streak: MissStreak::default(),
             read_window: ReadWindow::default(),
-            flights: self.flights.clone(),
+            ongoing: Arc::clone(&self.ongoing),
             near: LazyNearCache::new(self.near.clone(), settings.near, self.account.clone()),
             outage: settings.outage,
-            in_process: self.in_process.clone(),
-            key_turns: self.key_turns.clone(),
-            increments: self.increments.clone(),
             warnings: self.warnings.clone(),
             read_memory: self.read_memory.clone(),
             write_quota: self.write_quota.clone(),
@@ -353,7 +349,7 @@ impl Caches {
 
     /// Waits until the store knows about all vacancies that were dropped so far, and about all lookups that were given up.
     pub async fn wait_idle(&self) {
-        self.flights.wait_idle().await;
+        self.ongoing.flights.wait_idle().await;
     }
 }
 

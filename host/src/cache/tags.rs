@@ -104,7 +104,7 @@ impl Cache {
             check_tag(tag)?;
             self.require_envelope("tags")?;
             // Near caches have no entries with tags. Any value that is being computed may get the tag.
-            let _invalidation = self.inner.in_process.invalidate_all(key_prefix);
+            let _invalidation = self.inner.ongoing.in_process.invalidate_all(key_prefix);
             let key = tag_key(key_prefix, tag);
             self.count_bytes(std::iter::once(key.len()))?;
             self.inner.store.invalidate(&key).await
@@ -239,7 +239,7 @@ impl Cache {
                 sleep(pause).await;
             }
         });
-        Some(self.inner.flights.background().renewals.spawn(pause, &runtime, renewals))
+        Some(self.inner.ongoing.flights.background().renewals.spawn(pause, &runtime, renewals))
     }
 
     /// The present generations of these tags, for a value that is kept for this long; `None` if a tag was invalidated since the

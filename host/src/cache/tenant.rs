@@ -57,7 +57,7 @@ impl Caches {
     /// Deletes the entries, tags and rate limiters of all caches and buckets under the prefix, and returns how many entries there were.
     pub(crate) async fn clear_all(&self) -> Result<u64, Error> {
         let (prefix, any) = (format!("{}{CACHES}", self.prefix.as_str()), Glob::any());
-        let _invalidation = (self.near.invalidate_under(&prefix), self.in_process.invalidate_all(&prefix));
+        let _invalidation = (self.near.invalidate_under(&prefix), self.ongoing.in_process.invalidate_all(&prefix));
         // The store would count the keys of tags and rate limiters as entries, so they get a scan of their own.
         let has_others = AtomicBool::new(false);
         let others = |rest: &str| rest.split_once(':').is_some_and(|(_cache, rest)| !is_entry(rest));

@@ -52,7 +52,7 @@ impl Cache {
     async fn request_refresh(&self, key: &str, stale: Bytes, early: u64, is_first: bool) -> Result<Refresh, Error> {
         let (claim, lease, requested_at) = (Claim::random()?, self.inner.expiry.rules.lease(), Instant::now());
         let request = ClaimRequest { claim, lease, cold: false, early, seen: Some(stale.clone()) };
-        let mut release = ReleaseOnDrop::new(&self.inner.store, self.inner.flights.background(), key, &request).ok();
+        let mut release = ReleaseOnDrop::new(&self.inner.store, self.inner.ongoing.flights.background(), key, &request).ok();
         let unclaimed = match self.claim_read(key, &request).await {
             Ok(Ok(ClaimOutcome::Yours { stale: claimed })) => {
                 if let (Some(release), Some(claimed)) = (&mut release, &claimed) {

@@ -55,7 +55,7 @@ impl Vacancy {
         let stale_tags = lease.stale.as_ref().map(|stale| tags(&stale.bytes)).unwrap_or_default();
         known.extend(stale_tags.into_iter().filter(|tag| !cache.tags.contains(&tag.name)));
         let preconditions = Box::new(TagPreconditions { began: Some(Instant::now()), known });
-        let permit = cache.inner.in_process.begin(Arc::clone(&lease.release.key));
+        let permit = cache.inner.ongoing.in_process.begin(Arc::clone(&lease.release.key));
         Self { _tag_renewal: renewal, cache, lease: Some(lease), preconditions, permit }
     }
 
@@ -169,7 +169,7 @@ impl Vacancy {
         };
         self.cache.count_not_stored(&error);
         self.permit.finish(ComputeOutcome::Value(value.clone()));
-        let (flights, key) = (&self.cache.inner.flights, self.permit.key());
+        let (flights, key) = (&self.cache.inner.ongoing.flights, self.permit.key());
         // A store that does not answer is not asked again: its waiters find that out themselves.
         let is_away = is_outage(&error) && error.is_transient();
         if !is_away && flights.has_waiters(key) && Box::pin(self.is_current(tags)).await == Ok(true) {
@@ -183,7 +183,7 @@ impl Vacancy {
         self.cache.count_not_stored(error);
         self.permit.finish(ComputeOutcome::Unshareable);
         if self.lease.as_deref().is_some_and(|lease| !lease.is_answered()) {
-            self.cache.inner.flights.share(self.permit.key(), ComputeOutcome::Unshareable);
+            self.cache.inner.ongoing.flights.share(self.permit.key(), ComputeOutcome::Unshareable);
         }
     }
 
@@ -383,7 +383,7 @@ impl Vacancy {
             Ok(true) => lease.set_answered(),
             Err(error) => tracing::debug!(cache = self.cache.name(), %error, "other processes do not learn of a failure"),
         }
-        self.cache.inner.flights.share(&lease.release.key, ComputeOutcome::Failed(truncate(why).to_owned()));
+        self.cache.inner.ongoing.flights.share(&lease.release.key, ComputeOutcome::Failed(truncate(why).to_owned()));
     }
 
     /// Gives the failure to the callers in this process that wait for the value while the store is unavailable.

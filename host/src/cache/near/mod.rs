@@ -36,7 +36,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The near caches of a [`super::Caches`]. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct NearCaches {
-    copies: Copies,
+    /// A clone of these alone would count several references.
+    copies: Arc<Copies>,
     max_age: Duration,
     opened: Arc<OpenedNearCaches>,
 }
@@ -81,7 +82,7 @@ pub(super) struct LazyNearCache {
 
 impl NearCaches {
     pub(super) fn new(limits: NearLimits) -> Self {
-        Self { copies: copies(limits.bytes), max_age: limits.age, opened: Arc::default() }
+        Self { copies: Arc::new(copies(limits.bytes)), max_age: limits.age, opened: Arc::default() }
     }
 
     /// Opens the near cache of the cache with this key prefix and entry format. Must be called within a tokio runtime. Returns
@@ -110,7 +111,7 @@ impl NearCaches {
             }
             return None;
         }
-        let state = Arc::new(InvalidationState::new(self.copies.clone(), self.opened.count.load(Ordering::SeqCst)));
+        let state = Arc::new(InvalidationState::new(Copies::clone(&self.copies), self.opened.count.load(Ordering::SeqCst)));
         let Some(tracking) = store.track(key_prefix, state.clone()) else {
             self.opened.is_pointless.store(true, Ordering::Relaxed);
             return None;
@@ -222,15 +223,15 @@ impl Cache {
         &'a self,
         written: &'a [T],
     ) -> (InvalidateCopies<'a>, InvalidateComputations<'a, T>) {
-        let Inner { near, in_process, pipeline, .. } = &*self.inner;
-        (near.near_caches.invalidate(&pipeline.key_prefix, written.iter().map(T::key)), in_process.invalidate(written))
+        let Inner { near, ongoing, pipeline, .. } = &*self.inner;
+        (near.near_caches.invalidate(&pipeline.key_prefix, written.iter().map(T::key)), ongoing.in_process.invalidate(written))
     }
 
     /// [`Cache::invalidate_local`] for all entries.
     pub(super) fn invalidate_all_local(&self) -> (InvalidateCopies<'_>, InvalidateComputations<'_, String>) {
-        let Inner { near, in_process, pipeline, .. } = &*self.inner;
+        let Inner { near, ongoing, pipeline, .. } = &*self.inner;
         let copies = InvalidateCopies::begin(&near.near_caches, &pipeline.key_prefix, None);
-        (copies, in_process.invalidate_all(&pipeline.key_prefix))
+        (copies, ongoing.in_process.invalidate_all(&pipeline.key_prefix))
     }
 
     /// Drops the expired copies of entries that were just read from the store without a comparison, so that no outage brings them

@@ -9,7 +9,7 @@ use crate::store::memory::MemoryStore;
 use crate::store::unreliable::UnreliableStore;
 
 fn state() -> InvalidationState {
-    InvalidationState::new(NearCaches::new(NearLimits::default()).copies, 0)
+    InvalidationState::new(copies(NearLimits::default().bytes), 0)
 }
 
 fn value(version: u64) -> Bytes {
@@ -123,7 +123,7 @@ fn near_copies_stay_within_their_limit() {
     const BYTES: u64 = 100_000;
     let near_caches = NearCaches::new(NearLimits { bytes: BYTES, ..NearLimits::default() });
     // All caches share the limit.
-    let all = [0, 1].map(|number| InvalidationState::new(near_caches.copies.clone(), number));
+    let all = [0, 1].map(|number| InvalidationState::new(Copies::clone(&near_caches.copies), number));
     let (now, until) = (Instant::now(), Instant::now() + Duration::from_mins(1));
     let page: Bytes = vec![7; 1_000].into();
     for state in &all {

@@ -221,7 +221,7 @@ impl Cache {
     pub(super) fn read_without_key<T>(&self, purpose: Purpose, error: Error) -> Result<Outcome<T>, Error> {
         match self.entry(self.rules(purpose, 1), "", Err(error)).1.progress.into_action() {
             Action::End(End::Error(error)) => Err(error),
-            _ => Ok(Outcome::Vacant(self.unclaimed(self.inner.in_process.unshared("")))),
+            _ => Ok(Outcome::Vacant(self.unclaimed(self.inner.ongoing.in_process.unshared("")))),
         }
     }
 
@@ -674,7 +674,7 @@ impl<'a, 'n> Call<'a, 'n> {
 
     /// Performs the actions that need neither the store nor a wait.
     async fn stay_in_process(&mut self) {
-        let (cache, in_process) = (self.cache, &self.cache.inner.in_process);
+        let (cache, in_process) = (self.cache, &self.cache.inner.ongoing.in_process);
         let unreadable = |error| (Event::Unreadable { error, is_replaceable: false }, Held::Nothing);
         for position in 0..self.entries.len() {
             let Some((_, key, action)) = self.at(position) else { break };
@@ -743,7 +743,7 @@ impl<'a, 'n> Call<'a, 'n> {
         // happens a few times only, in whichever order they end.
         let chosen = if self.rules.is_alone { 0 } else { usize::try_from(random() % self.keys.len().max(1) as u64).unwrap_or(0) };
         let Some((name, key, &Action::Wait(expected))) = self.at(chosen) else { return };
-        let (cache, flights, began) = (self.cache, &self.cache.inner.flights, Instant::now());
+        let (cache, flights, began) = (self.cache, &self.cache.inner.ongoing.flights, Instant::now());
         let mut listeners = Vec::new();
         for (position, key) in self.keys.iter().enumerate().filter(|(position, _)| *position != chosen) {
             listeners.push((position, flights.listen(key)));
@@ -801,7 +801,8 @@ impl Cache {
     /// Claims entries that are probably missing. `None` for one that another caller has claimed or set.
     async fn claim_missing(&self, keys: &[&str]) -> Vec<Result<Option<Box<ClaimLease>>, Error>> {
         let claim = |keys| async move {
-            let leases = async { self.inner.flights.claim_missing(&self.inner.store, keys, &self.claim_request(None)?).await };
+            let leases =
+                async { self.inner.ongoing.flights.claim_missing(&self.inner.store, keys, &self.claim_request(None)?).await };
             leases.await.unwrap_or_else(|error| keys.iter().map(|_| Err(error.clone())).collect())
         };
         match keys.len() {
@@ -844,7 +845,8 @@ impl Cache {
                 let is_stale = |stored: &[u8]| {
                     stale.as_deref().is_some_and(|stale| EntryHeader::identity(stale) == EntryHeader::identity(stored))
                 };
-                match self.inner.flights.claim(&self.cache_store(memory), key, &request, expected, &mut reserved).await?.0 {
+                match self.inner.ongoing.flights.claim(&self.cache_store(memory), key, &request, expected, &mut reserved).await?.0
+                {
                     // The call has memory only for the entry that it has read.
                     FlightOutcome::Hit(stored) if memory.is_some() && is_found_by_read(&stored) && !is_stale(&stored) => {
                         (Event::Changed, Held::Nothing)

@@ -53,7 +53,7 @@ impl Cache {
         {
             return replace(claim, left).await.map(|_| None);
         }
-        let release = ReleaseOnDrop::new(store, self.inner.flights.background(), key, &request)?;
+        let release = ReleaseOnDrop::new(store, self.inner.ongoing.flights.background(), key, &request)?;
         match replace(request.claim, request.lease).await {
             Ok(true) => Ok(Some(release.into_lease(None))),
             Err(error) if error.may_have_happened() => Err(error),

@@ -54,7 +54,7 @@ async fn single_flight_computes_once_for_all_waiters() {
     assert_eq!(values, [7; 128]);
     assert_eq!(computed.load(Ordering::Relaxed), 1);
     for cache in &caches {
-        assert_eq!(cache.inner.flights.len(), 0);
+        assert_eq!(cache.inner.ongoing.flights.len(), 0);
         assert_eq!(cache.get::<u8>("a").await.unwrap(), Some(7));
         assert_eq!(cache.ttl("a").await.unwrap(), Ttl::Persistent);
     }
@@ -87,7 +87,7 @@ async fn dropped_vacancy_passes_to_the_next_waiter_at_once() {
     drop(first);
     let second = waiter.await.unwrap();
     assert!(began.elapsed() < SECOND / 10, "{:?}", began.elapsed());
-    here.inner.flights.wait_idle().await;
+    here.inner.ongoing.flights.wait_idle().await;
     assert!(second.fill(&2, None).await.unwrap());
     assert_eq!(hit(&here, Duration::ZERO).await, 2);
 }
@@ -108,7 +108,7 @@ async fn delete_or_set_cancels_a_running_computation() {
     let third = vacancy(&here, Duration::ZERO).await;
     there.set("a", &4, None).await.unwrap();
     drop(third);
-    here.inner.flights.wait_idle().await;
+    here.inner.ongoing.flights.wait_idle().await;
     assert_eq!(hit(&here, Duration::ZERO).await, 4);
 }
 
@@ -152,7 +152,7 @@ async fn stalled_waiter_does_not_block_the_others_for_long() {
     let next = timeout(10 * SECOND, next).await.unwrap().unwrap();
     assert!(next.fill(&2, None).await.unwrap());
     drop(left);
-    assert_eq!(here.inner.flights.len(), 0);
+    assert_eq!(here.inner.ongoing.flights.len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,14 +162,14 @@ async fn dropped_lookups_leave_nothing_behind() {
         // Each is dropped at another await.
         let mut lookup = Box::pin(here.lookup::<u8>("a", LONG));
         assert!(matches!((&mut lookup).now_or_never(), Some(Ok(Found::Vacant(_)))), "the memory store answers at once");
-        here.inner.flights.wait_idle().await;
+        here.inner.ongoing.flights.wait_idle().await;
     }
     let kept = vacancy(&there, Duration::ZERO).await;
     let waits: Vec<_> = (0..10).map(|_| Box::pin(timeout(SECOND, here.lookup::<u8>("a", LONG)))).collect();
     assert!(join_all(waits).await.iter().all(Result::is_err));
-    assert_eq!(here.inner.flights.len(), 0);
+    assert_eq!(here.inner.ongoing.flights.len(), 0);
     drop(kept);
-    there.inner.flights.wait_idle().await;
+    there.inner.ongoing.flights.wait_idle().await;
     vacancy(&here, Duration::ZERO).await;
 }
 
@@ -201,7 +201,7 @@ async fn failed_fill_can_be_repeated_or_left_to_others() {
     assert!(here.delete("a").await.unwrap());
     kept = vacancy(&here, Duration::ZERO).await;
     assert!(kept.fill(&"x".repeat(17 << 20), None).await.is_err());
-    here.inner.flights.wait_idle().await;
+    here.inner.ongoing.flights.wait_idle().await;
     vacancy(&there, Duration::ZERO).await;
 }
 
@@ -236,6 +236,6 @@ async fn lookup_serves_the_stale_value_until_the_herd_timeout() {
     // A released entry is due at once.
     tokio::time::sleep(10 * SECOND).await;
     drop(vacancy(&here, Duration::ZERO).await);
-    here.inner.flights.wait_idle().await;
+    here.inner.ongoing.flights.wait_idle().await;
     drop(vacancy(&there, Duration::ZERO).await);
 }

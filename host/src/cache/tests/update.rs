@@ -26,7 +26,7 @@ async fn updates_of_one_process_take_turns() {
     let sums = join_all((0..100).map(|_| cache.update("k", add_one))).await;
     assert_eq!(sums, (1..=100).map(Ok).collect::<Vec<_>>());
     assert_eq!(store.requests(), 200);
-    assert!(cache.inner.key_turns.is_empty());
+    assert!(cache.inner.ongoing.key_turns.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -40,7 +40,7 @@ async fn increments_that_wait_are_applied_together_and_fail_alone() {
     cache.set("k", &(i64::MAX - 3), None).await.unwrap();
     let sums = join_all([1, 7, 2].map(|by| cache.increment("k", by, None))).await;
     assert!(matches!(sums[..], [Ok(_), Err(Error::Invalid(Invalid::NotANumber { .. })), Ok(_)]), "{sums:?}");
-    assert!(cache.get("k").await == Ok(Some(i64::MAX)) && cache.inner.increments.is_empty());
+    assert!(cache.get("k").await == Ok(Some(i64::MAX)) && cache.inner.ongoing.increments.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -205,7 +205,7 @@ impl Increment {
     }
 
     fn lists(&self) -> MutexGuard<'_, Lists> {
-        self.cache.inner.increments.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.inner.ongoing.increments.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn unanswered(&self) -> Error {

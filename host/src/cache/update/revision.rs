@@ -79,7 +79,7 @@ impl Revision {
 
     /// The same for a key of the store.
     pub(super) async fn read_in_turn(cache: &Cache, key: &str, deadline: Instant) -> Result<(Option<Bytes>, Self), Error> {
-        let turn = cache.inner.key_turns.take(key, deadline).await.ok_or_else(|| contended(cache, key))?;
+        let turn = cache.inner.ongoing.key_turns.take(key, deadline).await.ok_or_else(|| contended(cache, key))?;
         turn.count_attempt();
         let (value, revision) = Self::read_at_once(cache, key, deadline).await?;
         Ok((value, Self { turn: Some(turn), ..revision }))

@@ -1,6 +1,6 @@
 //! Sends requests to the server that owns their key, pipelines them, and retries once where that is safe.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -18,6 +18,7 @@ use super::scripts::request::Request;
 use super::server::{Server, WriteAdmission};
 use super::topology::{RetryAction, Topology};
 use super::{metrics, proxy};
+use crate::util::lock;
 
 /// The shortest and the longest pause before a server that cannot serve for the moment is asked again; doubled each time.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(160));
@@ -186,7 +187,7 @@ impl Executor {
     ) -> Result<(Option<Turn<'a>>, Instant), RequestError> {
         let Some(lane) = like.lane() else { return Ok((None, Instant::now())) };
         if matches!(lane, Lane::Claims) && server.has_waiting_claims(self.path) {
-            *self.congested.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(server);
+            *lock(&self.congested) = Arc::downgrade(server);
         }
         let claims = matches!(lane, Lane::NewClaims);
         let (turn, mut begun) = server.turn(self.path, lane, if claims { count * TURNS_OF_A_CLAIM } else { count }).await;
@@ -206,7 +207,7 @@ impl Executor {
 
     /// The server whose queue a new claim has to pass first.
     fn congested(&self) -> Option<Arc<Server>> {
-        let server = self.congested.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        let server = lock(&self.congested).upgrade();
         server.filter(|server| server.has_waiting_claims(self.path) && !server.is_down())
     }
 
