@@ -4,9 +4,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use miniz_oxide::deflate::core::{CompressorOxide, TDEFLFlush, TDEFLStatus, compress};
-use miniz_oxide::inflate::TINFLStatus;
-use miniz_oxide::inflate::core::inflate_flags::{TINFL_FLAG_PARSE_ZLIB_HEADER, TINFL_FLAG_USING_NON_WRAPPING_OUTPUT_BUF};
-use miniz_oxide::inflate::core::{DecompressorOxide, decompress};
+use zlib_rs::{Inflate, InflateFlush, Status};
 
 use super::work;
 use crate::error::StageFault;
@@ -63,6 +61,9 @@ const LARGE: usize = 64 * 1024;
 /// If the output is larger than this, decompression starts again on another thread.
 const LARGE_OUTPUT: u64 = 512 * 1024;
 
+/// The largest window of RFC 1950.
+const WINDOW_BITS: u8 = 15;
+
 /// A short value has few earlier matches to choose from, so a longer search gains little. Beyond level 4, it gains about 1 % in a
 /// long one.
 fn level(size: usize) -> u8 {
@@ -70,9 +71,9 @@ fn level(size: usize) -> u8 {
 }
 
 thread_local! {
-    // The state of a compressor takes some 300 KiB and that of a decompressor 10 KiB, which is too much to set up for each value.
+    // The state of a compressor takes some 300 KiB and that of a decompressor 40 KiB, which is too much to set up for each value.
     static DEFLATE: RefCell<Option<Box<CompressorOxide>>> = const { RefCell::new(None) };
-    static INFLATE: RefCell<Box<DecompressorOxide>> = RefCell::default();
+    static INFLATE: RefCell<Inflate> = RefCell::new(Inflate::new(true, WINDOW_BITS));
 }
 
 /// The compressed bytes, or `None` if they are more than `most`.
@@ -102,28 +103,30 @@ fn deflate(bytes: &[u8], most: usize) -> Option<Vec<u8>> {
 }
 
 fn inflate(bytes: &[u8], max_size: u64) -> Result<Vec<u8>, StageFault> {
-    const FLAGS: u32 = TINFL_FLAG_PARSE_ZLIB_HEADER | TINFL_FLAG_USING_NON_WRAPPING_OUTPUT_BUF;
     let refused = |why: &str| Err(StageFault::Refused(format!("the stored bytes are not zlib: {why}")));
-    let max = usize::try_from(max_size).unwrap_or(usize::MAX);
+    let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+    // One more byte shows that the output is too large.
+    let room = size(max_size.saturating_add(1));
     INFLATE.with_borrow_mut(|state| {
-        state.init();
-        let mut out = vec![0; bytes.len().saturating_mul(4).max(1024).min(max)];
+        state.reset(true);
+        let mut out = vec![0; bytes.len().saturating_mul(4).max(1024).min(room)];
         let (mut read, mut written) = (0, 0);
         loop {
-            let rest = bytes.get(read..).unwrap_or_default();
-            let (status, more_read, more_written) = decompress(state, rest, &mut out, written, FLAGS);
-            read += more_read;
-            written += more_written;
+            let (rest, free) = (bytes.get(read..).unwrap_or_default(), out.get_mut(written..).unwrap_or_default());
+            let status = state.decompress(rest, free, InflateFlush::Finish);
+            (read, written) = (size(state.total_in()), size(state.total_out()));
             match status {
-                TINFLStatus::Done if read == bytes.len() => break,
-                TINFLStatus::Done => return refused("there are more bytes after the end"),
-                TINFLStatus::HasMoreOutput if out.len() == max => {
-                    return Err(StageFault::Output { size: max_size.saturating_add(1), max: max_size });
+                _ if written == room => return Err(StageFault::Output { size: max_size.saturating_add(1), max: max_size }),
+                Ok(Status::StreamEnd) if read == bytes.len() => break,
+                Ok(Status::StreamEnd) => return refused("there are more bytes after the end"),
+                Ok(_) if written == out.len() => {
+                    let larger = written.saturating_mul(2).min(room);
+                    out.reserve_exact(larger - written);
+                    out.resize(larger, 0);
                 }
-                TINFLStatus::HasMoreOutput => out.resize(out.len().saturating_mul(2).min(max), 0),
-                TINFLStatus::FailedCannotMakeProgress | TINFLStatus::NeedsMoreInput => return refused("they end too early"),
-                TINFLStatus::Adler32Mismatch => return refused("the checksum does not match"),
-                _ => return refused("they are damaged"),
+                Ok(_) => return refused("they end too early"),
+                Err(_) if state.error_message() == Some("incorrect data check") => return refused("the checksum does not match"),
+                Err(_) => return refused("they are damaged"),
             }
         }
         out.truncate(written);
