@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::clock::{Wait, after};
 use crate::error::{Error, Invalid};
 use crate::names::LockKeys;
-use crate::store::{LeaseStatus, ReplicaAcks, ReplicaPoll, Route, Store, Token};
+use crate::store::{LeaseStatus, MAX_STATEMENT_AGE, ReplicaAcks, ReplicaPoll, Route, Store, Token};
 
 /// How many replicas have to hold a lock of kind quorum, besides the primary.
 ///
@@ -245,9 +245,6 @@ pub(super) struct EarlyPoll<'a> {
 }
 
 impl<'a> EarlyPoll<'a> {
-    /// After this time, the primary is asked again who follows it.
-    const MOST_AGE: Duration = Duration::from_millis(20);
-
     pub(super) fn begin(target: ConfirmTarget<'a>, token: &'a Token, ends: Option<Instant>) -> Option<Self> {
         let route = target.route.filter(|_| target.token_is_new)?;
         let mut poll = target.store.replicas()?.survey(target.lock, token, ends, route);
@@ -269,7 +266,7 @@ pub(super) async fn confirm(
         return Ok(Some(SeenLease { ends, margin: Duration::ZERO, lag: Duration::ZERO }));
     };
     let began = Instant::now();
-    let early = early.filter(|early| began <= early.began + EarlyPoll::MOST_AGE);
+    let early = early.filter(|early| began <= early.began + MAX_STATEMENT_AGE);
     let mut seen = poll_replicas(target, quorum, token, ends, time, early).await?;
     if seen == Err(ReplicaAcks::Moved) {
         // A node of a cluster may have redirected the request, or it was sent again on another connection. The present primary

@@ -57,6 +57,7 @@ pub(crate) use locks::{check_adoptable, is_forgotten_release};
 pub(crate) use notifications::WatchEvent;
 pub use notifications::{InvalidationListener, Notification, Tracking, Watch};
 pub use open::{StoreBuilder, StoreOptions};
+pub(crate) use replicas::MAX_STATEMENT_AGE;
 pub use replicas::{ReplicaAcks, ReplicaPoll, Replicas, Route};
 pub use token::Token;
 

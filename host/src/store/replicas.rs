@@ -4,11 +4,15 @@
 //! for how long to ask them.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::{Reply, Token};
 use crate::names::LockKeys;
+
+/// How old the primary's list of its followers can be when the confirmation of a new token begins.
+pub(crate) const MAX_STATEMENT_AGE: Duration = Duration::from_millis(20);
 
 /// The replicas of a store's servers.
 pub trait Replicas: Send + Sync {

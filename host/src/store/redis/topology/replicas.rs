@@ -7,7 +7,7 @@
 //! asked, or no longer serves the key, counts as one that does not have the lock, and the list of replicas is refreshed.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -28,7 +28,8 @@ use crate::store::address::Endpoint;
 use crate::store::redis::connection::request_error::{RequestError, lines};
 use crate::store::redis::connection::{OpenConnection, Opened, Path};
 use crate::store::redis::server::Server;
-use crate::store::{ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
+use crate::store::{MAX_STATEMENT_AGE, ReplicaAcks, ReplicaPoll, Replicas, Reply, Route, Token};
+use crate::util::lock;
 
 /// How long to wait before a replica that could not be asked is asked again. A poll that takes longer also doubts its list.
 const REST: Duration = Duration::from_millis(20);
@@ -46,12 +47,36 @@ pub(crate) struct RedisReplicas {
     address: String,
     topology: Topology,
     timeout: Duration,
+    recent: RecentStatements,
+}
+
+/// What the primaries have said a moment ago, by their connections, and when they were asked.
+///
+/// A new token proves itself, so its poll needs no offset from the primary, and can reuse the answer to an earlier poll.
+#[derive(Debug, Default)]
+struct RecentStatements(Mutex<Vec<(Route, Instant, Replication)>>);
+
+impl RecentStatements {
+    fn of(&self, route: Route, now: Instant) -> Option<(Instant, Replication)> {
+        let recent = lock(&self.0);
+        // The other half of the time is for the request that takes the lock.
+        let found = recent.iter().find(|(known, asked, _)| *known == route && now < *asked + MAX_STATEMENT_AGE / 2);
+        found.map(|(_, asked, replication)| (*asked, replication.clone()))
+    }
+
+    /// Only a healthy primary is remembered. An answer that refuses a lock has to be a new one.
+    fn record(&self, route: Route, asked: Instant, said: Option<&Replication>) {
+        let healthy = said.filter(|said| said.is_primary && !said.following.is_empty());
+        let mut recent = lock(&self.0);
+        recent.retain(|(known, earlier, _)| *known != route && asked < *earlier + MAX_STATEMENT_AGE);
+        recent.extend(healthy.map(|said| (route, asked, said.clone())));
+    }
 }
 
 impl RedisReplicas {
     /// The replicas of these servers. They have `timeout` for an answer.
     pub(crate) fn new(address: String, topology: Topology, timeout: Duration) -> Self {
-        Self { address, topology, timeout }
+        Self { address, topology, timeout, recent: RecentStatements::default() }
     }
 }
 
@@ -117,6 +142,8 @@ struct Poll<'a> {
 #[derive(Default)]
 struct PolledPrimary {
     is_asked: bool,
+    /// If the answer is that to an earlier poll: until when it can be used.
+    reused_until: Option<Instant>,
     /// The last answer and its time. The offset is that of the first answer, which includes the request that is to be confirmed.
     said: Option<(Result<Statement, RequestError>, Instant)>,
 }
@@ -157,7 +184,8 @@ struct Shown {
 }
 
 enum Answer {
-    Primary(Result<Statement, RequestError>),
+    /// With the time of the question.
+    Primary(Result<Statement, RequestError>, Instant),
     Opened(Arc<Server>, Opened),
     Replica(Arc<Server>, Result<Shown, RequestError>),
 }
@@ -168,6 +196,11 @@ impl ReplicaPoll for Poll<'_> {
     }
 
     fn ask_ahead(&mut self) {
+        if let Some((asked, replication)) = self.replicas.recent.of(self.route, self.begun) {
+            let said = Some((Ok(Statement { replication, nodes: None }), asked));
+            self.primary = PolledPrimary { is_asked: false, reused_until: Some(asked + MAX_STATEMENT_AGE), said };
+            return;
+        }
         self.ask_primary(false, self.begun);
         // Polling sends the question.
         if let Some(Some(answer)) = self.answers.next().now_or_never() {
@@ -245,6 +278,9 @@ impl Poll<'_> {
     }
 
     fn ask_primary(&mut self, with_nodes: bool, now: Instant) {
+        if self.primary.reused_until.take_if(|until| now > *until).is_some() {
+            self.primary.said = None;
+        }
         let lacks_nodes = with_nodes && self.statement().is_some_and(|statement| statement.nodes.is_none());
         let is_due = lacks_nodes || self.primary.said.as_ref().is_none_or(|(_, when)| now >= *when + PRIMARY_REST);
         if is_due
@@ -253,7 +289,7 @@ impl Poll<'_> {
         {
             self.primary.is_asked = true;
             let deadline = after(now, self.replicas.timeout);
-            self.answers.push(async move { Answer::Primary(ask_primary(&live, with_nodes, deadline).await) }.boxed());
+            self.answers.push(async move { Answer::Primary(ask_primary(&live, with_nodes, deadline).await, now) }.boxed());
         }
     }
 
@@ -301,7 +337,7 @@ impl Poll<'_> {
 
     fn take(&mut self, answer: Answer) {
         let (server, state) = match answer {
-            Answer::Primary(statement) => return self.take_statement(statement),
+            Answer::Primary(statement, asked) => return self.take_statement(statement, asked),
             Answer::Opened(server, live) => {
                 let is_first = |seen: &PolledReplica| {
                     Arc::ptr_eq(&seen.server, &server) && matches!(seen.state, State::Opening { first: true })
@@ -324,14 +360,15 @@ impl Poll<'_> {
         }
     }
 
-    fn take_statement(&mut self, mut statement: Result<Statement, RequestError>) {
+    fn take_statement(&mut self, mut statement: Result<Statement, RequestError>, asked: Instant) {
+        self.replicas.recent.record(self.route, asked, statement.as_ref().ok().map(|said| &said.replication));
         if let (Ok(Statement { replication, .. }), Some(first)) = (&mut statement, self.statement())
             && replication.id == first.replication.id
         {
             // Replicas need not catch up with later writes of others.
             replication.offset = first.replication.offset;
         }
-        self.primary = PolledPrimary { is_asked: false, said: Some((statement, Instant::now())) };
+        self.primary = PolledPrimary { is_asked: false, reused_until: None, said: Some((statement, Instant::now())) };
     }
 
     /// Whether a server holds the lock, as far as that can be told before the primary has answered.
