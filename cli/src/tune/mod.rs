@@ -1,5 +1,6 @@
 //! `bellwether cache tune`: finds the stages that store a cache's entries in the least memory.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use bellwether::Runtime;
@@ -33,6 +34,8 @@ mod trial;
 /// Then it prints how to switch to the stage that needs the least memory. An HTTP cache, and a cache without an envelope, can change only
 /// their compressor.
 ///
+/// A second table shows what other values of `compress_from` would cost in memory, and gain in time.
+///
 /// A dictionary contains pieces of the values. Protect its file as you protect the cache.
 ///
 /// The exit status is 1 if the cache has too few entries.
@@ -60,7 +63,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "DIR", default_value = ".")]
     output: PathBuf,
 
-    /// Prints an object with `entries`, `trained_on`, `measured_on`, `candidates`, `best`, `reason` (if there is no best), `dictionary` and `steps`.
+    /// Prints an object with `entries`, `trained_on`, `measured_on`, `candidates`, `thresholds`, `best`, `reason` (if there is no best), `dictionary` and `steps`.
     #[arg(long)]
     json: bool,
 
@@ -99,16 +102,17 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
             None
         }
     };
-    let candidates = candidates(&cache, &registry, is_http);
-    let bar = progress("trying stages", candidates.len());
+    let (candidates, thresholds) = (candidates(&cache, &registry, is_http), thresholds(&cache));
+    let (bar, of_stages) = (progress("trying stages", candidates.len() + thresholds.len()), candidates.len());
     let mut trials = Vec::new();
-    for candidate in candidates {
+    for candidate in candidates.into_iter().chain(thresholds) {
         trials.push(Trial::run(candidate, &registry, &cache, &sample).await);
         bar.inc(1);
     }
     drop(bar);
 
-    let mut report = Report::new(options, &cache, &sample, trials, dictionary);
+    let thresholds = trials.split_off(of_stages);
+    let mut report = Report::new(options, &cache, &sample, trials, thresholds, dictionary);
     report.plan(&given, settings.config().map(PathBuf::as_path))?;
     if let Some(dictionary) = report.chosen_dictionary() {
         dictionary.write(&options.output)?;
@@ -169,6 +173,16 @@ fn candidates(cache: &Cache, registry: &Registry, is_http: bool) -> Vec<Candidat
         }
     }
     all
+}
+
+/// The present stages with several values of `compress_from`, if that setting has an effect.
+fn thresholds(cache: &Cache) -> Vec<Candidate> {
+    let present = Candidate::of(cache);
+    if present.compressor == "none" || !(cache.has_envelope() || cache.layout().optional_compression) {
+        return Vec::new();
+    }
+    let sizes = BTreeSet::from([0, 1 << 10, 4 << 10, 16 << 10, present.compress_from]);
+    sizes.into_iter().map(|compress_from| Candidate { compress_from, ..present.clone() }).collect()
 }
 
 /// A bar on stderr, if that is a terminal. It disappears when it is dropped.

@@ -33,6 +33,8 @@ pub(super) struct Report<'a> {
     sample: &'a Sample,
     /// The first has the present stages.
     trials: Vec<Trial>,
+    /// The present stages with several values of `compress_from`.
+    thresholds: Vec<Trial>,
     dictionary: Option<Dictionary>,
     /// `None`: no candidate saves enough memory to advise a change.
     best: Option<Candidate>,
@@ -45,6 +47,7 @@ impl<'a> Report<'a> {
         cache: &'a Cache,
         sample: &'a Sample,
         trials: Vec<Trial>,
+        thresholds: Vec<Trial>,
         dictionary: Option<Dictionary>,
     ) -> Self {
         let memory = |trial: &Trial| trial.figures.as_ref().map_or(u64::MAX, |figures| figures.memory);
@@ -55,7 +58,8 @@ impl<'a> Report<'a> {
             trials.iter().filter(|trial| is_json(&trial.candidate.serializer) == is_json(cache.stage(StageKind::Serializer)));
         let best = safe.min_by_key(|trial| memory(trial)).filter(|trial| memory(trial) <= most);
         let best = best.filter(|_| objection(cache, &trials).is_none()).map(|trial| trial.candidate.clone());
-        Self { options, cache, sample, trials, dictionary, best, steps: Vec::new() }
+        let thresholds = if objection(cache, &trials).is_none() { thresholds } else { Vec::new() };
+        Self { options, cache, sample, trials, thresholds, dictionary, best, steps: Vec::new() }
     }
 
     pub(super) fn chosen_dictionary(&self) -> Option<&Dictionary> {
@@ -110,6 +114,7 @@ impl<'a> Report<'a> {
         output::line(
             "\nBytes and times are means for one entry, with its envelope and without the network. The memory is an estimate for all.\n",
         )?;
+        self.print_thresholds()?;
         if let Some(reason) = self.reason() {
             return output::line(&format!("{reason}: keep the present stages."));
         }
@@ -125,6 +130,21 @@ impl<'a> Report<'a> {
             output::line(&format!("\n{number}. {text}\n\n{}", lines.join("\n")))?;
         }
         Ok(())
+    }
+
+    fn print_thresholds(&self) -> Result<(), Failure> {
+        if self.thresholds.is_empty() {
+            return Ok(());
+        }
+        let titles = ["COMPRESS FROM", "BYTES", "WRITE", "READ", "SERVER MEMORY", ""].map(str::to_owned);
+        let rows = self.thresholds.iter().map(|trial| {
+            let size = trial.candidate.compress_from;
+            let [_, _, bytes, write, read, memory, remarks] = self.row(trial, size == self.cache.compress_from());
+            let size = if size > 0 && size % 1024 == 0 { format!("{}KiB", size / 1024) } else { format!("{size}B") };
+            [size, bytes, write, read, memory, remarks]
+        });
+        output::table(&std::iter::once(titles).chain(rows).collect::<Vec<_>>())?;
+        output::line("\nTo trade memory for time, set `compress_from` in this cache's table. Readers need no change for that.\n")
     }
 
     fn row(&self, Trial { candidate, figures }: &Trial, is_present: bool) -> [String; 7] {
@@ -150,6 +170,7 @@ impl<'a> Report<'a> {
         let names = |candidate: &Candidate| json!({ "serializer": candidate.serializer, "compressor": candidate.compressor });
         let trial = |Trial { candidate, figures }: &Trial| {
             let mut object = names(candidate);
+            object["compress_from"] = candidate.compress_from.into();
             match figures {
                 Ok(Figures { bytes, write, read, memory }) => {
                     object["bytes"] = (*bytes).into();
@@ -167,6 +188,7 @@ impl<'a> Report<'a> {
             "trained_on": self.sample.training.len(),
             "measured_on": self.sample.measured.len(),
             "candidates": self.trials.iter().map(trial).collect::<Vec<_>>(),
+            "thresholds": self.thresholds.iter().map(trial).collect::<Vec<_>>(),
             "best": self.best.as_ref().map(names),
             "reason": self.reason(),
             "dictionary": self.dictionary_file().map(|file| file.display().to_string()),

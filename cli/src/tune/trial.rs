@@ -19,12 +19,17 @@ use super::server_memory;
 pub(super) struct Candidate {
     pub(super) serializer: String,
     pub(super) compressor: String,
+    pub(super) compress_from: usize,
 }
 
 impl Candidate {
     pub(super) fn of(cache: &Cache) -> Self {
         let name = |kind| cache.stage(kind).to_owned();
-        Self { serializer: name(StageKind::Serializer), compressor: name(StageKind::Compressor) }
+        Self {
+            serializer: name(StageKind::Serializer),
+            compressor: name(StageKind::Compressor),
+            compress_from: cache.compress_from(),
+        }
     }
 }
 
@@ -83,6 +88,7 @@ impl Model {
 
     fn open(&self, writes: &Candidate, reads: Option<&Candidate>) -> Result<Cache, Error> {
         let cache = self.caches.cache(MODEL).serializer(&*writes.serializer).compressor(&*writes.compressor);
+        let cache = cache.settings(CacheSettings::default().compress_from(writes.compress_from));
         cache.reads_compressors(reads.map(|other| &*other.compressor)).open()
     }
 

@@ -64,9 +64,4 @@ impl Cache {
     pub(crate) fn store_now(&self) -> u64 {
         self.inner.store.now()
     }
-
-    /// Counts a hit for a caller that has got the value of another one's lookup.
-    pub(crate) fn count_shared_hit(&self) {
-        self.inner.metrics.hit(0);
-    }
 }

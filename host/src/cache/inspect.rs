@@ -237,6 +237,7 @@ impl Cache {
             }));
             if found.len() > limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
+        self.wait_for_fills().await;
         self.inner.store.browse(which, &mut collect).await?;
         let more = found.len() > limit;
         let found = found.into_iter().take(limit);
@@ -267,6 +268,7 @@ impl Cache {
             }
             ControlFlow::Continue(())
         };
+        self.wait_for_fills().await;
         self.inner.store.browse(which, &mut count).await?;
         Ok(stats)
     }

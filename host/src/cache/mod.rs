@@ -56,16 +56,18 @@ use self::budget::write_quota::WriteQuota;
 use self::claim::flights::Flights;
 use self::claim::in_process::InProcess;
 use self::claim::pending::PendingClaims;
+use self::compute::pending_fills::PendingFills;
 use self::fallbacks::Warnings;
 use self::key::KeyParts;
 use self::metrics::{Metrics, Operation};
 use self::near::{LazyNearCache, NearCaches};
 use self::pipeline::format::Formats;
 use self::pipeline::named_keys::NamedKeys;
-use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate};
+use self::pipeline::{Pipeline, ReadyOrLater, check_size, immediate, stage_id};
 use self::policy::Expiry;
 use self::rate_limiter::RateSetting;
 use self::read::history::{MissStreak, ReadWindow};
+use self::read::sharing::SharedReads;
 use self::update::increment::WaitingIncrements;
 use self::update::turns::KeyTurns;
 use crate::account::Account;
@@ -177,6 +179,7 @@ struct Inner {
     expiry: Expiry,
     rate: RateSetting,
     update_timeout: Duration,
+    fills_in_background: bool,
     pending_claims: PendingClaims,
     miss_streak: MissStreak,
     read_window: ReadWindow,
@@ -197,6 +200,8 @@ struct Ongoing {
     in_process: InProcess,
     key_turns: KeyTurns,
     increments: WaitingIncrements,
+    reads: SharedReads,
+    fills: PendingFills,
 }
 
 /// How many entries one request to the store reads or writes. Of a larger call, the first requests are on their way while the
@@ -311,11 +316,14 @@ impl Caches {
         let layout = policy.named.and_then(|named| named.layout.clone()).unwrap_or_default();
         let key_prefix = if layout.key_prefixes.is_empty() { own_prefix } else { self.prefix.as_str().to_owned() };
         let settings = policy.resolve(own, former)?;
+        let (identity, serializer) = (self.stages.identity(&settings.identity)?, self.stages.serializer(&settings.serializer)?);
+        let compressor = self.stages.compressor(&settings.compressor)?;
         let pipeline = Pipeline {
             cache: name.to_owned(),
-            identity: self.stages.identity(&settings.identity)?,
-            serializer: self.stages.serializer(&settings.serializer)?,
-            compressor: self.stages.compressor(&settings.compressor)?,
+            identity,
+            serializer,
+            compress_from: policy.compress_from(own, stage_id(compressor.as_ref()))?,
+            compressor,
             formats: Formats::new(&self.stages, settings.bare, &settings.reads_serializers, &settings.reads_compressors)?,
             stages: self.stages.clone(),
             stage_set: self.stage_set,
@@ -334,6 +342,7 @@ impl Caches {
             expiry: settings.expiry,
             rate: settings.rate,
             update_timeout: settings.update_timeout,
+            fills_in_background: settings.fills_in_background,
             pending_claims,
             miss_streak: MissStreak::default(),
             read_window: ReadWindow::default(),
@@ -347,7 +356,8 @@ impl Caches {
         Ok(Cache { inner: Arc::new(inner), tags: Arc::default() })
     }
 
-    /// Waits until the store knows about all vacancies that were dropped so far, and about all lookups that were given up.
+    /// Waits until the store knows about all vacancies that were dropped so far, about all lookups that were given up, and about all
+    /// [pending fills](CacheSettings::fill_in_background).
     pub async fn wait_idle(&self) {
         self.ongoing.flights.wait_idle().await;
     }
@@ -371,6 +381,12 @@ impl Cache {
     pub fn read_stages(&self, kind: StageKind) -> Vec<&str> {
         let Pipeline { formats, stages, .. } = &self.inner.pipeline;
         formats.ids(kind).into_iter().filter_map(|id| stages.name_of(kind, id)).collect()
+    }
+
+    /// The size from which it compresses values: see [`CacheSettings::compress_from`].
+    #[must_use]
+    pub fn compress_from(&self) -> usize {
+        self.inner.pipeline.compress_from
     }
 
     /// How long entries live that are set without an expiry of their own; `None`: until they are deleted.
@@ -437,7 +453,21 @@ impl Cache {
         if let Some(Err(closed)) = self.inner.store.account().map(Account::check_open) {
             return immediate(Err(closed.into()));
         }
-        self.inner.pipeline.stored_key(key, content.map(Content::as_cbor))
+        let (named, fills) = (self.inner.pipeline.stored_key(key, content.map(Content::as_cbor)), &self.inner.ongoing.fills);
+        if fills.is_empty() {
+            return named;
+        }
+        // Here, because every call on an entry begins with its key.
+        ReadyOrLater::Right(Box::pin(async move {
+            let key = named.await?;
+            fills.wait_for(&key).await;
+            Ok(key)
+        }))
+    }
+
+    /// What a call on all entries does first.
+    async fn wait_for_fills(&self) {
+        self.inner.ongoing.fills.wait_under(&self.inner.pipeline.key_prefix).await;
     }
 
     async fn stored_keys<'k>(&self, keys: impl Iterator<Item = KeyParts<'k>>) -> Result<Vec<String>, Error> {

@@ -8,7 +8,7 @@ use super::rate_limiter::RateSetting;
 use super::{CacheLimits, CacheSettings, Caches, EnvelopeChoice, Herd, Pinned, Rate, UPDATE_TIMEOUT};
 use crate::clock::Millis;
 use crate::error::{Denied, Error, Invalid, StageKind};
-use crate::stage::StageChoice;
+use crate::stage::{StageChoice, StageId};
 use crate::util::backoff::random;
 
 /// What the platform has decided for one cache. It borrows the settings, because a plugin may open a cache in every call.
@@ -25,6 +25,7 @@ pub(super) struct ResolvedSettings<'a> {
     pub(super) expiry: Expiry,
     pub(super) rate: RateSetting,
     pub(super) update_timeout: Duration,
+    pub(super) fills_in_background: bool,
     pub(super) near: bool,
     pub(super) identity: StageChoice,
     pub(super) serializer: StageChoice,
@@ -86,6 +87,7 @@ impl<'a> Policy<'a> {
             expiry: Expiry { default, pinned: self.pins(Pinned::Expire), rules },
             rate: RateSetting { default: rate, is_pinned: self.pins(Pinned::Rate) },
             update_timeout: self.complete(own, |it| it.update_timeout).unwrap_or(UPDATE_TIMEOUT),
+            fills_in_background: self.complete(own, |it| it.fill_in_background).unwrap_or(false),
             near,
             identity: stage(StageKind::Identity)?,
             serializer: stage(StageKind::Serializer)?,
@@ -97,6 +99,13 @@ impl<'a> Policy<'a> {
             limits: self.complete(own, |it| it.limits).unwrap_or_default(),
             outage: self.outage_rules(own),
         })
+    }
+
+    /// See [`CacheSettings::compress_from`].
+    pub(super) fn compress_from(self, own: &CacheSettings, compressor: StageId) -> Result<usize, Denied> {
+        let inherited = self.all.compress_from.filter(|_| compressor.is_built_in());
+        let platform = self.named.and_then(|named| named.compress_from).or(inherited).unwrap_or(0);
+        self.choose(Pinned::Compressor, platform, own.compress_from, |bytes| format!("compression from {bytes} bytes"))
     }
 
     pub(super) fn pins(self, setting: Pinned) -> bool {

@@ -47,6 +47,7 @@ pub struct CacheSettings {
     pub(crate) identity: Option<StageChoice>,
     pub(crate) serializer: Option<StageChoice>,
     pub(crate) compressor: Option<StageChoice>,
+    pub(crate) compress_from: Option<usize>,
     pub(crate) reads_serializers: Option<Vec<StageChoice>>,
     pub(crate) reads_compressors: Option<Vec<StageChoice>>,
     pub(crate) envelope: Option<EnvelopeChoice>,
@@ -56,6 +57,7 @@ pub struct CacheSettings {
     pub(crate) failures: Option<Option<Duration>>,
     pub(crate) version: Option<String>,
     pub(crate) compute_without_store: Option<bool>,
+    pub(crate) fill_in_background: Option<bool>,
     pub(crate) replace_unreadable: Option<bool>,
     pub(crate) stale_copies: Option<Duration>,
     pub(crate) soft_timeout: Option<Duration>,
@@ -82,7 +84,7 @@ pub enum Pinned {
     Identity,
     /// [`CacheSettings::serializer`].
     Serializer,
-    /// [`CacheSettings::compressor`].
+    /// [`CacheSettings::compressor`] and [`CacheSettings::compress_from`].
     Compressor,
     /// [`CacheSettings::reads_serializers`].
     ReadsSerializers,
@@ -154,6 +156,15 @@ impl CacheSettings {
         Self { compressor: Some(stage.into()), ..self }
     }
 
+    /// Stores values uncompressed if they have fewer bytes after the serializer. They take more memory in the store, and less time to
+    /// write and read. Every release reads such entries. With 0, the default, the compressor alone decides.
+    ///
+    /// As a setting of all caches, it applies only to the built-in compressors, because another one may do more than save memory.
+    /// A cache without an envelope compresses every value, unless its [layout](ForeignLayout) makes that optional.
+    pub fn compress_from(self, bytes: usize) -> Self {
+        Self { compress_from: Some(bytes), ..self }
+    }
+
     /// The stage of a kind that is a value: one of the three above.
     pub fn stage(mut self, kind: StageKind, stage: impl Into<StageChoice>) -> Self {
         *self.stage_mut(kind) = Some(stage.into());
@@ -223,6 +234,18 @@ impl CacheSettings {
         Self { compute_without_store: Some(computes), ..self }
     }
 
+    /// Whether [`Cache::get_or_try_insert_with`] and its variants return a computed value while it is being stored. That saves
+    /// the caller a round trip. False by default.
+    ///
+    /// Later calls through the same [`Caches`] wait for the fill of their entry, but a `get` in another process can still miss.
+    /// Await [`Caches::wait_idle`] before the process exits, or other processes wait until the claim's lease ends.
+    ///
+    /// At most 1,024 values with 16 MiB are pending, and further callers wait for their fills. So do guests and the callers of
+    /// [`Vacancy::fill`](super::Vacancy::fill), because they get the store's answer.
+    pub fn fill_in_background(self, in_background: bool) -> Self {
+        Self { fill_in_background: Some(in_background), ..self }
+    }
+
     /// Whether an entry that cannot be read is a miss for [`Cache::lookup`] and for callers with a computation, of which one
     /// replaces it. If not, they get the error, as [`Cache::get`] always does. True by default.
     pub fn replace_unreadable(self, replaces: bool) -> Self {
@@ -284,6 +307,7 @@ impl CacheSettings {
             identity: self.identity.or(earlier.identity),
             serializer: self.serializer.or(earlier.serializer),
             compressor: self.compressor.or(earlier.compressor),
+            compress_from: self.compress_from.or(earlier.compress_from),
             reads_serializers: self.reads_serializers.or(earlier.reads_serializers),
             reads_compressors: self.reads_compressors.or(earlier.reads_compressors),
             envelope: self.envelope.or(earlier.envelope),
@@ -293,6 +317,7 @@ impl CacheSettings {
             failures: self.failures.or(earlier.failures),
             version: self.version.or(earlier.version),
             compute_without_store: self.compute_without_store.or(earlier.compute_without_store),
+            fill_in_background: self.fill_in_background.or(earlier.fill_in_background),
             replace_unreadable: self.replace_unreadable.or(earlier.replace_unreadable),
             stale_copies: self.stale_copies.or(earlier.stale_copies),
             soft_timeout: self.soft_timeout.or(earlier.soft_timeout),

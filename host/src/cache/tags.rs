@@ -103,6 +103,7 @@ impl Cache {
         let invalidate = async {
             check_tag(tag)?;
             self.require_envelope("tags")?;
+            self.wait_for_fills().await;
             // Near caches have no entries with tags. Any value that is being computed may get the tag.
             let _invalidation = self.inner.ongoing.in_process.invalidate_all(key_prefix);
             let key = tag_key(key_prefix, tag);

@@ -54,8 +54,14 @@ impl Caches {
         caches
     }
 
+    /// Waits for the fills that are pending now under the prefix.
+    pub(crate) fn wait_for_fills(&self) -> impl Future<Output = ()> + use<> {
+        self.ongoing.fills.wait_under(self.prefix.as_str())
+    }
+
     /// Deletes the entries, tags and rate limiters of all caches and buckets under the prefix, and returns how many entries there were.
     pub(crate) async fn clear_all(&self) -> Result<u64, Error> {
+        self.wait_for_fills().await;
         let (prefix, any) = (format!("{}{CACHES}", self.prefix.as_str()), Glob::any());
         let _invalidation = (self.near.invalidate_under(&prefix), self.ongoing.in_process.invalidate_all(&prefix));
         // The store would count the keys of tags and rate limiters as entries, so they get a scan of their own.

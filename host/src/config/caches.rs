@@ -2,7 +2,7 @@
 
 use super::build::{Refused, set_size, set_time, set_usize};
 use super::file::{self, Envelope, OwnCache, Part};
-use super::units::{OrNone, Time};
+use super::units::{OrNone, Size, Time};
 use crate::cache::outage::OutageRules;
 use crate::cache::{
     CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, Rate, StageChoice,
@@ -92,6 +92,8 @@ fn settings(cache: &file::Cache) -> OwnCache {
         identity: cache.identity.clone(),
         serializer: cache.serializer.clone(),
         compressor: cache.compressor.clone(),
+        compress_from: Some(cache.compress_from.unwrap_or(Size(0))),
+        fill_in_background: Some(cache.fill_in_background.unwrap_or(false)),
         near: cache.near,
         reads_serializers: Some(cache.reads_serializers.clone()),
         reads_compressors: Some(cache.reads_compressors.clone()),
@@ -129,6 +131,8 @@ fn convert(given: &OwnCache) -> CacheSettings {
         identity: stage(&given.identity),
         serializer: stage(&given.serializer),
         compressor: stage(&given.compressor),
+        compress_from: given.compress_from.map(|size| usize::try_from(size.0).unwrap_or(usize::MAX)),
+        fill_in_background: given.fill_in_background,
         reads_serializers: reads(&given.reads_serializers),
         reads_compressors: reads(&given.reads_compressors),
         envelope: given.envelope.map(|envelope| match envelope {

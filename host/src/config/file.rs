@@ -142,6 +142,11 @@ pub(super) struct Cache {
     pub(super) serializer: Option<String>,
     /// The compressor of caches that do not name one: "zlib", "lz4", the name of a `[[stage]]`, or "none".
     pub(super) compressor: Option<String>,
+    /// Smaller values are stored uncompressed, which takes more memory and less time. In `[cache]`, it applies only to the built-in
+    /// compressors.
+    pub(super) compress_from: Option<Size>,
+    /// Whether a caller in Rust gets its computed value while that is being stored. Guests always wait for the store.
+    pub(super) fill_in_background: Option<bool>,
     /// Whether this process keeps local copies of the entries that it reads. The store reports changes, so a copy can be out of
     /// date for a moment after another process has written; see `bellwether::cache::NearLimits`.
     pub(super) near: Option<bool>,
@@ -205,6 +210,8 @@ pub(super) struct OwnCache {
     pub(super) identity: Option<String>,
     pub(super) serializer: Option<String>,
     pub(super) compressor: Option<String>,
+    pub(super) compress_from: Option<Size>,
+    pub(super) fill_in_background: Option<bool>,
     pub(super) near: Option<bool>,
     pub(super) reads_serializers: Option<Vec<String>>,
     pub(super) reads_compressors: Option<Vec<String>>,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use http::request::Parts;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::Instrument as _;
@@ -14,7 +13,6 @@ use super::entry::{Entry, StoredResponse};
 use super::freshness::Reuse;
 use super::metrics::Metrics;
 use super::options::HttpCacheOptions;
-use super::shared_reads::SharedReads;
 use super::status::ForwardReason;
 use super::uri::IgnoredParameters;
 use super::vary::EntryAddress;
@@ -28,7 +26,6 @@ pub(super) struct ResponseStore {
     pub(super) cache: Cache,
     pub(super) options: HttpCacheOptions,
     pub(super) max_body: usize,
-    pub(super) reads: SharedReads,
     pub(super) ignored: IgnoredParameters,
     pub(super) metrics: Arc<Metrics>,
 }
@@ -158,15 +155,7 @@ impl ResponseStore {
             let value = Box::pin(self.cache.get_cbor(&place.key, content)).await?;
             return Ok(Some(value.map_or(Found::Busy, Found::Hit)));
         }
-        // Boxed, because most requests for a popular page make no lookup of their own.
-        let lookup = || {
-            let lookup = async move { timeout_at(deadline, self.cache.lookup_cbor(&place.key, content, Duration::MAX)).await };
-            Box::pin(lookup.map(|found| found.ok().transpose()))
-        };
-        if self.cache.has_near_cache() {
-            return lookup().await;
-        }
-        self.reads.read(place, lookup, || self.cache.count_shared_hit()).await
+        Box::pin(timeout_at(deadline, self.cache.lookup_cbor(&place.key, content, Duration::MAX))).await.ok().transpose()
     }
 
     async fn begin(&self, vacancy: Vacancy, place: EntryAddress, miss: ForwardReason, asked: u64) -> Answer {

@@ -38,7 +38,6 @@ use self::entry::Entry;
 use self::exchange::Exchange;
 use self::lookup::ResponseStore;
 use self::metrics::Metrics;
-use self::shared_reads::SharedReads;
 use self::uri::IgnoredParameters;
 use crate::cache::{Cache, Caches};
 use crate::error::Error;
@@ -59,7 +58,6 @@ mod options;
 mod outliving;
 mod range;
 mod request;
-mod shared_reads;
 mod status;
 mod storage;
 #[cfg(test)]
@@ -100,8 +98,8 @@ impl HttpCacheLayer {
         let cache = caches.responses(name).near(options.near).open()?;
         let max_body = options.largest_body(cache.limits());
         let metrics = Arc::new(Metrics::new(if caches.is_in_metrics(name) { name } else { "other" }));
-        let (reads, ignored) = (SharedReads::default(), IgnoredParameters::default());
-        Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body, reads, ignored, metrics }) })
+        let ignored = IgnoredParameters::default();
+        Ok(Self { store: Arc::new(ResponseStore { cache, options, max_body, ignored, metrics }) })
     }
 
     /// The same cache, in which these query parameters do not tell responses apart, such as `fbclid`. A name that ends in `*` stands for
@@ -109,9 +107,9 @@ impl HttpCacheLayer {
     #[must_use]
     pub fn ignore_parameters(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let ResponseStore { cache, options, max_body, metrics, .. } = &*self.store;
-        let (reads, ignored) = (SharedReads::default(), IgnoredParameters(names.into_iter().map(Into::into).collect()));
+        let ignored = IgnoredParameters(names.into_iter().map(Into::into).collect());
         let (cache, metrics) = (cache.clone(), Arc::clone(metrics));
-        Self { store: Arc::new(ResponseStore { cache, options: *options, max_body: *max_body, reads, ignored, metrics }) }
+        Self { store: Arc::new(ResponseStore { cache, options: *options, max_body: *max_body, ignored, metrics }) }
     }
 
     /// The cache that has the responses, for tools that count or compare its entries. Their format is not stable.

@@ -86,6 +86,11 @@ impl MeteredStore {
         charged(self.meter.as_ref().map(|meter| Arc::clone(&meter.account)), work)
     }
 
+    /// Charges a reader that got the reply to another one's requests, so that a quota does not depend on the timing of calls.
+    pub(in crate::cache) fn charge_shared_read(&self, requests: u64, bytes: usize) -> Result<(), Error> {
+        self.account().map_or(Ok(()), |account| account.charge_requests(requests).map(|()| account.count_read(bytes as u64)))
+    }
+
     /// Returns when the tenant is closed.
     pub(in crate::cache) async fn closed(&self) -> Error {
         let Some(account) = self.account() else { return pending().await };

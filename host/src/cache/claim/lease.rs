@@ -21,7 +21,7 @@ use crate::util::backoff::{back_off, random};
 /// A claim that is renewed until this is dropped, and released then.
 pub(in crate::cache) struct ClaimLease {
     /// First, so that it ends before the release.
-    renewal: DelayedTask,
+    pub(super) renewal: DelayedTask,
     pub(super) release: ReleaseOnDrop,
     pub(super) stale: Option<StaleValue>,
     pub(super) is_prepaid: AtomicBool,
@@ -44,7 +44,7 @@ pub(in crate::cache) struct ReleaseOnDrop {
     in_flight: bool,
 }
 
-/// Tasks that renew and release claims.
+/// Tasks that renew, fill and release claims.
 #[derive(Debug, Clone)]
 pub(in crate::cache) struct Background {
     pub(in crate::cache) renewals: DelayedTasks,
@@ -258,13 +258,13 @@ impl Default for Background {
 }
 
 impl Background {
-    /// Waits until all claims in the background are released.
+    /// Waits until all claims in the background are filled or released.
     pub(super) async fn wait_idle(&self) {
         self.releases.wait().await;
     }
 
     /// Runs a task that outlives its caller.
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
+    pub(in crate::cache) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
         self.releases.spawn_on(task, runtime);
     }
 }

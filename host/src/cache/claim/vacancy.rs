@@ -306,6 +306,13 @@ impl Vacancy {
         Ok((is_current, Some(self.cache.inner.pipeline.decode(&lease.release.key, stored).await?)))
     }
 
+    /// Lets the claim end with its present lease.
+    pub(in crate::cache) fn end_renewals(&self) {
+        if let Some(lease) = self.lease.as_deref() {
+            lease.renewal.cancel();
+        }
+    }
+
     /// Passes the duty to the next caller, as a drop does.
     pub(in crate::cache) fn hand_on(&self) {
         if let Some(lease) = self.lease.as_deref() {

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::INFALLIBLE_LOOKUPS;
+use super::pending_fills::PendingFill;
 use crate::cache::claim::recursion::Computation;
 use crate::cache::key::first_positions;
 use crate::cache::ordered_futures::OrderedFutures;
@@ -185,7 +186,11 @@ impl Cache {
                     Err(why) => vacancy.not_shared(&why.into()),
                 }
             }
-            requests.send(fill(encoded)).await;
+            let pending = PendingFill::begin(self, encoded.iter().map(|(vacancy, value)| (vacancy, value)));
+            match pending {
+                Some(pending) => pending.spawn(Box::pin(fill(encoded))),
+                None => requests.send(fill(encoded)).await,
+            }
         }
         while requests.next().await.is_some() {}
         Ok(values)

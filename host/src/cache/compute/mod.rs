@@ -3,8 +3,10 @@
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,6 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
+use self::pending_fills::PendingFill;
 use super::claim::recursion::Computation;
 use super::faults::is_outage;
 use super::{Cache, Found, Key, Vacancy};
@@ -21,6 +24,7 @@ use crate::clock::MAX_TIME;
 use crate::error::{Error, Invalid};
 
 mod many;
+pub(super) mod pending_fills;
 
 /// Why there is no value.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
@@ -247,10 +251,10 @@ impl Cache {
     async fn value_or_vacancy<T: DeserializeOwned, E>(
         &self,
         key: impl Into<Key<'_>>,
-    ) -> Result<Result<T, Vacancy>, ComputeError<E>> {
+    ) -> Result<Result<T, Arc<Vacancy>>, ComputeError<E>> {
         match self.lookup(key, Duration::MAX).await? {
             Found::Hit(value) => Ok(Ok(value)),
-            Found::Vacant(vacancy) => Ok(Err(vacancy)),
+            Found::Vacant(vacancy) => Ok(Err(Arc::new(vacancy))),
             Found::Failed(why) => Err(ComputeError::Failed(why)),
             Found::Busy => Err(ComputeError::Failed("another caller has been computing it for a century".to_owned())),
         }
@@ -259,7 +263,11 @@ impl Cache {
 
 impl Vacancy {
     /// Computes the value, and stores it.
-    async fn compute<T, X, E, F>(&self, computation: Computation, compute: impl FnOnce() -> F) -> Result<T, ComputeError<E>>
+    async fn compute<T, X, E, F>(
+        self: &Arc<Self>,
+        computation: Computation,
+        compute: impl FnOnce() -> F,
+    ) -> Result<T, ComputeError<E>>
     where
         T: Serialize + DeserializeOwned,
         X: Into<Option<Duration>>,
@@ -276,11 +284,19 @@ impl Vacancy {
             }
         };
         match self.cache.inner.pipeline.value_format().write_readable(&value) {
-            // The fill counts and logs its own errors.
-            Ok(bytes) => drop(self.fill_cbor(bytes.into(), expire).await),
+            Ok(bytes) => self.store_computed(bytes.into(), expire).await,
             Err(why) => self.not_shared(&why.into()),
         }
         Ok(value)
+    }
+
+    /// The fill counts and logs its own errors.
+    async fn store_computed(self: &Arc<Self>, value: Bytes, expire: Option<Duration>) {
+        let Some(pending) = PendingFill::begin(&self.cache, std::iter::once((&**self, &value))) else {
+            return drop(self.fill_cbor(value, expire).await);
+        };
+        let vacancy = Arc::clone(self);
+        pending.spawn(Box::pin(async move { drop(vacancy.fill_cbor(value, expire).await) }));
     }
 
     /// The value to return in place of a computation's error, if there is one.

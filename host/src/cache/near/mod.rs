@@ -194,7 +194,7 @@ impl Cache {
     }
 
     /// Whether reads can be answered by copies in this process.
-    #[cfg(any(feature = "component", feature = "http-cache"))]
+    #[cfg(feature = "component")]
     pub(crate) fn has_near_cache(&self) -> bool {
         self.near_cache().is_some()
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::stage_id;
+use super::{instance, stage_id};
 use crate::cache::options::EnvelopeChoice;
 use crate::envelope::StageId;
 use crate::error::{Error, StageKind};
@@ -79,6 +79,12 @@ impl Formats {
         self.compressors.iter().any(Option::is_none)
     }
 
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        self.bare == other.bare
+            && are_same(&self.serializers, &other.serializers)
+            && are_same(&self.compressors, &other.compressors)
+    }
+
     /// The ids of the further stages of a kind.
     pub(in crate::cache) fn ids(&self, kind: StageKind) -> Vec<StageId> {
         match kind {
@@ -96,4 +102,8 @@ fn find<'a, T: ?Sized>(
     wrote: StageId,
 ) -> Option<Option<&'a Registered<T>>> {
     std::iter::once(own).chain(others.iter().map(Option::as_ref)).find(|stage| stage_id(*stage) == wrote)
+}
+
+fn are_same<T: ?Sized>(own: &[Option<Registered<T>>], others: &[Option<Registered<T>>]) -> bool {
+    own.iter().map(Option::as_ref).map(instance).eq(others.iter().map(Option::as_ref).map(instance))
 }

@@ -38,6 +38,8 @@ pub(super) struct Pipeline {
     pub(super) identity: Option<Registered<dyn Identity>>,
     pub(super) serializer: Option<Registered<dyn Serializer>>,
     pub(super) compressor: Option<Registered<dyn Compressor>>,
+    /// Smaller values do not reach the compressor.
+    pub(super) compress_from: usize,
     /// The other formats of entries that can be read.
     pub(super) formats: Formats,
     /// All stages, to name those that wrote an entry which cannot be read.
@@ -272,8 +274,11 @@ impl Pipeline {
         Ok(EncodedValue { bytes: serialized, compressed: false, formats: [format, None] })
     }
 
-    /// Only the stage decides whether a value stays as it is. A longer output is stored too, because the stage may be a cipher.
+    /// `None` if the value stays as it is. A longer output is stored too, because the stage may be a cipher.
     async fn compress(&self, stage: &Registered<dyn Compressor>, bytes: Bytes) -> Result<Option<Bytes>, Error> {
+        if bytes.len() < self.compress_from {
+            return Ok(None);
+        }
         let compressed = self.stages.charged(stage.stage().compress(bytes)).await.map_err(compression_error(stage))?;
         compressed.map(|compressed| self.check_payload(stage, &compressed).map(|()| compressed)).transpose()
     }
@@ -482,6 +487,15 @@ impl Pipeline {
         (self.formats.bare.then(|| self.formats.ids(StageKind::Compressor)), writes, stage_set)
     }
 
+    /// Whether both give the same value or error for each entry, by the same instances of their stages.
+    pub(super) fn decodes_like(&self, other: &Self) -> bool {
+        (&self.key_prefix, &self.layout, self.limits) == (&other.key_prefix, &other.layout, other.limits)
+            && instance(self.identity.as_ref()) == instance(other.identity.as_ref())
+            && instance(self.serializer.as_ref()) == instance(other.serializer.as_ref())
+            && instance(self.compressor.as_ref()) == instance(other.compressor.as_ref())
+            && self.formats.is_like(&other.formats)
+    }
+
     /// The name of the stage of a kind, `none` without one.
     pub(super) fn stage(&self, kind: StageKind) -> &str {
         match kind {
@@ -495,6 +509,11 @@ impl Pipeline {
 
 pub(super) fn stage_id<T: ?Sized>(stage: Option<&Registered<T>>) -> StageId {
     stage.map_or(StageId::NONE, Registered::id)
+}
+
+/// Tells apart stages with one name, such as those of two tenants.
+fn instance<T: ?Sized>(stage: Option<&Registered<T>>) -> Option<(StageId, usize)> {
+    stage.map(|stage| (stage.id(), std::ptr::from_ref(stage.stage()).addr()))
 }
 
 /// A result that is nearly always available at once. Boxing a future for each of a thousand entries would cost more than the

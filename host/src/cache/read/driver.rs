@@ -148,9 +148,8 @@ impl Cache {
             let (key, mut entry) = self.entry(rules, name, named);
             let mut reserved = Reservation::of(self.memory_of(request));
             if near.is_none() && matches!(entry.progress.action(), Action::Read) {
-                let (event, _) = self.read_event(self.fetch_one(&key, None, &mut reserved).await, request.purpose);
-                if let Event::Read(stored, Freshness::Fresh) = &event {
-                    let value = self.inner.pipeline.decode(&key, stored.clone()).await;
+                let (event, value) = self.read_shared(&key, request.purpose, &mut reserved).await;
+                if let (Event::Read(stored, _), Some(value)) = (&event, value) {
                     match value.and_then(|value| (request.read)(name, reserved.attach(value))) {
                         Ok(value) => return Ok(self.fresh_hit(rules, stored, value)),
                         Err(error) => entry.held = Held::Unreadable(error),
@@ -235,7 +234,7 @@ impl Cache {
     }
 
     /// What a read has found, and for how long its value can be copied.
-    fn read_event(&self, fetched: Fetched, purpose: Purpose) -> (Event, Option<CopyLifetime>) {
+    pub(super) fn read_event(&self, fetched: Fetched, purpose: Purpose) -> (Event, Option<CopyLifetime>) {
         match fetched {
             Fetched::Entry(stored, lifetime) => {
                 let freshness = self.freshness(&stored, purpose);

@@ -239,7 +239,7 @@ impl Cache {
 }
 
 impl Fetched {
-    fn of(stored: Option<Bytes>) -> Self {
+    pub(super) fn of(stored: Option<Bytes>) -> Self {
         stored.map_or(Self::Missing, |stored| Self::Entry(stored, None))
     }
 

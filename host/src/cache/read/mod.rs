@@ -8,4 +8,5 @@ pub(super) mod history;
 mod long_wait;
 pub(super) mod lookup;
 pub(super) mod rules;
+pub(super) mod sharing;
 mod unreadable;

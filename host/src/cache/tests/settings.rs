@@ -68,3 +68,23 @@ fn settings_are_refused_where_they_could_not_apply() {
         assert!(matches!(refused, Err(Error::Invalid(Invalid::Config { .. }))), "{refused:?}");
     }
 }
+
+#[tokio::test]
+async fn compress_from_leaves_smaller_values_readable_for_all() {
+    let stages = Stages::builtin().with_compressor("own", Arc::new(crate::stage::builtin::ZlibStage)).unwrap();
+    let (usual, from) = (caches().with_stages(stages), CacheSettings::default().compress_from(1000));
+    let (for_all, for_one) = (usual.with_defaults(from.clone()).unwrap(), usual.with_settings("pages", from.clone()).unwrap());
+    for (writer, compressor, compressed) in
+        [(&usual, "zlib", 2), (&for_all, "zlib", 1), (&for_all, "own", 2), (&for_one, "own", 1)]
+    {
+        let [writer, reader] =
+            [writer, &usual].map(|it| it.cache("pages").serializer("none").compressor(compressor).open().unwrap());
+        for size in [999, 1000] {
+            writer.set_bytes(size.to_string(), &vec![7; size], None).await.unwrap();
+            assert_eq!(reader.get_bytes(size.to_string()).await.unwrap().unwrap(), vec![7; size]);
+        }
+        assert_eq!(reader.stats(9).await.unwrap().compressed, compressed, "{compressor}");
+    }
+    let pinned = usual.with_defaults(CacheSettings::default().pin([Pinned::Compressor])).unwrap();
+    assert!(matches!(pinned.cache("pages").settings(from).open(), Err(Error::Denied(_))));
+}

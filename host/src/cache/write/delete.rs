@@ -90,6 +90,7 @@ impl Cache {
 
     /// Deletes the entries that match by their keys without the cache's prefix.
     async fn delete_matching(&self, hint: &Glob, matches: &(dyn Fn(&str) -> bool + Send + Sync)) -> Result<u64, Error> {
+        self.wait_for_fills().await;
         let _invalidation = self.invalidate_all_local();
         self.inner.store.delete_matching(&self.inner.pipeline.key_prefix, hint, matches).await
     }

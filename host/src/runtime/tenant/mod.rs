@@ -139,7 +139,7 @@ impl Runtime {
     }
 
     /// Refuses new calls of all guests, lets running ones finish for at most `grace`, and then ends them and all started instances.
-    /// Returns when their locks are released. Await it before the process exits.
+    /// Returns when their locks are released, and pending fills have ended. Await it before the process exits.
     ///
     /// The usage of tenants can still be read afterwards. [`Runtime::locks`] and [`Runtime::caches`] keep working, and guards that
     /// native code holds stay valid.
@@ -147,6 +147,9 @@ impl Runtime {
         let tenants = self.inner.tenants.shut_down();
         let calls_ended = || join_all(tenants.iter().map(|tenant| tenant.calls.ended()));
         let _ = timeout(grace, calls_ended()).await;
+        // A closed tenant could not store them.
+        let fills = self.inner.caches().wait_for_fills();
+        fills.await;
         let ended_calls = tenants.iter().map(|tenant| tenant.calls.running()).sum();
         for tenant in &tenants {
             tenant.close_for_shutdown();

@@ -5,10 +5,11 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bellwether::cache::{Found, Herd, Vacancy};
+use bellwether::cache::{CacheSettings, Found, Herd, Vacancy};
 use bellwether::error::{Unavailable, UnavailableReason};
 use bellwether::store::Store;
 use bellwether::{Cache, Caches, Error, Locks};
+use futures_util::future::join_all;
 
 use super::scenarios::SHORT_LEASE;
 use crate::history::{EntryEvent, EntryEventKind, Span};
@@ -26,6 +27,8 @@ const TAG: &str = "tag";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CacheCall {
     Get,
+    /// Three gets at once, of which two share a request.
+    GetTogether,
     /// Looks the entry up, and keeps its vacancy.
     Lookup,
     /// The same with a second entry.
@@ -34,6 +37,8 @@ pub(super) enum CacheCall {
     Wait,
     /// Looks the entry up, and fills it at once.
     Compute,
+    /// The same, but returns while the fill is pending.
+    ComputeAhead,
     Fill,
     Fail,
     Abandon,
@@ -66,6 +71,15 @@ pub(super) struct CacheSetup {
     pub(super) is_near: bool,
 }
 
+impl CacheSetup {
+    fn open(self, caches: &Caches, fills_in_background: bool) -> Result<Cache, Error> {
+        let herd = self.has_herd.then_some(Herd { herd_timeout: LONG, extend_timeout: SHORT_LEASE });
+        let settings =
+            CacheSettings::default().expire(LONG).herd(herd).near(self.is_near).fill_in_background(fills_in_background);
+        caches.cache("values").settings(settings).open()?.with_tags(self.has_tag.then_some(TAG))
+    }
+}
+
 /// An actor's handle of the cache, and the values that it is computing.
 pub(super) struct CacheUser {
     setup: CacheSetup,
@@ -85,9 +99,7 @@ impl CacheUser {
         store: Arc<dyn Store>,
         events: Arc<Mutex<Vec<EntryEvent>>>,
     ) -> Result<Self, Error> {
-        let herd = setup.has_herd.then_some(Herd { herd_timeout: LONG, extend_timeout: SHORT_LEASE });
-        let cache = caches.cache("values").expire(LONG).herd(herd).near(setup.is_near).open()?;
-        let cache = cache.with_tags(setup.has_tag.then_some(TAG))?;
+        let cache = setup.open(caches, false)?;
         Ok(Self { setup, cache, caches: caches.clone(), store, events, vacancies: Vec::new(), answer: None })
     }
 
@@ -112,7 +124,13 @@ impl CacheUser {
                     self.found(began, found);
                 }
             }
-            CacheCall::Compute => {
+            CacheCall::GetTogether => {
+                for value in join_all([(); 3].map(|()| cache.get(KEY))).await.into_iter().flatten().flatten() {
+                    self.found(began, Found::Hit(value));
+                }
+            }
+            CacheCall::Compute | CacheCall::ComputeAhead => {
+                let cache = self.setup.open(&self.caches, call == CacheCall::ComputeAhead)?;
                 let value = cache.get_or_insert_with(KEY, || async { self.compute() }).await?;
                 self.found(began, Found::Hit(value));
             }
@@ -138,7 +156,7 @@ impl CacheUser {
             CacheCall::Add => self.record(began, counters::outcome(&cache.increment(KEY, 1, None).await)),
             CacheCall::AddTwice => {
                 (0..2).for_each(|_| self.record(began, EntryEventKind::Incrementing));
-                for sum in futures_util::future::join_all([(); 2].map(|()| cache.increment(KEY, 1, None))).await {
+                for sum in join_all([(); 2].map(|()| cache.increment(KEY, 1, None))).await {
                     self.record(began, counters::outcome(&sum));
                 }
             }

@@ -76,7 +76,15 @@ pub(super) fn all() -> Vec<Scenario> {
         (
             Servers::Cluster,
             "cluster",
-            &["fair-hand-off", "quorum-renewal", "cache-delete", "cache-invalidate", "cache-update"][..],
+            &[
+                "fair-hand-off",
+                "quorum-renewal",
+                "cache-delete",
+                "cache-invalidate",
+                "cache-update",
+                "cache-shared-read",
+                "cache-pending-fill",
+            ][..],
         ),
         (Servers::MovingSlot, "moving", &["simple-refusal", "simple-reset", "simple-hand-over", "several-refusal"]),
     ] {
@@ -138,8 +146,8 @@ fn of_lock(kind: LockKind) -> Vec<Scenario> {
 
 fn of_caches() -> Vec<Scenario> {
     use CacheCall::{
-        Abandon, Add, AddBySwap, AddTwice, AddUnderLock, Clear, Compute, Delete, Fail, Fill, Get, Increment, Invalidate, Lookup,
-        LookupMany, Set, SetStale, Spoil, Take, Touch, Wait,
+        Abandon, Add, AddBySwap, AddTwice, AddUnderLock, Clear, Compute, ComputeAhead, Delete, Fail, Fill, Get, GetTogether,
+        Increment, Invalidate, Lookup, LookupMany, Set, SetStale, Spoil, Take, Touch, Wait,
     };
     use Step::{Cache as K, CopiesEnd, LeasesEnd, Renews, Returns};
     let plain = CacheSetup::default();
@@ -152,6 +160,8 @@ fn of_caches() -> Vec<Scenario> {
     };
     add("delete", plain, &[K(A, Lookup), K(B, Delete), K(A, Fill), K(B, Lookup)]);
     add("compute", herd, &[K(A, Compute), K(B, Delete), K(B, Compute), K(A, Compute)]);
+    add("shared-read", plain, &[K(B, Set), K(A, GetTogether), K(B, Delete), K(BESIDE_A, GetTogether)]);
+    add("pending-fill", herd, &[K(A, ComputeAhead), K(B, Delete), K(A, Get), K(A, ComputeAhead), K(A, Delete), K(B, Get)]);
     add("set", plain, &[K(A, Lookup), K(B, Set), K(B, Delete), K(A, Fill), K(B, Get)]);
     add("clear", plain, &[K(A, LookupMany), K(B, Clear), K(A, Fill), K(B, LookupMany), K(B, Fill), K(A, Get)]);
     add("waiter", plain, &[K(A, Lookup), K(B, Wait), K(A, Abandon), Returns(B), K(A, Delete), K(B, Fill), K(A, Get)]);

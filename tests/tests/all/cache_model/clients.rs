@@ -4,13 +4,18 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::cache::{self, Cache, Caches, Change, Content, Found, Herd, NearLimits, Rate, Ttl, Vacancy, contract};
+use bellwether::cache::{
+    self, Cache, CacheSettings, Caches, Change, Content, Found, Herd, NearLimits, Rate, Ttl, Vacancy, contract,
+};
 use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
+use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use super::SOON;
-use super::operations::{BRIEF, CAPACITY, CLIENTS, ClientId, Key, Lifetime, NEAR, Operation, Outcome, PLAIN, STEP, Tag, Update};
+use super::operations::{
+    BRIEF, CAPACITY, CLIENTS, ClientId, Key, Lifetime, NEAR, Operation, Outcome, PLAIN, STEP, TOGETHER, Tag, Update,
+};
 
 /// Longer than the test takes.
 const LONG: Duration = Duration::from_hours(1);
@@ -52,7 +57,8 @@ impl Clients {
             // With the default age, a copy that was never invalidated would go away by itself and hide the bug.
             let near = NearLimits { age: LONG, ..NearLimits::default() };
             let caches = Caches::new(store.clone()).with_near_limits(near);
-            let cache = caches.cache(name).herd(herd).near(who == NEAR).open().unwrap();
+            let settings = CacheSettings::default().fill_in_background(true);
+            let cache = caches.cache(name).settings(settings).herd(herd).near(who == NEAR).open().unwrap();
             Client { caches, cache, vacancies: HashMap::new() }
         };
         Self { clients: stores.iter().enumerate().map(client).collect(), ambiguous: false }
@@ -85,7 +91,17 @@ impl Clients {
     }
 
     pub(crate) async fn perform(&mut self, operation: &Operation, value: u64) -> Outcome {
+        // Only its own process is promised to see a pending fill.
+        for (_, other) in self.clients.iter().enumerate().filter(|(who, _)| *who != operation.client()) {
+            other.caches.wait_idle().await;
+        }
         match operation {
+            Operation::GetTogether(key) => {
+                Outcome::Values(try_join_all([(); TOGETHER].map(|()| self.of(PLAIN).get(key.full()))).await.unwrap())
+            }
+            Operation::Compute(who, key, tags) => {
+                Outcome::Hit(self.with_tags(*who, tags).get_or_insert_with(key.full(), || async { value }).await.unwrap())
+            }
             Operation::Set(who, key, life, tags) => {
                 let cache = self.with_tags(*who, tags);
                 self.timed(tags, cache.set(key.full(), &value, life.expire())).await;

@@ -57,13 +57,13 @@ fn model_knows_each_cache_function_of_the_contract() {
     const EXCUSED: [&str; 2] = ["open", "value-form"];
     let functions = |operation: &Operation| match operation {
         Operation::Set(..) | Operation::SetMany(..) => "set",
-        Operation::Get(..) | Operation::GetMany(..) => "get",
+        Operation::Get(..) | Operation::GetMany(..) | Operation::GetTogether(_) => "get",
         Operation::Exists(..) | Operation::Ttl(..) => "ttl",
         Operation::Delete(..) | Operation::DeleteMany(..) => "delete",
         Operation::DeletePattern(..) => "delete-pattern",
         Operation::Clear(_) => "clear",
         Operation::Lookup(..) | Operation::GiveUp(..) => "lookup",
-        Operation::Fill(..) => "fill",
+        Operation::Fill(..) | Operation::Compute(..) => "fill",
         Operation::Fail(..) => "fail",
         Operation::Invalidate(..) => "invalidate-tag",
         Operation::Update(_, _, Update::Set | Update::Delete | Update::Keep, ..) => "revise commit",

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use bellwether::cache::contract::LimitAction;
 
-use super::operations::{BRIEF, CAPACITY, ClientId, Key, Lifetime, Operation, Outcome, PATTERNS, PLAIN, STEP, Tag, Update};
+use super::operations::{
+    BRIEF, CAPACITY, ClientId, Key, Lifetime, Operation, Outcome, PATTERNS, PLAIN, STEP, TOGETHER, Tag, Update,
+};
 use super::tags::{Moment, Tagged, Tags};
 
 type Claim = u64;
@@ -63,6 +65,14 @@ impl Model {
             Operation::Set(who, key, life, tags) => self.set(*who, std::slice::from_ref(key), value, *life, tags),
             Operation::SetMany(who, keys, life, tags) => self.set(*who, keys, value, *life, tags),
             Operation::Get(who, key) => Outcome::Values(vec![self.read(*who, *key)]),
+            Operation::GetTogether(key) => Outcome::Values(vec![self.read(PLAIN, *key); TOGETHER]),
+            Operation::Compute(who, key, tags) => {
+                assert_eq!(self.lookup(*who, *key, tags), Outcome::Vacancy);
+                // The newest vacancy is filled, and not the oldest.
+                self.vacancies.entry((*who, *key)).or_default().rotate_right(1);
+                self.perform(&Operation::Fill(*who, *key, Lifetime::Endless, Vec::new()), value);
+                Outcome::Hit(value)
+            }
             Operation::GetMany(who, keys) => self.read_many(*who, keys),
             Operation::Exists(_, key) => Outcome::Is(self.is_valid(*key)),
             Operation::Ttl(_, key) => match self.entries.get(key) {

@@ -49,6 +49,10 @@ pub(crate) enum Operation {
     SetMany(ClientId, Vec<Key>, Lifetime, Vec<Tag>),
     Get(ClientId, Key),
     GetMany(ClientId, Vec<Key>),
+    /// Several gets of [`PLAIN`] at once, which share a request.
+    GetTogether(Key),
+    /// Computes the value of a missing entry. The fill is still pending if the same client goes on.
+    Compute(ClientId, Key, Vec<Tag>),
     Exists(ClientId, Key),
     Ttl(ClientId, Key),
     Delete(ClientId, Key),
@@ -80,6 +84,9 @@ pub(crate) enum Update {
     Touch,
     SetIfAbsent,
 }
+
+/// How many tasks read in [`Operation::GetTogether`].
+pub(crate) const TOGETHER: usize = 4;
 
 /// What an increment adds. No sum is the value of another operation.
 pub(crate) const STEP: u16 = 10_000;
@@ -146,6 +153,7 @@ fn operation() -> impl Strategy<Value = Operation> {
         10 => update_of(key(), all.clone()),
         4 => limit(),
         8 => (all.clone(), key()).prop_map(|(who, key)| Operation::Get(who, key)),
+        3 => key().prop_map(Operation::GetTogether),
         3 => (all.clone(), keys()).prop_map(|(who, keys)| Operation::GetMany(who, keys)),
         1 => (all.clone(), key()).prop_map(|(who, key)| Operation::Exists(who, key)),
         2 => (all.clone(), key()).prop_map(|(who, key)| Operation::Ttl(who, key)),
@@ -212,7 +220,46 @@ fn refresh_sequence() -> impl Strategy<Value = Vec<Operation>> {
     })
 }
 
+/// A client goes on while its fill is pending.
+fn pending_fill_sequence() -> impl Strategy<Value = Vec<Operation>> {
+    (key(), tags(), operation()).prop_map(|(key, tags, next)| {
+        let who = if next.client() == BRIEF { PLAIN } else { next.client() };
+        vec![Operation::Delete(who, key), Operation::Compute(who, key, tags), next, Operation::Get(who, key)]
+    })
+}
+
+impl Operation {
+    pub(crate) fn client(&self) -> ClientId {
+        match self {
+            Self::GetTogether(_) => PLAIN,
+            Self::Set(who, ..)
+            | Self::SetMany(who, ..)
+            | Self::Get(who, ..)
+            | Self::GetMany(who, ..)
+            | Self::Compute(who, ..)
+            | Self::Exists(who, ..)
+            | Self::Ttl(who, ..)
+            | Self::Delete(who, ..)
+            | Self::DeleteMany(who, ..)
+            | Self::DeletePattern(who, ..)
+            | Self::Clear(who, ..)
+            | Self::Lookup(who, ..)
+            | Self::Fill(who, ..)
+            | Self::Fail(who, ..)
+            | Self::GiveUp(who, ..)
+            | Self::Invalidate(who, ..)
+            | Self::Update(who, ..)
+            | Self::Limit(who, ..) => *who,
+        }
+    }
+}
+
 pub(crate) fn operations() -> impl Strategy<Value = Vec<Operation>> {
-    let some = prop_oneof![9 => operation().prop_map(|operation| vec![operation]), 1 => invalidation_sequence(), 1 => refresh_sequence()];
+    let some = prop_oneof![
+        9 => operation().prop_map(|operation| vec![operation]),
+        1 => invalidation_sequence(),
+        1 => refresh_sequence(),
+        1 => pending_fill_sequence(),
+    ];
     prop::collection::vec(some, 1..65).prop_map(|some| some.concat())
 }

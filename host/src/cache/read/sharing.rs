@@ -1,0 +1,212 @@
+//! Lets concurrent readers of one entry share a request and its decoding.
+//!
+//! A reader sends its request at once, unless another read of its key is under way. Then the key is popular, and the reader becomes a
+//! *leader*: it lets the tasks that are ready run first. Those that want the same entry become its *followers*. They can join only
+//! until the request is sent, so each gets what the store had after its call began.
+
+use std::fmt;
+use std::hash::BuildHasher as _;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use foldhash::quality::RandomState;
+use futures_util::future::poll_immediate;
+use tokio::runtime::Handle;
+use tokio::sync::SetOnce;
+use tokio::task::yield_now;
+use tokio::time::timeout;
+
+use super::fetch::Fetched;
+use super::rules::{Event, Purpose};
+use crate::cache::Cache;
+use crate::cache::budget::read_memory::Reservation;
+use crate::cache::freshness::Freshness;
+use crate::envelope::is_tagged;
+use crate::error::Error;
+use crate::util::lock;
+
+/// After this time, a follower sends its own request too. The leader's thread may be blocked, or its future may not be polled.
+const PATIENCE: Duration = Duration::from_millis(50);
+
+/// The reads that are under way, by one byte of their key's hash. Readers of different keys take no lock.
+pub(in crate::cache) struct SharedReads {
+    shards: [Shard; 256],
+    hasher: RandomState,
+}
+
+#[derive(Default)]
+struct Shard {
+    /// The hash of the key that was requested last, until its reply. It is only a hint that waiting for others may pay.
+    awaited: AtomicU64,
+    unsent: Mutex<Vec<Arc<SharedRead>>>,
+}
+
+struct SharedRead {
+    /// The leader's handle.
+    cache: Cache,
+    key: String,
+    /// `None` if the leader has failed or given up. The cause may be its own, such as a deadline.
+    reply: SetOnce<Option<SharedReply>>,
+}
+
+#[derive(Clone)]
+struct SharedReply {
+    stored: Option<Bytes>,
+    /// The value, if the leader has decoded it.
+    value: Option<Bytes>,
+}
+
+enum Role<'a> {
+    Leader(Leader<'a>),
+    Follower(Arc<SharedRead>),
+}
+
+/// Dropping it lets the followers go on.
+struct Leader<'a> {
+    shard: &'a Shard,
+    read: Arc<SharedRead>,
+}
+
+impl Cache {
+    /// Reads an entry, and decodes it if it is fresh. Memory is reserved for both.
+    pub(super) async fn read_shared(
+        &self,
+        key: &str,
+        purpose: Purpose,
+        reserved: &mut Reservation,
+    ) -> (Event, Option<Result<Bytes, Error>>) {
+        let (shard, hash) = self.inner.ongoing.reads.shard_of(key);
+        let (mut leader, mut followed) = (None, None);
+        if shard.awaited.load(Relaxed) == hash && Handle::try_current().is_ok() {
+            match shard.join(self, key) {
+                Role::Leader(own) => {
+                    yield_now().await;
+                    shard.close(&leader.insert(own).read);
+                }
+                Role::Follower(read) => followed = self.follow(shard, read, reserved).await,
+            }
+        }
+        let (fetched, shared_value) = if let Some(followed) = followed {
+            followed
+        } else {
+            let mut fetch = pin!(self.fetch_one(key, None, reserved));
+            // A store in memory answers at once, so its readers never wait for each other.
+            if let Some(fetched) = poll_immediate(&mut fetch).await {
+                (fetched, None)
+            } else {
+                shard.awaited.store(hash, Relaxed);
+                let fetched = fetch.await;
+                _ = shard.awaited.compare_exchange(hash, 0, Relaxed, Relaxed);
+                (fetched, None)
+            }
+        };
+        // Each reader judges the freshness by its own settings.
+        let (event, _) = self.read_event(fetched, purpose);
+        let value = match (&event, shared_value) {
+            (Event::Read(_, Freshness::Fresh), Some(value)) => Some(Ok(value)),
+            (Event::Read(stored, Freshness::Fresh), None) => Some(self.inner.pipeline.decode(key, stored.clone()).await),
+            _ => None,
+        };
+        if let Some(leader) = leader {
+            leader.answer(&event, value.as_ref().and_then(|value| value.as_ref().ok()));
+        }
+        (event, value)
+    }
+
+    /// The entry, and its value if the leader has decoded it. `None` if this reader has to read the entry itself.
+    async fn follow(&self, shard: &Shard, read: Arc<SharedRead>, reserved: &mut Reservation) -> Option<(Fetched, Option<Bytes>)> {
+        let (reply, has_paid) = if let Ok(reply) = timeout(PATIENCE, read.reply.wait()).await {
+            (reply.as_ref()?, false)
+        } else {
+            shard.close(&read);
+            // If only the store is slow, the leader's reply still comes first.
+            tokio::select! {
+                biased;
+                Some(reply) = read.reply.wait() => (reply, true),
+                own = Box::pin(self.fetch_one(&read.key, None, reserved)) => return Some((own, None)),
+            }
+        };
+        let SharedReply { stored, value } = reply.clone();
+        let bytes = stored.as_deref().unwrap_or_default();
+        if !self.try_reserve_for(bytes, reserved) {
+            return None;
+        }
+        // The tags of an entry take a second request.
+        let requests = u64::from(!has_paid) + u64::from(self.has_envelope() && is_tagged(bytes));
+        Some(match self.inner.store.charge_shared_read(requests, bytes.len()) {
+            Ok(()) => (Fetched::of(stored), value),
+            Err(refusal) => (Fetched::Failed(refusal), None),
+        })
+    }
+
+    /// Whether both handles get the same value from an entry, at the expense of the same tenant.
+    fn reads_like(&self, other: &Self) -> bool {
+        let payer = |cache: &Self| cache.inner.store.account().map(std::ptr::from_ref);
+        Arc::ptr_eq(&self.inner, &other.inner)
+            || payer(self) == payer(other) && self.inner.pipeline.decodes_like(&other.inner.pipeline)
+    }
+}
+
+impl SharedReads {
+    fn shard_of(&self, key: &str) -> (&Shard, u64) {
+        let hash = self.hasher.hash_one(key);
+        (&self.shards[usize::from(hash.to_le_bytes()[0])], hash)
+    }
+
+    #[cfg(test)]
+    pub(in crate::cache) fn is_empty(&self) -> bool {
+        self.shards.iter().all(|shard| lock(&shard.unsent).is_empty())
+    }
+}
+
+impl Shard {
+    fn join(&self, cache: &Cache, key: &str) -> Role<'_> {
+        let mut unsent = lock(&self.unsent);
+        if let Some(read) = unsent.iter().find(|read| read.key == key && read.cache.reads_like(cache)) {
+            return Role::Follower(Arc::clone(read));
+        }
+        let read = Arc::new(SharedRead { cache: cache.clone(), key: key.to_owned(), reply: SetOnce::new() });
+        unsent.push(Arc::clone(&read));
+        Role::Leader(Leader { shard: self, read })
+    }
+
+    /// Lets no further reader join.
+    fn close(&self, read: &Arc<SharedRead>) {
+        lock(&self.unsent).retain(|other| !Arc::ptr_eq(other, read));
+    }
+}
+
+impl Leader<'_> {
+    fn answer(self, event: &Event, value: Option<&Bytes>) {
+        let stored = match event {
+            Event::Read(stored, _) => Some(stored.clone()),
+            Event::Missing => None,
+            _ => return,
+        };
+        _ = self.read.reply.set(Some(SharedReply { stored, value: value.cloned() }));
+    }
+}
+
+impl Drop for Leader<'_> {
+    fn drop(&mut self) {
+        if !self.read.reply.initialized() {
+            self.shard.close(&self.read);
+            _ = self.read.reply.set(None);
+        }
+    }
+}
+
+impl Default for SharedReads {
+    fn default() -> Self {
+        Self { shards: std::array::from_fn(|_| Shard::default()), hasher: RandomState::default() }
+    }
+}
+
+impl fmt::Debug for SharedReads {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SharedReads").finish_non_exhaustive()
+    }
+}
