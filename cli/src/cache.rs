@@ -1,8 +1,9 @@
 //! `bellwether cache`: lists, counts, invalidates and clears the entries of a whole cache.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bellwether::cache::{EntryForm, FoundEntry, Lifetime, Stats};
+use bellwether::cache::{EntryForm, FoundEntry, KeyId, Lifetime, Stats};
 use bellwether::clock::millis;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 use crate::failure::{Failure, status};
 use crate::settings::Settings;
 use crate::stages::Stages;
-use crate::{entry, http_cache, output, prompt, time, tune};
+use crate::{encryption, entry, http_cache, output, prompt, time, tune};
 
 /// Shows and changes the entries of a cache.
 ///
@@ -36,6 +37,7 @@ enum Action {
     Invalidate(Invalidate),
     Purge(http_cache::Purge),
     Clear(Clear),
+    NewKey(encryption::NewKey),
 }
 
 /// Lists the keys of a cache's entries.
@@ -79,6 +81,8 @@ struct Keys {
 /// All entries are counted, but only a sample is examined. Estimates from the sample have a `~`. Sizes are those of envelopes and values,
 /// without keys and the server's overhead. In the sample, values that are being computed and failures are counted separately; the rest of
 /// them count as entries.
+///
+/// Encrypted entries are counted for each key id. Before you retire a key, check with --full that no entry has it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  bellwether cache stats prices\n  bellwether cache stats prices --full --json")]
 struct ShowStats {
@@ -94,7 +98,7 @@ struct ShowStats {
     full: bool,
 
     /// Prints an object with `entries`, `looked_at` (the size of the sample), and for the sample `bytes`, `largest`, `expiring`,
-    /// `serializers` …
+    /// `serializers` … If entries are encrypted, it also has `key_ids` and `plain`.
     #[arg(long)]
     json: bool,
 
@@ -169,6 +173,7 @@ pub(crate) async fn cache(settings: &Settings, options: &Options) -> Result<u8, 
         Action::Invalidate(command) => invalidate(settings, command).await,
         Action::Purge(command) => http_cache::purge(settings, command).await,
         Action::Clear(command) => clear(settings, command).await,
+        Action::NewKey(command) => encryption::new_key(command),
     }
 }
 
@@ -198,8 +203,9 @@ async fn keys(settings: &Settings, command: &Keys) -> Result<u8, Failure> {
 
 async fn stats(settings: &Settings, command: &ShowStats) -> Result<u8, Failure> {
     let cache = entry::open(settings, &command.cache, &command.stages).await?;
-    let stats = cache.stats(if command.full { u64::MAX } else { command.sample }).await?;
-    if command.json { output::json(&stats_object(&stats)) } else { output::table(&stats_table(&stats)) }.map(|()| 0)
+    let (stats, key_ids) = cache.stats_with_key_ids(if command.full { u64::MAX } else { command.sample }).await?;
+    if command.json { output::json(&stats_object(&stats, &key_ids)) } else { output::table(&stats_table(&stats, &key_ids)) }
+        .map(|()| 0)
 }
 
 async fn invalidate(settings: &Settings, command: &Invalidate) -> Result<u8, Failure> {
@@ -283,8 +289,8 @@ fn row(entry: &FoundEntry, lifetime: Option<Lifetime>) -> [String; 7] {
     [entry.key.clone(), content, about.bytes.to_string(), lives, serializer, compressor, kept]
 }
 
-fn stats_object(stats: &Stats) -> Value {
-    json!({
+fn stats_object(stats: &Stats, key_ids: &BTreeMap<KeyId, u64>) -> Value {
+    let mut object = json!({
         "entries": stats.entries,
         "looked_at": stats.looked_at,
         "bytes": stats.bytes,
@@ -296,10 +302,19 @@ fn stats_object(stats: &Stats) -> Value {
         "bare": stats.bare,
         "vacant": stats.vacant,
         "failed": stats.failed,
-    })
+    });
+    if !key_ids.is_empty() {
+        object["key_ids"] = key_ids.iter().map(|(id, count)| (id.to_string(), *count)).collect();
+        object["plain"] = plain_entries(stats, key_ids).into();
+    }
+    object
 }
 
-fn stats_table(stats: &Stats) -> Vec<[String; 2]> {
+fn plain_entries(stats: &Stats, key_ids: &BTreeMap<KeyId, u64>) -> u64 {
+    stats.looked_at.saturating_sub(key_ids.values().sum())
+}
+
+fn stats_table(stats: &Stats, key_ids: &BTreeMap<KeyId, u64>) -> Vec<[String; 2]> {
     // Entries outside the sample may have no value either.
     let [all, sampled] = [stats.entries, stats.looked_at].map(|count| u128::from(count + stats.vacant + stats.failed));
     let estimate = |count: u64| match sampled {
@@ -321,6 +336,10 @@ fn stats_table(stats: &Stats) -> Vec<[String; 2]> {
         lines.extend(counts.iter().map(|(name, count)| (format!("{kind} {name}"), estimate(*count))));
     }
     lines.push(("compressed".to_owned(), estimate(stats.compressed)));
+    if !key_ids.is_empty() {
+        lines.extend(key_ids.iter().map(|(id, count)| (format!("encrypted with {id}"), estimate(*count))));
+        lines.push(("plain".to_owned(), estimate(plain_entries(stats, key_ids))));
+    }
     for (what, count) in [("without an envelope", stats.bare), ("being computed", stats.vacant), ("failures", stats.failed)] {
         if count > 0 {
             lines.push((what.to_owned(), estimate(count)));

@@ -332,7 +332,8 @@ pub(crate) async fn open(settings: &Settings, name: &str, stages: &Stages) -> Re
 
 /// The same in a runtime that has these stages.
 pub(crate) fn open_in(runtime: &Runtime, name: &str, stages: &Stages) -> Result<Cache, Failure> {
-    let mut cache = runtime.caches().cache(name);
+    let caches = stages.keys.keyring()?.into_iter().fold(runtime.caches(), |caches, keyring| caches.with_keyring(keyring));
+    let mut cache = caches.cache(name);
     // The option also takes the place of a version that the configuration gives to this cache.
     if let Some(version) = &stages.cache_version {
         cache = cache.version(version);

@@ -15,6 +15,7 @@ mod check;
 mod compile;
 mod config;
 mod dev;
+mod encryption;
 mod entry;
 mod failure;
 mod held_locks;

@@ -246,6 +246,7 @@ impl Settings {
         adjust: fn(StoreBuilder) -> StoreBuilder,
     ) -> Result<Runtime, Failure> {
         let config = config.map(|config| self.with_addresses(config));
+        config.iter().try_for_each(Config::check_keys)?;
         let (store, lock_store) = (self.store(config.as_ref())?, self.lock_store(config.as_ref())?);
         let mut builder = self.builder(config, stages)?.store(adjust(store));
         if let Some(store) = lock_store {

@@ -9,6 +9,7 @@ use bellwether::runtime::{ComponentDigest, ComponentSource, StageOptions};
 use bellwether::{Runtime, RuntimeBuilder};
 use clap::Args;
 
+use crate::encryption::KeyOptions;
 use crate::failure::{Failure, status};
 use crate::settings::PROBE;
 use crate::stage_settings::{Setting, SettingOptions};
@@ -49,6 +50,9 @@ pub(crate) struct Stages {
     /// Uses the entries of this version of a cache; "" for those without a version. Patterns, tags and lists reach all versions.
     #[arg(long, value_name = "VERSION", help_heading = "Stages")]
     pub(crate) cache_version: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) keys: KeyOptions,
 }
 
 fn envelope(text: &str) -> Result<EnvelopeChoice, &'static str> {
@@ -123,6 +127,9 @@ impl Stages {
         let mut defaults = CacheSettings::default();
         if let Some(envelope) = self.envelope {
             defaults = defaults.envelope(envelope);
+        }
+        if let Some(keyring) = self.keys.keyring()? {
+            defaults = defaults.encryption(keyring.clone());
         }
         if let Some(version) = &self.cache_version {
             defaults = defaults.version(version);

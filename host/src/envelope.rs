@@ -58,6 +58,21 @@
 //! | 68 + *n* | 8 | digest of the compressor's format |
 //! | 76 + *n* | | payload |
 //!
+//! Version 5 is written for encrypted values and failures, and for nothing else:
+//!
+//! | offset | bytes | field |
+//! | --- | --- | --- |
+//! | 0 | 4 | magic, as above |
+//! | 4 | 1 | version: 5 |
+//! | 5 | 47 | as in version 4, up to the size of the tags, *n* |
+//! | 52 | 8 | the [`KeyId`] |
+//! | 60 | 1 | the size of the digests, *d*: 0 or 24 |
+//! | 61 | *n* + *d* | tags and digests, as in version 4 |
+//! | 61 + *n* + *d* | | payload: a random nonce of 24 bytes, the ciphertext of XChaCha20-Poly1305, and its authenticator of 16 bytes |
+//!
+//! The associated data are the length of the store's key in 8 bytes, that key, bytes 0 to 21, bytes 38 to 45, and everything from
+//! byte 50 up to the payload.
+//!
 //! Every version that was ever written stays readable. The checksum does not cover expiry and claim, so that scripts can change them.
 
 use std::num::NonZeroU64;
@@ -67,6 +82,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::error::{Corrupt, Error, Limit, Unavailable, UnavailableReason};
 
+#[cfg_attr(not(feature = "encryption"), allow(dead_code, reason = "no key can be made"))]
+mod cipher;
 mod digests;
 mod header;
 mod layout;
@@ -74,6 +91,8 @@ mod tags;
 
 #[doc(hidden)]
 pub use crate::compat::renamed::envelope::*;
+pub(crate) use cipher::Cipher;
+pub use cipher::{KeyId, key_id};
 pub use digests::{Digest, Digests, digests};
 pub(crate) use header::ClaimMark;
 pub use header::{Claim, EntryHeader, EntryOrigin, has_no_value};
@@ -82,13 +101,16 @@ pub(crate) use tags::section as tag_section;
 pub use tags::{Generation, Tag, TagState, is_tagged, tags};
 
 /// The newest version.
-pub const VERSION: u8 = 4;
+pub const VERSION: u8 = 5;
 
 /// The version with tags.
 const TAGGED: u8 = 3;
 
 /// The version with digests, and with tags if there are any.
 const WITH_DIGESTS: u8 = 4;
+
+/// The version with an encrypted payload, and with tags and digests if there are any.
+const ENCRYPTED: u8 = 5;
 
 /// The size of the header in version 1.
 pub const HEADER: usize = 38;
@@ -199,23 +221,36 @@ impl Envelope {
     /// # Errors
     /// Those of [`Envelope::seal_with`].
     pub fn seal_with_digests(&self, digests: Digests, tags: &[Tag], payload: &[u8]) -> Result<Bytes, Error> {
-        let recorded = digests != Digests::default();
-        if tags.is_empty() && !recorded {
+        self.seal_by(None, digests, tags, payload)
+    }
+
+    /// The same in version 5, if there is a cipher. It comes with the store's key, to which it binds the entry.
+    pub(crate) fn seal_by(
+        &self,
+        cipher: Option<(&Cipher, &str)>,
+        digests: Digests,
+        tags: &[Tag],
+        payload: &[u8],
+    ) -> Result<Bytes, Error> {
+        let digests = (digests != Digests::default()).then(|| digests.to_bytes());
+        if tags.is_empty() && digests.is_none() && cipher.is_none() {
             return Ok(self.seal(payload)?);
         }
         crate::names::check_tags(tags.iter().map(|tag| tag.name.as_str()))?;
         let section = tags::section(tags).ok_or(Limit::Count { what: "tags of an entry", max: crate::names::MAX_TAGS as u64 })?;
-        let sealed = if recorded {
-            layout::seal_with_digests(self, &section, &digests.to_bytes(), payload)
-        } else {
-            layout::seal_tagged(self, &section, payload)
+        let sealed = match (cipher, &digests) {
+            (Some(cipher), _) => {
+                layout::seal_encrypted(self, &section, digests.as_slice().as_flattened(), payload, cipher, &random_bytes()?)
+            }
+            (None, Some(digests)) => layout::seal_with_digests(self, &section, digests, payload),
+            (None, None) => layout::seal_tagged(self, &section, payload),
         };
         let too_large = Limit::Size { what: "payload", size: payload.len() as u64, max: u64::from(u32::MAX) };
         Ok(sealed.ok_or(too_large)?)
     }
 
     /// Returns the envelope and the payload, without copying the payload. `key` is used in errors. For the tags see [`tags()`], and for the
-    /// digests [`digests()`].
+    /// digests [`digests()`]. If the entry has a [`key_id`], its payload is still encrypted.
     ///
     /// # Errors
     /// [`Corrupt`] for an entry that is foreign, truncated, too long, damaged, or of a later version.
@@ -242,8 +277,7 @@ impl Envelope {
             return Err(length(match version {
                 1 => HEADER,
                 2 => CLAIMABLE_HEADER,
-                TAGGED => tags::header(stored),
-                _ => tags::header(stored) + digests::SIZE,
+                _ => tags::header(stored) + digests::size(stored),
             }));
         };
         let Some(envelope) = opened.envelope else {
@@ -265,11 +299,17 @@ impl Envelope {
 
 /// 64 random bits that are not all 0.
 fn random() -> Result<NonZeroU64, Error> {
-    let bits = getrandom::u64().map_err(|why| Unavailable {
+    Ok(NonZeroU64::new(u64::from_le_bytes(random_bytes()?)).unwrap_or(NonZeroU64::MIN))
+}
+
+/// Secure random bytes of the operating system.
+pub(crate) fn random_bytes<const N: usize>() -> Result<[u8; N], Error> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|why| Unavailable {
         store: "random bits of the operating system".into(),
         why: UnavailableReason::Failed(why.to_string()),
     })?;
-    Ok(NonZeroU64::new(bits).unwrap_or(NonZeroU64::MIN))
+    Ok(bytes)
 }
 
 #[cfg(test)]

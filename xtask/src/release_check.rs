@@ -189,7 +189,7 @@ fn check_alone(steps: &Steps) -> Result<()> {
     for (package, _) in package::PUBLISHED {
         cmd!(shell, "cargo check --package {package}").run()?;
     }
-    for features in ["oci", "redis,http-cache", "redis", ""] {
+    for features in ["oci", "redis,http-cache,encryption", "redis", ""] {
         check_features(steps, features)?;
     }
     // The SDK has other dependencies in a guest.

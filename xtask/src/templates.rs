@@ -171,7 +171,12 @@ impl Language {
         let _there = shell.push_dir(project);
         sh(steps, self.build)?;
         let (component, path) = (self.component(steps, kind), (kind == "http").then_some("--path=/reports/1"));
-        cmd!(shell, "{program} check {component} {path...}").run()?;
+        let checked = cmd!(shell, "{program} check {component} {path...}").ignore_status().output()?;
+        let said = String::from_utf8_lossy(&[checked.stdout, checked.stderr].concat()).into_owned();
+        anyhow::ensure!(
+            checked.status.success() && !said.contains("random numbers"),
+            "`check` finds fault with the template:\n{said}"
+        );
         Ok(shell.write_file(mark, "")?)
     }
 

@@ -43,6 +43,11 @@ pub(super) async fn check(options: &Options, fetched: &FetchedComponent, report:
     }
     let value = options.input.values.first().cloned().unwrap_or_else(|| stage_times::document(1024));
     report.calls = stage_times::measure(&component, &value, 1024).await?;
+    if component.draws_random_numbers() {
+        let text = "it draws secure random numbers while it writes, but those of a stage are fixed. A cipher would repeat its nonces: \
+                    use the cache's setting `encryption` instead";
+        report.remarks.push(("warning", text.to_owned()));
+    }
     report.memory = Some(component.memory());
     Ok(())
 }

@@ -58,6 +58,9 @@ impl Guest {
     ) -> Result<Self, Failure> {
         let policy = tenant.current_policy();
         keep_prefix(&mut plan, &policy)?;
+        if plan.policy.get_encryption() != policy.get_encryption() {
+            return Err(needs_restart(&plan, "encryption", "only the keys in its file can change while it runs"));
+        }
         let read = version(&plan.file);
         let component = runtime.fetch(plan.source.clone()).await?;
         let manifest = component.manifest_digest();

@@ -18,6 +18,9 @@ const MAX_BYTES: usize = 128 << 20;
 /// How many entries are read at once: few, because the server has other clients.
 const AT_ONCE: usize = 16;
 
+/// How much longer an encrypted payload is.
+const NONCE_AND_AUTHENTICATOR: usize = 40;
+
 pub(super) struct Sample {
     /// How many entries the cache has.
     pub(super) entries: u64,
@@ -41,6 +44,8 @@ struct Wrapping {
     envelope: Envelope,
     tags: Vec<Tag>,
     key: Option<Digest>,
+    /// The bytes that encryption adds.
+    added: u64,
 }
 
 impl Sample {
@@ -83,19 +88,25 @@ impl Entry {
         let mut wrapping = None;
         if cache.has_envelope() {
             let Some(stored) = store.get(&found.stored).await? else { return Ok(None) };
-            let (tags, key) = (envelope::tags(&stored), envelope::digests(&stored).key);
-            wrapping = Some(Wrapping { envelope: Envelope::open(&found.stored, stored)?.0, tags, key });
+            let (tags, digests) = (envelope::tags(&stored), envelope::digests(&stored));
+            let (envelope, payload) = Envelope::open(&found.stored, stored.clone())?;
+            let mut added = 0;
+            if envelope::key_id(&stored).is_some() {
+                let plain_header = envelope.seal_with_digests(digests, &tags, &[])?.len();
+                added = (stored.len() - payload.len() + NONCE_AND_AUTHENTICATOR).saturating_sub(plain_header) as u64;
+            }
+            wrapping = Some(Wrapping { envelope, tags, key: digests.key, added });
         }
         Ok(Some(Self { found, value: peeked.value, wrapping }))
     }
 
     /// The size that this entry would have with other stages. `trial` is its value as those have stored it.
     pub(super) fn size_as(&self, trial: Bytes) -> Result<u64, Error> {
-        let Some(Wrapping { envelope, tags, key }) = &self.wrapping else { return Ok(trial.len() as u64) };
+        let Some(Wrapping { envelope, tags, key, added }) = &self.wrapping else { return Ok(trial.len() as u64) };
         let mut digests = envelope::digests(&trial);
         digests.key = *key;
         let (_, payload) = Envelope::open(&self.found.stored, trial)?;
-        Ok(envelope.seal_with_digests(digests, tags, &payload)?.len() as u64)
+        Ok(envelope.seal_with_digests(digests, tags, &payload)?.len() as u64 + added)
     }
 
     pub(super) fn expires(&self) -> bool {

@@ -16,10 +16,12 @@ fn check_finds_each_fault_of_a_stage() {
         "with  date: 0(\"2026-01-02T03:04:00Z\")\n  got   \"2026",
         "It ignores `max-size`:\n  with  1 MiB of zeros, compressed",
         "It accepts damaged input:\n  with  the first half of 1 MiB of zeros, compressed",
+        "those of a stage are fixed",
         "It gives two entries the same name:\n  with  the key \"a\", and the key \"A\"",
     ] {
         assert!(checked.stdout.contains(fault), "{fault:?} in {}", checked.stdout);
     }
+    assert_eq!(checked.stderr.matches("draws secure random numbers").count(), 1, "{}", checked.stderr);
 }
 
 #[test]

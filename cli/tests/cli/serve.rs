@@ -15,6 +15,7 @@ use crate::shared::component;
 use crate::support::{bellwether, finish, redis, run, until};
 
 mod clients;
+mod encryption;
 mod handlers;
 mod http_cache;
 mod outgoing;
@@ -334,8 +335,8 @@ fn serve_loses_no_request_while_its_component_and_the_store_change() {
     let mut redis = redis();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("app.wasm");
-    let wasm = std::fs::read(component("test-http")).unwrap();
-    std::fs::write(&file, &wasm).unwrap();
+    let second = second_build();
+    std::fs::copy(component("test-http"), &file).unwrap();
     let (child, address) = serve(&[file.to_str().unwrap(), "--watch", "--store", &redis.url()]);
     let (ends, store_is_away) = (Instant::now() + LOAD, AtomicBool::new(false));
     let client = |path: &'static str, needs_store: bool| {
@@ -359,8 +360,7 @@ fn serve_loses_no_request_while_its_component_and_the_store_change() {
         let clients = [("/hello", false), ("/build", false), ("/count/home", true), ("/count/other", true)];
         let clients = clients.map(|(path, needs_store)| scope.spawn(client(path, needs_store)));
         std::thread::sleep(LOAD / 10);
-        let at = wasm.windows(7).position(|bytes| bytes == b"build 1").unwrap();
-        std::fs::write(&file, [&wasm[..at], b"build 2", &wasm[at + 7..]].concat()).unwrap();
+        std::fs::copy(&second, &file).unwrap();
         std::thread::sleep(LOAD / 10);
         store_is_away.store(true, Relaxed);
         redis.kill();
@@ -377,6 +377,7 @@ fn serve_loses_no_request_while_its_component_and_the_store_change() {
     let changed = Instant::now();
     while !get(&address, "/build").contains("build 2") {
         assert!(changed.elapsed() < Duration::from_mins(2), "the component is not replaced");
+        std::thread::sleep(Duration::from_millis(50));
     }
     terminate(&child);
     finish(child);

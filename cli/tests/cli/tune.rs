@@ -47,6 +47,9 @@ async fn tune_gives_steps_by_which_no_read_fails() {
 
     let report: Value = serde_json::from_str(&tuned).unwrap();
     assert_eq!([&report["entries"], &report["trained_on"], &report["measured_on"]], [1000, 500, 500]);
+    let [all, _, some, _] = report["thresholds"].as_array().unwrap().as_slice() else { panic!("{tuned}") };
+    assert_eq!((&all["bytes"], some["compress_from"].as_u64()), (&report["candidates"][0]["bytes"], Some(4096)));
+    assert!(all["server_memory"].as_u64() < some["server_memory"].as_u64(), "{tuned}");
     let dictionary = Path::new(report["dictionary"].as_str().unwrap());
     assert_eq!(dictionary.metadata().unwrap().permissions().mode() & 0o077, 0);
     let check = ["check", zstd, "--setting-file", &format!("dictionary={}", dictionary.display())];

@@ -13,7 +13,7 @@ use futures_util::future::try_join;
 
 use super::metrics::Operation;
 use super::{Cache, Key, Ttl};
-use crate::envelope::{EntryHeader, EntryOrigin, has_no_value};
+use crate::envelope::{EntryHeader, EntryOrigin, KeyId, has_no_value, key_id};
 use crate::error::{Error, StageKind};
 use crate::glob::Glob;
 use crate::names::is_entry;
@@ -251,15 +251,27 @@ impl Cache {
     /// # Errors
     /// [`Error::Unavailable`].
     pub async fn stats(&self, sample: u64) -> Result<Stats, Error> {
+        Ok(self.stats_with_key_ids(sample).await?.0)
+    }
+
+    /// [`Cache::stats`], and how many values of the sample each encryption key has. The other values are plain. It needs no keys.
+    ///
+    /// # Errors
+    /// As [`Cache::stats`].
+    pub async fn stats_with_key_ids(&self, sample: u64) -> Result<(Stats, BTreeMap<KeyId, u64>), Error> {
         let matches = |rest: &str| is_entry(rest) && self.inner.pipeline.owns(rest);
         let which = Browse { prefix: &self.inner.pipeline.key_prefix, hint: &Glob::any(), chosen: &matches, closely: sample };
-        let mut stats = Stats::default();
+        let (mut stats, mut key_ids) = (Stats::default(), BTreeMap::new());
         let mut counted = HashSet::new();
         let hasher = RandomState::new();
         let mut count = |batch: Vec<ScannedEntry>| {
             for ScannedEntry { key, about } in batch {
                 if counted.len() < MAX_DEDUPLICATED && !counted.insert(hasher.hash_one(&key)) {
                     continue;
+                }
+                if let Some(id) = about.as_ref().filter(|about| !has_no_value(&about.head)).and_then(|about| key_id(&about.head))
+                {
+                    *key_ids.entry(id).or_default() += 1;
                 }
                 match about {
                     Some(details) => self.add_to_stats(&mut stats, key, &details),
@@ -270,7 +282,7 @@ impl Cache {
         };
         self.wait_for_fills().await;
         self.inner.store.browse(which, &mut count).await?;
-        Ok(stats)
+        Ok((stats, key_ids))
     }
 
     fn add_to_stats(&self, stats: &mut Stats, key: String, details: &ScannedDetails) {

@@ -34,6 +34,7 @@
 //! | delete related entries together | [`Cache::with_tags`], [`Cache::invalidate_tag`] |
 //! | tell values apart that one key has for different inputs | [`Key::with_content`] |
 //! | keep the entries of two releases apart | [`CacheBuilder::version`] |
+//! | encrypt values | `CacheSettings::encryption`, with the feature `encryption` |
 //! | share entries with another program | [`EnvelopeChoice::None`], [`ForeignLayout`] |
 //! | decide what happens while the store is unavailable | [`CacheSettings::compute_without_store`], [`CacheSettings::stale_copies`] |
 //! | decide for all callers and guests | [`Caches::with_defaults`], [`Caches::with_settings`] |
@@ -86,6 +87,8 @@ mod claim;
 mod compute;
 #[doc(hidden)]
 pub mod contract;
+#[cfg_attr(not(feature = "encryption"), allow(dead_code, unused_imports, unreachable_pub, reason = "no cache can get keys"))]
+pub(crate) mod encryption;
 mod fallbacks;
 mod faults;
 mod foreign_layout;
@@ -116,6 +119,8 @@ pub(crate) use bucket::KeyPage;
 pub use builder::CacheBuilder;
 pub use claim::vacancy::Vacancy;
 pub use compute::ComputeError;
+#[cfg(feature = "encryption")]
+pub use encryption::{EncryptionKey, KeySet, Keyring, PlainEntries};
 pub use foreign_layout::ForeignLayout;
 pub use inspect::{EntryDetails, EntryForm, FoundEntry, Lifetime, Listing, Peeked, Stats};
 pub use key::{Content, Key};
@@ -128,6 +133,7 @@ pub use update::{AsChange, Change};
 
 #[doc(hidden)]
 pub use crate::compat::renamed::cache::*;
+pub use crate::envelope::KeyId;
 #[doc(inline)]
 pub use crate::glob::Glob;
 #[doc(inline)]
@@ -324,6 +330,7 @@ impl Caches {
             serializer,
             compress_from: policy.compress_from(own, stage_id(compressor.as_ref()))?,
             compressor,
+            keyring: policy.keyring(own)?.cloned(),
             formats: Formats::new(&self.stages, settings.bare, &settings.reads_serializers, &settings.reads_compressors)?,
             stages: self.stages.clone(),
             stage_set: self.stage_set,

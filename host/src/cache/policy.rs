@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::encryption::Keyring;
 use super::freshness::{EntryLifetime, FreshnessRules};
 use super::outage::OutageRules;
 use super::rate_limiter::RateSetting;
@@ -106,6 +107,18 @@ impl<'a> Policy<'a> {
         let inherited = self.all.compress_from.filter(|_| compressor.is_built_in());
         let platform = self.named.and_then(|named| named.compress_from).or(inherited).unwrap_or(0);
         self.choose(Pinned::Compressor, platform, own.compress_from, |bytes| format!("compression from {bytes} bytes"))
+    }
+
+    /// The platform's keys are always pinned.
+    pub(super) fn keyring(self, own: &'a CacheSettings) -> Result<Option<&'a Keyring>, Denied> {
+        match (self.get(|it| it.encryption.as_ref()).and_then(Option::as_ref), &own.encryption) {
+            (None, Some(own)) => Ok(own.as_ref()),
+            (platform, Some(own)) if own.as_ref() != platform => {
+                let wish = if own.is_some() { "other keys" } else { "none" };
+                Err(Denied::Pinned { part: "encryption", pinned: "its own keys".to_owned(), wish: wish.to_owned() })
+            }
+            (platform, _) => Ok(platform),
+        }
     }
 
     pub(super) fn pins(self, setting: Pinned) -> bool {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use super::Cache;
+use super::encryption::Keyring;
 use super::near::NearCaches;
 use super::{CacheLimits, Caches, EnvelopeChoice, ForeignLayout, Herd, NearLimits, Rate, StageChoice, metrics};
 use crate::error::{Error, Invalid, StageKind};
@@ -51,6 +52,7 @@ pub struct CacheSettings {
     pub(crate) reads_serializers: Option<Vec<StageChoice>>,
     pub(crate) reads_compressors: Option<Vec<StageChoice>>,
     pub(crate) envelope: Option<EnvelopeChoice>,
+    pub(crate) encryption: Option<Option<Keyring>>,
     pub(crate) jitter: Option<u8>,
     pub(crate) refresh_ahead: Option<u16>,
     pub(crate) stale_if_error: Option<Option<Duration>>,
@@ -186,6 +188,15 @@ impl CacheSettings {
         Self { envelope: Some(envelope), ..self }
     }
 
+    /// Encrypts values and the texts of failures with these keys, after the compressor. The keys of entries, their tags and sizes stay
+    /// visible. `None`, the default: no encryption. Callers and guests can neither turn off nor replace the platform's keys.
+    ///
+    /// A bucket or a cache without an envelope cannot be opened with keys. `None` in the settings for its name exempts it.
+    #[cfg(feature = "encryption")]
+    pub fn encryption(self, keyring: impl Into<Option<Keyring>>) -> Self {
+        Self { encryption: Some(keyring.into()), ..self }
+    }
+
     /// Lets each entry expire early by a random part of its time to live, up to this many percent (0 to 99). So entries that were
     /// set together do not expire together. 0 by default.
     pub fn expiry_jitter(self, percent: u8) -> Self {
@@ -311,6 +322,7 @@ impl CacheSettings {
             reads_serializers: self.reads_serializers.or(earlier.reads_serializers),
             reads_compressors: self.reads_compressors.or(earlier.reads_compressors),
             envelope: self.envelope.or(earlier.envelope),
+            encryption: self.encryption.or(earlier.encryption),
             jitter: self.jitter.or(earlier.jitter),
             refresh_ahead: self.refresh_ahead.or(earlier.refresh_ahead),
             stale_if_error: self.stale_if_error.or(earlier.stale_if_error),

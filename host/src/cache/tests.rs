@@ -18,6 +18,8 @@ mod batch;
 mod builder;
 mod compute;
 mod custom_stages;
+#[cfg(feature = "encryption")]
+mod encryption;
 mod failing_source;
 mod fallbacks;
 mod foreign_layout;

@@ -67,7 +67,8 @@ impl Tenant {
 }
 
 /// The guest of a listed tenant never leaves it. Any other one gets a new tenant.
-pub(super) fn under_policy(tenant: &Tenant, guest: &str, policy: GuestPolicy) -> Result<Tenant, Error> {
+pub(super) fn under_policy(tenant: &Tenant, guest: &str, mut policy: GuestPolicy) -> Result<Tenant, Error> {
+    policy.keyring = policy.keyring.or_else(|| tenant.policy.keyring.clone());
     if tenant.is_listed() { tenant.with_policy(policy) } else { Tenant::unlisted(&tenant.runtime, tenant.id(), guest, policy) }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 
-use super::caches::{near_limits, settings_of_all, settings_of_one};
+use super::caches::{keyring, near_limits, settings_of_all, settings_of_one, with_encryption};
 use super::explain::most_similar;
 use super::file;
 use super::guests::{ConfiguredGuest, mark_shared_prefixes};
@@ -72,7 +72,8 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         .compile_limits(compile_limits(&code)?)
         .trap_unknown_imports(code.trap_unknown_imports)
         .code_cache(code_cache(code, resolve)?);
-    runtime.configured_caches = settings_of_all(&cache)?;
+    runtime.configured_caches =
+        with_encryption(settings_of_all(&cache)?, cache.encryption.as_ref(), resolve).map_err(|why| why.within("cache"))?;
     let guest_policy = default_policy(&guest, resolve)?;
     runtime.former_rights.set_policy(guest_policy.clone());
     let configured = ConfiguredStore::of(&store, resolve).map_err(|why| why.within("store"))?;
@@ -86,7 +87,9 @@ pub(super) fn build(file: file::File, fixed: FixedSettings, resolve: &dyn Fn(&Pa
         runtime = runtime.holder(Holder::new(&holder)?);
     }
     for (name, own) in &caches {
-        let settings = settings_of_one(own, &cache).map_err(|why| why.within(format!("caches.{name}")))?;
+        let settings = settings_of_one(own, &cache)
+            .and_then(|settings| with_encryption(settings, own.encryption.as_ref(), resolve))
+            .map_err(|why| why.within(format!("caches.{name}")))?;
         runtime = runtime.cache_settings(name, settings);
     }
     for stage in stages {
@@ -252,6 +255,7 @@ fn policy_of(guest: &file::Guest, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<
     for (name, value) in &guest.config {
         policy = policy.config(name, value);
     }
+    policy.keyring = keyring(guest.encryption.as_ref(), resolve)?;
     policy.reuse = guest.reuse.unwrap_or(policy.reuse);
     Ok(policy.tenant_quotas(tenant_quotas(&guest.quotas)?))
 }

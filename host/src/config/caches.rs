@@ -1,8 +1,11 @@
 //! Turns `[cache]` and the tables of `[caches]` into settings.
 
+use std::path::{Path, PathBuf};
+
 use super::build::{Refused, set_size, set_time, set_usize};
 use super::file::{self, Envelope, OwnCache, Part};
 use super::units::{OrNone, Size, Time};
+use crate::cache::encryption::{KeySource, Keyring, PlainEntries};
 use crate::cache::outage::OutageRules;
 use crate::cache::{
     CacheLimits, CacheSettings, EnvelopeChoice, ForeignLayout, Herd, KeyPrefixes, NearLimits, Pinned, Rate, StageChoice,
@@ -77,6 +80,35 @@ pub(super) fn settings_of_one(own: &OwnCache, cache: &file::Cache) -> Result<Cac
         ..own.clone()
     };
     Ok(CacheSettings { layout, ..convert(&own) })
+}
+
+/// Adds the setting `encryption` of a table.
+pub(super) fn with_encryption(
+    settings: CacheSettings,
+    given: Option<&OrNone<file::Encryption>>,
+    resolve: &dyn Fn(&Path) -> PathBuf,
+) -> Result<CacheSettings, Refused> {
+    Ok(CacheSettings { encryption: given.map(|given| keyring(given.0.as_ref(), resolve)).transpose()?, ..settings })
+}
+
+pub(super) fn keyring(given: Option<&file::Encryption>, resolve: &dyn Fn(&Path) -> PathBuf) -> Result<Option<Keyring>, Refused> {
+    let Some(given) = given else { return Ok(None) };
+    let source = match (&given.key_file, &given.key_env) {
+        _ if !cfg!(feature = "encryption") => {
+            return Err(Refused::Field(
+                "encryption",
+                "is not built into this program: turn on bellwether's feature `encryption`",
+            ));
+        }
+        (Some(file), None) => KeySource::File(resolve(file)),
+        (None, Some(name)) => KeySource::Variable(name.clone()),
+        _ => return Err(Refused::Field("encryption", "needs either `key_file` or `key_env`: give one of them")),
+    };
+    Ok(Some(Keyring::lazy(source)?.plain_entries(match given.plain_entries {
+        Some(file::PlainEntries::Write) => PlainEntries::Write,
+        Some(file::PlainEntries::Read) => PlainEntries::Read,
+        Some(file::PlainEntries::Refuse) | None => PlainEntries::Refuse,
+    })))
 }
 
 /// Those settings of `[cache]` that each cache can have for itself.

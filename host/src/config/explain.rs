@@ -7,7 +7,7 @@ use crate::error::{Error, Invalid};
 
 /// A text that cannot be parsed: its line and column, the problem, and the remedy.
 pub(super) fn parse_error(text: &str, why: &toml::de::Error) -> String {
-    let message = why.message().replace('\n', " ");
+    let message = without_keys(&why.message().replace('\n', " "));
     let Some((before, rest)) = why.span().and_then(|span| text.split_at_checked(span.start)) else { return message };
     let line = before.matches('\n').count() + 1;
     let column = before.chars().rev().take_while(|&c| c != '\n').count() + 1;
@@ -24,6 +24,12 @@ pub(super) fn parse_error(text: &str, why: &toml::de::Error) -> String {
         let _ = write!(explained, ": {remedy}");
     }
     explained
+}
+
+/// A message can repeat a value, which may be an encryption key in the place of its file.
+fn without_keys(message: &str) -> String {
+    let keys = message.split(|c: char| !c.is_ascii_hexdigit()).filter(|digits| digits.len() >= 64);
+    keys.fold(message.to_owned(), |message, key| message.replace(key, "…"))
 }
 
 /// Whether a line under this header has settings of a stage.

@@ -178,6 +178,8 @@ pub(super) struct Cache {
     /// The envelope around the payload of each entry: "standard", or "none", so that other programs can read and write entries
     /// directly. Without it there is no herd protection, and every value is compressed.
     pub(super) envelope: Option<Envelope>,
+    /// The keys that encrypt values, or "none". By default values are not encrypted.
+    pub(super) encryption: Option<OrNone<Encryption>>,
     /// The settings that caches cannot override.
     #[serde(default)]
     pub(super) pin: Vec<Part>,
@@ -216,6 +218,7 @@ pub(super) struct OwnCache {
     pub(super) reads_serializers: Option<Vec<String>>,
     pub(super) reads_compressors: Option<Vec<String>>,
     pub(super) envelope: Option<Envelope>,
+    pub(super) encryption: Option<OrNone<Encryption>>,
     pub(super) pin: Option<Vec<Part>>,
     /// The rate of this cache's rate limiters, unless they are opened with their own.
     pub(super) rate: Option<Rate>,
@@ -226,6 +229,25 @@ pub(super) struct OwnCache {
     /// Whether payloads without an envelope are compressed only sometimes. One that cannot be decompressed is read as it is.
     #[serde(default)]
     pub(super) optional_compression: bool,
+}
+
+#[derive(Debug, Clone, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "a table with `key_file` or `key_env`")]
+pub(super) struct Encryption {
+    /// The file with the keys, as `bellwether cache new-key` creates it. A change of that file applies within a second.
+    pub(super) key_file: Option<PathBuf>,
+    /// The environment variable with the keys, instead of a file.
+    pub(super) key_env: Option<String>,
+    /// What happens to entries that are not encrypted: "refuse" them, "read" them, or also "write" them in the place of encrypted ones.
+    pub(super) plain_entries: Option<PlainEntries>,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum PlainEntries {
+    Write,
+    Read,
+    Refuse,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
@@ -393,6 +415,8 @@ pub(super) struct Guest {
     /// then find in memory what earlier ones have left there.
     #[schemars(range(min = 1))]
     pub(super) reuse: Option<u32>,
+    /// The keys that encrypt the values of this guest, in the place of those of `[cache]` and `[caches]`.
+    pub(super) encryption: Option<Encryption>,
     /// What all runs and HTTP requests of a guest can use together, in each process.
     #[serde(default)]
     pub(super) quotas: Quotas,

@@ -142,6 +142,14 @@ impl Config {
         self.lock_store.iter().try_for_each(|store| store.check())
     }
 
+    /// Reads the encryption keys of `[cache]` and `[caches]`. Those of a guest are read when its tenant is added.
+    ///
+    /// # Errors
+    /// [`Invalid::Config`] for a file or a variable that is missing or malformed.
+    pub fn check_keys(&self) -> Result<(), Error> {
+        self.runtime.check_keys()
+    }
+
     /// Drops the user and password of each configured address that a program replaces together with its password.
     #[doc(hidden)]
     #[must_use]
@@ -175,8 +183,9 @@ impl Config {
     /// A runtime with these settings and their stores, to change further or to build.
     ///
     /// # Errors
-    /// As [`Config::store`].
+    /// As [`Config::store`] and [`Config::check_keys`].
     pub fn into_builder(self) -> Result<RuntimeBuilder, Error> {
+        self.check_keys()?;
         let (store, lock_store) = (self.store()?, self.lock_store()?);
         Ok(lock_store.into_iter().fold(self.runtime.store(store), RuntimeBuilder::lock_store))
     }

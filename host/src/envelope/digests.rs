@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 
 use sha2::{Digest as _, Sha256};
 
-use super::{WITH_DIGESTS, tags};
+use super::{ENCRYPTED, MAGIC, WITH_DIGESTS, layout, tags};
 
 /// The first 64 bits of a SHA-256, never 0. Equal for equal things on all machines.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -106,9 +106,18 @@ impl Digests {
 /// The digests of an entry. All are `None` for an entry of a version without them. The checksum is not verified.
 #[must_use]
 pub fn digests(stored: &[u8]) -> Digests {
-    if stored.get(super::MAGIC.len()) != Some(&WITH_DIGESTS) || !stored.starts_with(&super::MAGIC) {
+    if size(stored) != SIZE || !stored.starts_with(&MAGIC) {
         return Digests::default();
     }
     let bytes = tags::split(stored).and_then(|(_, rest)| rest.first_chunk());
     bytes.map(Digests::of_bytes).unwrap_or_default()
+}
+
+/// How many bytes of an entry are digests.
+pub(super) fn size(stored: &[u8]) -> usize {
+    match stored.get(MAGIC.len()) {
+        Some(&WITH_DIGESTS) => SIZE,
+        Some(&ENCRYPTED) => stored.get(layout::DIGESTS_SIZE_AT).map_or(0, |size| usize::from(*size)),
+        _ => 0,
+    }
 }

@@ -66,7 +66,7 @@ impl fmt::Debug for Claim {
     }
 }
 
-/// The fields that matter for computing an entry's value, from the header of versions 2 to 4.
+/// The fields that matter for computing an entry's value, from the header of versions 2 to 5.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EntryHeader {
     /// The meaning of the payload.

@@ -4,7 +4,10 @@ use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes, TryGetError};
 
-use super::{CLAIMABLE_HEADER, Claim, Envelope, HEADER, MAGIC, PayloadKind, StageId, TAGGED, WITH_DIGESTS, digests, tags};
+use super::cipher::{AUTHENTICATOR, Cipher, NONCE};
+use super::{
+    CLAIMABLE_HEADER, Claim, ENCRYPTED, Envelope, HEADER, MAGIC, PayloadKind, StageId, TAGGED, WITH_DIGESTS, digests, tags,
+};
 
 /// An entry before its length and checksum are checked.
 pub(super) struct Opened<'a> {
@@ -24,6 +27,11 @@ const FAILURE: u8 = 4;
 /// The parts of the header that the checksum covers: not the fields that scripts change, and not the checksum itself.
 const CHECKED_1: [Range<usize>; 2] = [0..22, 30..34];
 const CHECKED_2: [Range<usize>; 2] = [0..22, 38..46];
+
+/// The fields of version 5. They come before the tags, so that a scan finds the key id among the first bytes.
+pub(super) const KEY_ID_AT: usize = 52;
+pub(super) const DIGESTS_SIZE_AT: usize = 60;
+pub(super) const ENCRYPTED_HEADER: usize = 61;
 
 /// Writes an entry without tags. `None` for a payload whose length does not fit the field.
 pub(super) fn seal(envelope: &Envelope, payload: &[u8]) -> Option<Bytes> {
@@ -58,6 +66,38 @@ pub(super) fn seal_with_digests(
     let mut sealed = Vec::with_capacity(CLAIMABLE_HEADER + section.len() + digests.len() + payload.len());
     put_claimable(&mut sealed, envelope, WITH_DIGESTS, length);
     Some(finished(sealed, &CHECKED_2, &[section, digests, payload]))
+}
+
+/// Writes an encrypted entry for a key of the store. `section` is the output of [`tags::section`].
+pub(super) fn seal_encrypted(
+    envelope: &Envelope,
+    section: &[u8],
+    digests: &[u8],
+    plain: &[u8],
+    (cipher, key): (&Cipher, &str),
+    nonce: &[u8; NONCE],
+) -> Option<Bytes> {
+    let ((size_of_tags, tags), length) = (section.split_first_chunk::<2>()?, NONCE + plain.len() + AUTHENTICATOR);
+    let mut sealed = Vec::with_capacity(ENCRYPTED_HEADER + tags.len() + digests.len() + length);
+    put_claimable(&mut sealed, envelope, ENCRYPTED, u32::try_from(length).ok()?);
+    let checksum_at = sealed.len();
+    for part in [&[0; 4][..], size_of_tags, &cipher.id.0, &[u8::try_from(digests.len()).ok()?], tags, digests] {
+        sealed.put_slice(part);
+    }
+    let (associated, text_at) = (associated_data(key, &sealed)?, sealed.len() + NONCE);
+    sealed.put_slice(nonce);
+    sealed.put_slice(plain);
+    let authenticator = cipher.encrypt(nonce, &associated, sealed.get_mut(text_at..)?)?;
+    sealed.put_slice(&authenticator);
+    let sum = checksum(&sealed, &CHECKED_2, &[sealed.get(CLAIMABLE_HEADER..)?]);
+    sealed.get_mut(checksum_at..CLAIMABLE_HEADER)?.copy_from_slice(&sum.to_le_bytes());
+    Some(sealed.into())
+}
+
+/// What an encrypted payload is bound to. `head` has all bytes before that payload.
+pub(super) fn associated_data(key: &str, head: &[u8]) -> Option<Vec<u8>> {
+    let [first, second] = CHECKED_2.map(|part| head.get(part));
+    Some([&(key.len() as u64).to_le_bytes(), key.as_bytes(), first?, second?, head.get(CLAIMABLE_HEADER..)?].concat())
 }
 
 /// Writes the fields with which all versions begin.
@@ -98,8 +138,7 @@ pub(super) fn open(version: u8, stored: &[u8]) -> Option<Opened<'_>> {
     };
     let (length, expected) = (rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
     let payload = match version {
-        TAGGED => tags::split(stored)?.1,
-        WITH_DIGESTS => tags::split(stored)?.1.get(digests::SIZE..)?,
+        TAGGED.. => tags::split(stored)?.1.get(digests::size(stored)..)?,
         _ => rest,
     };
     let holds = match version {

@@ -15,7 +15,7 @@
 use std::fmt;
 use std::num::NonZeroU64;
 
-use super::{CLAIMABLE_HEADER, EntryHeader, MAGIC, TAGGED, WITH_DIGESTS, random};
+use super::{CLAIMABLE_HEADER, ENCRYPTED, EntryHeader, MAGIC, TAGGED, WITH_DIGESTS, layout, random};
 use crate::error::Error;
 use crate::names::{MAX_TAG, MAX_TAGS};
 
@@ -90,7 +90,7 @@ impl TagState {
 pub fn is_tagged(stored: &[u8]) -> bool {
     let tagged = match stored.get(MAGIC.len()) {
         Some(&TAGGED) => true,
-        Some(&WITH_DIGESTS) => header(stored) > CLAIMABLE_HEADER + SIZE,
+        Some(&(WITH_DIGESTS | ENCRYPTED)) => header(stored) > start(stored),
         _ => false,
     };
     tagged && EntryHeader::read(stored).is_some()
@@ -124,14 +124,19 @@ pub(crate) fn section(tags: &[Tag]) -> Option<Vec<u8>> {
 
 /// Splits what follows the header of version 3 or later into the encoded tags and the rest. `None` if the entry is too short.
 pub(super) fn split(stored: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (size, rest) = stored.get(CLAIMABLE_HEADER..)?.split_first_chunk()?;
-    rest.split_at_checked(usize::from(u16::from_le_bytes(*size)))
+    let (head, rest) = stored.split_at_checked(header(stored))?;
+    Some((head.get(start(stored)..)?, rest))
+}
+
+/// Where the first tag begins.
+fn start(stored: &[u8]) -> usize {
+    if stored.get(MAGIC.len()) == Some(&ENCRYPTED) { layout::ENCRYPTED_HEADER } else { CLAIMABLE_HEADER + SIZE }
 }
 
 /// The size of the header and the tags of version 3 or later, as far as it can be read.
 pub(super) fn header(stored: &[u8]) -> usize {
     let size = stored.get(CLAIMABLE_HEADER..).and_then(|rest| rest.first_chunk());
-    CLAIMABLE_HEADER + SIZE + size.map_or(0, |size| usize::from(u16::from_le_bytes(*size)))
+    start(stored) + size.map_or(0, |size| usize::from(u16::from_le_bytes(*size)))
 }
 
 /// Decodes tags. `None` for anything that [`section`] does not write.

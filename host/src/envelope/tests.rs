@@ -236,9 +236,9 @@ fn envelope_open_refuses_later_versions_and_unknown_flags() {
         stored[at] = byte;
         open(&stored)
     };
-    for version in [5, 6, 255] {
-        assert_eq!(with(&entry(), 4, version), Err(Corrupt::Version { key: "k".into(), version, newest: 4 }));
-        assert_eq!(open(&[0x8b, b'b', b'w', b'e', version]), Err(Corrupt::Version { key: "k".into(), version, newest: 4 }));
+    for version in [6, 7, 255] {
+        assert_eq!(with(&entry(), 4, version), Err(Corrupt::Version { key: "k".into(), version, newest: 5 }));
+        assert_eq!(open(&[0x8b, b'b', b'w', b'e', version]), Err(Corrupt::Version { key: "k".into(), version, newest: 5 }));
     }
     for flags in [2, 3, 0x80] {
         assert_eq!(with(&entry(), 5, flags), Err(Corrupt::Flags { key: "k".into(), flags }));

@@ -3,6 +3,7 @@
 use thiserror::Error as ThisError;
 
 use super::StageKind;
+use crate::envelope::KeyId;
 
 /// Stored bytes that cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
@@ -110,6 +111,40 @@ pub enum Corrupt {
     )]
     OtherType {
         /// The guest's key.
+        key: String,
+    },
+    /// The cache lacks the encryption key of the entry. Lookups and updates leave the entry as it is.
+    #[error(
+        "the entry {key:?} is encrypted with the key {id}, which this cache does not have: add that key to the cache's `encryption`"
+    )]
+    UnknownEncryptionKey {
+        /// The store's key.
+        key: String,
+        /// The encryption key that the entry names.
+        id: KeyId,
+    },
+    /// The encryption key of the entry is listed as retired. Lookups replace the entry.
+    #[error("the entry {key:?} is encrypted with the retired key {id}: delete the entry, or add that key again")]
+    RetiredEncryptionKey {
+        /// The store's key.
+        key: String,
+        /// The encryption key that the entry names.
+        id: KeyId,
+    },
+    /// The encrypted entry was changed, or copied from another key of the store. Lookups replace it.
+    #[error(
+        "the entry {key:?} was changed or copied after the key {id} had encrypted it: delete it, and check who can write to the store"
+    )]
+    NotAuthentic {
+        /// The store's key.
+        key: String,
+        /// The encryption key that the entry names.
+        id: KeyId,
+    },
+    /// The entry is plain, and the cache accepts only encrypted ones. Lookups replace it.
+    #[error("the entry {key:?} is not encrypted: set `plain_entries` to \"read\" while the cache has such entries, or delete it")]
+    NotEncrypted {
+        /// The store's key.
         key: String,
     },
 }

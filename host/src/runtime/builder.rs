@@ -330,6 +330,12 @@ impl RuntimeBuilder {
         (&self.code_cache, &self.compile_limits, self.unknown_imports)
     }
 
+    /// Reads the keys that a configuration has named.
+    pub(crate) fn check_keys(&self) -> Result<(), Error> {
+        let all = self.cache_settings.values().chain([&self.configured_caches]);
+        all.filter_map(|settings| settings.encryption.as_ref()?.as_ref()).try_for_each(|keyring| keyring.keys().map(drop))
+    }
+
     /// The size of the largest value that the settings of any cache allow.
     fn largest_value(&self) -> usize {
         let of_all = self.cache_defaults.limits.or(self.configured_caches.limits).unwrap_or_default();

@@ -94,6 +94,7 @@ impl Default for GuestPolicy {
     fn default() -> Self {
         let call_limits @ CallLimits { output, write_bytes, lock_names, max_lease, min_retry, .. } = CallLimits::default();
         Self {
+            keyring: None,
             grant: Grant::default(),
             hosts: Vec::new(),
             env: Vec::new(),

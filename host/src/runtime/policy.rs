@@ -9,6 +9,7 @@ use super::former_rights::GuestLimits;
 use super::run::GuestRun;
 use super::wasi::network::AllowedHost;
 use crate::account::TenantQuotas;
+use crate::cache::encryption::Keyring;
 use crate::guest::{CallLimits, Grant};
 
 /// What the guests of a [tenant](super::Runtime::tenant) may do, and how much they may use.
@@ -50,6 +51,7 @@ pub struct GuestPolicy {
     /// other's locks and entries. False by default.
     pub shared_prefix: bool,
     pub(crate) call_limits: CallLimits,
+    pub(crate) keyring: Option<Keyring>,
     // Released programs read and write these parts of the limits as fields.
     #[doc(hidden)]
     #[deprecated(since = "0.1.0", note = "use `call_limits` and `get_call_limits`")]
@@ -136,6 +138,21 @@ impl GuestPolicy {
         self
     }
 
+    /// Encrypts the tenant's caches with keys of its own: see [`Caches::with_keyring`](crate::Caches::with_keyring). A tenant keeps the
+    /// keyring with which it was added, also under a later policy without one. The keys in it can rotate.
+    #[cfg(feature = "encryption")]
+    pub fn encryption(mut self, keyring: Keyring) -> Self {
+        self.keyring = Some(keyring);
+        self
+    }
+
+    /// The tenant's own keys.
+    #[cfg(feature = "encryption")]
+    #[must_use]
+    pub fn get_encryption(&self) -> Option<&Keyring> {
+        self.keyring.as_ref()
+    }
+
     /// The policy of one run, which can add to the environment.
     pub(super) fn of_run(&self, run: &mut GuestRun) -> Self {
         let mut policy = run.former_rights_over(self);
@@ -160,6 +177,7 @@ impl fmt::Debug for GuestPolicy {
             .field("reuse", &self.reuse)
             .field("tenant_quotas", &self.tenant_quotas)
             .field("shared_prefix", &self.shared_prefix)
+            .field("keyring", &self.keyring)
             .field("call_limits", &self.get_call_limits())
             .finish_non_exhaustive()
     }

@@ -67,7 +67,7 @@ async fn unreadable_entry_says_why_and_can_be_replaced() -> Result<()> {
         assert!(matches!(read_as_entry(&whole[..size]).await?, Corrupt::Length { .. }), "{size}");
     }
     assert!(matches!(read_as_entry(&[&whole[..], b"more"].concat()).await?, Corrupt::Length { .. }));
-    assert!(matches!(read_as_entry(&changed(4)).await?, Corrupt::Version { version: 0x41, newest: 4, .. }));
+    assert!(matches!(read_as_entry(&changed(4)).await?, Corrupt::Version { version: 0x41, newest: 5, .. }));
     assert!(matches!(read_as_entry(&changed(5)).await?, Corrupt::Flags { flags: 0x40, .. }));
     for damaged in [6, 14, 34, HEADER, whole.len() - 1] {
         assert!(matches!(read_as_entry(&changed(damaged)).await?, Corrupt::Checksum { .. }), "{damaged}");

@@ -273,19 +273,21 @@ impl Cache {
             None if pipeline.formats.bare && !pipeline.formats.ids(StageKind::Compressor).is_empty() => return max,
             None => (stage_id(pipeline.serializer.as_ref()), stage_id(pipeline.compressor.as_ref())),
         };
-        match (serializer, compressor) {
+        let decrypted = if pipeline.keyring.is_some() { stored.len() } else { 0 };
+        decrypted.saturating_add(match (serializer, compressor) {
             // The value is a part of the entry, and not copied.
             (StageId::CBOR, StageId::NONE) => 0,
             (_, StageId::NONE) => stored.len(),
             (_, StageId::ZLIB) => stored.len().saturating_mul(ZLIB_EXPANSION).min(max),
             (_, StageId::LZ4) => Lz4Stage::largest_output(stored.len()).min(max),
             _ => max,
-        }
+        })
     }
 
     /// The most memory that any entry of this cache and its value can need.
     pub(in crate::cache) fn largest_read(&self) -> usize {
-        self.largest_entry().saturating_add(self.inner.pipeline.limits.value_bytes)
+        let copies = if self.inner.pipeline.keyring.is_some() { 2 } else { 1 };
+        self.largest_entry().saturating_mul(copies).saturating_add(self.inner.pipeline.limits.value_bytes)
     }
 
     /// The most bytes that an entry of this cache can have.

@@ -21,7 +21,7 @@ use crate::cache::pipeline::check_cbor;
 use crate::cache::tags::{HeldTags, TAG_LEASE, TagPreconditions};
 use crate::cache::write::WritePlan;
 use crate::clock::Millis;
-use crate::envelope::{Envelope, PayloadKind, Tag, has_no_value, tags};
+use crate::envelope::{Digests, Envelope, PayloadKind, Tag, has_no_value, tags};
 use crate::error::{Error, Invalid};
 use crate::names::check_tags;
 use crate::store::{ClaimRenewal, Entry, FillRequest, WriteCondition};
@@ -418,7 +418,9 @@ impl Vacancy {
         let Some(tags) = cache.tags_if_unchanged(&payer, &cache.tags, Some(kept), &self.preconditions).await? else {
             return self.discard_value(lease).await;
         };
-        let entry = Entry { key: String::from(&*lease.release.key), bytes: envelope.seal_with(&tags, truncate(why).as_bytes())? };
+        let key = String::from(&*lease.release.key);
+        let entry =
+            Entry { bytes: cache.inner.pipeline.seal(&key, envelope, Digests::default(), &tags, truncate(why).as_bytes())?, key };
         self.cache.count_entries(std::iter::once(&entry))?;
         let request = FillRequest { entry, replaces: WriteCondition::Claimed(lease.release.claim), due: None, kept: Some(kept) };
         let is_stored = self.cache.inner.store.fill(&[request]).await.pop().unwrap_or(Ok(false))?;

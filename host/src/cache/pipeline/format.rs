@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{instance, stage_id};
+use crate::cache::encryption::Keyring;
 use crate::cache::options::EnvelopeChoice;
 use crate::envelope::StageId;
 use crate::error::{Error, StageKind};
@@ -19,8 +20,8 @@ impl fmt::Display for EnvelopeChoice {
 }
 
 /// What decides which value the bytes of an entry stand for: the further compressors if entries are bare, the ids of the serializer
-/// and the compressor that write, and the set of stages that the ids belong to.
-pub(in crate::cache) type EntryFormat = (Option<Vec<StageId>>, [StageId; 2], u64);
+/// and the compressor that write, the set of stages that the ids belong to, and the keys.
+pub(in crate::cache) type EntryFormat = (Option<Vec<StageId>>, [StageId; 2], u64, Option<Keyring>);
 
 /// The formats that one cache reads, in addition to the stages with which it writes.
 #[derive(Debug)]

@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 
 use self::format::{EntryFormat, Formats};
 use self::named_keys::NamedKeys;
+use super::encryption::Keyring;
 use super::foreign_layout::{ForeignLayout, unusable};
 use super::options::CacheLimits;
 use super::version::split_version;
@@ -25,6 +26,7 @@ use crate::stage::{
 mod bare;
 pub(super) mod format;
 pub(super) mod named_keys;
+mod sealing;
 
 /// The stages of one cache, and their limits.
 #[derive(Debug)]
@@ -40,6 +42,7 @@ pub(super) struct Pipeline {
     pub(super) compressor: Option<Registered<dyn Compressor>>,
     /// Smaller values do not reach the compressor.
     pub(super) compress_from: usize,
+    pub(super) keyring: Option<Keyring>,
     /// The other formats of entries that can be read.
     pub(super) formats: Formats,
     /// All stages, to name those that wrote an entry which cannot be read.
@@ -210,8 +213,13 @@ impl Pipeline {
         !self.has_foreign_keys() || self.layout.key_prefixes.contains(rest)
     }
 
-    /// Refuses options that the layout excludes.
+    /// Refuses options that the layout or the lack of an envelope excludes.
     pub(in crate::cache) fn check_layout(&self, near: bool) -> Result<(), Error> {
+        if self.formats.bare && self.keyring.is_some() {
+            let why = "cannot be encrypted, because it is a bucket or has no envelope: open it as a cache with the envelope, or set \
+                       `encryption = \"none\"` in the settings for its name";
+            return Err(Invalid::Config { what: format!("the cache {:?}", self.cache), why: why.to_owned() }.into());
+        }
         let why = if self.layout != ForeignLayout::default() && !self.formats.bare {
             "another program cannot read the envelope: set `envelope` to \"none\""
         } else if !self.has_foreign_keys() {
@@ -303,7 +311,7 @@ impl Pipeline {
         };
         let [serializer, compressor] = value.formats;
         let digests = Digests { key: self.checked_identity().and_then(|_| self.named_keys.key_of(key)), serializer, compressor };
-        envelope.seal_with_digests(digests, tags, &value.bytes)
+        self.seal(key, envelope, digests, tags, &value.bytes)
     }
 
     /// The envelope of a counter, if a store can write one without the stages. A compressor that is not built in may be a cipher.
@@ -312,6 +320,7 @@ impl Pipeline {
         let is_plain = [StageId::NONE, StageId::CBOR, StageId::JSON].contains(&serializer)
             && (compressor == StageId::NONE || compressor.is_built_in())
             && !self.formats.bare
+            && self.keyring.is_none()
             && self.checked_identity().is_none();
         is_plain.then(|| Envelope { serializer, compressor, created, ..Envelope::default() })
     }
@@ -322,8 +331,8 @@ impl Pipeline {
             return Ok(stored);
         }
         let (digests, Timestamps { created, expires, took }) = (digests(&stored), timestamps);
-        let (envelope, payload) = Envelope::open(key, stored)?;
-        Envelope { created, expires, took, claim: None, ..envelope }.seal_with_digests(digests, tags, &payload)
+        let (envelope, payload) = self.unseal(key, stored)?;
+        self.seal(key, Envelope { created, expires, took, claim: None, ..envelope }, digests, tags, &payload)
     }
 
     /// The identity, if two keys with the same name are a fault of it.
@@ -358,7 +367,7 @@ impl Pipeline {
 
     fn unwrap(&self, key: &str, stored: Bytes) -> Result<Payload<'_>, Error> {
         let wrote = digests(&stored);
-        let (envelope, bytes) = Envelope::open(key, stored)?;
+        let (envelope, bytes) = self.unseal(key, stored)?;
         if let Some(identity) = self.checked_identity()
             && differ(wrote.key, self.named_keys.key_of(key))
         {
@@ -484,7 +493,7 @@ impl Pipeline {
         let mut all = reads.chain(writes).chain([stage_id(self.identity.as_ref())]);
         // Built-in stages are the same in every set.
         let stage_set = if all.all(|id| id == StageId::NONE || id.is_built_in()) { 0 } else { self.stage_set };
-        (self.formats.bare.then(|| self.formats.ids(StageKind::Compressor)), writes, stage_set)
+        (self.formats.bare.then(|| self.formats.ids(StageKind::Compressor)), writes, stage_set, self.keyring.clone())
     }
 
     /// Whether both give the same value or error for each entry, by the same instances of their stages.
@@ -493,6 +502,7 @@ impl Pipeline {
             && instance(self.identity.as_ref()) == instance(other.identity.as_ref())
             && instance(self.serializer.as_ref()) == instance(other.serializer.as_ref())
             && instance(self.compressor.as_ref()) == instance(other.compressor.as_ref())
+            && self.keyring == other.keyring
             && self.formats.is_like(&other.formats)
     }
 

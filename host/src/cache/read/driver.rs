@@ -29,7 +29,7 @@ use crate::cache::ordered_futures::OrderedFutures;
 use crate::cache::pipeline::check_size;
 use crate::cache::{CHUNK_CLAIMS, CHUNK_ENTRIES, Cache, Vacancy};
 use crate::clock::{MAX_TIME, Wait, after};
-use crate::envelope::EntryHeader;
+use crate::envelope::{EntryHeader, PayloadKind};
 use crate::error::{Error, limited};
 use crate::store::ClaimRequest;
 use crate::telemetry::fallback::Fallback;
@@ -526,11 +526,21 @@ impl<'a, 'n> Call<'a, 'n> {
     async fn decode(&mut self, position: usize) -> bool {
         let Some((_, key, Action::Decode(stored))) = self.at(position) else { return true };
         let (cache, stored) = (self.cache, stored.clone());
-        let (lifetime, failed) = match self.take_held(position) {
+        let (lifetime, mut failed) = match self.take_held(position) {
             Held::Lifetime(lifetime) => (Some(lifetime), None),
             Held::Unreadable(error) => (None, Some(error)),
             _ => (None, None),
         };
+        if EntryHeader::read(&stored).is_some_and(|header| header.holds == PayloadKind::Failure) {
+            match cache.inner.pipeline.unseal(key, stored.clone()) {
+                Ok((_, text)) => {
+                    self.near.inspect(|near| near.insert(key, None, None));
+                    self.report(position, Event::FailureText(String::from_utf8_lossy(&text).into_owned()), Held::Nothing);
+                    return true;
+                }
+                Err(error) => failed = Some(error),
+            }
+        }
         // The read of joined gets has reserved nothing for their values.
         let mut own_memory = Reservation::of(self.memory.filter(|_| self.rules.purpose == Purpose::JoinedGet));
         let (event, held) = if let Some(refusal) = self.refuse_value(0) {

@@ -61,6 +61,8 @@ pub(super) enum Event {
     NoRoom,
     /// The call has the value or the vacancy for its caller.
     Ready,
+    /// The entry is a failure with this text.
+    FailureText(String),
     /// The value is of no use to this caller. `is_replaceable`: the entry is at fault for that.
     Unreadable { error: Error, is_replaceable: bool },
     /// The action failed.
@@ -82,7 +84,7 @@ pub(super) enum Action {
     ClaimMissing,
     /// Claim the entry, which is missing or has this stale value. It is due `early` milliseconds before its expiry.
     Claim { stale: Option<Bytes>, early: u64 },
-    /// Turn this entry into the caller's value.
+    /// Turn this entry into the caller's value, or into the text of its failure.
     Decode(Bytes),
     /// Put a claim in the place of this entry.
     Replace(Bytes),
@@ -205,7 +207,9 @@ impl Progress {
                 A::End(End::Busy)
             }
             (A::Wait(_) | A::WaitHere, E::Shared(ComputeOutcome::Value(value))) => A::UseShared(value),
-            (A::Wait(_) | A::WaitHere, E::Shared(ComputeOutcome::Failed(why))) => A::End(End::Failed(why)),
+            (A::Wait(_) | A::WaitHere, E::Shared(ComputeOutcome::Failed(why))) | (A::Decode(_), E::FailureText(why)) => {
+                A::End(End::Failed(why))
+            }
             // The other caller's value cannot be passed on, or has another type.
             (A::Wait(_) | A::WaitHere, E::Shared(ComputeOutcome::Unshareable)) | (A::UseShared(_), E::Unreadable { .. }) => {
                 if rules.wait() == Some(Wait::Forever) {
@@ -290,12 +294,9 @@ impl Rules {
             return Action::End(End::Miss);
         }
         match Envelope::open(key, stored.clone()) {
-            Ok((_, text)) if freshness == Freshness::Failed => {
-                Action::End(End::Failed(String::from_utf8_lossy(&text).into_owned()))
-            }
-            Ok(_) => self.while_busy(),
+            Ok(_) if freshness != Freshness::Failed => self.while_busy(),
             // A damaged value can look like a placeholder, for which this caller would wait for ever.
-            Err(_) => Action::Decode(stored),
+            _ => Action::Decode(stored),
         }
     }
 

@@ -18,10 +18,14 @@ impl Cache {
     /// Whether the entry is at fault for this error. It stays if other readers, or this one a moment later, may read it.
     pub(super) fn is_replaceable(&self, stored: &[u8], error: &Error) -> bool {
         match error {
-            // A newer release wrote it, or it is the entry of another key.
-            Error::Corrupt(Corrupt::Version { .. } | Corrupt::Flags { .. } | Corrupt::Tags { .. } | Corrupt::OtherKey { .. }) => {
-                false
-            }
+            // A newer release wrote it, or it is the entry of another key, or other processes may have its encryption key.
+            Error::Corrupt(
+                Corrupt::UnknownEncryptionKey { .. }
+                | Corrupt::Version { .. }
+                | Corrupt::Flags { .. }
+                | Corrupt::Tags { .. }
+                | Corrupt::OtherKey { .. },
+            ) => false,
             Error::Corrupt(Corrupt::OtherStage { .. }) => !self.has_newer_stage(stored),
             Error::Corrupt(_) | Error::Invalid(Invalid::Type { .. } | Invalid::Cbor { .. }) => true,
             Error::Stage(stage) => matches!(stage.why, StageFault::Refused(_) | StageFault::Trapped(_) | StageFault::NotCbor(_)),

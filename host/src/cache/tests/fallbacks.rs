@@ -37,7 +37,7 @@ async fn computations(processes: &[Cache]) -> usize {
     computed.get()
 }
 
-fn count(recorder: &TestRecorder, kind: &str) -> u64 {
+pub(super) fn count(recorder: &TestRecorder, kind: &str) -> u64 {
     recorder.all().get(&format!("fallbacks_total kind={kind}")).map_or(0, |(count, _)| *count)
 }
 

@@ -67,6 +67,8 @@ async fn pending_fills_are_bounded_in_number_and_size() {
 
 #[tokio::test(start_paused = true)]
 async fn pending_fill_that_fails_or_hangs_frees_its_entry() {
+    let recorder = TestRecorder::of("bellwether_");
+    let _installed = ::metrics::set_default_local_recorder(&recorder);
     for (fault, seconds) in [(Fault::Refused, 3), (Fault::Hangs, 11)] {
         let (store, _, cache) = slow_writes();
         store.fail(Op::Fill, fault, 1);
@@ -74,4 +76,5 @@ async fn pending_fill_that_fails_or_hangs_frees_its_entry() {
         sleep(Duration::from_secs(seconds)).await;
         assert!(matches!(cache.lookup::<u8>("a", Duration::ZERO).await, Ok(Found::Vacant(_))), "{fault:?}");
     }
+    assert_eq!(fallbacks::count(&recorder, "not_stored"), 1);
 }

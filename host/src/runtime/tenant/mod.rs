@@ -14,6 +14,7 @@ use super::{GuestPolicy, GuestRun, Inner, Runtime};
 use crate::account::turns::Turns;
 use crate::account::{Account, TenantQuotas, Usage};
 use crate::cache::Caches;
+use crate::cache::encryption::Keyring;
 use crate::error::{Error, Invalid, TenantClosed};
 use crate::guest::Directory;
 use crate::lock::Locks;
@@ -97,6 +98,7 @@ impl Runtime {
         let (id, mut policy) = (id.as_ref(), self.inner.former_rights.limit(policy));
         check_name("tenant id", id)?;
         policy.tenant_quotas.check(id)?;
+        policy.keyring.as_ref().map(Keyring::keys).transpose()?;
         if policy.prefix.is_empty() && !policy.shared_prefix {
             policy.prefix = format!("tenant:{}:", escape(id));
         }
@@ -168,6 +170,7 @@ impl Tenant {
     pub(crate) fn unlisted(runtime: &Arc<Inner>, id: &str, name: &str, policy: GuestPolicy) -> Result<Self, Error> {
         let quotas = policy.tenant_quotas.clone();
         quotas.check(id)?;
+        policy.keyring.as_ref().map(Keyring::keys).transpose()?;
         let (is_metered, prefix) = (quotas != TenantQuotas::default(), whole_prefix(runtime, &policy)?);
         Ok(Self::new(runtime, Account::new(id, quotas, is_metered, None), name, policy, prefix, false))
     }
@@ -183,9 +186,10 @@ impl Tenant {
     ) -> Self {
         // Held until the registry has the tenant, so that it cannot miss a stage that is being added.
         let (caches, changes) = (runtime.caches(), Arc::default());
+        let own_caches = policy.keyring.iter().fold(caches.with_prefix(prefix.clone()), |caches, keys| caches.with_keyring(keys));
         let state = Arc::new(TenantState {
             locks: runtime.locks.with_prefix(prefix.clone()).with_account(&account),
-            stages: TenantStages::new(&caches.with_prefix(prefix.clone()), name, &account, &changes),
+            stages: TenantStages::new(&own_caches, name, &account, &changes),
             calls: Turns::new(policy.tenant_quotas.calls),
             changes,
             #[cfg(feature = "http")]
@@ -243,7 +247,7 @@ impl Tenant {
     /// ```
     ///
     /// # Errors
-    /// [`Invalid::TenantSetting`] for a quota that cannot work, a new directory that does not exist, another prefix or
+    /// [`Invalid::TenantSetting`] for a quota that cannot work, a new directory that does not exist, another prefix, keyring or
     /// `shared_prefix`, or the first quotas of an unlisted tenant. [`Error::Denied`] if it was removed. Nothing changes then.
     pub fn set_policy(&self, policy: GuestPolicy) -> Result<(), Error> {
         let TenantState { account, calls, policies, changes, .. } = &*self.state;
@@ -294,7 +298,7 @@ impl Tenant {
             let why = "cannot be set, because its usage is not counted: give it a quota from the start, or use `Runtime::tenant`";
             return Err(self.invalid("tenant_quotas", why));
         }
-        Ok(self.runtime.former_rights.limit(policy.prefix(&current.prefix)))
+        Ok(self.runtime.former_rights.limit(self.keep_keyring(policy)?.prefix(&current.prefix)))
     }
 
     /// The same for a policy that only some guests have.
@@ -310,8 +314,19 @@ impl Tenant {
                 "is the same for all its guests: leave it out of the guest's policy, and set it with the tenant's own handle";
             return Err(self.invalid("tenant_quotas", why));
         }
-        let policy = policy.prefix(prefix).tenant_quotas(tenant_quotas.clone()).shared_prefix(*shared_prefix);
+        let policy = self.keep_keyring(policy)?.prefix(prefix).tenant_quotas(tenant_quotas.clone()).shared_prefix(*shared_prefix);
         Ok(self.runtime.former_rights.limit(policy))
+    }
+
+    /// Open caches would go on with the former keyring.
+    fn keep_keyring(&self, mut policy: GuestPolicy) -> Result<GuestPolicy, Error> {
+        let wish = std::mem::replace(&mut policy.keyring, self.state.policy().keyring.clone());
+        if wish.is_some() && wish != policy.keyring {
+            return Err(
+                self.invalid("encryption", "cannot be changed: rotate the keys in its keyring, or remove it and add it again")
+            );
+        }
+        Ok(policy)
     }
 
     /// A directory that does not exist would fail every call.

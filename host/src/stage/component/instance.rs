@@ -1,7 +1,7 @@
 //! One running instance of a stage: its start, its calls, its limits, and the errors it can end with.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -54,6 +54,8 @@ pub(super) struct Blueprint {
     pub(super) shared: Arc<Shared>,
     /// The most memory that an instance has had, in bytes.
     pub(super) peak: AtomicUsize,
+    /// Whether an instance has asked for secure random numbers while it wrote a value.
+    pub(super) draws_random: AtomicBool,
 }
 
 /// One instance.
@@ -121,6 +123,7 @@ impl Blueprint {
             ticks,
             shared: Arc::clone(shared),
             peak: AtomicUsize::default(),
+            draws_random: AtomicBool::default(),
         }
     }
 
@@ -209,6 +212,17 @@ impl Blueprint {
                 (answer, memory <= instance.replace_at)
             }
             Err(error) => (Err(self.fault(&error, &mut instance.store, output)), false),
+        }
+    }
+
+    /// Follows a call that has written a value. It warns once for each build.
+    pub(super) fn check_random(&self, instance: &Instance) {
+        if instance.store.data().drew_secure && !self.draws_random.swap(true, Relaxed) {
+            tracing::warn!(
+                "the stage {:?} draws secure random numbers while it writes a value, but those of a stage are fixed. A cipher would \
+                 repeat its nonces in every process: use the cache's setting `encryption` instead",
+                self.name
+            );
         }
     }
 

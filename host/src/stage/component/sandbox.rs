@@ -102,6 +102,7 @@ type Streamed<T> = (Result<T, StreamError>,);
 
 /// Defines one function.
 fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: &str, name: &str) -> wasmtime::Result<()> {
+    let is_secure = interface == "random/random";
     match (interface, name) {
         ("io/poll", "poll") => inert.func_wrap(name, |_: Cx<'_>, (all,): (Vec<Resource<()>>,)| {
             Ok(((0..u32::try_from(all.len()).unwrap_or(u32::MAX)).collect::<Vec<u32>>(),))
@@ -147,7 +148,9 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
             inert.func_wrap(name, |_: Cx<'_>, (): ()| Ok((Datetime { seconds: 1, nanoseconds: 0 },)))
         }
         ("random/random", "get-random-bytes") | ("random/insecure", "get-insecure-random-bytes") => {
-            inert.func_wrap(name, |mut cx: Cx<'_>, (len,): (u64,)| {
+            inert.func_wrap(name, move |mut cx: Cx<'_>, (len,): (u64,)| {
+                tracing::debug!("TEMP draws {len} {is_secure}");
+                cx.data_mut().drew_secure |= is_secure;
                 if len > RANDOM {
                     return Err(wasmtime::Error::msg(format!(
                         "it asked for {len} random bytes, but at most {RANDOM} are available"
@@ -162,7 +165,11 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
             })
         }
         ("random/random", "get-random-u64") | ("random/insecure", "get-insecure-random-u64") => {
-            inert.func_wrap(name, |mut cx: Cx<'_>, (): ()| Ok((cx.data_mut().random(),)))
+            inert.func_wrap(name, move |mut cx: Cx<'_>, (): ()| {
+                tracing::debug!("TEMP draws u64 {is_secure}");
+                cx.data_mut().drew_secure |= is_secure;
+                Ok((cx.data_mut().random(),))
+            })
         }
         ("random/insecure-seed", "insecure-seed" | "get-insecure-seed") => {
             inert.func_wrap(name, |mut cx: Cx<'_>, (): ()| Ok(((cx.data_mut().random(), cx.data_mut().random()),)))

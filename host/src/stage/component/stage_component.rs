@@ -130,6 +130,12 @@ impl StageComponent {
         self.builds.present().map_or(0, |build| build.stage.peak.load(Relaxed) as u64)
     }
 
+    /// Whether it has asked for secure random numbers while it wrote a value. All instances get the same numbers, so they are no nonces.
+    #[must_use]
+    pub fn draws_random_numbers(&self) -> bool {
+        self.builds.present().is_some_and(|build| build.stage.draws_random.load(Relaxed))
+    }
+
     /// Refuses all later operations. The code and the instances end with the last one that has begun.
     pub(crate) fn remove(&self) {
         self.builds.replace(None);
@@ -339,10 +345,12 @@ impl Call for Serialize {
     }
 
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Bytes, StageFault>, bool) {
-        blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
+        let written = blueprint.call(instance, blueprint.limits.output, Bytes::len, |functions, store| {
             let serializer = functions.serializer.as_ref().ok_or_else(absent)?;
             Ok(serializer.serialize.call(store, (self.0.clone(),))?.0)
-        })
+        });
+        blueprint.check_random(instance);
+        written
     }
 }
 
@@ -371,14 +379,16 @@ impl Call for Compress {
     fn run(&self, blueprint: &Blueprint, instance: &mut Instance) -> (Result<Option<Bytes>, StageFault>, bool) {
         // The input is the output of a later call, which decompresses it.
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len().max(self.0.len()));
-        blueprint.call(instance, blueprint.limits.output, size, |functions, store| {
+        let written = blueprint.call(instance, blueprint.limits.output, size, |functions, store| {
             let compressor = functions.compressor.as_ref().ok_or_else(absent)?;
             match (compressor.compress.call(&mut *store, (self.0.clone(),))?.0, store.data().denied()) {
                 // The stage has given up for lack of memory, which is no decision to store the value as it is.
                 (Ok(None), Some(denial)) => Err(denial.into()),
                 (answer, _) => Ok(answer),
             }
-        })
+        });
+        blueprint.check_random(instance);
+        written
     }
 }
 

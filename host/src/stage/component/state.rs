@@ -27,6 +27,8 @@ pub(super) struct InstanceState {
     pub(super) watch: Watch,
     printed: Vec<u8>,
     random: u64,
+    /// Whether it has asked for secure random numbers during this call.
+    pub(super) drew_secure: bool,
 }
 
 impl InstanceState {
@@ -41,12 +43,14 @@ impl InstanceState {
             watch: Watch::default(),
             printed: Vec::new(),
             random: 0,
+            drew_secure: false,
         }
     }
 
     /// Begins a call: discards the state of the previous one.
     pub(super) fn begin(&mut self) {
         self.denied = None;
+        self.drew_secure = false;
         self.printed.clear();
     }
 

@@ -21,8 +21,9 @@ impl Serializer for Wrong {
 }
 
 impl Compressor for Wrong {
-    /// Pairs of a length and a byte.
+    /// Pairs of a length and a byte. It also draws a nonce, as a cipher would.
     fn compress(bytes: Vec<u8>) -> Result<Option<Vec<u8>>, String> {
+        getrandom::fill(&mut [0; 12]).map_err(|why| why.to_string())?;
         let runs = bytes.chunk_by(|one, next| one == next).flat_map(|run| run.chunks(255));
         let packed: Vec<u8> = runs.flat_map(|run| [u8::try_from(run.len()).unwrap_or_default(), run[0]]).collect();
         Ok((packed.len() < bytes.len()).then_some(packed))

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::cache::{
-    self, Cache, CacheSettings, Caches, Change, Content, Found, Herd, NearLimits, Rate, Ttl, Vacancy, contract,
+    self, Cache, CacheSettings, Caches, Change, Content, EncryptionKey, Found, Herd, KeySet, Keyring, NearLimits, Rate, Ttl,
+    Vacancy, contract,
 };
 use bellwether::store::{Store, StoreBuilder};
 use bellwether_tests::commands::Counting;
@@ -50,14 +51,17 @@ struct Client {
 
 impl Clients {
     /// Opens an empty cache for every client.
-    pub(crate) fn new(stores: &[Arc<dyn Store>], name: &str) -> Self {
+    pub(crate) fn new(stores: &[Arc<dyn Store>], name: &str, is_encrypted: bool) -> Self {
         let client = |(who, store): (ClientId, &Arc<dyn Store>)| {
             let extend_timeout = if who == BRIEF { MOMENT } else { LONG };
             let herd = (who != PLAIN).then_some(Herd { herd_timeout: LONG, extend_timeout });
             // With the default age, a copy that was never invalidated would go away by itself and hide the bug.
             let near = NearLimits { age: LONG, ..NearLimits::default() };
             let caches = Caches::new(store.clone()).with_near_limits(near);
-            let settings = CacheSettings::default().fill_in_background(true);
+            // The clients are in the middle of a rotation.
+            let [own, other] = [who % 2 == 0, who % 2 == 1].map(|is_new| EncryptionKey::from_bytes([is_new.into(); 32]));
+            let keyring = is_encrypted.then(|| Keyring::new(KeySet::new(own).reads(other)));
+            let settings = CacheSettings::default().fill_in_background(true).encryption(keyring);
             let cache = caches.cache(name).settings(settings).herd(herd).near(who == NEAR).open().unwrap();
             Client { caches, cache, vacancies: HashMap::new() }
         };

@@ -88,9 +88,9 @@ fn matches_model(url: &str, servers: &[&Server], runtime: &mut Builder, cases: u
     let counting = RefCell::new(counting);
     // Every case has a cache name of its own, because entries of earlier cases stay.
     let cases_run = AtomicU32::new(0);
-    let outcome = TestRunner::new(config).run(&operations(), |operations| {
+    let outcome = TestRunner::new(config).run(&(operations(), proptest::bool::ANY), |(operations, is_encrypted)| {
         let name = format!("cache {}", cases_run.fetch_add(1, Ordering::Relaxed));
-        let clients = Clients::new(&stores, &name);
+        let clients = Clients::new(&stores, &name, is_encrypted);
         // Without this, a case would end before the server sends invalidation messages.
         if !servers.is_empty() {
             runtime.block_on(clients.has_near_copies(&mut counting.borrow_mut()));

@@ -51,6 +51,7 @@ fn all_events() -> Vec<Event> {
     events.extend([away(), full(), damaged(), mistake()].map(Event::Failed));
     events.extend([true, false].map(|is_replaceable| Event::Unreadable { error: damaged(), is_replaceable }));
     let shared = [ComputeOutcome::Value(vec![1].into()), ComputeOutcome::Failed("no".into()), ComputeOutcome::Unshareable];
+    events.push(Event::FailureText("no".into()));
     events.extend(shared.map(Event::Shared));
     events
 }

@@ -1,6 +1,6 @@
--- An entry of version 2 to 4 begins with a header of 50 bytes (envelope.rs): 0 magic and version, 5 flags, 22 expiry in ms on this
+-- An entry of version 2 to 5 begins with a header of 50 bytes (envelope.rs): 0 magic and version, 5 flags, 22 expiry in ms on this
 -- server's clock or 0, 30 claim or zeros, 42 length and checksum of the payload. Expiry and claim are changed in place; the time to
--- live stays. From version 3 on, tags follow, and their total size comes before them. In version 4 it can be 0.
+-- live stays. From version 3 on, tags follow, and their total size comes before them. From version 4 on it can be 0.
 
 local NOBODY = '\0\0\0\0\0\0\0\0'
 
@@ -11,13 +11,15 @@ end
 
 local function is_claimable(head)
   local begin = string.sub(head, 1, 5)
-  return #head == 50 and (begin == '\139bwe\2' or begin == '\139bwe\3' or begin == '\139bwe\4')
+  return #head == 50 and (begin == '\139bwe\2' or begin == '\139bwe\3' or begin == '\139bwe\4' or begin == '\139bwe\5')
 end
 
--- Whether it is the header of an entry that can have tags, and their size.
-local function is_tagged(head)
+-- The offset and the size of the tags, if these 52 bytes begin an entry that can have tags.
+local function tags_in(head)
   local begin = string.sub(head, 1, 5)
-  return #head == 52 and (begin == '\139bwe\3' or begin == '\139bwe\4')
+  if #head == 52 and (begin == '\139bwe\3' or begin == '\139bwe\4' or begin == '\139bwe\5') then
+    return begin == '\139bwe\5' and 61 or 52, struct.unpack('<I2', head, 51)
+  end
 end
 
 -- Whether a claimable header is that of a placeholder.

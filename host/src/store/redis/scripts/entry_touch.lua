@@ -13,10 +13,10 @@ end
 if tags and not is_claimable(head) and (due or string.sub(head, 1, 5) ~= '\139bwe\1') then
   return false
 end
-local size = tags and is_tagged(start) and struct.unpack('<I2', start, 51) or 0
-if size > 0 then
-  start = redis.call('GETRANGE', key, '0', string.format('%.0f', 51 + size))
-  if string.sub(start, 51) ~= tags then
+local offset, size = tags_in(start)
+if tags and offset and size > 0 then
+  start = redis.call('GETRANGE', key, '0', string.format('%.0f', offset + size - 1))
+  if string.sub(start, 51, 52) .. string.sub(start, offset + 1) ~= tags then
     return start
   end
 end

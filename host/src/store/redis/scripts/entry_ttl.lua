@@ -6,13 +6,13 @@ local head = redis.pcall('GETRANGE', KEYS[1], '0', '51')
 if type(head) ~= 'string' then
   return redis.call('PTTL', KEYS[1])
 end
-local tags = is_tagged(head) and struct.unpack('<I2', head, 51)
+local offset, size = tags_in(head)
 head = string.sub(head, 1, 50)
 if has_no_value(head) then
   return {-2, redis.call('PTTL', KEYS[1])}
 end
 local left = redis.call('PTTL', KEYS[1])
-if tags then
-  return {left, redis.call('GETRANGE', KEYS[1], '0', string.format('%.0f', 51 + tags))}
+if offset then
+  return {left, redis.call('GETRANGE', KEYS[1], '0', string.format('%.0f', offset + size - 1))}
 end
 return left

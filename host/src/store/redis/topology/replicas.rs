@@ -490,3 +490,24 @@ fn final_only(error: Error) -> Result<ReplicaAcks, Error> {
         error => Err(error),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statement_is_reused_only_while_it_is_recent_and_of_a_healthy_primary() {
+        let following = vec![Endpoint { host: "replica".into(), port: 1 }];
+        let healthy = Replication { is_primary: true, id: "stream".into(), offset: 0, following };
+        let (recent, asked) = (RecentStatements::default(), Instant::now());
+        let is_reused = |route, age| recent.of(Route(route), asked + Duration::from_millis(age)).is_some();
+        let (demoted, alone) =
+            (Replication { is_primary: false, ..healthy.clone() }, Replication { following: Vec::new(), ..healthy.clone() });
+        for later in [None, Some(&demoted), Some(&alone)] {
+            recent.record(Route(1), asked, Some(&healthy));
+            assert_eq!([is_reused(1, 9), is_reused(1, 10), is_reused(2, 0)], [true, false, false]);
+            recent.record(Route(1), asked, later);
+            assert!(!is_reused(1, 0));
+        }
+    }
+}
