@@ -80,9 +80,10 @@ fn measure(steps: &Steps, options: &Options, profile: &str, what: &[What]) -> Re
     // The program is built together with the bench. On its own, it would give the library other features, and compile it again.
     let (program, features) =
         ((http || load).then_some("--package=bellwether-cli"), (!components).then_some("--no-default-features"));
+    let allocator = http.then_some("--features=bellwether-bench/program-allocator");
     let cargo = cmd!(
         shell,
-        "cargo build --profile {profile} --package bellwether-bench {program...} --features bellwether-bench/peers {features...}"
+        "cargo build --profile {profile} --package bellwether-bench {program...} --features bellwether-bench/peers {features...} {allocator...}"
     );
     let note = if components { " (the first time this compiles wasmtime, optimised)" } else { "" };
     steps.step(&format!("building{note}"), || Ok(cargo.run()?))?;

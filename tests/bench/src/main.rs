@@ -33,6 +33,7 @@ use tokio::runtime;
 
 use self::report::Report;
 
+#[cfg(feature = "program-allocator")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -41,9 +41,7 @@ pub(super) async fn run(components: &Components, report: &mut Report) -> Result<
     let Components { hostile, plugin, serializer } = components;
     for case in Case::value_variants().iter().filter_map(Case::to_possible_value) {
         let mut command = this_program(&["memory", case.get_name()])?;
-        // Otherwise the allocator keeps what the compiler has freed, which hides growth too. Huge pages would show megabytes
-        // that nothing uses.
-        command.env("MIMALLOC_PURGE_DELAY", "0").env("MIMALLOC_ALLOW_THP", "0").args([hostile, plugin, serializer]);
+        command.args([hostile, plugin, serializer]);
         report.delegate(case.get_name(), &mut command).await?;
     }
     Ok(())
@@ -157,8 +155,17 @@ impl Bench<'_> {
         for number in numbers {
             step(number).await.with_context(|| format!("{} failed at number {number}", self.case))?;
         }
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        malloc_trim(0);
         Resources::settled(&self.server).await
     }
+}
+
+// SAFETY: this is the signature in glibc, and any thread may call the function with any argument.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+unsafe extern "C" {
+    /// Returns free pages to the system. Otherwise the allocator keeps what the compiler has freed, which hides growth.
+    safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
 }
 
 /// A serializer that returns its input. Each number gives other bytes. It has a data segment, as compiled programs do.

@@ -5,9 +5,6 @@ use std::io::{BufRead as _, Write as _};
 use anyhow::{Context as _, ensure};
 use extism::{Manifest, Plugin, Wasm};
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Copies its input of 16 bytes to its memory, and from there to its output. Plugins that use Extism's SDK for Rust do the same, and more.
 const COPY: &str = r#"(module
     (import "extism:host/env" "input_load_u64" (func $input (param i64) (result i64)))
