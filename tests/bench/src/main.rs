@@ -4,6 +4,7 @@
 mod bare_stage;
 mod cache;
 mod cached;
+mod cost;
 #[cfg(feature = "components")]
 mod dictionary;
 mod document;
@@ -19,6 +20,7 @@ mod pinned;
 mod plugins;
 mod processes;
 mod report;
+mod route;
 #[cfg(feature = "components")]
 mod stage;
 #[cfg(feature = "components")]
@@ -92,6 +94,9 @@ enum Part {
     /// Reads an entry, and computes it when necessary.
     #[command(hide = true)]
     Reader(herd::reader::Options),
+    /// Delays the traffic to a server.
+    #[command(hide = true)]
+    Relay { url: String },
     /// Increments a counter.
     #[command(hide = true)]
     Incrementer { url: String },
@@ -152,6 +157,7 @@ fn main() -> anyhow::Result<ExitCode> {
 fn run(args: Args) -> anyhow::Result<()> {
     match args.part {
         Some(Part::Lock(part)) => single_threaded()?.block_on(lock::run_part(part)),
+        Some(Part::Relay { url }) => route::relay(&url),
         Some(Part::Incrementer { url }) => runtime::Runtime::new()?.block_on(cache::update::increment_on_command(&url)),
         Some(Part::DistantCounter { url }) => runtime::Runtime::new()?.block_on(cache::distant::count_on_command(&url)),
         Some(Part::Reader(options)) => single_threaded()?.block_on(herd::reader::run(options)),

@@ -4,6 +4,9 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use crate::cost::{Cost, Meter};
+use crate::route::Route;
+
 /// A figure: the value of a case and of its raw reference from the same run.
 #[derive(Debug, Serialize)]
 pub(crate) struct Figure {
@@ -26,12 +29,33 @@ pub(crate) struct Figure {
     /// Details of the value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    costs: Option<Costs>,
+}
+
+/// The cost of a call on both sides.
+#[derive(Debug, Serialize)]
+struct Costs {
+    value: Cost,
+    reference: Cost,
+    ping_micros: f64,
 }
 
 impl Figure {
     /// Creates a figure from two values in the same unit.
     pub(crate) fn new(case: impl Into<String>, unit: &'static str, (value, reference): (f64, f64), n: usize) -> Self {
-        Self { case: case.into(), value, unit, reference, ratio: value / reference, n, against: "", goal: "", detail: None }
+        Self {
+            case: case.into(),
+            value,
+            unit,
+            reference,
+            ratio: value / reference,
+            n,
+            against: "",
+            goal: "",
+            detail: None,
+            costs: None,
+        }
     }
 
     /// Creates a figure from two median times.
@@ -52,6 +76,11 @@ impl Figure {
     /// Sets the details of the value.
     pub(crate) fn of(self, detail: impl Into<String>) -> Self {
         Self { detail: Some(detail.into()), ..self }
+    }
+
+    /// Sets the cost of a call, and that of the reference.
+    pub(crate) fn costs(self, [value, reference]: [Cost; 2], route: &Route) -> Self {
+        Self { costs: Some(Costs { value, reference, ping_micros: micros(route.round_trip) }), ..self }
     }
 
     /// `None` without a goal, and for one that only a reader can judge.
@@ -81,12 +110,15 @@ impl Figure {
             line["missed"] = self.is_missed().into();
             println!("{line}");
         } else {
-            let Self { case, value, unit, reference, ratio, n, against, goal, detail } = self;
+            let Self { case, value, unit, reference, ratio, n, against, goal, detail, costs } = self;
             let of = detail.as_ref().map(|detail| format!("; {detail}")).unwrap_or_default();
             let mark = if self.is_missed() == Some(true) { ", MISSED" } else { "" };
             println!(
                 "{case:<34} {value:>10.3} {unit:<6} {ratio:>6.2} × {reference:>10.3} ({against}; n = {n}; goal {goal}{mark}{of})"
             );
+            if let Some(Costs { value, reference, ping_micros }) = costs {
+                println!("    each call: {value}\n    reference: {reference}; a PING takes {ping_micros:.0} µs");
+            }
         }
         Ok(())
     }
@@ -142,6 +174,25 @@ pub(crate) async fn in_turn_async(
         second.extend(each(calls, &mut reference).await?);
     }
     Ok((median(&mut first), median(&mut second)))
+}
+
+/// Like [`in_turn_async`], but returns a figure that also has the cost of a call on both sides.
+pub(crate) async fn in_turn_with_costs(
+    case: &str,
+    route: &Route,
+    rounds: usize,
+    calls: usize,
+    mut subject: impl AsyncFnMut() -> anyhow::Result<()>,
+    mut reference: impl AsyncFnMut() -> anyhow::Result<()>,
+) -> anyhow::Result<Figure> {
+    let (mut first, mut second) = (Vec::new(), Vec::new());
+    let mut meters = [Meter::connect(&route.url)?, Meter::connect(&route.url)?];
+    for _ in 0..rounds {
+        first.extend(meters[0].count(each(calls, &mut subject)).await?);
+        second.extend(meters[1].count(each(calls, &mut reference)).await?);
+    }
+    let figure = Figure::of_times(case, (median(&mut first), median(&mut second)), rounds * calls);
+    Ok(figure.costs(meters.map(|meter| meter.per_call(rounds * calls)), route))
 }
 
 /// Returns the times of `calls` consecutive calls.

@@ -19,6 +19,17 @@ pub(crate) fn run<T: Send>(url: &str, measurement: impl AsyncFnOnce() -> anyhow:
     std::thread::scope(|scope| scope.spawn(client).join()).map_err(|_| anyhow!("a measurement panicked"))?
 }
 
+/// Runs `measurement` on a runtime with two threads. Nothing is pinned, because the server would need a third core.
+pub(crate) fn run_on_two_threads<T: Send>(measurement: impl AsyncFnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
+    let client = || tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?.block_on(measurement());
+    std::thread::scope(|scope| scope.spawn(client).join()).map_err(|_| anyhow!("a measurement panicked"))?
+}
+
+/// Moves this thread and its later ones to the cores of the server at `url`, so that they take no time from a pinned client.
+pub(crate) fn join_server(url: &str) -> anyhow::Result<()> {
+    affinity::join(server_info(url, "process_id")?.parse()?)
+}
+
 /// Returns the time that `tasks` tasks need for `calls` calls each. A call gets the number of its task, and its own.
 pub(crate) async fn by_tasks<F>(
     tasks: usize,
@@ -51,7 +62,8 @@ pub(crate) fn server_time(url: &str) -> anyhow::Result<Duration> {
     Ok(seconds("used_cpu_sys")? + seconds("used_cpu_user")?)
 }
 
-fn server_info(url: &str, field: &str) -> anyhow::Result<String> {
+/// Returns a field of `INFO`.
+pub(crate) fn server_info(url: &str, field: &str) -> anyhow::Result<String> {
     let info: redis::InfoDict = redis::cmd("INFO").query(&mut redis::Client::open(url)?.get_connection()?)?;
     info.get(field).with_context(|| format!("INFO has no {field}"))
 }
@@ -78,6 +90,10 @@ mod affinity {
         Ok(Some(Pinned(server, allowed)))
     }
 
+    pub(super) fn join(server: i32) -> anyhow::Result<()> {
+        Ok(sched_setaffinity(None, &sched_getaffinity(Pid::from_raw(server))?)?)
+    }
+
     impl Drop for Pinned {
         fn drop(&mut self) {
             // It fails only if the server has ended.
@@ -90,5 +106,9 @@ mod affinity {
 mod affinity {
     pub(super) fn pin(_server: i32) -> anyhow::Result<Option<()>> {
         Ok(None)
+    }
+
+    pub(super) fn join(_server: i32) -> anyhow::Result<()> {
+        Ok(())
     }
 }

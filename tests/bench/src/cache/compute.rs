@@ -1,11 +1,12 @@
 //! `cache-compute-*`: `get_or_insert_with` on a text of 1.1 kB, compared with a raw GET, or with a raw GET and SET. The server and
-//! the client have a core each.
+//! the client have a core each, except in the cases `…-threads`, whose client has two threads.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use bellwether::cache::{Cache, Caches, StageChoice};
+use bellwether::cache::{Cache, CacheSettings, Caches};
 use bellwether::stage::Compressor as _;
 use bellwether::stage::builtin::ZlibStage;
 use bellwether::store::StoreBuilder;
@@ -14,10 +15,12 @@ use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 
 use super::TASKS;
+use crate::cost::Meter;
 use crate::document::document;
 use crate::measure::{Figure, each, median};
 use crate::pinned;
 use crate::report::Report;
+use crate::route::Route;
 
 /// How often the two sides take turns in a round. Short turns give both the same conditions on a machine whose speed varies.
 const TURNS: usize = 10;
@@ -46,36 +49,55 @@ struct Case {
     name: &'static str,
     call: Call,
     tasks: usize,
-    /// `None`: the default.
-    compressor: Option<&'static str>,
+    /// How many entries the hits read, one after the other. With more entries than tasks, concurrent reads have different keys.
+    keys: usize,
+    has_two_threads: bool,
+    settings: fn(CacheSettings) -> CacheSettings,
     goal: &'static str,
 }
 
-const CASES: [Case; 11] = [
-    Case { name: "cache-compute-hit", call: Call::Hit, tasks: 1, compressor: None, goal: "≤ 1.25 ×" },
-    Case { name: "cache-compute-hit-64", call: Call::Hit, tasks: TASKS, compressor: None, goal: "≤ 3 ×" },
-    Case { name: "cache-compute-hit-64-lz4", call: Call::Hit, tasks: TASKS, compressor: Some("lz4"), goal: "≤ 1.5 ×" },
-    Case { name: "cache-compute-hit-64-none", call: Call::Hit, tasks: TASKS, compressor: Some("none"), goal: "report" },
-    Case { name: "cache-compute-miss", call: Call::Miss, tasks: 1, compressor: None, goal: "≤ 2 ×" },
-    Case { name: "cache-compute-miss-first", call: Call::FirstMiss, tasks: 1, compressor: None, goal: "report" },
-    Case { name: "cache-compute-miss-floor", call: Call::MissFloor { claims: true }, tasks: 1, compressor: None, goal: "report" },
-    Case { name: "cache-compute-miss-64", call: Call::Miss, tasks: TASKS, compressor: None, goal: "≤ 3.5 ×" },
-    Case { name: "cache-compute-miss-first-64", call: Call::FirstMiss, tasks: TASKS, compressor: None, goal: "≤ 3.5 ×" },
+const HIT: Case =
+    Case { name: "", call: Call::Hit, tasks: 1, keys: 1, has_two_threads: false, settings: |defaults| defaults, goal: "report" };
+const HITS: Case = Case { tasks: TASKS, ..HIT };
+const MANY_KEYS: Case = Case { keys: 1_000, ..HITS };
+const MISS: Case = Case { call: Call::Miss, ..HIT };
+const FIRST_MISS: Case = Case { call: Call::FirstMiss, ..HIT };
+
+const CASES: &[Case] = &[
+    Case { name: "cache-compute-hit", goal: "≤ 1.25 ×", ..HIT },
+    Case { name: "cache-compute-hit-network", goal: "≤ 1.02 ×", ..HIT },
+    Case { name: "cache-compute-hit-64", goal: "≤ 0.9 ×", ..HITS },
+    Case { name: "cache-compute-hit-64-network", ..HITS },
+    Case { name: "cache-compute-hit-64-lz4", settings: |cache| cache.compressor("lz4"), goal: "≤ 1.5 ×", ..HITS },
+    Case { name: "cache-compute-hit-64-none", settings: |cache| cache.compressor("none"), ..HITS },
+    Case { name: "cache-compute-hit-64-keys", goal: "≤ 2.4 ×", ..MANY_KEYS },
+    Case { name: "cache-compute-hit-64-keys-threads", has_two_threads: true, goal: "≤ 2.4 ×", ..MANY_KEYS },
+    Case { name: "cache-compute-hit-64-keys-network", ..MANY_KEYS },
+    Case { name: "cache-compute-hit-64-keys-none", settings: |cache| cache.compressor("none"), ..MANY_KEYS },
     Case {
-        name: "cache-compute-miss-64-floor",
-        call: Call::MissFloor { claims: false },
-        tasks: TASKS,
-        compressor: None,
-        goal: "report",
+        name: "cache-compute-hit-64-keys-none-threads",
+        settings: |cache| cache.compressor("none"),
+        has_two_threads: true,
+        ..MANY_KEYS
     },
-    Case { name: "cache-compute-miss-64-none", call: Call::Miss, tasks: TASKS, compressor: Some("none"), goal: "report" },
+    Case { name: "cache-compute-miss", goal: "≤ 2 ×", ..MISS },
+    Case { name: "cache-compute-miss-first", ..FIRST_MISS },
+    Case { name: "cache-compute-miss-first-network", ..FIRST_MISS },
+    Case { name: "cache-compute-miss-floor", call: Call::MissFloor { claims: true }, ..MISS },
+    Case { name: "cache-compute-miss-64", tasks: TASKS, goal: "≤ 3.5 ×", ..MISS },
+    Case { name: "cache-compute-miss-first-64", tasks: TASKS, goal: "≤ 3.5 ×", ..FIRST_MISS },
+    Case { name: "cache-compute-miss-64-floor", call: Call::MissFloor { claims: false }, tasks: TASKS, ..MISS },
+    Case { name: "cache-compute-miss-64-none", tasks: TASKS, settings: |cache| cache.compressor("none"), ..MISS },
 ];
 
 /// Measures the selected cases.
 pub(super) fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
-    for case in &CASES {
+    for case in CASES {
         if report.wants(case.name) {
-            report.print(&pinned::run(url, async || measure(url, case, rounds).await)?)?;
+            let measurement = async || measure(&Route::of(case.name, url).await?, case, rounds).await;
+            let figure =
+                if case.has_two_threads { pinned::run_on_two_threads(measurement) } else { pinned::run(url, measurement) };
+            report.print(&figure?)?;
         }
     }
     Ok(())
@@ -92,47 +114,71 @@ pub(super) async fn stored_bytes(raw: &mut MultiplexedConnection, key: &str, tex
     Ok(format!("{stored} bytes stored for {}", text.len()))
 }
 
-async fn measure(url: &str, case: &Case, rounds: usize) -> anyhow::Result<Figure> {
-    let compressor = case.compressor.map_or(StageChoice::Default, StageChoice::from);
+async fn measure(route: &Route, case: &Case, rounds: usize) -> anyhow::Result<Figure> {
+    let url = route.url.as_str();
     let caches = Caches::new(StoreBuilder::new(url).open().await?);
-    let cache = caches.cache(case.name).compressor(compressor).open()?;
+    let open = || caches.cache(case.name).settings((case.settings)(CacheSettings::default())).open();
+    let cache = open()?;
     let mut raw = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
     let text = text()?;
     cache.set("hit", &text, None).await?;
     let stored = stored_bytes(&mut raw, &cache.entry_key("hit").await?, &text).await?;
     // Keys of the same length, which `clear` deletes too.
     let raw_prefix = cache.entry_key("raw").await?;
-    let _: () = raw.set(&raw_prefix, &text).await?;
+    let keys: Vec<_> = (0..case.keys).map(|number| (format!("hit-{number}"), format!("{raw_prefix}-{number}"))).collect();
+    for (key, raw_key) in &keys {
+        cache.set(key, &text, None).await?;
+        let () = raw.set(raw_key, &text).await?;
+    }
     let is_first = case.call == Call::FirstMiss;
-    let handle = || if is_first { caches.cache(case.name).open() } else { Ok(cache.clone()) };
+    let handle = || if is_first { open() } else { Ok(cache.clone()) };
     let handles = (0..case.tasks).map(|_| handle()).collect::<Result<_, _>>()?;
-    let sides = Arc::new(Sides { call: case.call, handles, raw, raw_prefix, text, misses: AtomicU64::new(0) });
+    let sides = Arc::new(Sides { call: case.call, handles, raw, raw_prefix, text, keys, numbers: AtomicUsize::new(0) });
     let usual_calls = if case.tasks == 1 { CALLS.0 } else { CALLS.1 };
     let calls = if is_first { READING_MISSES } else { usual_calls };
     let turns = TURNS * rounds * usual_calls / calls;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut meters = [Meter::connect(url)?, Meter::connect(url)?];
     for _ in 0..turns {
         if is_first {
             for handle in &sides.handles {
                 handle.get_or_insert_with("hit", || async { sides.text.clone() }).await?;
             }
         }
-        if case.tasks == 1 {
-            ours.extend(each(calls, async || sides.ours(0).await).await?);
-            theirs.extend(each(calls, async || sides.raw().await).await?);
-        } else {
-            let (one, other, all) = (sides.clone(), sides.clone(), u32::try_from(case.tasks * calls)?);
-            ours.push(pinned::by_tasks(case.tasks, calls, move |task, _| one.clone().ours_shared(task)).await? / all);
-            theirs.push(pinned::by_tasks(case.tasks, calls, move |_, _| other.clone().raw_shared()).await? / all);
-        }
+        let (one, other) = (sides.clone(), sides.clone());
+        let our_turn = async {
+            let times = turn(case.tasks, calls, move |task| one.clone().ours_shared(task)).await;
+            // What goes on in the background is a part of our cost, and must not slow the reference.
+            caches.wait_idle().await;
+            times
+        };
+        ours.extend(meters[0].count(our_turn).await?);
+        theirs.extend(meters[1].count(turn(case.tasks, calls, move |_| other.clone().raw_shared())).await?);
     }
-    let figure = Figure::of_times(case.name, (median(&mut ours), median(&mut theirs)), turns * case.tasks * calls);
+    let all = turns * case.tasks * calls;
+    let costs = meters.map(|meter| meter.per_call(all));
+    let figure = Figure::of_times(case.name, (median(&mut ours), median(&mut theirs)), all).costs(costs, route);
     if matches!(case.call, Call::Miss | Call::FirstMiss) {
         ensure!(cache.exists("0").await?, "a computed value was not stored");
     }
     cache.clear().await?;
     let against = if case.call == Call::Hit { "raw GET of the text, p50" } else { "raw GET and SET of the text, p50" };
     Ok(figure.of(stored).against(against).goal(case.goal))
+}
+
+/// Returns the time of each call of one task, or the mean time of a call of many tasks. A call gets the number of its task.
+pub(super) async fn turn<F>(
+    tasks: usize,
+    calls: usize,
+    call: impl Fn(usize) -> F + Clone + Send + 'static,
+) -> anyhow::Result<Vec<Duration>>
+where
+    F: Future<Output = anyhow::Result<()>> + Send,
+{
+    if tasks == 1 {
+        return each(calls, async || call(0).await).await;
+    }
+    Ok(vec![pinned::by_tasks(tasks, calls, move |task, _| call(task)).await? / u32::try_from(tasks * calls)?])
 }
 
 /// The subject and the reference of a case.
@@ -143,14 +189,16 @@ struct Sides {
     raw: MultiplexedConnection,
     raw_prefix: String,
     text: String,
-    misses: AtomicU64,
+    /// The keys of hits: ours, and that of the reference.
+    keys: Vec<(String, String)>,
+    numbers: AtomicUsize,
 }
 
 impl Sides {
     async fn ours(&self, task: usize) -> anyhow::Result<()> {
         let (cache, compute) = (&self.handles[task], || async { self.text.clone() });
         let value = match self.call {
-            Call::Hit => cache.get_or_insert_with("hit", compute).await?,
+            Call::Hit => cache.get_or_insert_with(&self.next_keys().0, compute).await?,
             Call::Miss | Call::FirstMiss => cache.get_or_insert_with(self.new_number().to_string(), compute).await?,
             Call::MissFloor { .. } => return self.raw_miss(self.call).await,
         };
@@ -162,7 +210,7 @@ impl Sides {
         if self.call != Call::Hit {
             return self.raw_miss(Call::Miss).await;
         }
-        self.raw.clone().get::<_, Option<String>>(&self.raw_prefix).await?.context("the entry is missing").map(drop)
+        self.raw.clone().get::<_, Option<String>>(&self.next_keys().1).await?.context("the entry is missing").map(drop)
     }
 
     async fn raw_miss(&self, call: Call) -> anyhow::Result<()> {
@@ -184,7 +232,11 @@ impl Sides {
         self.raw().await
     }
 
-    fn new_number(&self) -> u64 {
-        self.misses.fetch_add(1, Ordering::Relaxed)
+    fn next_keys(&self) -> &(String, String) {
+        &self.keys[self.new_number() % self.keys.len()]
+    }
+
+    fn new_number(&self) -> usize {
+        self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 }

@@ -9,9 +9,10 @@ use futures_util::future::try_join_all;
 use redis::AsyncCommands as _;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-use crate::measure::{Figure, in_turn_async};
+use crate::measure::{Figure, in_turn_async, in_turn_with_costs};
 use crate::processes::{Workers, input, this_program};
 use crate::report::Report;
+use crate::route::Route;
 
 const CALLS: usize = 500;
 const ROUND: Duration = Duration::from_secs(1);
@@ -24,13 +25,18 @@ if backlog <= tonumber(ARGV[2]) then redis.call('SET', KEYS[1], now + backlog, '
 return backlog";
 
 pub(super) async fn run(url: &str, rounds: usize, report: &mut Report) -> Result<()> {
-    let caches = Caches::new(StoreBuilder::new(url).open().await?);
-    let (cache, mut raw) = (open(&caches)?, redis::Client::open(url)?.get_multiplexed_async_connection().await?);
-    for (case, text, goal) in [("cache-update", String::new(), "≤ 1.6 ×"), ("cache-update-1k", super::document_text()?, "report")]
-    {
+    let cases = [
+        ("cache-update", String::new(), CALLS, "≤ 1.6 ×"),
+        ("cache-update-network", String::new(), CALLS / 5, "report"),
+        ("cache-update-1k", super::document_text()?, CALLS, "report"),
+    ];
+    for (case, text, calls, goal) in cases {
         if !report.wants(case) {
             continue;
         }
+        let route = Route::of(case, url).await?;
+        let cache = open(&Caches::new(StoreBuilder::new(&route.url).open().await?))?;
+        let mut raw = redis::Client::open(&*route.url)?.get_multiplexed_async_connection().await?;
         cache.set(case, &(0, text), None).await?;
         let stored: Vec<u8> = raw.get(cache.entry_key(case).await?).await?;
         let () = raw.set(case, stored).await?;
@@ -39,11 +45,12 @@ pub(super) async fn run(url: &str, rounds: usize, report: &mut Report) -> Result
             let stored: Vec<u8> = raw.get(case).await?;
             Ok(raw.set(case, stored).await?)
         };
-        let times = in_turn_async(4 * rounds, CALLS, async || cache.update(case, add_one).await?.map(drop), bare).await?;
-        report.print(
-            &Figure::of_times(case, times, 4 * rounds * CALLS).against("raw GET and SET of the same bytes, p50").goal(goal),
-        )?;
+        let update = async || cache.update(case, add_one).await?.map(drop);
+        let figure = in_turn_with_costs(case, &route, 4 * rounds, calls, update, bare).await?;
+        report.print(&figure.against("raw GET and SET of the same bytes, p50").goal(goal))?;
     }
+    let caches = Caches::new(StoreBuilder::new(url).open().await?);
+    let (cache, mut raw) = (open(&caches)?, redis::Client::open(url)?.get_multiplexed_async_connection().await?);
     if report.wants("cache-take") {
         let (limiter, script) =
             (caches.rate_limiter("bench", Rate::per_second(1_000).capacity(u32::MAX))?, redis::Script::new(BARE_TAKE));

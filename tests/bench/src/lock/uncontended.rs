@@ -9,11 +9,12 @@ use super::contender::{Contender, LockClient};
 use super::lock_workers::LockWorkers;
 use super::raw::{self, RawLocks};
 use super::{TURN, cycle, new_name};
-use crate::measure::{Figure, each, median, micros};
+use crate::measure::{Figure, each, in_turn_with_costs, median, micros};
 use crate::pinned;
 use crate::report::Report;
+use crate::route::Route;
 
-const OURS: &str = "lock-acquire-release";
+const OURS: [(&str, &str); 2] = [("lock-acquire-release", "≤ 1.3 ×"), ("lock-acquire-release-network", "≤ 1.07 ×")];
 const NEW_NAMES: &str = "lock-acquire-release-new";
 const FLOOR: &str = "lock-acquire-release-floor";
 const SCRIPTS: &str = "lock-acquire-release-scripts";
@@ -25,26 +26,36 @@ const CALLS: usize = 1_000;
 
 /// Measures the selected cases.
 pub(super) fn run(server: &Server, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
-    if ![OURS, NEW_NAMES, FLOOR, SCRIPTS, RSLOCK, REDIS_PY].into_iter().any(|case| report.wants(case)) {
+    let url = server.url();
+    for (case, goal) in OURS {
+        if report.wants(case) {
+            report.print(&pinned::run(&url, async || one_name(case, &url, rounds).await)?.against(raw::NAME).goal(goal))?;
+        }
+    }
+    if ![NEW_NAMES, FLOOR, SCRIPTS, RSLOCK, REDIS_PY].into_iter().any(|case| report.wants(case)) {
         return Ok(());
     }
-    let url = server.url();
     pinned::run(&url, async || measure(&url, rounds, report).await)
+}
+
+async fn one_name(case: &str, url: &str, rounds: usize) -> anyhow::Result<Figure> {
+    let route = Route::of(case, url).await?;
+    let (locks, mut raw) = (super::locks(&route.url).await?, RawLocks::connect(&route.url).await?);
+    let lock = locks.lock("bench-ours");
+    let (ours, theirs) = (async || cycle(&lock).await, async || raw.cycle("bench-raw").await);
+    in_turn_with_costs(case, &route, rounds * CALLS / TURN, TURN, ours, theirs).await
 }
 
 async fn measure(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
     let locks = super::locks(url).await?;
-    let lock = locks.lock("bench-ours");
     let mut raw = RawLocks::connect(url).await?;
     let keys = raw::script_keys("bench-ours");
     let mut rslock = LockClient::open(Contender::Rslock, url, "bench-rslock").await?;
     let mut redis_py = python(url, report).await;
 
-    let [mut ours, mut new_names, mut theirs, mut theirs_new, mut floor, mut scripts, mut of_rslock, mut of_redis_py] =
-        Default::default();
+    let [mut new_names, mut theirs, mut theirs_new, mut floor, mut scripts, mut of_rslock, mut of_redis_py] = Default::default();
     for _ in 0..rounds {
         for _ in 0..CALLS / TURN {
-            turn(&mut ours, async || cycle(&lock).await).await?;
             turn(&mut theirs, async || raw.cycle("bench-raw").await).await?;
             turn(&mut new_names, async || cycle(&locks.lock(&new_name(""))).await).await?;
             turn(&mut theirs_new, async || raw.cycle(&new_name("")).await).await?;
@@ -65,7 +76,6 @@ async fn measure(url: &str, rounds: usize, report: &mut Report) -> anyhow::Resul
     }
     let (same, new) = (median(&mut theirs), median(&mut theirs_new));
     let cases = [
-        (OURS, ours, same, "≤ 1.3 ×"),
         (NEW_NAMES, new_names, new, "≤ 1.3 ×"),
         (FLOOR, floor, same, "report"),
         (SCRIPTS, scripts, same, "report"),

@@ -5,17 +5,22 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use tokio::process::Command;
 
+use crate::cost::Cost;
 use crate::measure::Figure;
 use crate::report::Report;
+use crate::route::Route;
 
 /// The name, the callers, the reuse, and the goal. Only the `whole` cases have the serializer and the deadline.
-const CASES: [(&str, usize, u32, &str); 6] = [
+const CASES: [(&str, usize, u32, &str); 9] = [
     ("plugin-readme-whole", 1, 1, "none"),
     ("plugin-readme-whole-64", 64, 1, "none"),
     ("plugin-readme", 1, 1, "≥ 0.59 ×"),
     ("plugin-readme-64", 64, 1, "≥ 0.5 ×"),
     ("plugin-readme-reuse", 1, 128, "≥ 0.7 ×"),
     ("plugin-readme-64-reuse", 64, 128, "≥ 0.6 ×"),
+    ("plugin-readme-whole-network", 1, 1, "none"),
+    ("plugin-readme-network", 1, 1, "none"),
+    ("plugin-readme-64-network", 64, 1, "none"),
 ];
 
 /// What the service counts for one call, with its unit.
@@ -30,17 +35,19 @@ pub(crate) async fn run(url: &str, plugin: &Path, rounds: usize, report: &mut Re
         if !report.wants(case) && !report.wants(&floor_case) && !count_cases.iter().any(|(case, _)| report.wants(case)) {
             continue;
         }
+        let route = Route::of(case, url).await?;
         let mut command = Command::new(&service);
-        command.arg(url).arg(plugin).args(["plugin", "floor", "native"]);
+        command.arg(&route.url).arg(plugin).args(["plugin", "floor", "native"]);
         command.args([format!("--callers={callers}"), format!("--reuse={reuse}"), format!("--rounds={rounds}")]);
         if case.contains("-whole") {
             command.arg("--serializer").arg(plugin.with_file_name("example_rmp.wasm"));
         }
         let output = command.output().await.with_context(|| format!("cannot start {}", service.display()))?;
         ensure!(output.status.success(), "the service has failed: {}", String::from_utf8_lossy(&output.stderr));
-        let [ours, floor, native]: [(f64, [f64; 3]); 3] = serde_json::from_slice(&output.stdout)?;
-        for (case, rate, goal) in [(case, ours.0, goal), (&floor_case, floor.0, "none")] {
-            report.print(&Figure::new(case, "1/s", (rate, native.0), rounds).against("the same natively").goal(goal))?;
+        let [ours, floor, native]: [(f64, [f64; 3], Cost); 3] = serde_json::from_slice(&output.stdout)?;
+        for (case, (rate, _, cost), goal) in [(case, ours, goal), (&floor_case, floor, "none")] {
+            let figure = Figure::new(case, "1/s", (rate, native.0), rounds).costs([cost, native.2], &route);
+            report.print(&figure.against("the same natively").goal(goal))?;
         }
         for ((case, unit), counts) in count_cases.iter().zip(ours.1.into_iter().zip(native.1)) {
             report.print(&Figure::new(case, unit, counts, 1).against("the same natively"))?;

@@ -1,10 +1,12 @@
 //! The README's service, for the cases `plugin-readme*`. It is a program of its own, so that it has `#[tokio::main]` and the system's
 //! allocator, as a user's service does.
 //!
-//! It prints a list in JSON. For each side, that has the calls per second and the [allocations] of one call.
+//! It prints a list in JSON. For each side, that has the calls per second, and the [allocations] and the [cost] of one call.
 
 mod allocations;
 mod bare_host;
+#[path = "../cost.rs"]
+mod cost;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use clap::{Parser, ValueEnum};
 use futures_util::future::try_join_all;
 
 use self::bare_host::BareHost;
+use self::cost::Meter;
 
 #[allow(missing_docs, unreachable_pub, clippy::pedantic, reason = "generated code")]
 mod wit {
@@ -30,6 +33,8 @@ bellwether::plugin_world!(wit::Shop, wit::ShopPre);
 
 /// How long one side runs before the next has its turn.
 const ROUND: Duration = Duration::from_millis(200);
+
+const METERED_ROUNDS: usize = 3;
 
 const BASE_PRICE: u32 = 40;
 
@@ -101,7 +106,12 @@ async fn main() -> Result<()> {
     for (side, rates) in args.sides.iter().zip(&mut rates) {
         let (calls, counts) = allocations::count(service.round(*side, args.callers)).await;
         let calls = u64::from(calls?);
-        figures.push((median(rates), counts.map(|count| count / calls)));
+        // These are further rounds, because counting allocations takes processor time.
+        let (mut meter, mut metered_calls) = (Meter::connect(&args.store)?, 0);
+        for _ in 0..METERED_ROUNDS {
+            metered_calls += usize::try_from(meter.count(service.round(*side, args.callers)).await?)?;
+        }
+        figures.push((median(rates), counts.map(|count| count / calls), meter.per_call(metered_calls)));
     }
     println!("{}", serde_json::to_string(&figures)?);
     Ok(())
