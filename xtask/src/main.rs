@@ -51,6 +51,7 @@ Examples:
   cargo xtask demo --store redis://127.0.0.1:6379   the same on a server
   cargo xtask redis --cluster                       a local Redis Cluster to try things with, until Ctrl-C
   cargo xtask bench cache --json                    speed of caches against plain commands, as JSON lines
+  cargo xtask bench lock --against main             the cases of locks that became slower since this commit
   cargo xtask bench herd --rounds 5                 how often four processes compute an expired value, and how long they wait
   cargo xtask chaos --minutes 30 --seed 7           locks while real servers, network and clients fail
   cargo xtask soak --minutes 15 --beside main       a service with plugins on healthy servers, beside another release

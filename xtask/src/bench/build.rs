@@ -1,0 +1,101 @@
+//! Builds the bench, and what its cases need.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::ValueEnum as _;
+use xshell::{Cmd, cmd};
+
+use super::commit::Commit;
+use super::{Options, What};
+use crate::steps::Steps;
+use crate::{components, system_packages, templates};
+
+/// The library is measured as a user's service builds it, and the program as `cargo install` does. See the workspace's `Cargo.toml`.
+const LIBRARY_PROFILE: &str = "service";
+const PROGRAM_PROFILE: &str = "release";
+
+/// Builds the bench of a commit or of the work tree, and returns the command that measures. The references have the same profile and
+/// allocator as what they are compared with.
+pub(super) fn bench<'a>(steps: &'a Steps, options: &Options, what: &[What], commit: Option<&Commit>) -> Result<Cmd<'a>> {
+    let (shell, http, load) = (steps.shell(), what.contains(&What::Http), what.contains(&What::Load));
+    if what.contains(&What::Lock) {
+        system_packages::ensure_for_stores(steps)?;
+    } else {
+        system_packages::ensure_redis(steps)?;
+    }
+    if http {
+        system_packages::ensure_wrk(steps)?;
+    }
+
+    let components = what.iter().any(|what| options.needs_components(*what));
+    let profile = if http { PROGRAM_PROFILE } else { LIBRARY_PROFILE };
+    let cargo = commit
+        .map_or_else(|| cmd!(shell, "cargo build"), |commit| commit.cargo_build(shell))
+        .args(["--profile", profile, "--package=bellwether-bench", "--features=bellwether-bench/peers"])
+        // The program is built together with the bench. On its own, it would give the library other features, and compile it again.
+        .args((http || load).then_some("--package=bellwether-cli"))
+        .args(http.then_some("--features=bellwether-bench/program-allocator"))
+        .args((!components).then_some("--no-default-features"));
+    let note = if components { " (the first time this compiles wasmtime, optimised)" } else { "" };
+    steps.step(&format!("building {}{note}", commit.map_or("the work tree", Commit::id)), || Ok(cargo.run()?))?;
+
+    let programs = commit.map_or_else(|| steps.target().to_owned(), Commit::target).join(profile);
+    let mut command = shell.cmd(programs.join("bellwether-bench"));
+    if components {
+        let stage = match commit {
+            Some(commit) => commit.build_components(steps)?.join("bench_stage.wasm"),
+            None => components::build(steps, &components::BENCH)?.of("bench-stage"),
+        };
+        command = command.arg("--stage").arg(&stage).arg("--guest").arg(stage.with_file_name("bench_guest.wasm"));
+        if what.contains(&What::Stage) && options.wants("stage-extism") {
+            command = command.arg("--extism").arg(extism(steps)?);
+        }
+        let program = programs.join("bellwether");
+        if load {
+            command = command.arg("--languages").arg(templates::bench_components(steps, &program)?);
+        }
+        if http {
+            command = command.arg("--http").arg(stage.with_file_name("bench_http.wasm")).arg("--bellwether").arg(&program);
+            command = command.arg("--wasmtime").arg(wasmtime(steps)?);
+        }
+        // These have the present SDKs, whose contract another commit may not know.
+        if http && options.against.is_none() {
+            for (language, component) in templates::bench_handlers(steps, &program)? {
+                command = command.arg(format!("--http-{language}")).arg(component);
+            }
+        }
+    }
+    let names = what.iter().filter_map(What::to_possible_value);
+    Ok(command
+        .args(names.map(|name| name.get_name().to_owned()))
+        .args(options.cases.iter().flat_map(|case| ["--case", case.as_str()]))
+        .args(options.rounds.map(|rounds| format!("--rounds={rounds}"))))
+}
+
+/// The program `wasmtime`, below the target directory. Cargo installs it if need be.
+fn wasmtime(steps: &Steps) -> Result<PathBuf> {
+    const VERSION: &str = "48.0.8";
+    let root = steps.target().join("peers").join(format!("wasmtime-{VERSION}"));
+    let program = root.join("bin").join("wasmtime");
+    if !program.exists() {
+        let shell = steps.shell();
+        let features = "serve,run,cranelift,parallel-compilation,pooling-allocator,component-model-async";
+        let install = cmd!(
+            shell,
+            "cargo install wasmtime-cli --quiet --locked --version {VERSION} --no-default-features --features {features} --root {root}"
+        );
+        steps.step("installing wasmtime, for comparison", || Ok(install.run()?))?;
+    }
+    Ok(program)
+}
+
+/// A program that calls a plugin by Extism. It is built below the target directory, with a wasmtime of its own.
+fn extism(steps: &Steps) -> Result<PathBuf> {
+    let target = steps.target().join("peers").join("extism");
+    let shell = steps.shell();
+    let build =
+        cmd!(shell, "cargo build --release --locked --target-dir {target} --manifest-path tests/bench/peers/extism/Cargo.toml");
+    steps.step("building Extism, for comparison (the first time this compiles its wasmtime)", || Ok(build.run()?))?;
+    Ok(target.join("release").join("bench-extism"))
+}
