@@ -60,8 +60,10 @@ const HIT: Case =
     Case { name: "", call: Call::Hit, tasks: 1, keys: 1, has_two_threads: false, settings: |defaults| defaults, goal: "report" };
 const HITS: Case = Case { tasks: TASKS, ..HIT };
 const MANY_KEYS: Case = Case { keys: 1_000, ..HITS };
+const FROM_4_KIB: Case = Case { settings: |cache| cache.compress_from(4 << 10), goal: "≤ 1.15 ×", ..MANY_KEYS };
 const MISS: Case = Case { call: Call::Miss, ..HIT };
 const FIRST_MISS: Case = Case { call: Call::FirstMiss, ..HIT };
+const BACKGROUND_FILL: Case = Case { settings: |cache| cache.fill_in_background(true), ..FIRST_MISS };
 
 const CASES: &[Case] = &[
     Case { name: "cache-compute-hit", goal: "≤ 1.25 ×", ..HIT },
@@ -80,9 +82,13 @@ const CASES: &[Case] = &[
         has_two_threads: true,
         ..MANY_KEYS
     },
+    Case { name: "cache-compute-hit-64-keys-4k", ..FROM_4_KIB },
+    Case { name: "cache-compute-hit-64-keys-4k-threads", has_two_threads: true, ..FROM_4_KIB },
     Case { name: "cache-compute-miss", goal: "≤ 2 ×", ..MISS },
     Case { name: "cache-compute-miss-first", ..FIRST_MISS },
     Case { name: "cache-compute-miss-first-network", ..FIRST_MISS },
+    Case { name: "cache-compute-miss-first-background", ..BACKGROUND_FILL },
+    Case { name: "cache-compute-miss-first-background-network", goal: "≤ 1.15 ×", ..BACKGROUND_FILL },
     Case { name: "cache-compute-miss-floor", call: Call::MissFloor { claims: true }, ..MISS },
     Case { name: "cache-compute-miss-64", tasks: TASKS, goal: "≤ 3.5 ×", ..MISS },
     Case { name: "cache-compute-miss-first-64", tasks: TASKS, goal: "≤ 3.5 ×", ..FIRST_MISS },
