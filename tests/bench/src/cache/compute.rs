@@ -23,10 +23,10 @@ use crate::report::Report;
 use crate::route::Route;
 
 /// How often the two sides take turns in a round. Short turns give both the same conditions on a machine whose speed varies.
-const TURNS: usize = 10;
+pub(super) const TURNS: usize = 10;
 
 /// The number of calls in a turn of one task, and of each of many tasks.
-const CALLS: (usize, usize) = (100, 40);
+pub(super) const CALLS: (usize, usize) = (100, 40);
 
 /// How many misses in a row a handle reads before it claims.
 const READING_MISSES: usize = 16;

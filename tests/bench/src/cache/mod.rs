@@ -22,6 +22,7 @@ pub(crate) mod components;
 mod compute;
 mod compute_many;
 pub(crate) mod distant;
+mod encrypted;
 mod entry;
 mod many;
 mod near;
@@ -40,6 +41,7 @@ const CALLS: usize = 500;
 pub(crate) async fn run(url: &str, rounds: usize, report: &mut Report) -> anyhow::Result<()> {
     hits(url, rounds, report).await?;
     compute::run(url, rounds, report)?;
+    encrypted::run(url, rounds, report)?;
     compute_many::run(url, rounds, report).await?;
     many::run(url, rounds, report).await?;
     update::run(url, rounds, report).await?;
