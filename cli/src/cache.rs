@@ -38,6 +38,7 @@ enum Action {
     Purge(http_cache::Purge),
     Clear(Clear),
     NewKey(encryption::NewKey),
+    Reencrypt(encryption::Reencrypt),
 }
 
 /// Lists the keys of a cache's entries.
@@ -174,6 +175,7 @@ pub(crate) async fn cache(settings: &Settings, options: &Options) -> Result<u8, 
         Action::Purge(command) => http_cache::purge(settings, command).await,
         Action::Clear(command) => clear(settings, command).await,
         Action::NewKey(command) => encryption::new_key(command),
+        Action::Reencrypt(command) => encryption::reencrypt(settings, command).await,
     }
 }
 

@@ -5,7 +5,7 @@ mod input;
 use std::io::{IsTerminal, stdout};
 use std::time::Duration;
 
-use bellwether::Runtime;
+use bellwether::Caches;
 use bellwether::cache::{Cache, Key, Lifetime, Peeked};
 use bellwether::clock::millis;
 use clap::Args;
@@ -327,12 +327,11 @@ fn describe(lifetime: &Lifetime) -> String {
 }
 
 pub(crate) async fn open(settings: &Settings, name: &str, stages: &Stages) -> Result<Cache, Failure> {
-    open_in(&settings.shared_caches(stages).await?, name, stages)
+    open_in(&settings.shared_caches(name, stages).await?.1, name, stages)
 }
 
-/// The same in a runtime that has these stages.
-pub(crate) fn open_in(runtime: &Runtime, name: &str, stages: &Stages) -> Result<Cache, Failure> {
-    let caches = stages.keys.keyring()?.into_iter().fold(runtime.caches(), |caches, keyring| caches.with_keyring(keyring));
+/// The same among caches that have these stages.
+pub(crate) fn open_in(caches: &Caches, name: &str, stages: &Stages) -> Result<Cache, Failure> {
     let mut cache = caches.cache(name);
     // The option also takes the place of a version that the configuration gives to this cache.
     if let Some(version) = &stages.cache_version {

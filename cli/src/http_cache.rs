@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether::Runtime;
+use bellwether::Caches;
 use bellwether::config::HttpConfig;
 use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
 use clap::Args;
@@ -50,7 +50,7 @@ struct Ignored {
 
 impl CacheOptions {
     /// Opens a cache with these options, and otherwise with those of the configuration.
-    pub(crate) fn open(&self, runtime: &Runtime, config: &HttpConfig, name: &str) -> Result<HttpCacheLayer, Failure> {
+    pub(crate) fn open(&self, caches: &Caches, config: &HttpConfig, name: &str) -> Result<HttpCacheLayer, Failure> {
         let configured = config.caches.get(name).cloned().unwrap_or_default();
         let mut options = HttpCacheOptions::default()
             .near(self.near || configured.near == Some(true))
@@ -63,7 +63,7 @@ impl CacheOptions {
             options = options.max_wait(wait);
         }
         let ignored = configured.ignore_parameters.iter().chain(&self.ignored.parameters);
-        Ok(HttpCacheLayer::open(&runtime.caches(), name, options)?.ignore_parameters(ignored))
+        Ok(HttpCacheLayer::open(caches, name, options)?.ignore_parameters(ignored))
     }
 }
 
@@ -90,7 +90,8 @@ pub(crate) struct Purge {
 /// Performs [`Purge`].
 pub(crate) async fn purge(settings: &Settings, command: &Purge) -> Result<u8, Failure> {
     let options = CacheOptions { ignored: command.ignored.clone(), ..CacheOptions::default() };
-    let cache = options.open(&settings.shared_caches(&command.stages).await?, &settings.http()?, &command.cache)?;
+    let cache =
+        options.open(&settings.shared_caches(&command.cache, &command.stages).await?.1, &settings.http()?, &command.cache)?;
     for url in &command.urls {
         cache.purge(url).await?;
     }

@@ -11,9 +11,10 @@ use bellwether::runtime::{
 };
 use bellwether::store::StoreBuilder;
 use bellwether::store::address::{Credentials, CredentialsProvider, password_of};
-use bellwether::{Runtime, RuntimeBuilder, Tenant};
+use bellwether::{Caches, Runtime, RuntimeBuilder, Tenant};
 use clap::{ArgAction, Args};
 
+use crate::encryption::caches_with;
 use crate::failure::{Failure, status};
 use crate::output::LogFormat;
 use crate::stages::{self, Stages};
@@ -107,6 +108,7 @@ impl Settings {
     /// As [`Settings::runtime`].
     pub(crate) async fn trial_runtime(&self, config: Option<Config>, stages: &Stages) -> Result<Runtime, Failure> {
         let config = config.map(|config| self.with_addresses(config));
+        config.iter().try_for_each(Config::check_keys)?;
         config.iter().try_for_each(Config::check_stores).map_err(|why| self.blame(stages, why))?;
         self.build(self.builder(config, stages)?.pooled_instances(0), stages).await
     }
@@ -115,10 +117,16 @@ impl Settings {
     ///
     /// # Errors
     /// As [`Settings::runtime`], and for a store in memory, as that begins empty and ends with the command.
-    pub(crate) async fn shared_caches(&self, stages: &Stages) -> Result<Runtime, Failure> {
+    ///
+    /// The caches have the keys of the guest to which the cache with this name belongs.
+    pub(crate) async fn shared_caches(&self, name: &str, stages: &Stages) -> Result<(Runtime, Caches), Failure> {
         let config = self.read_config()?.map(|config| self.with_addresses(config));
+        let keyring = config.as_ref().and_then(|config| config.guest_keyring(self.prefix.as_deref(), name)).cloned();
         let store = self.store(config.as_ref())?;
-        self.build(self.builder(config, stages)?.store(shared(store, GIVE_STORE)?).pooled_instances(0), stages).await
+        let runtime =
+            self.build(self.builder(config, stages)?.store(shared(store, GIVE_STORE)?).pooled_instances(0), stages).await?;
+        let caches = caches_with(&runtime, keyring.as_ref());
+        Ok((runtime, caches))
     }
 
     /// The runtime for a command that works only on locks.
@@ -346,6 +354,11 @@ impl Settings {
 
     /// It has no stores, because each command decides which ones it needs, and whether they have to be up.
     fn builder(&self, config: Option<Config>, stages: &Stages) -> Result<RuntimeBuilder, Failure> {
+        if config.as_ref().is_some_and(Config::has_encryption) && stages.keys.keyring()?.is_some() {
+            return Err(Failure::usage(
+                "the configuration says which keys caches have: leave out --key-file, or the configuration",
+            ));
+        }
         let mut builder = config.map_or_else(Runtime::builder, Config::into_builder_in_memory);
         if let Some(prefix) = &self.prefix {
             builder = builder.prefix(prefix);

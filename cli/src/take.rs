@@ -55,7 +55,7 @@ pub(crate) struct Options {
 /// Performs [`Options`].
 pub(crate) async fn take(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     let rate = options.rate.map(|rate| options.capacity.map_or(rate, |capacity| rate.capacity(capacity)));
-    let caches = settings.shared_caches(&Stages::default()).await?.caches();
+    let (_, caches) = settings.shared_caches(&options.cache, &Stages::default()).await?;
     let action = match options {
         Options { reset: true, .. } => LimitAction::Reset,
         Options { peek: true, cost, .. } => LimitAction::Peek(*cost),

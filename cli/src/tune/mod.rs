@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use bellwether::Runtime;
+use bellwether::Caches;
 use bellwether::cache::Cache;
 use bellwether::error::StageKind;
 use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
@@ -84,10 +84,10 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
         return Err(Failure::usage(format!("{} is not a folder: create it, or give another --output", options.output.display())));
     }
     let given = options.stages.with_components(options.tried.iter().cloned());
-    let runtime = settings.shared_caches(&given).await?;
-    let http = http_cache(settings, &runtime, &options.cache).await?;
+    let (runtime, caches) = settings.shared_caches(&options.cache, &given).await?;
+    let http = http_cache(settings, &caches, &options.cache).await?;
     let is_http = http.is_some();
-    let cache = http.map_or_else(|| entry::open_in(&runtime, &options.cache, &given), Ok)?;
+    let cache = http.map_or_else(|| entry::open_in(&caches, &options.cache, &given), Ok)?;
     let sample = Sample::take(&cache, &*runtime.store(), options.sample as usize).await?;
     check_size(&cache, &sample)?;
 
@@ -121,10 +121,10 @@ pub(crate) async fn tune(settings: &Settings, options: &Options) -> Result<u8, F
 }
 
 /// The cache as `serve` opens it, if the configuration or the entries show that it has responses.
-async fn http_cache(settings: &Settings, runtime: &Runtime, name: &str) -> Result<Option<Cache>, Failure> {
+async fn http_cache(settings: &Settings, caches: &Caches, name: &str) -> Result<Option<Cache>, Failure> {
     /// Enough to find a response among the other entries of an HTTP cache.
     const PROBES: usize = 32;
-    let (http, layer) = (settings.http()?, HttpCacheLayer::open(&runtime.caches(), name, HttpCacheOptions::default()));
+    let (http, layer) = (settings.http()?, HttpCacheLayer::open(caches, name, HttpCacheOptions::default()));
     if http.caches.contains_key(name) || http.routes.iter().any(|route| route.cache() == Some(name)) {
         return Ok(Some(layer?.cache().clone()));
     }
@@ -167,7 +167,16 @@ fn candidates(cache: &Cache, registry: &Registry, is_http: bool) -> Vec<Candidat
     let serializers = registry.names(StageKind::Serializer).into_iter().filter(|_| can_change);
     let serializers = serializers.map(|name| Candidate { serializer: name.to_owned(), ..present.clone() });
     let compressors = ["none"].into_iter().chain(registry.names(StageKind::Compressor));
-    for candidate in serializers.chain(compressors.map(|name| Candidate { compressor: name.to_owned(), ..present.clone() })) {
+    let compressors = compressors.map(|name| {
+        // A component does not inherit the size.
+        let keeps_size = name == present.compressor || Registry::builtin().compressor(&name.into()).is_ok();
+        Candidate {
+            compressor: name.to_owned(),
+            compress_from: if keeps_size { present.compress_from } else { 0 },
+            ..present.clone()
+        }
+    });
+    for candidate in serializers.chain(compressors) {
         if !all.contains(&candidate) {
             all.push(candidate);
         }

@@ -144,7 +144,9 @@ impl<'a> Report<'a> {
             [size, bytes, write, read, memory, remarks]
         });
         output::table(&std::iter::once(titles).chain(rows).collect::<Vec<_>>())?;
-        output::line("\nTo trade memory for time, set `compress_from` in this cache's table. Readers need no change for that.\n")
+        output::line(
+            "\nTo trade memory for time, set `compress_from` and `compressor` in this cache's table. Readers need no change for that.\n",
+        )
     }
 
     fn row(&self, Trial { candidate, figures }: &Trial, is_present: bool) -> [String; 7] {

@@ -328,7 +328,7 @@ impl Caches {
             cache: name.to_owned(),
             identity,
             serializer,
-            compress_from: policy.compress_from(own, stage_id(compressor.as_ref()))?,
+            compress_from: policy.compress_from(own, &settings.compressor, stage_id(compressor.as_ref()))?,
             compressor,
             keyring: policy.keyring(own)?.cloned(),
             formats: Formats::new(&self.stages, settings.bare, &settings.reads_serializers, &settings.reads_compressors)?,

@@ -103,10 +103,15 @@ impl<'a> Policy<'a> {
     }
 
     /// See [`CacheSettings::compress_from`].
-    pub(super) fn compress_from(self, own: &CacheSettings, compressor: StageId) -> Result<usize, Denied> {
-        let inherited = self.all.compress_from.filter(|_| compressor.is_built_in());
-        let platform = self.named.and_then(|named| named.compress_from).or(inherited).unwrap_or(0);
-        self.choose(Pinned::Compressor, platform, own.compress_from, |bytes| format!("compression from {bytes} bytes"))
+    pub(super) fn compress_from(self, own: &CacheSettings, compressor: &StageChoice, id: StageId) -> Result<usize, Denied> {
+        let platform = if id.is_built_in() {
+            self.get(|it| it.compress_from)
+        } else {
+            self.named.filter(|named| named.compressor.as_ref() == Some(compressor)).and_then(|named| named.compress_from)
+        };
+        self.choose(Pinned::Compressor, platform.unwrap_or(0), own.compress_from, |bytes| {
+            format!("compression from {bytes} bytes")
+        })
     }
 
     /// The platform's keys are always pinned.

@@ -161,7 +161,8 @@ impl CacheSettings {
     /// Stores values uncompressed if they have fewer bytes after the serializer. They take more memory in the store, and less time to
     /// write and read. Every release reads such entries. With 0, the default, the compressor alone decides.
     ///
-    /// As a setting of all caches, it applies only to the built-in compressors, because another one may do more than save memory.
+    /// A compressor that is not built in may do more than save memory. So a platform's size applies to it only if the settings for
+    /// the cache's name give both.
     /// A cache without an envelope compresses every value, unless its [layout](ForeignLayout) makes that optional.
     pub fn compress_from(self, bytes: usize) -> Self {
         Self { compress_from: Some(bytes), ..self }
@@ -245,7 +246,7 @@ impl CacheSettings {
         Self { compute_without_store: Some(computes), ..self }
     }
 
-    /// Whether [`Cache::get_or_try_insert_with`] and its variants return a computed value while it is being stored. That saves
+    /// Whether [`Cache::get_or_try_insert_with`] and its variants return the value of a missing entry while it is being stored. That saves
     /// the caller a round trip. False by default.
     ///
     /// Later calls through the same [`Caches`] wait for the fill of their entry, but a `get` in another process can still miss.

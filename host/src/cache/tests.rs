@@ -329,7 +329,7 @@ async fn corrupt_entry_is_an_error_with_the_cause() {
     };
     assert!(matches!(with(b"hello".to_vec()).await, Error::Corrupt(Corrupt::Foreign { .. })));
     assert!(matches!(with(whole[..50].to_vec()).await, Error::Corrupt(Corrupt::Length { size: 50, .. })));
-    assert!(matches!(with(changed(4, 9)).await, Error::Corrupt(Corrupt::Version { version: 9, newest: 4, .. })));
+    assert!(matches!(with(changed(4, 9)).await, Error::Corrupt(Corrupt::Version { version: 9, newest: 5, .. })));
     assert!(matches!(with(changed(5, 0x40)).await, Error::Corrupt(Corrupt::Flags { flags: 0x40, .. })));
     assert!(matches!(with(changed(60, whole[60] ^ 1)).await, Error::Corrupt(Corrupt::Checksum { .. })));
     assert!(matches!(with(changed(5, 0)).await, Error::Corrupt(Corrupt::Checksum { .. })));

@@ -104,7 +104,7 @@ pub(super) fn keyring(given: Option<&file::Encryption>, resolve: &dyn Fn(&Path) 
         (None, Some(name)) => KeySource::Variable(name.clone()),
         _ => return Err(Refused::Field("encryption", "needs either `key_file` or `key_env`: give one of them")),
     };
-    Ok(Some(Keyring::lazy(source)?.plain_entries(match given.plain_entries {
+    Ok(Some(Keyring::lazy(source).plain_entries(match given.plain_entries {
         Some(file::PlainEntries::Write) => PlainEntries::Write,
         Some(file::PlainEntries::Read) => PlainEntries::Read,
         Some(file::PlainEntries::Refuse) | None => PlainEntries::Refuse,

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::build::Refused;
+use crate::cache::encryption::without_keys;
 use crate::error::{Error, Invalid};
 
 /// A text that cannot be parsed: its line and column, the problem, and the remedy.
@@ -24,12 +25,6 @@ pub(super) fn parse_error(text: &str, why: &toml::de::Error) -> String {
         let _ = write!(explained, ": {remedy}");
     }
     explained
-}
-
-/// A message can repeat a value, which may be an encryption key in the place of its file.
-fn without_keys(message: &str) -> String {
-    let keys = message.split(|c: char| !c.is_ascii_hexdigit()).filter(|digits| digits.len() >= 64);
-    keys.fold(message.to_owned(), |message, key| message.replace(key, "…"))
 }
 
 /// Whether a line under this header has settings of a stage.

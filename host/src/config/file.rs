@@ -142,8 +142,8 @@ pub(super) struct Cache {
     pub(super) serializer: Option<String>,
     /// The compressor of caches that do not name one: "zlib", "lz4", the name of a `[[stage]]`, or "none".
     pub(super) compressor: Option<String>,
-    /// Smaller values are stored uncompressed, which takes more memory and less time. In `[cache]`, it applies only to the built-in
-    /// compressors.
+    /// Smaller values are stored uncompressed, which takes more memory and less time. For a compressor that is not built in, the
+    /// cache's own table has to give both settings.
     pub(super) compress_from: Option<Size>,
     /// Whether a caller in Rust gets its computed value while that is being stored. Guests always wait for the store.
     pub(super) fill_in_background: Option<bool>,

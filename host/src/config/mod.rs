@@ -147,7 +147,31 @@ impl Config {
     /// # Errors
     /// [`Invalid::Config`] for a file or a variable that is missing or malformed.
     pub fn check_keys(&self) -> Result<(), Error> {
-        self.runtime.check_keys()
+        self.runtime.keyrings().flatten().try_for_each(|keyring| keyring.keys().map(drop))
+    }
+
+    /// Whether any table has the setting `encryption`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_encryption(&self) -> bool {
+        self.runtime.keyrings().next().is_some() || self.policies().any(|policy| policy.keyring.is_some())
+    }
+
+    /// The keys of the guest to which a cache belongs, for a tool that uses its entries. `prefix` replaces that of the store.
+    #[cfg(feature = "encryption")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn guest_keyring(&self, prefix: Option<&str>, cache: &str) -> Option<&crate::cache::Keyring> {
+        let prefix = prefix.map_or(Some(""), |whole| whole.strip_prefix(&self.runtime.prefix))?;
+        // Without a prefix of its own, a guest has only the caches that it is granted.
+        let owners = self.policies().filter(|it| it.prefix == prefix && (!prefix.is_empty() || it.grant.caches.contain(cache)));
+        let routes = self.http.routes.iter().filter(|route| prefix.is_empty() && route.cache() == Some(cache));
+        let handlers = routes.filter_map(|route| Some(self.guest(route.guest())?.policy()));
+        handlers.chain(owners).find_map(GuestPolicy::get_encryption)
+    }
+
+    fn policies(&self) -> impl Iterator<Item = &GuestPolicy> {
+        self.guests().map(ConfiguredGuest::policy).chain([&self.guest_policy])
     }
 
     /// Drops the user and password of each configured address that a program replaces together with its password.

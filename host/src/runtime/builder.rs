@@ -11,6 +11,7 @@ use super::load::loader::{Loader, OwnTurns};
 use super::load::unknown_imports::UnknownImports;
 use super::stages::{LoadedStages, Stage, StageOptions};
 use super::{CodeCache, CompileLimits, ComponentSource, FetchedComponent, Inner, Runtime, StageLimits, Wasm};
+use crate::cache::encryption::Keyring;
 use crate::cache::{CacheSettings, Caches, NearLimits, StageChoice};
 use crate::engine::{GUEST_STACK, Target};
 use crate::error::Error;
@@ -35,7 +36,7 @@ pub struct RuntimeBuilder {
     /// Used in place of `store` if present.
     pub(crate) opened_store: Option<Arc<dyn Store>>,
     lock_store: Option<StoreChoice>,
-    prefix: String,
+    pub(crate) prefix: String,
     holder: Holder,
     native_stages: Stages,
     pub(crate) stages: Vec<Stage>,
@@ -330,10 +331,9 @@ impl RuntimeBuilder {
         (&self.code_cache, &self.compile_limits, self.unknown_imports)
     }
 
-    /// Reads the keys that a configuration has named.
-    pub(crate) fn check_keys(&self) -> Result<(), Error> {
-        let all = self.cache_settings.values().chain([&self.configured_caches]);
-        all.filter_map(|settings| settings.encryption.as_ref()?.as_ref()).try_for_each(|keyring| keyring.keys().map(drop))
+    /// The settings `encryption` that a configuration has given to caches.
+    pub(crate) fn keyrings(&self) -> impl Iterator<Item = &Option<Keyring>> {
+        self.cache_settings.values().chain([&self.configured_caches]).filter_map(|settings| settings.encryption.as_ref())
     }
 
     /// The size of the largest value that the settings of any cache allow.

@@ -19,7 +19,7 @@ impl FormerRights {
     /// The grant and the limits take precedence over the policy, in whatever order they are set.
     pub(crate) fn set_policy(&mut self, policy: GuestPolicy) {
         let (grant, limits) = (self.grant.clone().unwrap_or(policy.grant), self.limits.clone().unwrap_or(policy.limits));
-        self.policy = GuestPolicy { grant, limits, ..policy };
+        self.policy = GuestPolicy { grant, limits, keyring: policy.keyring.or(self.policy.keyring.take()), ..policy };
     }
 
     /// The policy of a tenant, within `RuntimeBuilder::guest_limits`.

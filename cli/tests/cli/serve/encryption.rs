@@ -21,7 +21,7 @@ fn encryption_keys_rotate_in_two_processes_under_load() {
         let (config, guest) = (path(&format!("{process}.toml")), component("test-http"));
         let rights = "prefix = 'shop:'\nlocks = ['*']\ncaches = ['*']";
         let guest = format!("[guests.shop]\ncomponent = '{}'\n{rights}\nencryption.key_file = '{process}'", guest.display());
-        fs::write(&config, format!("version = 1\n{guest}\n[[http.route]]\nguest = 'shop'")).unwrap();
+        fs::write(&config, format!("version = 1\n{guest}\n[[http.route]]\nguest = 'shop'\ncache = 'pages'")).unwrap();
         give(process, &old);
         Serving::of(&mut bellwether(&["serve", "--config", &config, "--store", &redis.url(), "--listen", "127.0.0.1:0"]))
     });
@@ -51,10 +51,13 @@ fn encryption_keys_rotate_in_two_processes_under_load() {
         }
     }
     let shell = |args: &[&str]| on(&redis.url(), &[args, &["--prefix", "shop:"]].concat());
-    assert_eq!(shell(&["get", "visits", "home", "--key-file", &path("one")]).ok().trim(), visits.into_inner().to_string());
+    assert_eq!(shell(&["get", "visits", "home", "--config", &path("one.toml")]).ok().trim(), visits.into_inner().to_string());
     let new_id = new.trim().rsplit(' ').next().unwrap();
     assert!(shell(&["get", "visits", "home", "--key-file", &path("old")]).stderr.contains(&format!("with the key {new_id}")));
     assert!(shell(&["cache", "stats", "visits"]).ok().contains(&format!("encrypted with {new_id}")));
+    assert!(http_get(&servers[0].address, "/cacheable").unwrap().contains("computed 1"));
+    let pages: serde_json::Value = serde_json::from_str(&on(&redis.url(), &["cache", "stats", "pages", "--json"]).ok()).unwrap();
+    assert_eq!(pages["plain"], 0, "{pages}");
 }
 
 #[test]
@@ -77,7 +80,7 @@ fn encryption_without_usable_keys_stores_nothing_and_shows_no_key() {
     for (setting, expected) in [
         (" = 'KEY'", "`key_file` or `key_env`"),
         (".key = 'KEY'", "unknown field"),
-        (".key_env = 'KEY'", "a key stands in the place of a name"),
+        (".key_env = 'KEY'", "<a key>: is not set"),
         (".plain_entries = 'read'", "give one of them"),
         (".key_env = 'UNSET'", "UNSET: is not set"),
         (".key_file = 'missing'", "missing: cannot be read"),

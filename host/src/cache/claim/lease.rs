@@ -21,7 +21,7 @@ use crate::util::backoff::{back_off, random};
 /// A claim that is renewed until this is dropped, and released then.
 pub(in crate::cache) struct ClaimLease {
     /// First, so that it ends before the release.
-    pub(super) renewal: DelayedTask,
+    renewal: DelayedTask,
     pub(super) release: ReleaseOnDrop,
     pub(super) stale: Option<StaleValue>,
     pub(super) is_prepaid: AtomicBool,
@@ -61,13 +61,19 @@ impl ClaimLease {
         self.release.release();
     }
 
+    /// Replaces the renewals by ones that last until `end`, or until the result is dropped.
+    pub(super) fn renew_until(&self, end: Instant) -> DelayedTask {
+        self.renewal.cancel();
+        self.release.renewal(Some(end))
+    }
+
     /// Has the store serve the stale value for at most `time` longer.
     #[cfg(feature = "http-cache")]
     pub(super) fn limit_stale(&mut self, time: Duration) {
         let end = after(Instant::now(), time);
         if self.has_stale() && self.release.stale_until.is_none_or(|until| until > end) {
             self.release.stale_until = Some(end);
-            self.renewal = self.release.renewal();
+            self.renewal = self.release.renewal(None);
         }
     }
 
@@ -143,13 +149,13 @@ impl ReleaseOnDrop {
     /// Starts to renew the claim, which was made.
     pub(in crate::cache) fn into_lease(mut self, stale: Option<StaleValue>) -> Box<ClaimLease> {
         self.in_flight = false;
-        Box::new(ClaimLease { renewal: self.renewal(), release: self, stale, is_prepaid: AtomicBool::new(true) })
+        Box::new(ClaimLease { renewal: self.renewal(None), release: self, stale, is_prepaid: AtomicBool::new(true) })
     }
 
     /// Renews the claim from a third of its lease on, or from the end of the stale value.
-    fn renewal(&self) -> DelayedTask {
+    fn renewal(&self, end: Option<Instant>) -> DelayedTask {
         let delay = time_left(self.stale_until).unwrap_or(Duration::MAX).min(self.lease.duration() / 3);
-        let renewal = renew(Arc::clone(&self.store.free), Arc::clone(&self.key), self.claim, self.lease, self.stale_until);
+        let renewal = renew(Arc::clone(&self.store.free), Arc::clone(&self.key), self.claim, self.lease, self.stale_until, end);
         self.background.renewals.spawn(delay, &self.store.free.renewal_runtime(&self.runtime), self.store.charged(renewal))
     }
 
@@ -195,10 +201,17 @@ impl Drop for ReleaseOnDrop {
     }
 }
 
-/// Renews a claim now, and for as long as the entry has it. When the stale value ends, a placeholder takes its place.
-async fn renew(store: Arc<dyn Store>, key: Arc<str>, claim: Claim, lease: Millis, stale_until: Option<Instant>) {
+/// Renews a claim now, and for as long as the entry has it, or until `end`. When the stale value ends, a placeholder takes its place.
+async fn renew(
+    store: Arc<dyn Store>,
+    key: Arc<str>,
+    claim: Claim,
+    lease: Millis,
+    stale_until: Option<Instant>,
+    end: Option<Instant>,
+) {
     let (key, mut failures) = (&*key, 0);
-    loop {
+    while end.is_none_or(|end| Instant::now() < end) {
         let serves = stale_until.is_none_or(|end| end > Instant::now());
         let path = store.renewal_store(key, lease.duration() / 5).await.unwrap_or(&*store);
         let pause = match path.prolong(ClaimRenewal { key, claim, lease, serves }).await {

@@ -306,11 +306,14 @@ impl Vacancy {
         Ok((is_current, Some(self.cache.inner.pipeline.decode(&lease.release.key, stored).await?)))
     }
 
-    /// Lets the claim end with its present lease.
-    pub(in crate::cache) fn end_renewals(&self) {
-        if let Some(lease) = self.lease.as_deref() {
-            lease.renewal.cancel();
-        }
+    /// Whether the store has its claim, and no stale value.
+    pub(in crate::cache) fn is_placeholder(&self) -> bool {
+        self.lease.as_deref().is_some_and(|lease| !lease.has_stale())
+    }
+
+    /// See [`ClaimLease::renew_until`].
+    pub(in crate::cache) fn renew_until(&self, end: Instant) -> Option<DelayedTask> {
+        Some(self.lease.as_deref()?.renew_until(end))
     }
 
     /// Passes the duty to the next caller, as a drop does.

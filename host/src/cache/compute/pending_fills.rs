@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::Instrument as _;
 
 use crate::account::Account;
+use crate::cache::claim::delayed_tasks::DelayedTask;
 use crate::cache::{Cache, Vacancy};
 use crate::clock::after;
 use crate::util::lock;
@@ -24,7 +25,7 @@ use crate::util::lock;
 const MAX_VALUES: usize = 1024;
 const MAX_BYTES: usize = 16 << 20;
 
-/// For how long after its beginning other calls wait for a fill. The runtime of its task may never run again.
+/// For how long after its beginning other calls wait for a fill, and its claim is renewed. The runtime of its task may never run again.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -53,6 +54,7 @@ pub(super) struct PendingFill {
     bytes: usize,
     end: Arc<FillEnd>,
     runtime: Handle,
+    _renewals: Vec<DelayedTask>,
 }
 
 impl PendingFills {
@@ -82,14 +84,20 @@ impl PendingFills {
 
 impl FillEnd {
     async fn wait(&self) {
-        _ = timeout_at(self.deadline, self.reached.wait()).await;
+        // A store in memory can be read without a runtime, and so without a timer.
+        if Handle::try_current().is_ok() {
+            _ = timeout_at(self.deadline, self.reached.wait()).await;
+        } else {
+            self.reached.wait().await;
+        }
     }
 }
 
 impl PendingFill {
     /// Lists the fill of these vacancies. `None` if the caller has to wait for it.
     pub(super) fn begin<'a>(cache: &Cache, values: impl Iterator<Item = (&'a Vacancy, &'a Bytes)> + Clone) -> Option<Self> {
-        if !cache.inner.fills_in_background || !values.clone().all(|(vacancy, _)| vacancy.is_claimed()) {
+        // The readers of a stale value must not wait for its refresh.
+        if !cache.inner.fills_in_background || !values.clone().all(|(vacancy, _)| vacancy.is_placeholder()) {
             return None;
         }
         let keys: Vec<_> = values.clone().map(|(vacancy, _)| vacancy.permit.shared_key()).collect();
@@ -106,8 +114,8 @@ impl PendingFill {
         fills.count.store(listed.by_key.len(), Ordering::Release);
         drop(listed);
         // Renewals have their own thread. They would keep other processes waiting for a task that never runs.
-        values.for_each(|(vacancy, _)| vacancy.end_renewals());
-        Some(Self { cache: cache.clone(), keys, bytes, end, runtime })
+        let renewals = values.filter_map(|(vacancy, _)| vacancy.renew_until(end.deadline)).collect();
+        Some(Self { cache: cache.clone(), keys, bytes, end, runtime, _renewals: renewals })
     }
 
     /// Runs the fill on a task, for which `wait_idle` and the removal of the tenant wait.

@@ -131,6 +131,12 @@ impl FromStr for KeySet {
     }
 }
 
+/// Hides the keys in a message. It may repeat a setting in which a key stands in the place of a name.
+pub(crate) fn without_keys(message: &str) -> String {
+    let keys = message.split(|c: char| !c.is_ascii_hexdigit()).filter(|digits| digits.len() >= 64);
+    keys.fold(message.to_owned(), |message, key| message.replace(key, "<a key>"))
+}
+
 fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let (pairs, []) = text.as_bytes().as_chunks() else { return None };
     let digit = |byte: u8| char::from(byte).to_digit(16);

@@ -7,14 +7,17 @@ use std::{env, fmt};
 
 use tokio::time::Instant;
 
-use super::KeySet;
-use crate::cache::{CacheSettings, Caches};
+use super::{KeySet, without_keys};
+use crate::cache::{CacheSettings, Caches, KeyId};
 use crate::error::{Error, Invalid};
 use crate::files::{limited_read, text};
 use crate::util::lock;
 
 /// For how long the keys of a file are used before it is read again.
 const FILE_AGE: Duration = Duration::from_secs(1);
+
+/// The same if they lack the key of an entry.
+const DOUBTED_FILE_AGE: Duration = Duration::from_millis(5);
 
 /// The keys of [encrypted caches](CacheSettings::encryption). Clones share them, so a rotation reaches the caches that are open.
 ///
@@ -52,7 +55,7 @@ pub enum PlainEntries {
     Refuse,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 pub(crate) enum KeySource {
     File(PathBuf),
     Variable(String),
@@ -82,7 +85,7 @@ impl Keyring {
     /// # Errors
     /// [`Invalid::Config`] if the file cannot be used now.
     pub fn from_file(path: impl Into<PathBuf>) -> Result<Self, Error> {
-        Self::lazy(KeySource::File(path.into()))?.checked()
+        Self::lazy(KeySource::File(path.into())).checked()
     }
 
     /// Reads the text of a [`KeySet`] from an environment variable.
@@ -90,7 +93,7 @@ impl Keyring {
     /// # Errors
     /// [`Invalid::Config`] if the variable is missing or malformed.
     pub fn from_env(name: impl Into<String>) -> Result<Self, Error> {
-        Self::lazy(KeySource::Variable(name.into()))?.checked()
+        Self::lazy(KeySource::Variable(name.into())).checked()
     }
 
     /// The same keys with another rule for plain entries.
@@ -105,25 +108,28 @@ impl Keyring {
     }
 
     /// Reads its source when it is first used. A program that only takes locks can then share the configuration without the keys.
-    pub(crate) fn lazy(source: KeySource) -> Result<Self, Error> {
-        let name = match &source {
-            KeySource::File(path) => path.file_name().unwrap_or_default().to_string_lossy(),
-            KeySource::Variable(name) => name.into(),
-        };
-        // Errors name the source.
-        if KeySet::parse(&name).is_ok() {
-            let why = "a key stands in the place of a name: put it into a file or a variable, and name that".to_owned();
-            return Err(Invalid::Config { what: "encryption".to_owned(), why }.into());
-        }
+    pub(crate) fn lazy(source: KeySource) -> Self {
         let unread = source.error("is not read yet".to_owned());
-        Ok(Self::with(Some(source), Err(unread)))
+        Self::with(Some(source), Err(unread))
+    }
+
+    /// The keys for an entry. If its key is not among them, another process may have seen a change of the file first.
+    pub(in crate::cache) fn keys_for(&self, id: KeyId) -> Result<Arc<KeySet>, Error> {
+        let keys = self.keys()?;
+        if keys.ids().any(|known| known == id) { Ok(keys) } else { self.keys_within(DOUBTED_FILE_AGE) }
     }
 
     /// The present keys.
     pub(crate) fn keys(&self) -> Result<Arc<KeySet>, Error> {
+        self.keys_within(FILE_AGE)
+    }
+
+    fn keys_within(&self, age: Duration) -> Result<Arc<KeySet>, Error> {
         let mut state = lock(&self.shared.state);
         // Not in the background: after a long pause, the first call would write with a key that the others have retired.
-        if let Some(source) = self.shared.source.as_ref().filter(|_| state.due.is_some_and(|due| due <= Instant::now())) {
+        if let Some(source) =
+            self.shared.source.as_ref().filter(|_| state.due.is_some_and(|due| due + age <= Instant::now() + FILE_AGE))
+        {
             state.read(source);
         }
         state.keys.clone()
@@ -172,11 +178,16 @@ impl KeySource {
     }
 
     fn error(&self, why: String) -> Error {
-        let what = match self {
+        Invalid::Config { what: format!("{self:?}"), why }.into()
+    }
+}
+
+impl fmt::Debug for KeySource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&without_keys(&match self {
             Self::File(path) => format!("the key file {}", path.display()),
             Self::Variable(name) => format!("the environment variable {name}"),
-        };
-        Invalid::Config { what, why }.into()
+        }))
     }
 }
 

@@ -3,6 +3,7 @@
 mod key_set;
 mod keyring;
 
+pub(crate) use key_set::without_keys;
 pub use key_set::{EncryptionKey, KeySet};
 #[cfg(feature = "component")]
 pub(crate) use keyring::KeySource;

@@ -162,7 +162,7 @@ async fn near_cache_tracks_nothing_before_the_first_read() {
 #[test]
 fn near_copy_made_during_a_write_is_dropped() {
     let near_caches = NearCaches::new(NearLimits::default());
-    let formats = [StageId::CBOR, StageId::JSON].map(|serializer| (None, [serializer, StageId::NONE], 0));
+    let formats = [StageId::CBOR, StageId::JSON].map(|serializer| (None, [serializer, StageId::NONE], 0, None));
     let (now, until) = (Instant::now(), Instant::now() + Duration::from_mins(1));
     for (number, format) in formats.into_iter().enumerate() {
         // First without any near cache, then with one.

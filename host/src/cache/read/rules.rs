@@ -180,6 +180,7 @@ impl Progress {
             (A::ReadFromFull(error), E::Read(..) | E::Missing) => A::UseOldCopy { error, retries: false },
 
             (A::Decode(_) | A::UseOldCopy { .. } | A::UseShared(_), E::Ready) => A::End(End::Hit),
+            (A::Decode(_), E::FailureText(why)) if is_lookup => A::End(End::Failed(why)),
             (A::Decode(stored), E::Unreadable { error, is_replaceable }) => {
                 self.after_unreadable(rules, is_replaceable.then_some(stored), error)
             }
@@ -207,9 +208,7 @@ impl Progress {
                 A::End(End::Busy)
             }
             (A::Wait(_) | A::WaitHere, E::Shared(ComputeOutcome::Value(value))) => A::UseShared(value),
-            (A::Wait(_) | A::WaitHere, E::Shared(ComputeOutcome::Failed(why))) | (A::Decode(_), E::FailureText(why)) => {
-                A::End(End::Failed(why))
-            }
+            (A::Wait(_) | A::WaitHere, E::Shared(ComputeOutcome::Failed(why))) => A::End(End::Failed(why)),
             // The other caller's value cannot be passed on, or has another type.
             (A::Wait(_) | A::WaitHere, E::Shared(ComputeOutcome::Unshareable)) | (A::UseShared(_), E::Unreadable { .. }) => {
                 if rules.wait() == Some(Wait::Forever) {

@@ -118,14 +118,14 @@ impl Cache {
 
     /// The entry, and its value if the leader has decoded it. `None` if this reader has to read the entry itself.
     async fn follow(&self, shard: &Shard, read: Arc<SharedRead>, reserved: &mut Reservation) -> Option<(Fetched, Option<Bytes>)> {
-        let (reply, has_paid) = if let Ok(reply) = timeout(PATIENCE, read.reply.wait()).await {
-            (reply.as_ref()?, false)
+        let reply = if let Ok(reply) = timeout(PATIENCE, read.reply.wait()).await {
+            reply.as_ref()?
         } else {
             shard.close(&read);
-            // If only the store is slow, the leader's reply still comes first.
+            // If only the store is slow, the leader's reply still comes first. A tenant would pay for both requests, or for neither.
             tokio::select! {
                 biased;
-                Some(reply) = read.reply.wait() => (reply, true),
+                Some(reply) = read.reply.wait(), if self.inner.store.account().is_none() => reply,
                 own = Box::pin(self.fetch_one(&read.key, None, reserved)) => return Some((own, None)),
             }
         };
@@ -135,7 +135,7 @@ impl Cache {
             return None;
         }
         // The tags of an entry take a second request.
-        let requests = u64::from(!has_paid) + u64::from(self.has_envelope() && is_tagged(bytes));
+        let requests = 1 + u64::from(self.has_envelope() && is_tagged(bytes));
         Some(match self.inner.store.charge_shared_read(requests, bytes.len()) {
             Ok(()) => (Fetched::of(stored), value),
             Err(refusal) => (Fetched::Failed(refusal), None),

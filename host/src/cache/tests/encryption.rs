@@ -3,7 +3,7 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::envelope::{Digest, Digests, digests, key_id};
-use crate::store::unreliable::UnreliableStore;
+use crate::store::unreliable::{Fault, Op, UnreliableStore};
 use crate::telemetry::test_log::TestLog;
 
 const KEY: &str = "cache:pages:a";
@@ -101,7 +101,9 @@ async fn encryption_key_that_is_missing_or_wrong_destroys_no_entry() {
 
 #[tokio::test]
 async fn encrypted_read_is_not_shared_with_a_handle_without_the_key() {
-    let caches = Caches::new(Arc::new(UnreliableStore::slow()));
+    let store = Arc::new(UnreliableStore::default());
+    store.fail(Op::OtherRead, Fault::Late(Duration::from_millis(5)), usize::MAX);
+    let caches = Caches::new(store);
     let (owner, other) = (open(&caches, keyring(1)), open(&caches, None));
     owner.set("a", &1, None).await.unwrap();
     let values = join_all([&owner, &owner, &other].map(|cache| cache.get::<u8>("a"))).await;
@@ -124,6 +126,23 @@ async fn encryption_is_turned_on_without_losing_a_count() {
     let Ok(Found::Vacant(vacancy)) = plain.lookup::<u8>("c", Duration::ZERO).await else { panic!("no vacancy") };
     vacancy.fail("forged", HOUR).await.unwrap();
     assert_eq!(refuses.get_or_insert_with("c", || async { 1 }).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reencryption_keeps_values_expiries_and_tags() {
+    let caches = caches();
+    let cache = open(&caches, Keyring::new(KeySet::new(key(2)).reads(key(1))).plain_entries(PlainEntries::Read));
+    for (name, keyring) in [("a", None), ("b", Some(keyring(1))), ("c", Some(keyring(2))), ("unknown", Some(keyring(3)))] {
+        open(&caches, keyring).with_tags((name == "b").then_some("t")).unwrap().set(name, &page(1), Some(HOUR)).await.unwrap();
+    }
+    sleep(HOUR / 2).await;
+    assert!(matches!(cache.reencrypt().await, Err(Error::Corrupt(Corrupt::UnknownEncryptionKey { .. }))));
+    assert_eq!(cache.stats_with_key_ids(9).await.unwrap().1, [(key(2).id(), 3), (key(3).id(), 1)].into());
+    for name in ["a", "b", "c"] {
+        assert_eq!((cache.get(name).await, cache.ttl(name).await), (Ok(Some(page(1))), Ok(Ttl::Remaining(HOUR / 2))));
+    }
+    cache.invalidate_tag("t").await.unwrap();
+    assert_eq!(cache.exists("b").await, Ok(false));
 }
 
 #[tokio::test]

@@ -69,7 +69,7 @@ async fn pending_fills_are_bounded_in_number_and_size() {
 async fn pending_fill_that_fails_or_hangs_frees_its_entry() {
     let recorder = TestRecorder::of("bellwether_");
     let _installed = ::metrics::set_default_local_recorder(&recorder);
-    for (fault, seconds) in [(Fault::Refused, 3), (Fault::Hangs, 11)] {
+    for (fault, seconds) in [(Fault::Refused, 3), (Fault::Hangs, 25)] {
         let (store, _, cache) = slow_writes();
         store.fail(Op::Fill, fault, 1);
         assert_eq!(cache.get_or_insert_with("a", || async { 1 }).await, Ok(1));

@@ -73,7 +73,8 @@ fn settings_are_refused_where_they_could_not_apply() {
 async fn compress_from_leaves_smaller_values_readable_for_all() {
     let stages = Stages::builtin().with_compressor("own", Arc::new(crate::stage::builtin::ZlibStage)).unwrap();
     let (usual, from) = (caches().with_stages(stages), CacheSettings::default().compress_from(1000));
-    let (for_all, for_one) = (usual.with_defaults(from.clone()).unwrap(), usual.with_settings("pages", from.clone()).unwrap());
+    let (for_all, for_one) =
+        (usual.with_defaults(from.clone()).unwrap(), usual.with_settings("pages", from.clone().compressor("own")).unwrap());
     for (writer, compressor, compressed) in
         [(&usual, "zlib", 2), (&for_all, "zlib", 1), (&for_all, "own", 2), (&for_one, "own", 1)]
     {

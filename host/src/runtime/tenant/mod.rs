@@ -31,6 +31,9 @@ pub(super) use registry::Registry;
 /// How long a removal or a shutdown waits for the store to confirm releases. They are retried in the background after that.
 const RELEASES: Duration = Duration::from_secs(10);
 
+/// How much longer than its grace period a shutdown keeps tenants open for their pending fills.
+const PENDING_FILLS: Duration = Duration::from_secs(1);
+
 /// One customer of a platform, with its own prefix, grants, quotas, stages and code. Clones are the same tenant.
 ///
 /// It lives until it is [removed](Tenant::remove), even if all handles are dropped.
@@ -85,6 +88,7 @@ pub struct Shutdown {
     /// How many calls were still running after the grace period.
     pub ended_calls: usize,
     /// False if releases were still under way after 10 s. If the process exits then, these locks are free when their leases end.
+    /// Also false if pending fills took over a second.
     pub is_complete: bool,
 }
 
@@ -151,7 +155,7 @@ impl Runtime {
         let _ = timeout(grace, calls_ended()).await;
         // A closed tenant could not store them.
         let fills = self.inner.caches().wait_for_fills();
-        fills.await;
+        let are_stored = timeout(PENDING_FILLS, fills).await.is_ok();
         let ended_calls = tenants.iter().map(|tenant| tenant.calls.running()).sum();
         for tenant in &tenants {
             tenant.close_for_shutdown();
@@ -161,7 +165,7 @@ impl Runtime {
             calls_ended().await;
             self.wait_idle().await;
         };
-        Shutdown { ended_calls, is_complete: timeout(RELEASES, released).await.is_ok() }
+        Shutdown { ended_calls, is_complete: timeout(RELEASES, released).await.is_ok() && are_stored }
     }
 }
 

@@ -107,7 +107,7 @@ impl Faults {
         let op = match op {
             Op::WatchEntry => Op::Watch,
             Op::Replace => Op::Claim,
-            Op::Inspect | Op::Break | Op::OtherRead | Op::OtherWrite => return Ok(done.await),
+            Op::Inspect | Op::Break | Op::OtherWrite => return Ok(done.await),
             op => op,
         };
         *self.calls.lock().unwrap().entry(op).or_default() += 1;
@@ -117,7 +117,7 @@ impl Faults {
         });
         let lost = || Unavailable { store: ADDRESS.into(), why: UnavailableReason::TimedOut(Duration::from_secs(1)) }.into();
         match fault {
-            None if self.slow => {
+            None if self.slow && op != Op::OtherRead => {
                 tokio::task::yield_now().await;
                 let answer = done.await;
                 tokio::task::yield_now().await;

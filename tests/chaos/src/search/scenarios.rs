@@ -161,7 +161,7 @@ fn of_caches() -> Vec<Scenario> {
     add("delete", plain, &[K(A, Lookup), K(B, Delete), K(A, Fill), K(B, Lookup)]);
     add("compute", herd, &[K(A, Compute), K(B, Delete), K(B, Compute), K(A, Compute)]);
     add("shared-read", plain, &[K(B, Set), K(A, GetTogether), K(B, Delete), K(BESIDE_A, GetTogether)]);
-    add("pending-fill", herd, &[K(A, ComputeAhead), K(B, Delete), K(A, Get), K(A, ComputeAhead), K(A, Delete), K(B, Get)]);
+    add("pending-fill", plain, &[K(A, ComputeAhead), K(B, Delete), K(B, Get), K(A, Get), K(B, Get)]);
     add("set", plain, &[K(A, Lookup), K(B, Set), K(B, Delete), K(A, Fill), K(B, Get)]);
     add("clear", plain, &[K(A, LookupMany), K(B, Clear), K(A, Fill), K(B, LookupMany), K(B, Fill), K(A, Get)]);
     add("waiter", plain, &[K(A, Lookup), K(B, Wait), K(A, Abandon), Returns(B), K(A, Delete), K(B, Fill), K(A, Get)]);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bellwether::cache::{CacheSettings, EncryptionKey, Found, Herd, Keyring, Vacancy};
 use bellwether::http_cache::{HttpCacheLayer, HttpCacheOptions};
 use bellwether::{GuestPolicy, Runtime};
-use bellwether_tests::python::python_with;
+use bellwether_tests::python_with;
 use bellwether_tests::{Server, ServerOptions};
 use bytes::Bytes;
 use http::{Request, Response};
