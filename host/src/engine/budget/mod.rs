@@ -149,8 +149,10 @@ impl ProcessBudget {
 
     fn enqueue(&'static self, purpose: Purpose, need: Amount) -> Option<(oneshot::Receiver<Share>, Arc<AtomicU64>)> {
         let mut state = lock(&self.state);
+        // A queue of inner calls can be longer, and must not use up the room of the other tenants.
+        let waiting = || state.queues.values().map(|queue| queue.len().min(QUEUE)).sum::<usize>();
         if !purpose.is_inner()
-            && state.queues.get(&purpose.queue()).is_some_and(|queue| queue.len() >= QUEUE || state.waiting() >= ALL_QUEUES)
+            && state.queues.get(&purpose.queue()).is_some_and(|queue| queue.len() >= QUEUE || waiting() >= ALL_QUEUES)
         {
             return None;
         }
@@ -344,6 +346,15 @@ mod tests {
         assert_eq!(join_all((0..20).map(call)).await, [None; 20]);
         running.pop();
         assert_eq!(join_all((0..20).map(call)).await, [Some(()); 20]);
+    }
+
+    #[test]
+    fn budget_lets_neighbours_wait_beside_a_flood_of_inner_calls() {
+        let (budget, never_free) = (budget(), LIMIT + LIMIT);
+        let inner = Purpose::Call { tenant: 2, depth: 1, calls_others: false };
+        let waiting: Vec<_> =
+            std::iter::repeat_n(inner, ALL_QUEUES).chain([CALL; 2]).map(|it| budget.enqueue(it, never_free)).collect();
+        assert!(waiting.iter().all(Option::is_some));
     }
 
     struct Idle(Mutex<Vec<Share>>);
