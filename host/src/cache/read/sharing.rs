@@ -39,10 +39,16 @@ pub(in crate::cache) struct SharedReads {
 
 #[derive(Default)]
 struct Shard {
-    /// The hash of the key that was requested last, until its reply. It is only a hint that waiting for others may pay.
-    awaited: AtomicU64,
+    awaited: AwaitedKey,
     unsent: Mutex<Vec<Arc<SharedRead>>>,
 }
+
+/// The key that was requested last. It is only a hint that waiting for other readers may pay.
+///
+/// A mark is the key's hash, with a serial number in place of the byte that chose the shard. So a reply clears only the mark of its
+/// own request, and the key stays marked while a later request is under way.
+#[derive(Default)]
+struct AwaitedKey(AtomicU64);
 
 struct SharedRead {
     /// The leader's handle.
@@ -80,9 +86,10 @@ impl Cache {
     ) -> (Event, Option<Result<Bytes, Error>>) {
         let (shard, hash) = self.inner.ongoing.reads.shard_of(key);
         let (mut leader, mut followed) = (None, None);
-        if shard.awaited.load(Relaxed) == hash && Handle::try_current().is_ok() {
+        if shard.awaited.is(hash) && Handle::try_current().is_ok() {
             match shard.join(self, key) {
                 Role::Leader(own) => {
+                    shard.awaited.mark(hash);
                     yield_now().await;
                     shard.close(&leader.insert(own).read);
                 }
@@ -97,9 +104,10 @@ impl Cache {
             if let Some(fetched) = poll_immediate(&mut fetch).await {
                 (fetched, None)
             } else {
-                shard.awaited.store(hash, Relaxed);
+                let mark = shard.awaited.mark(hash);
                 let fetched = fetch.await;
-                _ = shard.awaited.compare_exchange(hash, 0, Relaxed, Relaxed);
+                // The followers wake together, and are likely to come back together.
+if !leader.as_ref().is_some_and(Leader::has_followers) { shard.awaited.clear(mark); }
                 (fetched, None)
             }
         };
@@ -162,6 +170,24 @@ impl SharedReads {
     }
 }
 
+impl AwaitedKey {
+    const SERIAL: u64 = 0xff;
+
+    fn is(&self, hash: u64) -> bool {
+        self.0.load(Relaxed) & !Self::SERIAL == hash & !Self::SERIAL
+    }
+
+    fn mark(&self, hash: u64) -> u64 {
+        let mark = hash & !Self::SERIAL | self.0.load(Relaxed).wrapping_add(1) & Self::SERIAL;
+        self.0.store(mark, Relaxed);
+        mark
+    }
+
+    fn clear(&self, mark: u64) {
+        _ = self.0.compare_exchange(mark, 0, Relaxed, Relaxed);
+    }
+}
+
 impl Shard {
     fn join(&self, cache: &Cache, key: &str) -> Role<'_> {
         let mut unsent = lock(&self.unsent);
@@ -180,6 +206,10 @@ impl Shard {
 }
 
 impl Leader<'_> {
+    fn has_followers(&self) -> bool {
+        Arc::strong_count(&self.read) > 1
+    }
+
     fn answer(self, event: &Event, value: Option<&Bytes>) {
         let stored = match event {
             Event::Read(stored, _) => Some(stored.clone()),
