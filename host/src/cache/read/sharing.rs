@@ -107,7 +107,9 @@ impl Cache {
                 let mark = shard.awaited.mark(hash);
                 let fetched = fetch.await;
                 // The followers wake together, and are likely to come back together.
-if !leader.as_ref().is_some_and(Leader::has_followers) { shard.awaited.clear(mark); }
+                if !leader.as_ref().is_some_and(Leader::has_followers) {
+                    shard.awaited.clear(mark);
+                }
                 (fetched, None)
             }
         };

@@ -34,6 +34,18 @@ async fn shared_read_is_requested_and_decoded_once_for_all_handles() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn shared_read_gathers_readers_that_come_back_at_once() {
+    let (store, _, cache) = distant(TRIP).await;
+    let read = |cache: Cache| async move {
+        for _ in 0..50 {
+            assert_eq!(cache.get("a").await, Ok(Some(page(1))));
+        }
+    };
+    (0..20).map(|_| read(cache.clone())).collect::<tokio::task::JoinSet<()>>().join_all().await;
+    assert_eq!(store.calls(Op::OtherRead), 51);
+}
+
+#[tokio::test(start_paused = true)]
 async fn shared_read_is_not_joined_after_it_was_sent() {
     let (_, _, cache) = distant(TRIP).await;
     let read = || join_all([(); 3].map(|()| cache.get::<Page>("a")));

@@ -217,7 +217,7 @@ impl Blueprint {
 
     /// Follows a call that has written a value. It warns once for each build.
     pub(super) fn check_random(&self, instance: &Instance) {
-        if instance.store.data().drew_secure && !self.draws_random.swap(true, Relaxed) {
+        if instance.store.data().drew_secure() && !self.draws_random.swap(true, Relaxed) {
             tracing::warn!(
                 "the stage {:?} draws secure random numbers while it writes a value, but those of a stage are fixed. A cipher would \
                  repeat its nonces in every process: use the cache's setting `encryption` instead",

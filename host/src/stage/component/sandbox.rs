@@ -149,8 +149,9 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
         }
         ("random/random", "get-random-bytes") | ("random/insecure", "get-insecure-random-bytes") => {
             inert.func_wrap(name, move |mut cx: Cx<'_>, (len,): (u64,)| {
-                tracing::debug!("TEMP draws {len} {is_secure}");
-                cx.data_mut().drew_secure |= is_secure;
+                if is_secure {
+                    cx.data_mut().count_secure(len);
+                }
                 if len > RANDOM {
                     return Err(wasmtime::Error::msg(format!(
                         "it asked for {len} random bytes, but at most {RANDOM} are available"
@@ -166,8 +167,9 @@ fn define(inert: &mut LinkerInstance<'_, InstanceState>, interface: &str, full: 
         }
         ("random/random", "get-random-u64") | ("random/insecure", "get-insecure-random-u64") => {
             inert.func_wrap(name, move |mut cx: Cx<'_>, (): ()| {
-                tracing::debug!("TEMP draws u64 {is_secure}");
-                cx.data_mut().drew_secure |= is_secure;
+                if is_secure {
+                    cx.data_mut().count_secure(8);
+                }
                 Ok((cx.data_mut().random(),))
             })
         }

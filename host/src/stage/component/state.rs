@@ -27,8 +27,8 @@ pub(super) struct InstanceState {
     pub(super) watch: Watch,
     printed: Vec<u8>,
     random: u64,
-    /// Whether it has asked for secure random numbers during this call.
-    pub(super) drew_secure: bool,
+    /// The secure random bytes that it has asked for during this call.
+    secure_bytes: u64,
 }
 
 impl InstanceState {
@@ -43,15 +43,26 @@ impl InstanceState {
             watch: Watch::default(),
             printed: Vec::new(),
             random: 0,
-            drew_secure: false,
+            secure_bytes: 0,
         }
     }
 
     /// Begins a call: discards the state of the previous one.
     pub(super) fn begin(&mut self) {
         self.denied = None;
-        self.drew_secure = false;
+        self.secure_bytes = 0;
         self.printed.clear();
+    }
+
+    pub(super) fn count_secure(&mut self, bytes: u64) {
+        self.secure_bytes = self.secure_bytes.saturating_add(bytes);
+    }
+
+    /// Whether the stage's own code has asked for secure random numbers during this call.
+    pub(super) fn drew_secure(&self) -> bool {
+        // Python seeds its module `random` in the first call of each instance, with the 624 words of a Mersenne Twister.
+        const PYTHON_SEED_BYTES: u64 = 624 * 4;
+        ![0, PYTHON_SEED_BYTES].contains(&self.secure_bytes)
     }
 
     /// The size of its memories, in bytes.
