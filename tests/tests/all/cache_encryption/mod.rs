@@ -75,8 +75,8 @@ async fn encrypted_value_appears_neither_in_the_traffic_nor_in_the_dump() {
         let runtime = Runtime::builder().store(server.url()).cache_defaults(CacheSettings::default().encryption(keyring));
         write_in_every_way(&runtime.build().await.unwrap()).await;
         server.command::<()>(&["SAVE"]).unwrap();
-        server.command::<()>(&["ECHO", "the end"]).unwrap();
-        let sent = traffic.take_while(|line| !line.contains("the end")).filter(|line| line.contains(MARK)).count();
+        server.command::<()>(&["ECHO", "end-of-traffic"]).unwrap();
+        let sent = traffic.take_while(|line| !line.contains("end-of-traffic")).filter(|line| line.contains(MARK)).count();
         let dump = std::fs::read(server.file("dump.rdb")).unwrap();
         assert_eq!((String::from_utf8_lossy(&dump).matches(MARK).count(), sent.min(ENTRIES)), (visible, visible));
     }
