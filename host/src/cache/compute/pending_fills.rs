@@ -12,6 +12,7 @@ use foldhash::HashMap;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
+use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 use tracing::Instrument as _;
 
@@ -122,7 +123,9 @@ impl PendingFill {
     pub(super) fn spawn(self, fill: BoxFuture<'static, ()>) {
         let (inner, runtime) = (Arc::clone(&self.cache.inner), self.runtime.clone());
         let held = (self, inner.store.account().map(Account::cleanup_token));
-        let task = inner.store.charged(fill).map(|()| drop(held));
+        // The caller's next request or response is sent first, so that the value is compressed while that travels.
+        let fill = inner.store.charged(fill);
+        let task = yield_now().then(|()| fill).map(|()| drop(held));
         inner.ongoing.flights.background().spawn(task.in_current_span(), &runtime);
     }
 }

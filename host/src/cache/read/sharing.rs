@@ -5,6 +5,7 @@
 //! until the request is sent, so each gets what the store had after its call began.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::hash::BuildHasher as _;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -13,7 +14,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::quality::RandomState;
-use futures_util::future::poll_immediate;
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
 use tokio::task::yield_now;
@@ -93,25 +93,30 @@ impl Cache {
                     yield_now().await;
                     shard.close(&leader.insert(own).read);
                 }
-                Role::Follower(read) => followed = self.follow(shard, read, reserved).await,
+                // Boxed, so that readers of different keys do not reserve room for its timer.
+                Role::Follower(read) => followed = Box::pin(self.follow(shard, read, reserved)).await,
             }
         }
         let (fetched, shared_value) = if let Some(followed) = followed {
             followed
         } else {
-            let mut fetch = pin!(self.fetch_one(key, None, reserved));
-            // A store in memory answers at once, so its readers never wait for each other.
-            if let Some(fetched) = poll_immediate(&mut fetch).await {
-                (fetched, None)
-            } else {
-                let mark = shard.awaited.mark(hash);
-                let fetched = fetch.await;
-                // The followers wake together, and are likely to come back together.
-                if !leader.as_ref().is_some_and(Leader::has_followers) {
-                    shard.awaited.clear(mark);
+            let (mut fetch, mut mark) = (pin!(self.fetch_one(key, None, reserved)), None);
+            let fetched = poll_fn(|cx| {
+                let polled = fetch.as_mut().poll(cx);
+                // A store in memory answers at once, so its readers never wait for each other.
+                if polled.is_pending() {
+                    mark.get_or_insert_with(|| shard.awaited.mark(hash));
                 }
-                (fetched, None)
+                polled
+            })
+            .await;
+            // Followers wake together, and are likely to come back together.
+            if let Some(mark) = mark
+                && !leader.as_ref().is_some_and(Leader::has_followers)
+            {
+                shard.awaited.clear(mark);
             }
+            (fetched, None)
         };
         // Each reader judges the freshness by its own settings.
         let (event, _) = self.read_event(fetched, purpose);
