@@ -112,6 +112,11 @@ fn crate_files(root: &Path, name: &str, out: &Path) -> io::Result<Vec<File>> {
         {
             text.truncate(end + 1);
         }
+        // A project reaches the library only through the SDK, so it needs neither the library's manual nor the examples in it.
+        if name == "host" {
+            let is_doc = |line: &str| ["///", "//!"].iter().any(|start| line.trim_start().starts_with(start));
+            text = text.split_inclusive('\n').filter(|line| !is_doc(line)).collect();
+        }
         // The generated bindings are no modules.
         let beside = file.rsplit_once('/').map_or("", |(beside, _)| beside);
         for included in text.lines().filter_map(|line| line.trim().strip_prefix("include!(\"")?.strip_suffix("\");")) {
