@@ -43,7 +43,7 @@ pub(crate) fn python_in_memory(steps: &Steps) -> Result<()> {
     let checked = PYTHON.step(steps, "the SDK for Python in memory", || {
         let (shell, venv) = (steps.shell(), install_python(steps)?);
         let _there = shell.push_dir(PYTHON_SDK);
-        let sources = [".", "../../tests/languages"];
+        let sources = [".", "../../tests/languages", "../../tests/tests/all/cache_encryption"];
         cmd!(shell, "{venv}/bin/ruff check --no-cache {sources...}").run()?;
         cmd!(shell, "{venv}/bin/ruff format --no-cache --check --line-length 150 {sources...}").run()?;
         cmd!(shell, "{venv}/bin/mypy --cache-dir {venv}/mypy --python-version 3.10 src").run()?;
