@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use tracing::Instrument as _;
 
 use crate::args::{Cli, Command};
+use crate::debugging::source_lines;
 use crate::failure::Failure;
 
 mod args;
@@ -14,6 +15,7 @@ mod call;
 mod check;
 mod compile;
 mod config;
+mod debugging;
 mod dev;
 mod encryption;
 mod entry;
@@ -59,6 +61,10 @@ fn main() -> ExitCode {
         return done;
     }
     let cli = Cli::of_process();
+    if matches!(&cli.command, Command::Call(options) if source_lines::are_wanted(&options.file(&cli.settings))) {
+        // SAFETY: the process has only this thread. So far it has read its arguments and two files; the log and tokio start below.
+        unsafe { std::env::set_var(source_lines::VARIABLE, "1") };
+    }
     let _logging = output::init_logging(&cli.settings, &cli.command);
     let status = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(tokio) => {

@@ -12,6 +12,7 @@ use bellwether::{Guest, GuestError, GuestRun, Runtime};
 use clap::Args;
 use rustix::process::Signal;
 
+use crate::debugging::{self, Debugger, source_lines};
 use crate::failure::{Failure, status};
 use crate::metrics::Metrics;
 use crate::rights::Rights;
@@ -23,7 +24,7 @@ use crate::{entry, output, time};
 /// Runs a guest: a WebAssembly component that uses locks and caches.
 ///
 /// The guest has this program's standard streams and exit status. Without --store, its locks and caches are kept in memory. It may use all
-/// locks and caches under the prefix, unless the configuration restricts it. Of the machine it sees only what --dir, --env, --allow and
+/// locks and caches under the prefix. With a configuration, it may use only those that are listed there. Of the machine it sees only what --dir, --env, --allow and
 /// --network give it.
 ///
 /// A guest with a table [guests.NAME] in the configuration is run by its name, as a tenant with the rights and quotas of that table.
@@ -56,6 +57,14 @@ pub(crate) struct Options {
     /// Ends the guest if it runs longer than this.
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero, allow_hyphen_values = true)]
     timeout: Option<Duration>,
+
+    /// Shows where a guest was when it is stopped or refused. That slows its calls of the host.
+    #[arg(long, overrides_with = "explain")]
+    explain: bool,
+
+    /// Writes where the guest computes to a file for the Firefox Profiler.
+    #[arg(long, value_name = "FILE")]
+    profile: Option<PathBuf>,
 
     #[command(flatten)]
     metrics: Metrics,
@@ -94,6 +103,9 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
         prepared = prepare => prepared?,
         signal = signals.next() => return Ok(signals::exit_status(signal.as_raw())),
     };
+    let guest_name = settings.guest(&options.component)?.map(|guest| guest.name().to_owned());
+    let (explain, profile) = (options.explain, options.profile.clone());
+    let debugger = Debugger::start(&runtime, debugging::Options { explain, profile, is_server: false, guest: guest_name })?;
     let (stdout, stderr) = (Capture::stdout(), Capture::stderr());
     let run = GuestRun { args: options.args.clone(), env, ..GuestRun::default() }
         .stdin(stdin)
@@ -108,7 +120,7 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
         signal = signals.next() => Ok(signals::exit_status(signal.as_raw())),
     };
     release_locks(&runtime, &mut signals).await;
-    status
+    Ok(debugger.finish(status))
 }
 
 /// Waits until the locks of guests that have ended are released, but not for long.
@@ -199,7 +211,7 @@ impl From<GuestError> for Failure {
             let why = format!("the guest {guest:?} did not end within {deadline:?} (`deadline`, or --timeout)");
             return Self::new(status, why);
         }
-        let (why, backtrace) = (without_output(&error), error.backtrace().trim_end());
+        let (why, backtrace) = (without_output(&error), source_lines::with_own_line(error.backtrace().trim_end()));
         Self::new(status, if backtrace.is_empty() { why } else { format!("{why}\n{backtrace}") })
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use self::project::Project;
 use self::sources::Sources;
 use crate::args::Cli;
+use crate::debugging::source_lines;
 use crate::failure::Failure;
 use crate::lock::child::{self, Running};
 use crate::output;
@@ -146,7 +147,9 @@ impl Session {
     fn start(&self, command: &str, component: &Path) -> Result<Running, Failure> {
         let program = std::env::current_exe().map_err(|why| Failure::system("cannot find this program", &why))?;
         let mut process = Command::new(program);
-        process.args(&self.command_line.before).arg(command).arg(component).args(&self.command_line.after);
+        process.args(&self.command_line.before).arg(command).args(matches!(command, "run" | "serve").then_some("--explain"));
+        process.arg(component).args(&self.command_line.after);
+        process.envs(source_lines::are_wanted(component).then_some((source_lines::VARIABLE, "1")));
         // Only a program reads the terminal. The others would get Ctrl-C twice if they were in its foreground.
         let is_program = command == "run";
         if !is_program {

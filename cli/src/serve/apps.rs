@@ -21,6 +21,7 @@ use super::plan::Plan;
 use super::routes::Routes;
 use super::server::Server;
 use super::{Options, reload_metrics, systemd};
+use crate::debugging::{self, Debugger};
 use crate::failure::Failure;
 use crate::output;
 use crate::settings::Settings;
@@ -61,6 +62,7 @@ impl<'a> Apps<'a> {
         let config = settings.read_config()?;
         let plan = Plan::new(settings, config.as_ref(), options)?;
         let runtime = settings.runtime_for(config, &options.stages, POOLED_INSTANCES).await?;
+        Debugger::start(&runtime, debugging::Options { explain: options.explain, is_server: true, ..Default::default() })?;
         let started = Self::load(settings, options, runtime, plan).await?;
         reload_metrics::start();
         Ok(started)

@@ -118,6 +118,10 @@ pub(crate) struct Options {
     #[command(flatten)]
     stages: Stages,
 
+    /// Shows where a guest was when it is stopped or refused. That slows its calls of the host.
+    #[arg(long, overrides_with = "explain")]
+    explain: bool,
+
     #[command(flatten)]
     metrics: Metrics,
 }

@@ -10,6 +10,7 @@ mod check;
 mod components;
 mod compressors;
 mod config;
+mod debugging;
 mod deploy;
 mod dev;
 mod entry;

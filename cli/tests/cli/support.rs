@@ -67,7 +67,7 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    fn of(output: Output) -> Self {
+    pub(crate) fn of(output: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).expect("this output is text");
         Self {
             status: output.status.code().expect("no signal ended it"),

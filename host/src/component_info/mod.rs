@@ -19,6 +19,7 @@ pub struct ComponentInfo {
     imports: Vec<Import>,
     exports: Vec<String>,
     language: Option<Language>,
+    has_line_table: bool,
     tools: Vec<String>,
 }
 
@@ -198,6 +199,16 @@ impl ComponentInfo {
     #[must_use]
     pub fn language(&self) -> Option<Language> {
         self.language
+    }
+
+    /// Whether it is a debug build, whose backtraces can name the lines of its author's source.
+    #[must_use]
+    pub fn has_source_lines(&self) -> bool {
+        self.has_line_table && !self.is_interpreted()
+    }
+
+    pub(crate) fn is_interpreted(&self) -> bool {
+        matches!(self.language, Some(Language::Python | Language::JavaScript))
     }
 
     /// The tools that built it, with their versions.

@@ -54,7 +54,14 @@ impl ComponentInfo {
             })?;
         }
         let Outline { imports, exports, producers, .. } = outline;
-        Ok(Self { is_module, imports, exports, language: producers.language(), tools: producers.tools })
+        Ok(Self {
+            is_module,
+            imports,
+            exports,
+            language: producers.language(),
+            has_line_table: producers.has_line_table,
+            tools: producers.tools,
+        })
     }
 }
 
@@ -224,6 +231,7 @@ struct Producers {
     tools: Vec<String>,
     /// The language of the first module that names one. The modules after it are adapters, and parts of libraries.
     of_module: Option<Language>,
+    has_line_table: bool,
 }
 
 impl Producers {
@@ -232,6 +240,7 @@ impl Producers {
         let mut own = Self { tools: std::mem::take(&mut self.tools), ..Self::default() };
         let _ = sections(module, &mut |payload, _| {
             match payload {
+                Payload::CustomSection(section) if section.name() == ".debug_line" => self.has_line_table = true,
                 Payload::CustomSection(section) => own.add(&section),
                 // componentize-py leaves no other trace.
                 Payload::ImportSection(section) => own.look_for_python(module.get(section.range())),

@@ -85,6 +85,11 @@ impl CompiledComponent {
         !self.modules.is_empty()
     }
 
+    /// What the split has taken out of the component.
+    pub(crate) fn modules(&self) -> Vec<Module> {
+        self.modules.iter().map(|module| module.code.clone()).collect()
+    }
+
     /// `None` if it imports modules of others. Its heap counts as a memory.
     pub(crate) fn needs(&self) -> Option<Needs> {
         self.needs

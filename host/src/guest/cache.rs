@@ -213,6 +213,7 @@ pub(super) async fn lookup(
     let call = Call::begin(&mut guest, &this, bytes)?;
     // Each key can get a vacancy.
     let reserved: Vec<_> = guest.with(|view| keys.iter().map(|_| view.reserve(1)).collect::<Result<_, _>>())?;
+    let _observed = guest.observe_entry_wait(&call.native, &keys);
     let found = call.perform_waiting(&mut guest, move |cache| async move {
         let options =
             contract::LookupOptions { content: content.as_deref(), wait: wait.into(), tags: &tags, unreadable: &unreadable };
@@ -290,6 +291,7 @@ async fn revise(
 ) -> Result<(Option<Bytes>, Resource<RevisionEntry>), Failure> {
     let call = Call::begin(&mut guest, &this, key.len() + size(content.as_ref()))?;
     let reserved = guest.with(|view| view.reserve(1))?;
+    let _observed = guest.observe_entry_wait(&call.native, std::slice::from_ref(&key));
     let read = call.perform_waiting(&mut guest, |cache| async move { contract::revise(&cache, &key, content.as_deref()).await });
     let (value, revision) = read.await?;
     Ok((value, guest.with(|mut view| view.insert(revision, reserved))?))

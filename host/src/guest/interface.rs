@@ -156,7 +156,10 @@ impl Caller<'_> {
 
     /// Converts an error that the guest gets, and keeps it for the case that the guest ends without a word about it.
     pub(super) fn told<E: From<Error>>(&mut self, error: Error) -> E {
-        self.with(|view| view.ctx.last_error = Some(error.clone()));
+        self.with(|view| {
+            view.ctx.observe_error(&error);
+            view.ctx.last_error = Some(error.clone());
+        });
         error.into()
     }
 

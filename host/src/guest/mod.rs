@@ -47,6 +47,8 @@ mod keyvalue;
 mod limits;
 #[allow(unreachable_pub, reason = "the bindings re-export its types")]
 mod lock;
+#[doc(hidden)]
+pub mod observer;
 mod quota;
 mod reuse;
 mod rights;

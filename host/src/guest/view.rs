@@ -8,6 +8,7 @@ use super::executor::CallExecutor;
 use super::grant::Grant;
 use super::interface::{Calls, Interface};
 use super::limits::CallLimits;
+use super::observer::Observer;
 use super::quota::{LockRules, LockUse, Quota};
 use super::rights::Rights;
 use super::{Caller, cache, keyvalue, lock, v0};
@@ -120,6 +121,7 @@ pub struct BellwetherCtx {
     /// The last error that the guest got from a call.
     pub(super) last_error: Option<Error>,
     pub(super) caller: Option<Caller>,
+    pub(crate) observer: Option<Arc<dyn Observer>>,
 }
 
 impl BellwetherCtx {
@@ -149,6 +151,7 @@ impl BellwetherCtx {
             executor: CallExecutor::here(),
             last_error: None,
             caller: None,
+            observer: None,
         }
     }
 
@@ -183,6 +186,10 @@ impl BellwetherCtx {
     /// The last error that the guest got from a call.
     pub(crate) fn last_error(&self) -> Option<&Error> {
         self.last_error.as_ref()
+    }
+
+    pub(super) fn observe_error(&self, error: &Error) {
+        self.observer.iter().for_each(|observer| observer.error(error));
     }
 
     pub(crate) fn with_rules(self, change: impl FnOnce(&mut LockRules)) -> Self {

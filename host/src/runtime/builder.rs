@@ -406,6 +406,7 @@ impl RuntimeBuilder {
                 former_rights: self.former_rights,
                 tenants: super::tenant::Registry::new(self.tenants_in_metrics, foreign_keys),
                 ending_guests,
+                observers: std::sync::OnceLock::new(),
             }),
         })
     }

@@ -16,12 +16,13 @@
 //! # }
 //! ```
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use tokio_util::task::TaskTracker;
 
 use self::former_rights::FormerRights;
 use crate::cache::Caches;
+use crate::guest::observer::Observers;
 use crate::lock::Locks;
 use crate::names::Prefix;
 use crate::store::Store;
@@ -101,6 +102,7 @@ pub(crate) struct Inner {
     tenants: tenant::Registry,
     /// Guests whose run was dropped while they were computing.
     ending_guests: TaskTracker,
+    observers: OnceLock<Arc<dyn Observers>>,
 }
 
 impl Inner {
@@ -147,6 +149,12 @@ impl Runtime {
         self.inner.ending_guests.wait().await;
         let caches = self.caches();
         tokio::join!(self.inner.locks.wait_idle(), caches.wait_idle(), wasi::std_stream::BACKLOG.drain());
+    }
+
+    /// Observes the instances that start from now on. Only the first call counts. This is public for the command line only.
+    #[doc(hidden)]
+    pub fn observe(&self, observers: Arc<dyn Observers>) {
+        self.inner.observers.get_or_init(|| observers);
     }
 }
 

@@ -195,6 +195,9 @@ macro_rules! host {
 
             fn convert_error(&mut self, failure: Failure) -> wasmtime::Result<$draft::wasi::keyvalue::store::Error> {
                 use $draft::wasi::keyvalue::store::Error as Answer;
+                if let Failure::Answer(error) = &failure {
+                    self.ctx.observe_error(error);
+                }
                 match failure {
                     Failure::Answer(Error::Denied(Denied::NotGranted { .. })) => Ok(Answer::AccessDenied),
                     Failure::Answer(error) => Ok(Answer::Other(error.to_string())),

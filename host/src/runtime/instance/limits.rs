@@ -115,9 +115,7 @@ impl GuestMeter {
         store.set_hostcall_fuel(usize::try_from(call_bytes).unwrap_or(usize::MAX));
         // At each epoch, a guest that computes yields to other tasks, including the timer of its deadline.
         store.set_epoch_deadline(1);
-        store.epoch_deadline_callback(|_| {
-            Ok(if has_just_resumed() { UpdateDeadline::Continue(1) } else { UpdateDeadline::Yield(1) })
-        });
+        store.epoch_deadline_callback(|_| Ok(next_epoch()));
     }
 
     /// Counts what wasmtime will allocate for a component without asking, and limits its handles.
@@ -243,6 +241,11 @@ impl ResourceLimiter for GuestMeter {
     fn tables(&self) -> usize {
         INSTANCES
     }
+}
+
+/// What a guest does at the end of an epoch.
+pub(super) fn next_epoch() -> UpdateDeadline {
+    if has_just_resumed() { UpdateDeadline::Continue(1) } else { UpdateDeadline::Yield(1) }
 }
 
 /// `None` beyond the maximum that the component itself declares.

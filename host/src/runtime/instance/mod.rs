@@ -21,6 +21,7 @@ use crate::account::MemoryShare;
 use crate::engine::PoolPermit;
 use crate::engine::budget::Share;
 use crate::guest::BellwetherView as _;
+use crate::guest::observer::Observer;
 
 pub(super) mod limits;
 pub(super) mod pool;
@@ -48,6 +49,16 @@ pub(crate) struct Capacity {
 pub(crate) struct CallScope<'a> {
     loaded: &'a Loaded,
     system_access: Option<Arc<SystemAccess>>,
+    observer: Option<Arc<dyn Observer>>,
+}
+
+/// Tells an observer that guest code is dropped before its end.
+struct InterruptOnDrop(Option<Arc<dyn Observer>>);
+
+impl Drop for InterruptOnDrop {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|observer| observer.interrupted());
+    }
 }
 
 impl CallScope<'_> {
@@ -55,7 +66,9 @@ impl CallScope<'_> {
     /// the way keeps room for a copy of it.
     pub(super) async fn run<R>(self, guest_code: Pin<&mut impl Future<Output = R>>) -> Result<R, GuestError> {
         let _ticking = self.loaded.code().ticker.keep_ticking();
+        let mut unfinished = InterruptOnDrop(self.observer);
         let end = unless_withdrawn(self.system_access, guest_code).await;
+        unfinished.0.take();
         end.map_err(|why| GuestError::Withdrawn { guest: self.loaded.name.to_string(), why })
     }
 }
@@ -70,7 +83,11 @@ impl Sandbox {
             host.bellwether().ctx.set_caller(call.caller.clone());
             GuestState::meter(host).report_to(&call.meters);
         }
-        CallScope { loaded, system_access: GuestState::of(host).system_access.clone() }
+        CallScope {
+            loaded,
+            system_access: GuestState::of(host).system_access.clone(),
+            observer: host.bellwether().ctx.observer.clone(),
+        }
     }
 
     /// Readies a started instance for its next call. Call it on the caller's tokio runtime.

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use bellwether_wasi::Host;
-use wasmtime::Store;
 use wasmtime::component::ResourceTable;
+use wasmtime::{AsContext as _, Store};
 use wasmtime_wasi::sockets::WasiSocketsCtxView;
 use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxView, WasiView as _};
 
-use super::limits::GuestMeter;
+use super::limits::{GuestMeter, next_epoch};
 use super::withdrawal::SystemAccess;
 use crate::error::Error;
+use crate::guest::observer::{ObservedCode, Observers};
 use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, CallLimits, Directory};
 use crate::runtime::Tenant;
 use crate::runtime::error::GuestError;
@@ -84,6 +85,9 @@ impl GuestState {
         let mut store =
             Store::new(code.component.engine(), bellwether_wasi::new_host(table, wasi, has_descriptors, Box::new(state)));
         GuestMeter::attach(&mut store, Self::meter);
+        if let Some(observers) = tenant.runtime.observers.get() {
+            observe(&mut store, Arc::clone(observers), code);
+        }
         Ok(store)
     }
 
@@ -187,6 +191,16 @@ impl BellwetherView for Host {
         let (state, wasi) = GuestState::split(self);
         BellwetherCtxView { ctx: &mut state.bellwether, table: wasi.table }
     }
+}
+
+fn observe(store: &mut Store<Host>, observers: Arc<dyn Observers>, code: &GuestCode) {
+    let (component, is_interpreted) = (&code.component, code.is_interpreted);
+    let observer = observers.attach(store, &ObservedCode { component, shared_modules: &|| component.modules(), is_interpreted });
+    store.data_mut().bellwether().ctx.observer = Some(Arc::clone(&observer));
+    store.epoch_deadline_callback(move |store| {
+        observer.epoch(store.as_context());
+        Ok(next_epoch())
+    });
 }
 
 /// The most WASI resources of a guest: open files, sockets, streams and so on.

@@ -29,6 +29,7 @@ pub(crate) struct Code {
 pub(crate) struct GuestCode {
     pub(crate) component: CompiledComponent,
     pub(crate) has_platform_resources: bool,
+    pub(crate) is_interpreted: bool,
     pub(crate) digest: ComponentDigest,
 }
 
@@ -104,12 +105,17 @@ impl Code {
     /// The same without linking.
     pub(crate) fn compile(&self, name: &str, bytes: &[u8], tenant: Option<u64>) -> Result<Arc<GuestCode>, Error> {
         self.shared.get_or_compile(bytes, |digest| {
-            let is_component = ComponentInfo::parse(bytes).and_then(|info| info.is_no_component().map_or(Ok(()), Err));
-            is_component.map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
+            let info = ComponentInfo::parse(bytes).and_then(|info| info.is_no_component().map_or(Ok(info), Err));
+            let info = info.map_err(|why| Invalid::Component { name: name.to_owned(), why })?;
             let began = std::time::Instant::now();
             let component = compile_within(&self.compile_limits, name, bytes, digest, &self.compiler, tenant)?;
             tracing::debug!(guest = name, took = ?began.elapsed(), "compiled a guest, or found it in the code cache");
-            Ok(GuestCode { has_platform_resources: has_platform_resources(&component), component, digest })
+            Ok(GuestCode {
+                has_platform_resources: has_platform_resources(&component),
+                is_interpreted: info.is_interpreted(),
+                component,
+                digest,
+            })
         })
     }
 }

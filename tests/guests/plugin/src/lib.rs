@@ -30,9 +30,7 @@ impl bindings::Guest for Plugin {
     fn total(articles: Vec<String>) -> Result<u32, String> {
         count();
         let totals = Cache::open("totals", &cache_options()).map_err(|why| format!("{why:?}"))?;
-        let options =
-            LookupOptions { content: None, wait: Wait::UpTo(60_000), tags: Vec::new(), unreadable: Vec::new(), extension: None };
-        match totals.lookup(&[articles.join(" ")], &options).map_err(|why| format!("{why:?}"))?.remove(0) {
+        match totals.lookup(&[articles.join(" ")], &lookup_options()).map_err(|why| format!("{why:?}"))?.remove(0) {
             Outcome::Hit(cbor) => Ok(decode(&cbor)),
             Outcome::Vacant(vacancy) => {
                 let total = articles.iter().map(|article| price(article)).sum();
@@ -56,9 +54,18 @@ impl bindings::Guest for Plugin {
     }
 
     fn misbehave(how: String) {
+        if let Some((first, rest)) = how.split_once("; ") {
+            Self::misbehave(first.to_owned());
+            return Self::misbehave(rest.to_owned());
+        }
         match how.split(' ').collect::<Vec<_>>()[..] {
             ["hold", name] => HELD.with_borrow_mut(|held| held.push(acquire(name, Wait::None).unwrap())),
             ["wait", name] => drop(acquire(name, Wait::Forever)),
+            ["claim", key] => {
+                let totals = Cache::open("totals", &cache_options()).unwrap();
+                std::mem::forget(totals.lookup(&[key.to_owned()], &lookup_options()).unwrap());
+            }
+            ["sleep"] => std::thread::sleep(std::time::Duration::from_mins(1)),
             ["loop"] => loop {
                 std::hint::black_box(());
             },
@@ -81,6 +88,10 @@ fn open_lock(name: &str) -> Lock {
     let (lease, renew, fair, quorum) = (Expiry::After(30_000), Some(true), Some(false), Some(false));
     let options = Options { lease, renew, fair, quorum, retry: Some(1_000), lock_class: None, extension: None };
     Lock::open(&Target::One(name.to_owned()), &options).unwrap()
+}
+
+fn lookup_options() -> LookupOptions<'static> {
+    LookupOptions { content: None, wait: Wait::UpTo(60_000), tags: Vec::new(), unreadable: Vec::new(), extension: None }
 }
 
 fn cache_options() -> cache::Options<'static> {

@@ -1,0 +1,48 @@
+//! The words for refusals and waits.
+
+use bellwether::error::Denied;
+use bellwether::guest::observer::Awaited;
+
+pub(super) const HIDDEN_LINE: &str = "; its interpreter hides the line: print how far it gets, or run the code in its unit tests";
+
+/// Names the setting that would allow a call. `table` has the guest's settings.
+pub(super) fn refusal(denied: &Denied, table: &str) -> Option<String> {
+    // The error has only a text, and a further field would break programs that match on it.
+    const REMEDIES: [(&str, &str); 4] = [
+        ("the lock class ", "add it to `lock_classes`"),
+        ("the lock ", "add it to `locks`"),
+        ("the cache ", "add it to `caches`"),
+        ("a lease ", "raise `max_lease`"),
+    ];
+    match denied {
+        Denied::NotGranted { what } => {
+            let (_, remedy) = REMEDIES.iter().find(|(start, _)| what.starts_with(start))?;
+            Some(format!("{what} was refused: to allow it, {remedy} under {table} in the configuration"))
+        }
+        // No setting lets a guest choose its keys.
+        Denied::Pinned { part, .. } if *part != "encryption" => Some(format!(
+            "the guest's own choice of {part} was refused: to allow it, change `pin` under [cache] or [caches.NAME] in the configuration"
+        )),
+        _ => None,
+    }
+}
+
+/// Continues "the guest was".
+pub(super) fn wait(awaited: &Awaited) -> String {
+    match awaited {
+        Awaited::Lock { names, is_held: false } => format!("waiting for the lock {}", list(names)),
+        Awaited::Lock { names, is_held: true } => {
+            format!("waiting for the lock {}, which it holds itself: release it first, or pass the guard on", list(names))
+        }
+        Awaited::Entries { cache, keys } => format!("waiting for an entry of the cache {cache:?}: {}", list(keys)),
+    }
+}
+
+fn list(names: &[String]) -> String {
+    const SHOWN: usize = 5;
+    let shown: Vec<_> = names.iter().take(SHOWN).map(|name| format!("{name:?}")).collect();
+    match names.len().saturating_sub(SHOWN) {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
