@@ -1,14 +1,16 @@
 """A plugin that greets visitors, and gives each a number that stays the same for a day."""
 
-from bellwether_guest import Cache, exports
+from bellwether_guest import Cache, exports, lock
 
 greetings = Cache("greetings")
 counters = Cache("counters")
 
 
 def next_number() -> int:
-    """Two visitors can come at the same time, so `get` and then `set` could give both the same number."""
-    return counters.increment("visitors")
+    # One caller at a time, on all machines. Work that must not overlap belongs here; a counter alone needs no lock.
+    with lock("reception", wait=10):
+        # `get` and then `set` could give two visitors the same number, even under a lock. `increment` and `update` do not.
+        return counters.increment("visitors")
 
 
 class WitWorld:

@@ -1,6 +1,6 @@
 //! A plugin: it exports the functions of the world in `wit`.
 
-use bellwether_guest::blocking::{Cache, Result};
+use bellwether_guest::blocking::{Cache, Lock, LockOptions, Result};
 
 mod bindings {
     wit_bindgen::generate!({ path: "wit" });
@@ -20,8 +20,11 @@ fn greeting(name: &str) -> Result<String> {
     // If the greeting is missing, one caller computes it and the others wait for it.
     let greeting: String = Cache::open("greetings")?.get_or_insert_with(name, || format!("Hello {name}"))?;
 
-    // A get and a set could lose the visit of another caller. For other changes than a sum, use `update`.
+    // One caller at a time, on all machines. Work that must not overlap belongs here; a counter alone needs no lock.
+    let guard = Lock::open("reception", LockOptions::default())?.acquire()?;
+    // A get and a set could lose a visit, even under a lock. For other changes than a sum, use `update_under`.
     let count = Cache::open("visits")?.increment(name, 1)?;
+    guard.release()?;
     Ok(format!("{greeting}, this is visit {count}"))
 }
 

@@ -1,6 +1,6 @@
 // What the plugin does.
 
-import { Cache } from "bellwether-guest";
+import { Cache, withLock } from "bellwether-guest";
 
 const greetings = new Cache<string>("greetings");
 const counters = new Cache<number>("counters");
@@ -11,7 +11,8 @@ export async function greet(name: string): Promise<string> {
   return greetings.getOrCompute(name, async () => `Hello ${name}, you are visitor ${await nextVisitor()}`, { expire: 3_600_000 });
 }
 
-// Two visitors can come at the same time, so a `get` and then a `set` could lose one. `increment` and `update` do not.
+// One caller at a time, on all machines. Work that must not overlap belongs under the lock; a counter alone needs none.
 function nextVisitor(): Promise<number> {
-  return counters.increment("visitors");
+  // A `get` and then a `set` could lose a visitor, even under a lock. `increment` and `update` do not.
+  return withLock("reception", () => counters.increment("visitors"), { wait: 10_000 });
 }
