@@ -65,6 +65,5 @@ bool exports_wasi_cli_run_run(void) {
     }
     printf("%.*s\n", (int)(value.len - start), (char *)value.ptr + start);
     free(value.ptr);
-    // A component without `main` has no end at which the output is flushed.
-    return fflush(stdout) == 0;
+    return !ferror(stdout);
 }

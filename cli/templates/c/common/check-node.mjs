@@ -1,0 +1,1 @@
+../../typescript/common/check-node.mjs
