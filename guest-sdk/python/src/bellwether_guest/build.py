@@ -23,7 +23,8 @@ from pathlib import Path
 import componentize_py  # type: ignore[import-untyped]
 
 from ._project import project_files
-from ._snapshot.files import PROJECT, pack
+from ._report import PROJECT, with_own_paths
+from ._snapshot.files import pack
 
 __all__: list[str] = []
 
@@ -39,7 +40,7 @@ import warnings
 # The comments of a WIT become docstrings of the bindings, with their backslashes.
 warnings.filterwarnings("ignore", category=SyntaxWarning, module=".*wit_world")
 from bellwether_guest._snapshot import load_app
-sys.modules[__name__] = load_app("{PROJECT}/build/entry/files.pickle")
+sys.modules[__name__] = load_app("{PROJECT}/build/entry/files.pickle", "{PROJECT}/build/entry/warnings.txt")
 """
 
 # A quarter of the memory that a guest has by default.
@@ -108,7 +109,8 @@ def _run_tool(world: str, *arguments: str) -> None:
     try:
         componentize_py.script()
     except AssertionError as error:
-        sys.exit(str(error))
+        # The interpreter's own frames after a trap would bury the lines of the project.
+        sys.exit(re.sub(r"(?m)^ *\d+: +0x.*\n", "", with_own_paths(str(error))))
 
 
 def _main() -> None:
@@ -123,6 +125,7 @@ def _main() -> None:
     _write_entry(options.data)
     unfinished = _BUILD / f"{os.getpid()}.wasm"
     _run_tool(options.world, "componentize", "bellwether_entry", "-p", ".", "-p", str(_BUILD / "entry"), "--output", str(unfinished))
+    sys.stderr.write((_BUILD / "entry/warnings.txt").read_text("utf-8"))
     shutil.move(unfinished, options.output)
 
 

@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import functools
 import sys
-import traceback
 from collections.abc import Callable
 from typing import Any, ParamSpec, TypeVar
 
 from ._arguments import describe
 from ._bindings import IN_COMPONENT, Err
-from ._errors import Error
+from ._report import print_exception
 from ._values import decode_plain, encode
 
 __all__ = ["fallible", "program", "serializer"]
@@ -25,7 +24,10 @@ _REMEDY = "convert the value to a type that this serializer keeps, or choose the
 
 
 def fallible(function: Callable[P, T]) -> Callable[P, T]:
-    """A decorator for an export that returns `result<_, string>`: the text of an exception becomes the error. It would be a trap otherwise."""
+    """A decorator for an export that returns `result<_, string>`: the text of an exception becomes the error. It would be a trap otherwise.
+
+    The exception is also printed to standard error, with its stack. `raise Err(text)` of the bindings returns an error without that.
+    """
     if not IN_COMPONENT:
         return function
 
@@ -36,6 +38,7 @@ def fallible(function: Callable[P, T]) -> Callable[P, T]:
         except Err:
             raise
         except Exception as error:  # noqa: BLE001 - the caller of the export gets it
+            print_exception(error)
             why = describe(error)
         raise Err(why)
 
@@ -108,10 +111,8 @@ def _succeeds(main: Callable[[], object]) -> bool:
         if end.code is not None and not isinstance(end.code, int):
             print(end.code, file=sys.stderr)
         return end.code in (None, 0)
-    except Error as error:
-        print(f"{type(error).__name__}: {error}", file=sys.stderr)
-    except Exception:  # noqa: BLE001 - it is printed
-        traceback.print_exc()
+    except Exception as error:  # noqa: BLE001 - it is printed
+        print_exception(error)
     finally:
         # The interpreter of a component never shuts down, which is when Python would do this.
         sys.stdout.flush()

@@ -15,13 +15,13 @@ import encodings.utf_32_le  # noqa: F401
 import io
 import math
 import sys
-import traceback
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
 from ._bindings import Err, Ok, drop
+from ._report import print_exception
 from ._wasi_http import IncomingBody, ReaderGone, fields, write
 from ._wasi_http import types as _http
 
@@ -48,8 +48,8 @@ def handler(application: Application, *, on_start: Callable[[], object] | None =
                 _respond(application, _environ(request, body), response)
             except ReaderGone:
                 pass
-            except Exception:  # noqa: BLE001 - it is printed, and the client still needs an answer
-                traceback.print_exc()
+            except Exception as error:  # noqa: BLE001 - it is printed, and the client still needs an answer
+                print_exception(error)
                 response.fail()
             finally:
                 # Children before their parents: the host traps otherwise.

@@ -8,11 +8,15 @@ import os
 import pickle
 import sys
 import tempfile
+import traceback
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from types import ModuleType
 from typing import Any
 
+from .._report import PROJECT, print_exception
 from . import environment, files
+from .world import CheckedApp
 
 # Where componentize-py has the standard library, and the bindings with their helpers.
 _LIBRARY, _BINDINGS = "/python", ("/world", "/bundled")
@@ -21,14 +25,22 @@ _LIBRARY, _BINDINGS = "/python", ("/world", "/bundled")
 _LEFT_OUT = {"__pycache__", "_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo", "venv"}
 
 
-def load_app(packed: str) -> ModuleType:
-    """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages."""
+def load_app(packed: str, warnings: str) -> CheckedApp:
+    """Imports `app`, and keeps the files that it may need later. `packed` has those of the project and its packages.
+
+    `warnings` is a file to write, because componentize-py shows the output of this code only if the build fails.
+    """
     kept = files.Files()
     for part in (_load(packed), _library(), {path: files.pack(path) for folder in _BINDINGS for path in _walk(folder)}):
         kept.add(part)
     _replace({**kept.replacements(), tempfile.TemporaryFile: _or_in_memory(tempfile.TemporaryFile)})
     environment.watch()
-    app = importlib.import_module("app")
+    # componentize-py prints through this hook what an export raises.
+    sys.excepthook = lambda _kind, error, _stack: print_exception(error)
+    with _noting_host_calls():
+        app = CheckedApp(importlib.import_module("app"))
+    with open(warnings, "w", encoding="utf-8") as file:
+        file.writelines(f"warning: {difference}\n" for difference in app.differences())
     # `strptime` would otherwise compile this module in each instance.
     importlib.import_module("_strptime")
     if "urllib.request" in sys.modules:
@@ -36,6 +48,25 @@ def load_app(packed: str) -> ModuleType:
     # The folders of the build are gone when the component runs.
     sys.pycache_prefix, sys.dont_write_bytecode, tempfile.tempdir = None, True, None
     return app
+
+
+@contextmanager
+def _noting_host_calls() -> Iterator[None]:
+    """Only functions of WASI work during the build. Any other traps without a line, so each call prints its line first."""
+    runtime: Any = importlib.import_module("componentize_py_runtime")
+    call_import = runtime.call_import
+
+    def noted(*arguments: object) -> object:
+        own = [frame for frame in traceback.extract_stack() if frame.filename.startswith(f"{PROJECT}/")]
+        print("the host is called while the component is built: move the call from the top of the module into a function", file=sys.stderr)
+        traceback.print_list(own)
+        return call_import(*arguments)
+
+    runtime.call_import = noted
+    try:
+        yield
+    finally:
+        runtime.call_import = call_import
 
 
 def _load(path: str) -> Any:

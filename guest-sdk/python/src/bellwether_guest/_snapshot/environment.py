@@ -7,8 +7,8 @@ import sys
 from collections.abc import Iterator
 from types import FrameType
 
+from .._report import PROJECT
 from .._settings import is_building, too_early
-from .files import PROJECT
 
 # The modules that pass a read on to `os.environ`.
 _FORWARDERS = ("os", "collections.abc", "_collections_abc")

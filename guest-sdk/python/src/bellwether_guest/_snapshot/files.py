@@ -13,8 +13,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-# Where componentize-py mounts the project.
-PROJECT = "/0"
+from .._report import PROJECT
 
 # The size, the time of the last change, and the compressed bytes. The garbage collector skips plain tuples.
 Packed = tuple[int, int, bytes]
