@@ -6,10 +6,15 @@ import { call, milliseconds, waitFor } from "./calls";
 import { BusyError, LimitError, UnavailableError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
-import { SLICE, Signal, holdsAnything, instance, pause } from "./instance";
+import { type Holding, SLICE, Signal, holdsAnything, instance, pause } from "./instance";
 
 /** How often a waiter asks for a lock that this instance holds. Its lease can end, and others can release a permit. */
 const POLL = 25;
+
+/** After how many milliseconds of a wait for a lock that this instance holds, the waiter may be its holder. */
+const SUSPICIOUS = 500;
+
+let hasWarned = false;
 
 /** One way to acquire a lock. */
 export interface Target {
@@ -28,6 +33,7 @@ export async function acquire(target: Target, wait: number): Promise<Guard> {
 export async function tryAcquire(target: Target, wait: number): Promise<Guard | undefined> {
   const deadline = host.now() + Number(milliseconds(wait, "wait"));
   const id = target.ids.join();
+  const warnOfOwnLock = watchOwnLock(target);
   const queue = instance.queues.get(id) ?? [];
   const turn = new Signal();
   instance.queues.set(id, queue);
@@ -44,7 +50,7 @@ export async function tryAcquire(target: Target, wait: number): Promise<Guard | 
     for (let slice = SLICE; ; slice = target.fair ? 2 * slice : SLICE) {
       const began = host.now();
       const remaining = wait === Infinity ? Infinity : deadline - began;
-      const isHeldHere = [...instance.holdings].some(({ ids }) => ids.some((held) => target.ids.includes(held)));
+      const isHeldHere = holdingOf(target) !== undefined;
       const blocking = isHeldHere && !hasFailed ? 0 : Math.min(holdsAnything() ? slice : Infinity, remaining);
       let failure: Error | undefined;
       try {
@@ -61,6 +67,7 @@ export async function tryAcquire(target: Target, wait: number): Promise<Guard | 
       const rest = deadline - host.now();
       if (rest <= 0 && failure !== undefined) throw failure;
       if (rest <= 0) return undefined;
+      warnOfOwnLock?.();
       await (isHeldHere ? instance.released.wait(Math.min(POLL, rest)) : pause(Math.min(SLICE / 4, rest)));
     }
   } finally {
@@ -69,4 +76,21 @@ export async function tryAcquire(target: Target, wait: number): Promise<Guard | 
     queue[0]?.notify();
     if (queue.length === 0 && instance.queues.get(id) === queue) instance.queues.delete(id);
   }
+}
+
+function holdingOf(target: Target): Holding | undefined {
+  return [...instance.holdings].find(({ ids }) => ids.some((held) => target.ids.includes(held)));
+}
+
+/** The host sees only timers during such a wait, so it cannot name the lock. It is no error, because the holder can be another promise. */
+function watchOwnLock(target: Target): (() => void) | undefined {
+  const holding = hasWarned ? undefined : holdingOf(target);
+  if (holding === undefined) return undefined;
+  const began = host.now();
+  return () => {
+    if (hasWarned || host.now() - began < SUSPICIOUS || !instance.holdings.has(holding)) return;
+    hasWarned = true;
+    const problem = `the guest is waiting for the ${target.ids.join(", ")}, which it holds itself`;
+    console.warn(`${problem}: unless another promise holds it, release it first\n${new BusyError().stack?.trimEnd()}`);
+  };
 }

@@ -1,19 +1,20 @@
 // Functions that a component exports.
 
 import { beginWork, finishWork } from "./background";
+import { IS_DEFAULT_ENGINE } from "./engine/kind";
 import { reportOf, textOf } from "./text";
 
 /**
  * Makes a function fit for an export that returns `result<_, string>`: the host gets the text of what it throws. jco passes on a string,
- * but traps on an `Error`.
+ * but traps on an `Error`. A component also prints an `Error` with its stack.
  */
 export function withErrorText<A extends unknown[], R>(exported: (...args: A) => R): (...args: A) => R {
   return (...args) => {
     try {
       const result = exported(...args);
-      return result instanceof Promise ? (result.catch(throwText) as R) : result;
+      return result instanceof Promise ? (result.catch(fail) as R) : result;
     } catch (thrown) {
-      return throwText(thrown);
+      return fail(thrown);
     }
   };
 }
@@ -32,6 +33,12 @@ export function main(program: () => unknown): { run(): Promise<void> } {
       }
     },
   };
+}
+
+function fail(thrown: unknown): never {
+  // Tests under Node.js expect their errors, and a stage under QuickJS traps if it prints.
+  if (IS_DEFAULT_ENGINE && typeof thrown !== "string") console.error(reportOf(thrown));
+  return throwText(thrown);
 }
 
 function throwText(thrown: unknown): never {

@@ -8,8 +8,10 @@ import { pathToFileURL } from "node:url";
 
 import { repairBindings } from "./bindings.mjs";
 import { withCache } from "./engine-cache.mjs";
+import { withFailureReports } from "./failures.mjs";
+import { explainBuildErrors } from "./source-lines.mjs";
 
-/** Makes the build in this process correct the bindings of the engine, and keep the prepared engine for later builds. */
+/** Makes the build in this process correct the bindings of the engine, name the lines of failures, and keep the prepared engine for later builds. */
 export async function cacheEngine() {
   const folders = createRequire(realpathSync(argv[1] ?? ".")).resolve.paths("componentize-js") ?? [];
   const tool = folders.map((folder) => join(folder, "@bytecodealliance/componentize-js")).find(existsSync);
@@ -22,6 +24,7 @@ export async function cacheEngine() {
   splicer.stubWasi = cached.stubWasi;
   splicer.spliceBindings = (module, features, ...more) => {
     const spliced = /** @type {{ jsBindings: string }} */ (cached.spliceBindings(module, features, ...more));
-    return { ...spliced, jsBindings: repairBindings(spliced.jsBindings, features) };
+    return { ...spliced, jsBindings: withFailureReports(repairBindings(spliced.jsBindings, features)) };
   };
+  explainBuildErrors();
 }

@@ -4,6 +4,8 @@ import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSy
 import { dirname, join, resolve } from "node:path";
 import { URL, fileURLToPath } from "node:url";
 
+import { recordSourceLines } from "./source-lines.mjs";
+
 export { cacheEngine } from "./engine.mjs";
 
 /** The options of the bundler, for the world whose types `jco guest-types` has written into `types`. */
@@ -29,6 +31,7 @@ export function bundleOptions() {
       // A stage has no timers and no requests.
       !world.includes("// export bellwether:") && importFirst(fileURLToPath(new URL("../engine/index.ts", import.meta.url))),
       !hasEnvironment && warnOfEnvironment(),
+      recordSourceLines(),
       keepBundle(resolve("build/component.js")),
     ],
   };
@@ -78,7 +81,7 @@ function warnOfEnvironment() {
 }
 
 /**
- * Writes the bundle, because the lines in the stack of an error are those of the bundle.
+ * Writes the bundle, because a stack names its lines for code that has no source.
  * @param {string} path
  */
 function keepBundle(path) {

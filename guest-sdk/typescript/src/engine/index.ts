@@ -6,11 +6,11 @@ import { trackTimers } from "../background";
 import { reportOf } from "../text";
 import { repairBodies } from "./bodies";
 import { repairFetch } from "./fetch";
+import { IS_DEFAULT_ENGINE } from "./kind";
 import { provideProcessEnv } from "./settings";
 import { addStreamFunctions } from "./streams";
 
-// Only StarlingMonkey, the default engine of jco, has this class.
-if ("MultipartFormData" in globalThis) {
+if (IS_DEFAULT_ENGINE) {
   trackTimers();
   logStacks();
   if (!("Intl" in globalThis)) warnOfLocales();

@@ -1,0 +1,112 @@
+// The engine knows only the bundle. This module finds the lines of the sources, for the stacks of a component and of a failed build.
+
+import console from "node:console";
+import { SourceMap } from "node:module";
+import { basename, dirname, relative, resolve } from "node:path";
+import { cwd } from "node:process";
+import { format } from "node:util";
+
+/**
+ * @typedef {object} SourceLines
+ * @property {string} bundle The name that the engine gives the bundle.
+ * @property {string} entry The source that has the exports.
+ * @property {string[]} files
+ * @property {string} rows A row for each line of the bundle, with `COLUMN,FILE,LINE` wherever another line of a source begins. It is one
+ *   text, because each instance has it in its memory, and few read it.
+ * @property {Record<string, string>} exports The place in the bundle where each export is defined.
+ */
+/** @typedef {{ type: string, code: string, exports: string[], map: import("node:module").SourceMapPayload | null }} Output */
+
+/**
+ * What the bundler leaves for the bindings, which jco generates later in the same process.
+ * @type {SourceLines}
+ */
+export const sourceLines = { bundle: "", entry: "", files: [], rows: "", exports: {} };
+
+/**
+ * Replaces each place in the bundle with that in a source. The component gets the text of this function, so it can use nothing around it.
+ * @param {string} text
+ * @param {SourceLines} lines
+ */
+export function withSourceLines(text, lines) {
+  const rows = lines.rows.split("\n");
+  return text.replace(/([^\s@("]+):(\d+):(\d+)/g, (place, name, line, column) => {
+    if (name !== lines.bundle) return place;
+    const starts = (rows[Number(line) - 1] ?? "").split(" ").map((start) => start.split(",").map(Number));
+    const [, file, found] = starts.filter(([start = 0], index) => index === 0 || start < Number(column)).pop() ?? [];
+    return file === undefined ? `build/${place}` : `${lines.files[file]}:${found}`;
+  });
+}
+
+/** A plugin of the bundler that fills `sourceLines`. */
+export function recordSourceLines() {
+  const project = cwd();
+  /** @type {(source: string, map: string) => string} */
+  const sourcemapPathTransform = (source, map) => relative(project, resolve(dirname(map), source));
+  return {
+    name: "bellwether-source-lines",
+    /** @type {(options: { input: string }) => void} */
+    options({ input }) {
+      // jco can bundle a second time, with an entry of its own around the first.
+      sourceLines.entry ||= relative(project, input);
+      sourceLines.bundle ||= basename(input).replace(/\.([cm]?ts|tsx)$/, ".js");
+    },
+    /** @type {(options: object) => object} */
+    outputOptions: (options) => ({ ...options, dir: project, sourcemap: "hidden", sourcemapPathTransform }),
+    // A plugin that returns no map costs only the lines of the files that it has changed.
+    /** @type {(level: string, log: { code?: string }) => boolean} */
+    onLog: (_, { code }) => code !== "SOURCEMAP_BROKEN",
+    /** @type {(options: unknown, bundle: Record<string, Output>) => void} */
+    generateBundle(_, bundle) {
+      for (const [name, { type, code, exports, map }] of Object.entries(bundle)) {
+        if (type !== "chunk" || map === null) continue;
+        Object.assign(sourceLines, { files: map.sources, rows: rowsOf(code, map), exports: definitionsOf(exports, code) });
+        // jco refuses every file beside the bundle.
+        Reflect.deleteProperty(bundle, `${name}.map`);
+      }
+    },
+  };
+}
+
+/** The top of each module runs during the build, and jco prints what it throws. */
+export function explainBuildErrors() {
+  const print = console.error.bind(console);
+  console.error = (/** @type {unknown[]} */ ...parts) => {
+    const [error] = parts;
+    // The stack of jco itself would bury that of the sources.
+    const text = error instanceof Error && error.message.startsWith("Failed to initialize") ? error.message : format(...parts);
+    print(withSourceLines(text, sourceLines).replace(`"${sourceLines.bundle}" does not export`, `${sourceLines.entry} does not export`));
+  };
+}
+
+/**
+ * @param {string} code
+ * @param {import("node:module").SourceMapPayload} payload
+ */
+function rowsOf(code, payload) {
+  const [map, files] = [new SourceMap(payload), new Map(payload.sources.map((file, index) => [file, index]))];
+  const rows = code.split("\n").map((text, line) => {
+    const starts = [];
+    let last = "";
+    for (const { index } of text.matchAll(/[\w$]+/g)) {
+      const entry = map.findEntry(line, index);
+      if (!("generatedLine" in entry) || entry.generatedLine !== line || !files.has(entry.originalSource)) continue;
+      const place = `${files.get(entry.originalSource)},${entry.originalLine + 1}`;
+      if (place !== last) starts.push(`${index},${(last = place)}`);
+    }
+    return starts.join(" ");
+  });
+  return rows.join("\n");
+}
+
+/**
+ * @param {string[]} names
+ * @param {string} code
+ */
+function definitionsOf(names, code) {
+  const defined = code.split("\n").map((line) => /^(?:const|let|var|(?:async )?function) ([\w$]+)/.exec(line)?.[1]);
+  const renamed = code.slice(code.lastIndexOf("export {")).matchAll(/([\w$]+) as ([\w$]+)/g);
+  const locals = new Map(Array.from(renamed, ([, local, name]) => [name, local]));
+  const lines = names.map((name) => ({ name, line: defined.indexOf(locals.get(name) ?? name) + 1 })).filter(({ line }) => line > 0);
+  return Object.fromEntries(lines.map(({ name, line }) => [name, `${sourceLines.bundle}:${line}:1`]));
+}
