@@ -57,17 +57,18 @@ fn check_one(steps: &Steps, check: Check, program: &Path, options: &Options) -> 
     // The handler of the first step uses locks and caches, and a compressor has settings.
     let kinds: &[&str] = if options.all || check == Check::RustComponents { &KINDS } else { &["compressor"] };
     let further = |language: &Language| language.check_further(steps, program, kinds);
+    let mistakes = |language: &Language| sdks::mistakes(steps, program, language);
     match check {
-        Check::RustComponents => all([first(&RUST), further(&RUST)]),
-        Check::CComponents => all([first(&C), further(&C)]),
+        Check::RustComponents => all([first(&RUST), further(&RUST), mistakes(&RUST)]),
+        Check::CComponents => all([first(&C), further(&C), mistakes(&C)]),
         Check::Python => all([
             first(&PYTHON),
             sdks::python_in_memory(steps),
             PYTHON.step(steps, "the stage in Python", || stages::check_python(steps)).map(drop),
         ]),
-        Check::PythonComponents => all([further(&PYTHON), sdks::python_on_host(steps)]),
+        Check::PythonComponents => all([further(&PYTHON), mistakes(&PYTHON), sdks::python_on_host(steps)]),
         Check::Typescript => all([first(&TYPESCRIPT), sdks::typescript_in_memory(steps)]),
-        Check::TypescriptComponents => all([further(&TYPESCRIPT), sdks::typescript_on_host(steps)]),
+        Check::TypescriptComponents => all([further(&TYPESCRIPT), mistakes(&TYPESCRIPT), sdks::typescript_on_host(steps)]),
         Check::ThreeLanguages => sdks::check_together(steps, program),
         other => anyhow::bail!("{other} is no check of a language"),
     }

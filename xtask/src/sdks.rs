@@ -6,7 +6,7 @@ use anyhow::Result;
 use xshell::cmd;
 
 use crate::steps::Steps;
-use crate::templates::{self, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
+use crate::templates::{self, Language, PYTHON, PYTHON_CHECKERS, RUST, TYPESCRIPT};
 
 /// Lets guests of all three SDKs share a server.
 pub(crate) fn check_together(steps: &Steps, program: &Path) -> Result<()> {
@@ -36,6 +36,26 @@ pub(crate) fn check_together(steps: &Steps, program: &Path) -> Result<()> {
         }
         Ok(test.run()?)
     })
+}
+
+/// Makes the mistakes of `docs/debugging.md` in a new plugin.
+pub(crate) fn mistakes(steps: &Steps, program: &Path, language: &Language) -> Result<()> {
+    let (shell, name) = (steps.shell(), language.name);
+    let title = format!("mistakes of an author in {name}");
+    if !PYTHON.has_tools(steps, &title) {
+        return Ok(());
+    }
+    let checked = language.step(steps, &title, || {
+        // The languages are checked side by side, so each has its own pytest.
+        let venv = steps.target().join(format!("mistakes-{name}"));
+        cmd!(shell, "python3 -m venv {venv}").run()?;
+        cmd!(shell, "{venv}/bin/pip install --quiet --disable-pip-version-check pytest").run()?;
+        let _project = shell.push_env("PLUGIN", language.create(steps, program, "plugin")?);
+        let _language = shell.push_env("PLUGIN_LANGUAGE", name);
+        let table = (name != templates::C.name).then_some("tests/languages/test_mistakes.py");
+        pytest(steps, &venv, &table.into_iter().chain(["tests/languages/test_templates.py"]).collect::<Vec<_>>())
+    });
+    checked.map(drop)
 }
 
 /// Lints the SDK for Python, checks its types, and runs the tests that need no component.

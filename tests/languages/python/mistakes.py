@@ -1,0 +1,33 @@
+"""A plugin that makes the mistake that its argument names. `test_mistakes.py` finds each line by its comment."""
+
+from typing import Any
+
+from bellwether_guest import Cache, exports, lock
+
+
+def make(mistake: str) -> Any:
+    order: dict[str, int] = {}
+    hoard = []
+    if mistake == "exception":
+        return order["total"]  # here: exception
+    while mistake == "loop":
+        pass
+    if mistake == "own-lock":
+        with lock("stock"), lock("stock"):
+            pass
+    if mistake == "cache-grant":
+        Cache("secrets").get_or_compute("key", lambda: 1)  # here: cache-grant
+    if mistake == "lock-grant":
+        lock("secrets")  # here: lock-grant
+    while mistake == "memory":
+        hoard.append(bytearray(1 << 20))  # here: memory
+    return {"type": None, "range": -1}.get(mistake, "fine")
+
+
+class WitWorld:  # here: export
+    @exports.fallible  # here: type
+    def greet(self, name: str) -> Any:
+        return make(name)
+
+    def count(self, name: str) -> Any:  # here: range
+        return make(name)
