@@ -79,6 +79,10 @@ impl Observer for Instance {
         self.state.lock().refusal = self.debugger.refusal(error);
     }
 
+    fn memory_refused(&self, setting: &str) {
+        self.debugger.memory_refused(setting);
+    }
+
     fn epoch(&self, store: StoreContext<'_, Host>) {
         self.state.lock().is_yielding = true;
         self.debugger.epoch(store);

@@ -77,12 +77,16 @@ impl Debugger {
     /// Explains an error, if it is a refusal and there is room for another one.
     fn refusal(&self, error: &Error) -> Option<String> {
         let Error::Denied(denied) = error else { return None };
-        let table = match &self.options.guest {
+        texts::refusal(denied, &self.table()).filter(|_| self.refusals.lock().len() < MAX_NOTES)
+    }
+
+    /// The part of the configuration that has the guest's settings.
+    fn table(&self) -> String {
+        match &self.options.guest {
             Some(name) => format!("[guests.{name}]"),
             None if self.options.is_server => "[guest] or the guest's own table".to_owned(),
             None => "[guest]".to_owned(),
-        };
-        texts::refusal(denied, &table).filter(|_| self.refusals.lock().len() < MAX_NOTES)
+        }
     }
 
     fn note_refusal(&self, note: &str) {
@@ -120,6 +124,13 @@ impl Observers for Debugger {
 impl Observer for Debugger {
     fn error(&self, error: &Error) {
         self.refusal(error).inspect(|note| self.note_refusal(note));
+    }
+
+    fn memory_refused(&self, setting: &str) {
+        self.note_refusal(&format!(
+            "more memory was refused: to allow it, raise `{setting}` under {} in the configuration",
+            self.table()
+        ));
     }
 
     fn epoch(&self, store: wasmtime::StoreContext<'_, Host>) {

@@ -98,6 +98,14 @@ fn refusal_names_its_setting_and_its_place() {
 }
 
 #[test]
+fn refused_memory_names_its_setting_unless_the_program_copes() {
+    let ending =
+        |status| run(&["run", path(&guest(&format!("(drop (memory.grow (i32.const 60000))) i32.const {status}) (memory 1")))]);
+    assert_says(&ending(1).failed(1), &["raise `memory` under [guest]"]);
+    ending(0).ok();
+}
+
+#[test]
 fn call_shows_the_source_lines_of_a_debug_build_unless_the_variable_says_no() {
     let folder = tempdir().unwrap();
     let (source, component) = (folder.path().join("shop.wat"), folder.path().join("shop.wasm"));

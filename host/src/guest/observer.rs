@@ -35,6 +35,9 @@ pub trait Observer: fmt::Debug + Send + Sync {
     /// A lock or a cache returns this error to the guest.
     fn error(&self, error: &Error);
 
+    /// The instance has ended, and its last call was refused memory. An interpreter turns that into an exception, and does not trap.
+    fn memory_refused(&self, setting: &str);
+
     /// The guest has computed to the end of an epoch.
     fn epoch(&self, _store: StoreContext<'_, Host>) {}
 

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::guest::observer::{ObservedCode, Observers};
 use crate::guest::{BellwetherCtx, BellwetherCtxView, BellwetherView, CallLimits, Directory};
 use crate::runtime::Tenant;
-use crate::runtime::error::GuestError;
+use crate::runtime::error::{GuestError, MemoryRefusal};
 use crate::runtime::load::code::GuestCode;
 use crate::runtime::policy::GuestPolicy;
 use crate::runtime::run::{GuestRun, Input};
@@ -168,6 +168,16 @@ impl GuestState {
         host.ctx();
         let (state, WasiCtxView { ctx, table }) = Self::split(host);
         Lookups { sockets: WasiSocketsCtxView { ctx: ctx.sockets(), table }, access: &mut state.network }
+    }
+}
+
+impl Drop for GuestState {
+    fn drop(&mut self) {
+        if let Some(observer) = &self.bellwether.observer
+            && let Some(refusal) = self.meter.refusal()
+        {
+            observer.memory_refused(if let MemoryRefusal::Limit(_) = refusal { "memory" } else { "quotas.memory" });
+        }
     }
 }
 
