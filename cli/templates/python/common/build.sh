@@ -13,7 +13,9 @@ if ! { is_recent .venv/bin/python && .venv/bin/python -c 'import pip' 2>/dev/nul
         echo "the build needs Python 3.10 or newer, and has found $(python3 -V 2>/dev/null || echo none): install one, and add it to PATH" >&2
         exit 1
     fi
-    rm -rf .venv
+    # One that only lacks pip keeps the packages that its owner has installed.
+    is_recent .venv/bin/python || rm -rf .venv
+    rm -f .venv/installed
     "$python" -m venv .venv
 fi
 # pip takes seconds, so it runs only after a change of the requirements or of vendor/.
