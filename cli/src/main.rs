@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use tracing::Instrument as _;
 
 use crate::args::{Cli, Command};
-use crate::debugging::source_lines;
 use crate::failure::Failure;
 
 mod args;
@@ -43,6 +42,7 @@ mod signals;
 mod stage_settings;
 mod stage_times;
 mod stages;
+mod system;
 mod take;
 mod time;
 mod tokens;
@@ -61,9 +61,9 @@ fn main() -> ExitCode {
         return done;
     }
     let cli = Cli::of_process();
-    if matches!(&cli.command, Command::Call(options) if source_lines::are_wanted(&options.file(&cli.settings))) {
-        // SAFETY: the process has only this thread. So far it has read its arguments and two files; the log and tokio start below.
-        unsafe { std::env::set_var(source_lines::VARIABLE, "1") };
+    // Not for all commands, because the command of `lock` and the build of `dev` would inherit the limit.
+    if matches!(cli.command, Command::Run(_) | Command::Serve(_) | Command::Call(_)) {
+        system::raise_descriptor_limit();
     }
     let _logging = output::init_logging(&cli.settings, &cli.command);
     let status = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {

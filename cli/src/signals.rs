@@ -3,7 +3,6 @@
 //! A signal that was ignored when the program started stays ignored, for the program and for its command. `nohup` relies on that, and so do
 //! shells with a job in the background. Listening for a signal would undo it, so there is no listener for these.
 
-use std::fs;
 use std::future::pending;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock};
@@ -168,24 +167,20 @@ impl Listener {
 }
 
 fn stays_ignored(signal: Signal) -> bool {
-    /// The signals that were ignored when the process started. None on systems without `/proc`.
-    static IGNORED: LazyLock<u64> =
-        LazyLock::new(|| fs::read_to_string("/proc/self/status").map_or(0, |status| ignored(&status)));
+    /// The signals that were ignored when the process started. They are read before the first listener changes one.
+    static IGNORED: LazyLock<Vec<i32>> = LazyLock::new(|| (1..32).filter(|signal| is_ignored(*signal)).collect());
     // A shell without job control starts background jobs with these two ignored, so that Ctrl-C and Ctrl-\ in the terminal do not reach them.
     // The leader of a session of its own has left that terminal, so for it they are meant.
     let by_terminal = matches!(signal, Signal::INT | Signal::QUIT);
-    is_in(*IGNORED, signal) && !(by_terminal && session::is_leader())
+    IGNORED.contains(&signal.as_raw()) && !(by_terminal && session::is_leader())
 }
 
-/// The set of ignored signals in the text of `/proc/PID/status`.
-fn ignored(status: &str) -> u64 {
-    let digits = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    digits.and_then(|digits| u64::from_str_radix(digits.trim(), 16).ok()).unwrap_or(0)
-}
-
-fn is_in(set: u64, signal: Signal) -> bool {
-    // Signal 1 has the lowest bit.
-    u32::try_from(signal.as_raw() - 1).ok().and_then(|bit| set.checked_shr(bit)).is_some_and(|rest| rest & 1 == 1)
+fn is_ignored(signal: i32) -> bool {
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the present one there, and keeps no pointer.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal, std::ptr::null(), &raw mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 /// Long enough for a request and its retry over a new connection.
@@ -203,10 +198,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ignored_signals_are_read_from_proc_status() {
-        let set = ignored("Name:\tbellwether\nSigBlk:\tffffffffffffffff\nSigIgn:\t0000000000001003\nSigCgt:\t0000000000000000\n");
-        let is = [Signal::HUP, Signal::INT, Signal::PIPE, Signal::QUIT, Signal::TERM].map(|signal| is_in(set, signal));
-        assert_eq!(is, [true, true, true, false, false]);
-        assert_eq!((ignored("Name:\tbellwether\n"), ignored("SigIgn:\tx\n")), (0, 0));
+    fn ignored_signal_differs_from_a_handled_a_default_and_an_unknown_one() {
+        // Each Rust program ignores the first, and handles the second.
+        assert_eq!([libc::SIGPIPE, libc::SIGSEGV, libc::SIGKILL, -1].map(is_ignored), [true, false, false, false]);
     }
 }

@@ -85,6 +85,8 @@ pub mod runtime;
 pub mod spans;
 pub mod stage;
 pub mod store;
+#[doc(hidden)]
+pub mod system;
 mod telemetry;
 #[cfg(any(feature = "redis", feature = "http", feature = "oci"))]
 #[doc(hidden)]

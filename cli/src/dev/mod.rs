@@ -145,7 +145,7 @@ impl Session {
     }
 
     fn start(&self, command: &str, component: &Path) -> Result<Running, Failure> {
-        let program = std::env::current_exe().map_err(|why| Failure::system("cannot find this program", &why))?;
+        let program = bellwether::system::program::path().map_err(|why| Failure::system("cannot find this program", &why))?;
         let mut process = Command::new(program);
         process.args(&self.command_line.before).arg(command).args(matches!(command, "run" | "serve").then_some("--explain"));
         process.arg(component).args(&self.command_line.after);

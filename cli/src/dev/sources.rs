@@ -3,10 +3,11 @@
 //! It compares the files from time to time. Unlike notifications of the system, that also works on mounted and shared folders.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 use ignore::WalkBuilder;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
@@ -113,7 +114,8 @@ impl Tree {
 
     fn versions(&self, project: &Path) -> Versions {
         // After `bellwether dev > output`, each message would start a build.
-        let outputs: Vec<_> = ["/dev/stdout", "/dev/stderr"].into_iter().filter_map(|name| fs::metadata(name).ok()).collect();
+        let outputs = [io::stdout().as_fd().try_clone_to_owned(), io::stderr().as_fd().try_clone_to_owned()];
+        let outputs: Vec<_> = outputs.into_iter().flat_map(|output| fs::File::from(output?).metadata()).collect();
         let (never, project) = (self.never.clone(), project.to_owned());
         let mut walk = WalkBuilder::new(&self.root);
         walk.parents(self.in_repository).require_git(self.in_repository).git_global(false).follow_links(true);

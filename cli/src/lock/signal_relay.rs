@@ -3,16 +3,21 @@
 //! A service manager may send a signal to this program alone, to its process group, or to all processes in its control group, as systemd
 //! does by default. A command that gets a signal twice may break off its orderly end. The system does not report the other receivers of a
 //! signal, so there is a witness beside the command: a process that does nothing, and is ended by a signal that was sent to all.
+//!
+//! On a busy machine the witness takes a while to end. So it is asked before a signal is passed on. A process with a deadly signal
+//! runs no further code, so an answer proves that the witness has none.
 
 use std::future::pending;
+use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
-use std::{env, fs, io};
+use std::{env, io};
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, setrlimit};
-use tokio::process::{Child, ChildStdin, Command};
-use tokio::time::{Instant, sleep_until};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// The only argument of a witness process.
 const WITNESS: &str = "--witness-of-signals";
@@ -23,6 +28,9 @@ const DELIVERY_SPREAD: Duration = Duration::from_millis(300);
 /// The same for Ctrl-C, which the terminal sends to all at once. It is longer because a second Ctrl-C does more harm: a program that asks
 /// whether to end takes it for a yes. Busy machines may need long to end the witness.
 const TERMINAL_DELIVERY_SPREAD: Duration = Duration::from_secs(1);
+
+/// A witness that neither answers nor ends within this time is replaced. A debugger may have stopped it.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Signals on their way to a command.
 pub(crate) struct SignalRelay {
@@ -35,13 +43,13 @@ pub(crate) struct SignalRelay {
 impl SignalRelay {
     /// Starts the witness. If the system refuses it, every signal is passed on.
     pub(crate) fn new(shares_group: bool) -> Self {
-        Self { witness: witness(shares_group), shares_group, pending: PendingSignals::default() }
+        Self { witness: Witness::start(shares_group), shares_group, pending: PendingSignals::default() }
     }
 
     /// Takes a signal that this program received.
     pub(crate) fn take(&mut self, signal: Signal) {
         // A Ctrl-Z that the command ignored has stopped the witness alone, and a stopped process does not end.
-        if let Some(witness) = self.witness.as_ref().and_then(|witness| Pid::from_raw(witness.process.id()?.try_into().ok()?)) {
+        if let Some(witness) = self.witness.as_ref().and_then(Witness::id) {
             let _ = kill_process(witness, Signal::CONT);
         }
         let delay = match signal {
@@ -61,22 +69,30 @@ impl SignalRelay {
     pub(crate) async fn next(&mut self) -> Signal {
         loop {
             let until = self.pending.until();
-            tokio::select! {
-                biased;
-                by_relayed_signal = ended(&mut self.witness) => {
-                    // Any other end, for example when memory is short, says nothing about the command.
-                    self.witness = None;
-                    if by_relayed_signal {
-                        self.pending.discard(Instant::now());
-                        self.witness = witness(self.shares_group);
-                    }
-                }
-                // On a busy machine the witness takes a while to end.
-                () = at(until) => if is_ending(self.witness.as_ref()) {
+            let event = if let Some(witness) = &mut self.witness {
+                witness.watch(until).await
+            } else {
+                at(until).await;
+                Event::Spared(Instant::now())
+            };
+            let spared_at = match event {
+                Event::Spared(time) => time,
+                Event::Signalled => {
                     self.pending.discard(Instant::now());
-                } else if let Some(signal) = self.pending.next(Instant::now()) {
-                    return signal;
-                },
+                    self.witness = Witness::start(self.shares_group);
+                    continue;
+                }
+                Event::Silent => {
+                    self.witness = Witness::start(self.shares_group);
+                    Instant::now()
+                }
+                Event::Failed => {
+                    self.witness = None;
+                    continue;
+                }
+            };
+            if let Some(signal) = self.pending.next(spared_at) {
+                return signal;
             }
         }
     }
@@ -89,12 +105,73 @@ async fn at(time: Option<Instant>) {
     }
 }
 
-/// A process that does nothing.
+/// A process that only repeats its input.
 struct Witness {
     process: Child,
-    /// The witness reads from this pipe. The pipe closes when this program ends, however it ends, and then the witness ends too. It is taken
-    /// out of the child, as waiting for a child closes its standard input.
-    _stdin: Option<ChildStdin>,
+    /// This pipe closes when this program ends, however it ends, and then the witness ends too. It is taken out of the child, as
+    /// waiting for a child closes its standard input.
+    questions: ChildStdin,
+    answers: ChildStdout,
+    /// The time of the question that is open.
+    asked_at: Option<Instant>,
+}
+
+/// What has happened to the witness.
+#[derive(Debug, PartialEq, Eq)]
+enum Event {
+    /// No signal had reached it by this time.
+    Spared(Instant),
+    /// One of the signals that are passed on has ended it.
+    Signalled,
+    Silent,
+    /// Any other end, for example when memory is short. That says nothing about the command.
+    Failed,
+}
+
+impl Witness {
+    fn start(shares_group: bool) -> Option<Self> {
+        let mut command = Command::new(bellwether::system::program::running_version().ok()?);
+        if !shares_group {
+            // Signals to this program's group do not reach the command, so they must not reach the witness either.
+            command.process_group(0);
+        }
+        Self::of(command.arg(WITNESS))
+    }
+
+    fn of(command: &mut Command) -> Option<Self> {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+        let mut process = command.spawn().inspect_err(|why| tracing::debug!(%why, "no witness of signals")).ok()?;
+        Some(Self { questions: process.stdin.take()?, answers: process.stdout.take()?, process, asked_at: None })
+    }
+
+    fn id(&self) -> Option<Pid> {
+        Pid::from_raw(self.process.id()?.try_into().ok()?)
+    }
+
+    /// Waits for its end, or for its answer to a question at that time. Can be dropped and called again.
+    async fn watch(&mut self, ask_at: Option<Instant>) -> Event {
+        const RELAYED: [Signal; 7] =
+            [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::ALARM];
+        // A pipe fails only if the witness is ending.
+        let answer = async {
+            if self.asked_at.is_none() {
+                at(ask_at).await;
+                self.questions.write_u8(b'\n').await.ok()?;
+            }
+            let asked_at = *self.asked_at.get_or_insert_with(Instant::now);
+            let answer = timeout_at(asked_at + PATIENCE, self.answers.read_u8()).await;
+            self.asked_at = None;
+            answer.map_or(Some(Event::Silent), |answer| answer.is_ok().then_some(Event::Spared(asked_at)))
+        };
+        tokio::select! {
+            biased;
+            ended = self.process.wait() => {
+                let signal = ended.ok().and_then(|ended| ended.signal());
+                if RELAYED.iter().any(|relayed| Some(relayed.as_raw()) == signal) { Event::Signalled } else { Event::Failed }
+            }
+            Some(event) = answer => event,
+        }
+    }
 }
 
 /// Signals that the command may already have received.
@@ -134,48 +211,6 @@ impl PendingSignals {
     }
 }
 
-fn witness(shares_group: bool) -> Option<Witness> {
-    // The program may have been replaced on disk since it started, as by an upgrade.
-    let this = if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { env::current_exe() };
-    let mut command = Command::new(this.ok()?);
-    command.arg(WITNESS).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
-    if !shares_group {
-        // Signals to this program's group do not reach the command, so they must not reach the witness either.
-        command.process_group(0);
-    }
-    let mut process = command.spawn().inspect_err(|why| tracing::debug!(%why, "no witness of signals")).ok()?;
-    Some(Witness { _stdin: process.stdin.take(), process })
-}
-
-/// Waits until the witness has ended. True if a signal ended it that is passed on.
-async fn ended(witness: &mut Option<Witness>) -> bool {
-    const RELAYED: [Signal; 7] =
-        [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::ALARM];
-    match witness {
-        Some(witness) => {
-            let signal = witness.process.wait().await.ok().and_then(|ended| ended.signal());
-            signal.is_some_and(|signal| RELAYED.iter().any(|relayed| relayed.as_raw() == signal))
-        }
-        None => pending().await,
-    }
-}
-
-/// Whether the witness has received a signal that has not ended it yet. False without a `/proc` of this PID namespace.
-fn is_ending(witness: Option<&Witness>) -> bool {
-    // In the `/proc` of an outer namespace, the witness's id belongs to another process.
-    if !fs::read_link("/proc/self").is_ok_and(|own| own.as_os_str() == std::process::id().to_string().as_str()) {
-        return false;
-    }
-    let status =
-        witness.and_then(|witness| witness.process.id()).and_then(|id| fs::read_to_string(format!("/proc/{id}/status")).ok());
-    status.is_some_and(|status| has_pending(&status))
-}
-
-fn has_pending(status: &str) -> bool {
-    let sets = status.lines().filter_map(|line| line.strip_prefix("SigPnd:").or_else(|| line.strip_prefix("ShdPnd:")));
-    sets.into_iter().any(|set| set.trim().bytes().any(|digit| digit != b'0')) || status.contains("\nState:\tZ")
-}
-
 /// Runs the witness, if this process is one.
 pub(crate) fn run_witness() -> Option<ExitCode> {
     let mut args = env::args_os().skip(1);
@@ -184,7 +219,8 @@ pub(crate) fn run_witness() -> Option<ExitCode> {
     }
     // SIGQUIT would leave a core dump.
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
-    let _ = io::copy(&mut io::stdin(), &mut io::sink());
+    // Not `io::copy`, with which the kernel could pass a question on before it delivers the signal.
+    let _ = io::stdin().lines().try_for_each(|question| writeln!(io::stdout(), "{}", question?));
     Some(ExitCode::SUCCESS)
 }
 
@@ -194,12 +230,20 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    #[test]
-    fn witness_with_pending_signal_counts_as_ending() {
-        let asleep = "Name:\tbellwether\nState:\tS (sleeping)\nSigPnd:\t0000000000000000\nShdPnd:\t0000000000000000\n";
-        assert!(!has_pending(asleep));
-        assert!(has_pending(&asleep.replace("ShdPnd:\t0000000000000000", "ShdPnd:\t0000000000004000")));
-        assert!(has_pending(&asleep.replace("S (sleeping)", "Z (zombie)")));
+    #[tokio::test]
+    async fn witness_with_a_signal_never_counts_as_spared() -> Result<(), Box<dyn std::error::Error>> {
+        for (signal, event, rounds) in
+            [(Signal::TERM, Event::Signalled, 100), (Signal::KILL, Event::Failed, 1), (Signal::STOP, Event::Silent, 1)]
+        {
+            for _ in 0..rounds {
+                let mut witness =
+                    Witness::of(Command::new("sh").args(["-c", "while read line; do echo; done"])).ok_or("no shell")?;
+                assert!(matches!(witness.watch(Some(Instant::now())).await, Event::Spared(_)));
+                kill_process(witness.id().ok_or("no id")?, signal)?;
+                assert_eq!(witness.watch(Some(Instant::now())).await, event);
+            }
+        }
+        Ok(())
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The Git repository from which `cargo install --git` has built this program.
 
-use std::{env, fs};
+use std::fs;
 
 use reqwest::Url;
 use toml::Table;
@@ -15,7 +15,7 @@ pub(super) struct GitOrigin {
 impl GitOrigin {
     /// Cargo tells a build nothing of its origin, but keeps a list beside the folder of the installed programs.
     pub(super) fn of_this_program() -> Option<Self> {
-        let program = env::current_exe().and_then(fs::canonicalize).ok()?;
+        let program = bellwether::system::program::path().and_then(fs::canonicalize).ok()?;
         Self::of_list(&fs::read_to_string(program.parent()?.with_file_name(".crates.toml")).ok()?, env!("CHECKOUT_NAME"))
     }
 

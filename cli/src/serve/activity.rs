@@ -152,9 +152,8 @@ pub(super) struct WatchedStream {
 
 impl WatchedStream {
     pub(super) fn new(stream: TcpStream, activity: Arc<Activity>) -> Self {
-        // Otherwise the system takes megabytes at once, and nothing shows that a slow client reads them. It works without, too.
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(128 << 10);
+        // Without it, the progress of a slow client only shows later.
+        let _ = bellwether::system::sockets::limit_unsent_bytes(&stream);
         Self { stream, activity }
     }
 }

@@ -1,8 +1,10 @@
 //! Tells a service manager the state of the server, if `NOTIFY_SOCKET` names one.
 
+use std::os::unix::net::UnixDatagram;
+
 use sd_notify::NotifyState;
 
-use crate::output;
+use crate::{output, system};
 
 /// The most characters of a status. systemd drops a whole message that has more than 4,096 bytes.
 const LONGEST_STATUS: usize = 900;
@@ -42,13 +44,9 @@ fn notify(states: &[NotifyState<'_>]) {
 
 fn send(states: &[NotifyState<'_>]) -> std::io::Result<()> {
     // The library takes every name for a path.
-    #[cfg(target_os = "linux")]
     if let Some(name) = std::env::var("NOTIFY_SOCKET").unwrap_or_default().strip_prefix('@') {
-        use std::os::linux::net::SocketAddrExt as _;
-        use std::os::unix::net::{SocketAddr, UnixDatagram};
-
         let message: String = states.iter().map(|state| state.to_string() + "\n").collect();
-        return UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &SocketAddr::from_abstract_name(name)?).map(drop);
+        return UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &system::abstract_socket(name)?).map(drop);
     }
     sd_notify::notify(states)
 }

@@ -6,6 +6,8 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use crate::system::processor::thread_time;
+
 /// The longest work that the wall clock measures.
 const SHORT: Duration = Duration::from_micros(100);
 
@@ -69,19 +71,7 @@ fn read(now: Instant) -> Option<Duration> {
     thread_time().inspect(|time| READING.set(Some((now, *time))))
 }
 
-/// How long this thread has had a processor. `None` on systems that do not tell.
-#[cfg(all(target_os = "linux", feature = "component"))]
-pub(crate) fn thread_time() -> Option<Duration> {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
-}
-
-#[cfg(not(all(target_os = "linux", feature = "component")))]
-pub(crate) fn thread_time() -> Option<Duration> {
-    None
-}
-
-#[cfg(all(test, target_os = "linux", feature = "component"))]
+#[cfg(all(test, any(target_os = "linux", target_os = "macos"), feature = "component"))]
 mod tests {
     use super::*;
 

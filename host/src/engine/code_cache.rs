@@ -16,6 +16,7 @@ use super::code_eviction;
 use crate::component_info::ComponentDigest;
 use crate::error::{Error, Invalid};
 use crate::files::own_files::{FileError, OwnFolder};
+use crate::system::files::user_cache_directory;
 
 /// Where compiled code is kept between starts, and the components that were pulled from registries.
 ///
@@ -62,7 +63,7 @@ impl CodeCache {
     /// # Errors
     /// [`Invalid::Config`] if the given directory cannot be used.
     pub(crate) fn open(&self) -> Result<Option<OpenCodeCache>, Error> {
-        let (directory, is_named) = match (self, user_directory()) {
+        let (directory, is_named) = match (self, user_cache_directory()) {
             (Self::Off, _) => return Ok(None),
             (Self::Directory(directory), _) => (directory.clone(), true),
             (Self::User, Some(directory)) => (directory, false),
@@ -193,16 +194,4 @@ impl CodeFile<'_> {
 
 fn is_read_only(error: &FileError) -> bool {
     matches!(error, FileError::Failed(_, why) if matches!(why.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem))
-}
-
-fn user_directory() -> Option<PathBuf> {
-    let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let in_home = |folder| std::env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(folder));
-    if cfg!(windows) {
-        variable("LOCALAPPDATA")
-    } else if cfg!(target_os = "macos") {
-        in_home("Library/Caches")
-    } else {
-        variable("XDG_CACHE_HOME").or_else(|| in_home(".cache"))
-    }
 }

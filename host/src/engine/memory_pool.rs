@@ -8,8 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use wasmtime::{Enabled, Engine, PoolingAllocationConfig};
 
-use super::budget::{Amount, BUDGET, Purpose, Share, counts_unused_memory};
-use super::{CompiledComponent, PartCompiler, Target, huge_pages};
+use super::budget::{Amount, BUDGET, Purpose, Share};
+use super::{CompiledComponent, PartCompiler, Target};
+use crate::system::huge_pages;
+use crate::system::limits::counts_unused_memory;
 
 /// The tables of a place, and for guests its stacks. A place has one memory.
 const PER_PLACE: u32 = 4;

@@ -8,7 +8,6 @@ mod compiled;
 mod config;
 mod epoch_ticker;
 mod footprint;
-mod huge_pages;
 mod idle;
 mod images;
 mod memory_pool;

@@ -28,6 +28,9 @@ use crate::clock::millis;
 use crate::component_info::ComponentDigest;
 use crate::error::{Error, Invalid, Limit, NoRoom, SystemResource};
 use crate::files::own_files::{self, FileError, Replace};
+use crate::system::limits::{limit_memory, unlimited_memory};
+use crate::system::processor::process_time;
+use crate::system::{priority, program};
 
 /// The limits of the compiler for one component, and of the code that is kept of all.
 ///
@@ -44,7 +47,7 @@ pub struct CompileLimits {
     /// The size of the component, in bytes. 64 MiB by default.
     pub size: u64,
     /// The processor time of the compiler, on all cores together. 2 minutes by default: the first interpreter of Python takes
-    /// some 20 s. Without a [process of its own](crate::runtime::compiler_process), or on another system than Linux, this is elapsed time.
+    /// some 20 s. Without a [process of its own](crate::runtime::compiler_process), or on Windows, this is elapsed time.
     /// A [shared interpreter](field@Self::share_interpreters) counts only for the component that brings it.
     pub time: Duration,
     /// The memory of the compiler, in bytes. 4 GiB by default.
@@ -266,10 +269,7 @@ fn try_in_process(
     parts_in_use: &[CodeDigest],
 ) -> Result<(), String> {
     let failed = |why: std::io::Error| format!("cannot be compiled, as the compiler does not start: {why}");
-    // The link works even if an upgrade has replaced the file of this program.
-    let link = PathBuf::from("/proc/self/exe");
-    let program = if link.exists() { link } else { std::env::current_exe().map_err(failed)? };
-    let mut command = Command::new(program);
+    let mut command = Command::new(program::running_version().map_err(failed)?);
     command.env(TARGET, target.to_text()).env(MEMORY, limits.memory.to_string());
     command.env(MILLISECONDS, millis(limits.time).to_string());
     command.env(SHARING, limits.share_interpreters.to_string()).env(PARTS_IN_USE, parts_in_use.len().to_string());
@@ -359,15 +359,20 @@ impl Drop for Compiler {
 #[must_use]
 pub fn compiler_process() -> Option<ExitCode> {
     CAN_COMPILE.store(true, Relaxed);
+    // The service may change its directory later. A failure is reported when the compiler is needed.
+    let _ = program::path();
     let target = Target::of_text(&std::env::var(TARGET).ok()?)?;
     let code_cache = cache_of_variable(std::env::var_os(CACHE));
-    limit_memory(std::env::var(MEMORY).ok()?.parse().ok()?);
+    let memory = std::env::var(MEMORY).ok()?.parse().ok()?;
+    if let Err(why) = limit_memory(memory).and(priority::lower_for_process()) {
+        tracing::debug!("the system does not restrain the compiler: {why}");
+    }
     let time = Duration::from_millis(std::env::var(MILLISECONDS).ok()?.parse().ok()?);
     let splitting = splitting(std::env::var(SHARING).ok()?.parse().ok()?);
     let mut parts_in_use = vec![CodeDigest::default(); std::env::var(PARTS_IN_USE).ok()?.parse().ok()?];
     let mut compile = || {
         let (mut input, mut wasm) = (std::io::stdin(), Vec::new());
-        limit_time(time)
+        watch_limits(time, memory)
             .and_then(|()| input.read_exact(parts_in_use.as_flattened_mut()))
             .and_then(|()| input.read_to_end(&mut wasm))
             .map_err(|why| format!("cannot be read: {why}"))?;
@@ -381,11 +386,16 @@ pub fn compiler_process() -> Option<ExitCode> {
     Some(refusal.map_or(ExitCode::SUCCESS, |_| ExitCode::FAILURE))
 }
 
-/// Ends this process when it has computed for this time. A busy machine then makes the compiler slower, but does not make it fail.
-fn limit_time(time: Duration) -> std::io::Result<()> {
+/// Ends this process when it has computed for this time, or has more memory. A busy machine makes the compiler slower, but does not
+/// make it fail.
+fn watch_limits(time: Duration, memory: u64) -> std::io::Result<()> {
     let began = Instant::now();
     let watch = move || {
-        while processor_time().unwrap_or_else(|| began.elapsed()) < time {
+        while process_time().unwrap_or_else(|| began.elapsed()) < time {
+            if unlimited_memory() > memory {
+                // An end without a verdict stands for a lack of memory.
+                std::process::exit(1)
+            }
             std::thread::sleep(Duration::from_millis(20));
         }
         print_verdict(&too_slow(time));
@@ -393,32 +403,6 @@ fn limit_time(time: Duration) -> std::io::Result<()> {
     };
     std::thread::Builder::new().spawn(watch).map(drop)
 }
-
-#[cfg(target_os = "linux")]
-fn processor_time() -> Option<Duration> {
-    rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).try_into().ok()
-}
-
-#[cfg(not(target_os = "linux"))]
-fn processor_time() -> Option<Duration> {
-    None
-}
-
-/// Limits the memory of this process, and gives others the processors first. Where the system has no such limit, there is none.
-#[cfg(target_os = "linux")]
-fn limit_memory(bytes: u64) {
-    use rustix::process::{Resource, Rlimit, setpriority_process, setrlimit};
-    let limit = |resource, to| setrlimit(resource, Rlimit { current: Some(to), maximum: Some(to) });
-    // An abort for want of memory is expected and needs no core dump.
-    let limited =
-        limit(Resource::Data, bytes).and_then(|()| limit(Resource::Core, 0)).and_then(|()| setpriority_process(None, 10));
-    if let Err(why) = limited {
-        tracing::debug!("the compiler has no limit of its own: {why}");
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn limit_memory(_: u64) {}
 
 impl Target {
     /// Continues a sentence about a component that wasmtime has refused.

@@ -3,9 +3,11 @@
 //!
 //! The library and the command line change no file in any other way. This module is public for the command line only.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
+
+use crate::system::files::{create_private, is_stream};
 
 /// Why a file or a folder was not written.
 #[derive(Debug, thiserror::Error)]
@@ -123,17 +125,6 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     File::open(path)?.take(LARGEST).read_to_end(&mut contents).map(|_| contents)
 }
 
-#[cfg(unix)]
-fn is_stream(found: &fs::Metadata) -> bool {
-    use std::os::unix::fs::FileTypeExt as _;
-    found.file_type().is_char_device() || found.file_type().is_fifo()
-}
-
-#[cfg(not(unix))]
-fn is_stream(_: &fs::Metadata) -> bool {
-    false
-}
-
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> FileError {
     move |why| FileError::Failed(path.to_owned(), why)
 }
@@ -170,7 +161,7 @@ impl Unfinished {
     /// # Errors
     /// [`FileError::Foreign`] if it exists.
     pub fn write(&mut self, path: &Path, contents: &[u8]) -> Result<(), FileError> {
-        self.create(path, &mut OpenOptions::new())?.write_all(contents).map_err(failed(path))
+        self.create(path, |path| File::create_new(path))?.write_all(contents).map_err(failed(path))
     }
 
     /// Keeps all that was created.
@@ -179,8 +170,8 @@ impl Unfinished {
         self.folders.clear();
     }
 
-    fn create(&mut self, path: &Path, options: &mut OpenOptions) -> Result<File, FileError> {
-        let file = options.write(true).create_new(true).open(path).map_err(|why| match why.kind() {
+    fn create(&mut self, path: &Path, create_new: fn(&Path) -> io::Result<File>) -> Result<File, FileError> {
+        let file = create_new(path).map_err(|why| match why.kind() {
             ErrorKind::AlreadyExists => FileError::Foreign(path.to_owned()),
             _ => failed(path)(why),
         })?;
@@ -218,10 +209,8 @@ impl PrivateDraft {
     /// As [`write()`]. A link or a device is foreign too: the file would take its place.
     pub fn begin(path: &Path, replace: Replace<'_>) -> Result<Self, FileError> {
         check_place(path, replace)?;
-        let (draft, mut created, mut options) = (draft_of(path)?, Unfinished::default(), OpenOptions::new());
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let file = created.create(&draft, &mut options).map_err(|error| match error {
+        let (draft, mut created) = (draft_of(path)?, Unfinished::default());
+        let file = created.create(&draft, create_private).map_err(|error| match error {
             FileError::Failed(_, why) => failed(path)(why),
             foreign @ FileError::Foreign(_) => foreign,
         })?;
@@ -316,7 +305,7 @@ impl OwnFolder {
 
     /// Records that a file was used, unless the folder is read-only.
     pub(crate) fn touch(&self, file: &Path) {
-        let _ = self.check_within(file).and_then(|()| File::open(file)?.set_modified(std::time::SystemTime::now()));
+        let _ = self.check_within(file).and_then(|()| crate::system::files::touch(file));
     }
 
     fn check_within(&self, file: &Path) -> io::Result<()> {

@@ -13,15 +13,14 @@ use tokio::sync::oneshot;
 
 use self::ledger::Ledger;
 pub(crate) use self::ledger::{Amount, Purpose};
-use self::system::Reading;
-pub(super) use self::system::counts_unused_memory;
+use self::reading::Reading;
 use crate::error::NoRoom;
 use crate::util::lock;
 use crate::util::weak_set::WeakSet;
 
 mod ledger;
 pub(crate) mod metrics;
-mod system;
+mod reading;
 
 /// The one budget of this process.
 pub(crate) static BUDGET: LazyLock<ProcessBudget> = LazyLock::new(|| ProcessBudget::new(Reading::take));

@@ -19,9 +19,10 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument as _;
 
 use super::context::CallContext;
-use crate::account::processor_clock::thread_time;
 use crate::account::short_pauses;
 use crate::engine::check_for_thread;
+use crate::system::priority;
+use crate::system::processor::thread_time;
 
 /// How long a guest can compute on its caller's thread at a stretch. Somewhat less than an epoch, after which it yields.
 const BURST: Duration = Duration::from_millis(4);
@@ -33,10 +34,6 @@ const SHARE: u32 = 20;
 /// computes a little for each, and would wait behind guests that compute all the time.
 const SHORT: Duration = Duration::from_micros(500);
 const PART_OF_SHORT: u32 = 8;
-
-/// How much lower the priority of the threads is. Others get ten times the processor time of a guest, if they want it.
-#[cfg(target_os = "linux")]
-const NICENESS: i32 = 10;
 
 /// The threads, which all runtimes of the process share. `None` while the system has none left: guests stay where they are.
 fn threads() -> Option<&'static Runtime> {
@@ -56,7 +53,9 @@ fn start_threads() -> Option<Runtime> {
     let mut threads = Builder::new_multi_thread();
     // Guests that compute yield only at their epochs. By default, timers and sockets would wait for 61 of them.
     threads.thread_name("bellwether-guest").enable_all().event_interval(2).on_thread_start(|| {
-        lower_priority();
+        if let Err(why) = priority::lower_for_thread() {
+            tracing::debug!("guests that compute can delay other threads: {why}");
+        }
         short_pauses::allow_on_this_thread();
     });
     // tokio panics if its first thread does not start, and another process may take the last one after the check.
@@ -92,39 +91,6 @@ pub(crate) fn at_home<T>(work: impl FnOnce() -> T) -> T {
     let home = HOME.try_with(Clone::clone).ok().flatten();
     let _entered = home.as_ref().map(Handle::enter);
     work()
-}
-
-/// Threads have a priority of their own on Linux only.
-fn lower_priority() {
-    #[cfg(target_os = "linux")]
-    if let Err(why) = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS) {
-        tracing::debug!("guests that compute have the same priority as everything else: {why}");
-    } else if let Err(why) = lengthen_time_slice() {
-        tracing::debug!("other threads cannot interrupt guests that compute at once: {why}");
-    }
-}
-
-/// Whatever its priority, a thread may finish its time slice, unless one with a shorter slice wakes. Linux before 6.12 ignores this.
-#[cfg(target_os = "linux")]
-fn lengthen_time_slice() -> std::io::Result<()> {
-    const KEEP_POLICY: u64 = 0x08;
-    const SLICE_NANOS: u64 = 20_000_000;
-    let attributes = libc::sched_attr {
-        // 0 stands for the first version of this struct.
-        size: 0,
-        sched_policy: 0,
-        sched_flags: KEEP_POLICY,
-        sched_nice: NICENESS,
-        sched_priority: 0,
-        sched_runtime: SLICE_NANOS,
-        sched_deadline: 0,
-        sched_period: 0,
-    };
-    let (this_thread, no_flags): (libc::c_long, libc::c_long) = (0, 0);
-    // SAFETY: the kernel reads the 48 bytes of the first version, which `attributes` has, and keeps no pointer. It writes to the
-    // struct only if it does not accept the size, and it accepts 0.
-    let result = unsafe { libc::syscall(libc::SYS_sched_setattr, this_thread, &raw const attributes, no_flags) };
-    if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
 /// How many of a guest's runs have moved to the threads lately. If many have, the next ones begin there.

@@ -5,7 +5,7 @@ use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
+use redis::io::tcp::socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout_at};
@@ -13,6 +13,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::request_error::RequestError;
 use crate::store::address::Endpoint;
+use crate::system::sockets;
 
 /// The transport of a connection.
 pub(super) enum Stream {
@@ -43,27 +44,14 @@ impl Stream {
         let _ = self.socket().set_linger(Some(Duration::ZERO));
     }
 
-    /// Whether the system knows that the other end has closed it. Its last bytes may be unread: TLS ends with a message.
-    #[cfg(target_os = "linux")]
+    /// Whether the system knows that the other end has closed it.
     pub(super) fn has_ended(&self) -> bool {
-        use rustix::event::{PollFd, PollFlags, Timespec, poll};
-        let socket = self.socket();
-        poll(&mut [PollFd::new(&*socket, PollFlags::RDHUP)], Some(&Timespec::default())).is_ok_and(|ended| ended > 0)
-    }
-
-    /// Whether the system knows that the other end has closed it, with nothing left to read.
-    #[cfg(not(target_os = "linux"))]
-    pub(super) fn has_ended(&self) -> bool {
-        self.peek().map_or_else(|why| why.kind() != io::ErrorKind::WouldBlock, |bytes| bytes == 0)
+        sockets::has_ended(&self.socket())
     }
 
     /// Whether bytes have arrived that nobody has read.
     pub(super) fn has_input(&self) -> bool {
-        self.peek().is_ok_and(|bytes| bytes > 0)
-    }
-
-    fn peek(&self) -> io::Result<usize> {
-        self.socket().peek(&mut [MaybeUninit::uninit()])
+        self.socket().peek(&mut [MaybeUninit::uninit()]).is_ok_and(|bytes| bytes > 0)
     }
 
     fn socket(&self) -> SockRef<'_> {
@@ -115,22 +103,11 @@ async fn connect_tcp(endpoint: &Endpoint, address: SocketAddr) -> io::Result<Tcp
     // Many callers share the connection, so a small request must not wait for the reply to the previous one.
     socket.set_nodelay(true)?;
     // Some systems do not support all of it, and the connection works without.
-    if let Err(why) = SockRef::from(&socket).set_tcp_keepalive(&keepalive()) {
+    if let Err(why) = SockRef::from(&socket).set_tcp_keepalive(&sockets::keepalive()) {
         tracing::debug!(%endpoint, %why, "no TCP keepalive");
     }
-    // Otherwise the system takes megabytes at once, and a slow upload shows no progress.
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    if let Err(why) = SockRef::from(&socket).set_tcp_notsent_lowat(128 * 1024) {
+    if let Err(why) = sockets::limit_unsent_bytes(&socket) {
         tracing::debug!(%endpoint, %why, "no limit on unsent bytes");
     }
     Ok(socket)
-}
-
-/// Detects within half a minute that the other end of an idle connection is gone. It also keeps firewalls and load balancers from
-/// dropping the connection, which they do after some minutes without packets.
-fn keepalive() -> TcpKeepalive {
-    let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(15));
-    #[cfg(any(target_os = "linux", target_os = "android", target_os = "macos", target_os = "ios", target_os = "freebsd"))]
-    let keepalive = keepalive.with_interval(Duration::from_secs(5)).with_retries(3);
-    keepalive
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// Runs `map`, and gives small pages to each new writable mapping of at least this size.
 #[cfg(target_os = "linux")]
-pub(super) fn avoid<T>(bytes: u64, map: impl FnOnce() -> T) -> T {
+pub(crate) fn avoid<T>(bytes: u64, map: impl FnOnce() -> T) -> T {
     let before = writable_mappings();
     let mapped = map();
     for mut new in writable_mappings().into_iter().filter(|range| range.len() as u64 >= bytes) {
@@ -25,7 +25,7 @@ pub(super) fn avoid<T>(bytes: u64, map: impl FnOnce() -> T) -> T {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) fn avoid<T>(_: u64, map: impl FnOnce() -> T) -> T {
+pub(crate) fn avoid<T>(_: u64, map: impl FnOnce() -> T) -> T {
     map()
 }
 
