@@ -62,7 +62,7 @@ pub(crate) struct Options {
     #[arg(long, overrides_with = "explain")]
     explain: bool,
 
-    /// Writes where the guest computes to a file for the Firefox Profiler.
+    /// Writes a profile of the guest's functions, for the Firefox Profiler.
     #[arg(long, value_name = "FILE")]
     profile: Option<PathBuf>,
 
@@ -103,9 +103,8 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
         prepared = prepare => prepared?,
         signal = signals.next() => return Ok(signals::exit_status(signal.as_raw())),
     };
-    let guest_name = settings.guest(&options.component)?.map(|guest| guest.name().to_owned());
-    let (explain, profile) = (options.explain, options.profile.clone());
-    let debugger = Debugger::start(&runtime, debugging::Options { explain, profile, is_server: false, guest: guest_name })?;
+    let wanted = debugging::Options::for_guest(settings, &options.component, options.explain, options.profile.as_deref())?;
+    let debugger = Debugger::start(&runtime, wanted)?;
     let (stdout, stderr) = (Capture::stdout(), Capture::stderr());
     let run = GuestRun { args: options.args.clone(), env, ..GuestRun::default() }
         .stdin(stdin)
@@ -211,7 +210,7 @@ impl From<GuestError> for Failure {
             let why = format!("the guest {guest:?} did not end within {deadline:?} (`deadline`, or --timeout)");
             return Self::new(status, why);
         }
-        let (why, backtrace) = (without_output(&error), source_lines::with_own_line(error.backtrace().trim_end()));
+        let (why, backtrace) = (without_output(&error), source_lines::add_to(error.backtrace().trim_end(), false));
         Self::new(status, if backtrace.is_empty() { why } else { format!("{why}\n{backtrace}") })
     }
 }

@@ -15,7 +15,7 @@ pub(crate) fn raise_descriptor_limit() {
 /// The address of a socket that has no file.
 pub(crate) fn abstract_socket(name: &str) -> io::Result<SocketAddr> {
     cfg_select! {
-        target_os = "linux" => std::os::linux::net::SocketAddrExt::from_abstract_name(name),
+        target_os = "linux" => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name),
         _ => Err(io::Error::new(io::ErrorKind::Unsupported, format!("only Linux has sockets such as @{name}"))),
     }
 }

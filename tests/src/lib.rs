@@ -16,6 +16,7 @@ pub mod sentinel;
 pub mod server;
 mod version;
 pub mod wait;
+mod without_proc;
 
 pub use cluster::Cluster;
 pub use component::component;
@@ -26,3 +27,4 @@ pub use registry::OciRegistry;
 pub use sentinel::Sentinel;
 pub use server::{Server, ServerOptions};
 pub use wait::until;
+pub use without_proc::without_proc;

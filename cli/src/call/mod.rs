@@ -66,7 +66,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = time::parse_nonzero, allow_hyphen_values = true)]
     timeout: Option<Duration>,
 
-    /// Writes where the guest computes to a file for the Firefox Profiler.
+    /// Writes a profile of the guest's functions, for the Firefox Profiler.
     #[arg(long, value_name = "FILE")]
     profile: Option<PathBuf>,
 
@@ -88,13 +88,6 @@ Examples:
   bellwether call tickets.wasm 'sell(\"Hamlet\")' --parallel 8      callers take turns at its lock
   bellwether call rule.wasm 'pricing.discount({total: 900})' --import stock=3 --json";
 
-impl Options {
-    /// The component, also of a configured guest. [`call`] reports a wrong configuration.
-    pub(crate) fn file(&self, settings: &Settings) -> PathBuf {
-        settings.guest(&self.component).ok().flatten().map_or_else(|| self.component.clone(), |guest| guest.component().into())
-    }
-}
-
 /// Performs [`Options`].
 pub(crate) async fn call(settings: &Settings, options: &Options) -> Result<u8, Failure> {
     let mut signals = Signals::listen()?;
@@ -102,11 +95,8 @@ pub(crate) async fn call(settings: &Settings, options: &Options) -> Result<u8, F
         runtime = settings.runtime(&options.stages) => runtime?,
         signal = signals.next() => return Ok(signals::exit_status(signal.as_raw())),
     };
-    let guest = settings.guest(&options.component)?.map(|guest| guest.name().to_owned());
-    let debugger = Debugger::start(
-        &runtime,
-        debugging::Options { explain: true, profile: options.profile.clone(), is_server: false, guest },
-    )?;
+    let wanted = debugging::Options::for_guest(settings, &options.component, true, options.profile.as_deref())?;
+    let debugger = Debugger::start(&runtime, wanted)?;
     let status = tokio::select! {
         status = load_and_call(settings, &runtime, options) => status,
         // Dropping the calls ends them.

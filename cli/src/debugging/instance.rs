@@ -12,7 +12,7 @@ use bellwether::runtime::Host;
 use parking_lot::Mutex;
 use wasmtime::{AsContext as _, CallHook, Store, StoreContext, WasmBacktrace};
 
-use super::{Debugger, MAX_NOTES, source_lines, texts};
+use super::{Debugger, MAX_NOTES, Note, texts};
 
 /// Dropping it gives its notes to the debugger.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl Instance {
 
     fn report_refusal(&self, stack: impl FnOnce() -> Option<WasmBacktrace>) {
         if let Some(note) = self.state.lock().refusal.take() {
-            self.debugger.note_refusal(&with_stack(note, stack().as_ref()));
+            self.debugger.note_refusal(&Note::new(note, stack().as_ref()));
         }
     }
 }
@@ -106,12 +106,13 @@ impl Drop for Instance {
         let State { is_stopped: true, is_yielding, stack, waits, .. } = self.state.get_mut() else { return };
         let note = |doing: &str, stack: &Option<WasmBacktrace>| {
             let hidden = if self.is_interpreted { texts::HIDDEN_LINE } else { "" };
-            self.debugger.note_stop(&with_stack(format!("the guest was {doing}{hidden}"), stack.as_ref()));
+            let note = Note::new(format!("the guest was {doing}{hidden}"), stack.as_ref());
+            self.debugger.note_stop(&Note { was_computing: *is_yielding, ..note });
         };
         if *is_yielding {
             note("computing", stack);
         } else if waits.is_empty() {
-            note("waiting for the host, as in a sleep or a request", stack);
+            note("waiting for the host: in a sleep, a request, or one of many short calls in a loop", stack);
         } else {
             waits.values().take(MAX_NOTES).for_each(|(awaited, stack)| note(&texts::wait(awaited), stack));
         }
@@ -129,13 +130,5 @@ impl Drop for OpenWait {
         if !state.is_stopped {
             state.waits.remove(&self.number);
         }
-    }
-}
-
-fn with_stack(note: String, stack: Option<&WasmBacktrace>) -> String {
-    // The first line speaks of an error.
-    match stack.map(WasmBacktrace::to_string).as_deref().and_then(|text| text.trim_end().split_once('\n')) {
-        Some((_, frames)) => format!("{note}\n{}", source_lines::with_own_line(frames)),
-        None => note,
     }
 }

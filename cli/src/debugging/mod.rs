@@ -1,20 +1,22 @@
 //! Shows authors where a guest was stopped or refused, and where it spends its time.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bellwether::guest::observer::{ObservedCode, Observer, Observers};
 use bellwether::runtime::Host;
 use bellwether::{Error, Runtime};
 use parking_lot::Mutex;
-use wasmtime::Store;
+use wasmtime::{Store, WasmBacktrace};
 
 use self::instance::Instance;
 use self::profile::Profile;
 use crate::failure::{Failure, status};
 use crate::output;
+use crate::settings::Settings;
 
 mod instance;
+mod line_table;
 mod profile;
 pub(crate) mod source_lines;
 mod texts;
@@ -23,15 +25,58 @@ mod texts;
 const MAX_NOTES: usize = 16;
 
 /// What a command wants to learn about its guests.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Options {
     /// Whether stacks and waits are followed. That costs time in each call of the host.
-    pub(crate) explain: bool,
-    pub(crate) profile: Option<PathBuf>,
-    /// A server has no end at which it could print its notes.
-    pub(crate) is_server: bool,
-    /// The guest's name in the configuration.
-    pub(crate) guest: Option<String>,
+    explain: bool,
+    profile: Option<PathBuf>,
+    /// The file of the only guest. A server has several, and has no end at which it could print its notes.
+    component: Option<PathBuf>,
+    /// The part of the configuration that has the guest's settings.
+    table: String,
+}
+
+impl Options {
+    /// For a command with one guest, which is a file or a name in the configuration.
+    pub(crate) fn for_guest(settings: &Settings, guest: &Path, explain: bool, profile: Option<&Path>) -> Result<Self, Failure> {
+        let (component, table) = match settings.guest(guest)? {
+            Some(configured) => (configured.component().into(), texts::table_of(configured.name())),
+            None => (guest.to_owned(), "[guest]".to_owned()),
+        };
+        Ok(Self { explain, profile: profile.map(Path::to_owned), component: Some(component), table })
+    }
+
+    pub(crate) fn for_server() -> Self {
+        Self { explain: true, profile: None, component: None, table: "[guest] or the guest's own table".to_owned() }
+    }
+
+    fn is_server(&self) -> bool {
+        self.component.is_none()
+    }
+}
+
+/// What has happened to a guest, and where.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Note {
+    text: String,
+    frames: Option<String>,
+    was_computing: bool,
+}
+
+impl Note {
+    fn new(text: String, stack: Option<&WasmBacktrace>) -> Self {
+        // The first line speaks of an error.
+        let frames = stack.and_then(|stack| Some(stack.to_string().trim_end().split_once('\n')?.1.to_owned()));
+        Self { text, frames, was_computing: false }
+    }
+
+    /// This reads the component, so it is left until the note is printed.
+    fn with_lines(&self) -> String {
+        match &self.frames {
+            Some(frames) => format!("{}\n{}", self.text, source_lines::add_to(frames, self.was_computing)),
+            None => self.text.clone(),
+        }
+    }
 }
 
 /// Collects notes about all instances of a command.
@@ -39,8 +84,8 @@ pub(crate) struct Options {
 pub(crate) struct Debugger {
     options: Options,
     profile: Option<Profile>,
-    refusals: Mutex<Vec<String>>,
-    stops: Mutex<Vec<String>>,
+    refusals: Mutex<Vec<Note>>,
+    stops: Mutex<Vec<Note>>,
 }
 
 impl Debugger {
@@ -50,6 +95,7 @@ impl Debugger {
     /// If the profile could not be written.
     pub(crate) fn start(runtime: &Runtime, options: Options) -> Result<Arc<Self>, Failure> {
         let profile = options.profile.as_deref().map(Profile::new).transpose()?;
+        options.component.iter().for_each(|file| source_lines::come_from(file));
         let debugger = Arc::new(Self { options, profile, refusals: Mutex::default(), stops: Mutex::default() });
         runtime.observe(debugger.clone());
         Ok(debugger)
@@ -64,11 +110,11 @@ impl Debugger {
         let is_unexplained = !self.options.explain && end.as_ref().is_err_and(|failure| failure.status() == status::DEADLINE);
         let status = end.unwrap_or_else(report);
         if is_unexplained {
-            output::note("--explain shows where the guest was");
+            output::note("--explain shows where the guest was, as in `bellwether run --explain FILE`");
         }
         // A job that copes with a refusal stays silent.
         if status != 0 || self.options.explain {
-            self.stops.lock().iter().chain(&*self.refusals.lock()).for_each(|note| output::note(note));
+            self.stops.lock().iter().chain(&*self.refusals.lock()).for_each(|note| output::note(&note.with_lines()));
         }
         let of_profile = self.profile.as_ref().and_then(|profile| profile.write().err()).map_or(0, report);
         if status == 0 { of_profile } else { status }
@@ -77,37 +123,28 @@ impl Debugger {
     /// Explains an error, if it is a refusal and there is room for another one.
     fn refusal(&self, error: &Error) -> Option<String> {
         let Error::Denied(denied) = error else { return None };
-        texts::refusal(denied, &self.table()).filter(|_| self.refusals.lock().len() < MAX_NOTES)
+        texts::refusal(denied, &self.options.table).filter(|_| self.refusals.lock().len() < MAX_NOTES)
     }
 
-    /// The part of the configuration that has the guest's settings.
-    fn table(&self) -> String {
-        match &self.options.guest {
-            Some(name) => format!("[guests.{name}]"),
-            None if self.options.is_server => "[guest] or the guest's own table".to_owned(),
-            None => "[guest]".to_owned(),
+    fn note_refusal(&self, note: &Note) {
+        if add_new(&self.refusals, note) && self.options.is_server() {
+            output::note(&note.with_lines());
         }
     }
 
-    fn note_refusal(&self, note: &str) {
-        if add_new(&self.refusals, note) && self.options.is_server {
-            output::note(note);
-        }
-    }
-
-    fn note_stop(&self, note: &str) {
-        if self.options.is_server {
-            output::note(note);
+    fn note_stop(&self, note: &Note) {
+        if self.options.is_server() {
+            output::note(&format!("a deadline, the client or a shutdown has ended a request: {}", note.with_lines()));
         } else {
             add_new(&self.stops, note);
         }
     }
 }
 
-fn add_new(notes: &Mutex<Vec<String>>, note: &str) -> bool {
+fn add_new(notes: &Mutex<Vec<Note>>, note: &Note) -> bool {
     let mut notes = notes.lock();
     let is_added = notes.len() < MAX_NOTES && !notes.iter().any(|known| known == note);
-    notes.extend(is_added.then(|| note.to_owned()));
+    notes.extend(is_added.then(|| note.clone()));
     is_added
 }
 
@@ -123,14 +160,15 @@ impl Observers for Debugger {
 /// For instances whose stacks are not followed.
 impl Observer for Debugger {
     fn error(&self, error: &Error) {
-        self.refusal(error).inspect(|note| self.note_refusal(note));
+        if let Some(text) = self.refusal(error) {
+            self.note_refusal(&Note::new(text, None));
+        }
     }
 
     fn memory_refused(&self, setting: &str) {
-        self.note_refusal(&format!(
-            "more memory was refused: to allow it, raise `{setting}` under {} in the configuration",
-            self.table()
-        ));
+        let text =
+            format!("more memory was refused: to allow it, raise `{setting}` under {} in the configuration", self.options.table);
+        self.note_refusal(&Note::new(text, None));
     }
 
     fn epoch(&self, store: wasmtime::StoreContext<'_, Host>) {

@@ -41,6 +41,9 @@ struct Recording {
 impl Profile {
     /// A wrong path is reported now, and not after a long run.
     pub(super) fn new(file: &Path) -> Result<Self, Failure> {
+        if file.as_os_str().as_encoded_bytes().ends_with(b"/") {
+            return Err(Failure::usage(format!("--profile: {} is a folder: name a file, such as profile.json", file.display())));
+        }
         if let Some(folder) = file.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir()) {
             return Err(Failure::usage(format!("--profile: there is no folder {}: create it first", folder.display())));
         }

@@ -1,14 +1,34 @@
-//! The lines of the author's source in the backtraces of debug builds.
+//! Adds the lines of the author's source to the backtraces of debug builds.
+//!
+//! Wasmtime can do that too, but only for code that was compiled for it. `call` would then miss what `compile` has stored.
 
-use std::path::Path;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::SystemTime;
 
 use bellwether::runtime::ComponentInfo;
 
-/// Wasmtime reads it for each engine. The compiler's process inherits it.
+use super::line_table::{LineTable, SourceLine};
+
+/// With 1, wasmtime adds the lines to all backtraces. With 0, nobody does.
 pub(crate) const VARIABLE: &str = "WASMTIME_BACKTRACE_DETAILS";
 
-/// Whether [`VARIABLE`] should be set to 1 for this component. The variable changes the key of compiled code, so a build without
-/// lines would only miss the code cache.
+/// The file of the one guest of `call` or `run`, and the time of its last change.
+static GUEST: OnceLock<(PathBuf, SystemTime)> = OnceLock::new();
+
+/// Names the file from which all later backtraces come. It is read only after a failure.
+pub(super) fn come_from(component: &Path) {
+    if let Some(changed) = last_change(component) {
+        GUEST.get_or_init(|| (component.to_owned(), changed));
+    }
+}
+
+fn last_change(file: &Path) -> Option<SystemTime> {
+    file.metadata().ok()?.modified().ok()
+}
+
+/// Whether a component has lines, and the user has not chosen with [`VARIABLE`].
 pub(crate) fn are_wanted(component: &Path) -> bool {
     // A pipe can be read only once.
     std::env::var_os(VARIABLE).is_none()
@@ -16,18 +36,48 @@ pub(crate) fn are_wanted(component: &Path) -> bool {
         && ComponentInfo::read(component).is_ok_and(|info| info.has_source_lines())
 }
 
-/// Ends a backtrace with its innermost line that is in no library. That line is hard to find among the others.
-pub(crate) fn with_own_line(backtrace: &str) -> String {
-    match own_line(backtrace, Path::is_file) {
-        Some(line) => format!("{backtrace}\nin the guest's own source: {line}"),
+/// Gives each frame its lines. The backtrace ends with the innermost one that is in no library, which is hard to find among the others.
+///
+/// `was_computing` says that the guest was stopped in its own code, and has neither trapped nor called the host.
+pub(crate) fn add_to(backtrace: &str, was_computing: bool) -> String {
+    // After another build, the lines would be wrong.
+    let guest =
+        GUEST.get().filter(|(file, changed)| !backtrace.is_empty() && last_change(file) == Some(*changed) && are_wanted(file));
+    let backtrace = match guest.and_then(|(file, _)| std::fs::read(file).ok()) {
+        Some(wasm) => with_lines(backtrace, &LineTable::of(&wasm), was_computing),
         None => backtrace.to_owned(),
+    };
+    match own_line(&backtrace, Path::is_file) {
+        Some(line) => format!("{backtrace}\nin the guest's own source: {line}"),
+        None => backtrace,
     }
+}
+
+fn with_lines(backtrace: &str, table: &LineTable<'_>, was_computing: bool) -> String {
+    // Wasmtime's last line recommends the variable.
+    let frames = backtrace.lines().filter(|frame| !frame.contains(VARIABLE)).map(|frame| {
+        let mut text = frame.to_owned();
+        let lines = number_and_offset(frame).map(|(number, offset)| table.lines_at(offset, was_computing && number == 0));
+        for SourceLine { function, place } in lines.unwrap_or_default() {
+            // The texts come from the component, and go to a terminal.
+            let _ = write!(text, "\n{:20}{}", "", format!("at {place} in {function}").replace(char::is_control, " "));
+        }
+        text
+    });
+    frames.collect::<Vec<_>>().join("\n")
+}
+
+/// Reads a line such as `3: 0x1f4 - name`.
+fn number_and_offset(frame: &str) -> Option<(usize, usize)> {
+    let mut words = frame.split_whitespace();
+    Some((words.next()?.strip_suffix(':')?.parse().ok()?, usize::from_str_radix(words.next()?.strip_prefix("0x")?, 16).ok()?))
 }
 
 /// The files of a standard library are not at the paths where it was built.
 fn own_line(backtrace: &str, exists: impl Fn(&Path) -> bool) -> Option<&str> {
     const LIBRARIES: [&str; 6] = ["/registry/src/", "/git/checkouts/", "/rustlib/", "/vendor/", "/guest-sdk/", "/bindings/"];
-    backtrace.lines().filter_map(|line| line.trim_start().strip_prefix("at ")).find(|place| {
+    let places = backtrace.lines().filter_map(|line| line.trim_start().strip_prefix("at "));
+    places.map(|place| place.rsplit_once(" in ").map_or(place, |(place, _)| place)).find(|place| {
         let file = place.trim_end_matches(|letter: char| letter == ':' || letter.is_ascii_digit());
         file != *place && !LIBRARIES.iter().any(|folder| file.contains(folder)) && exists(Path::new(file))
     })

@@ -27,12 +27,19 @@ pub(super) fn refusal(denied: &Denied, table: &str) -> Option<String> {
     }
 }
 
+/// The header of a guest's table, as TOML writes it.
+pub(super) fn table_of(guest: &str) -> String {
+    let is_bare = guest.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
+    if is_bare { format!("[guests.{guest}]") } else { format!("[guests.{}]", toml::Value::from(guest)) }
+}
+
 /// Continues "the guest was".
 pub(super) fn wait(awaited: &Awaited) -> String {
     match awaited {
-        Awaited::Lock { names, is_held: false } => format!("waiting for the lock {}", list(names)),
-        Awaited::Lock { names, is_held: true } => {
-            format!("waiting for the lock {}, which it holds itself: release it first, or pass the guard on", list(names))
+        Awaited::Lock { names, held: None } => format!("waiting for the lock {}", list(names)),
+        Awaited::Lock { names, held: Some(held) } => {
+            let which = if names.len() == 1 { "which it holds".to_owned() } else { format!("of which it holds {held:?}") };
+            format!("waiting for the lock {}, {which} itself: use the guard that it has, or release that first", list(names))
         }
         Awaited::Entries { cache, keys } => format!("waiting for an entry of the cache {cache:?}: {}", list(keys)),
     }

@@ -149,7 +149,10 @@ impl Session {
         let mut process = Command::new(program);
         process.args(&self.command_line.before).arg(command).args(matches!(command, "run" | "serve").then_some("--explain"));
         process.arg(component).args(&self.command_line.after);
-        process.envs(source_lines::are_wanted(component).then_some((source_lines::VARIABLE, "1")));
+        // `call` and `run` add the lines themselves. The backtraces of handlers and stages are printed by the library.
+        if !matches!(command, "call" | "run") && source_lines::are_wanted(component) {
+            process.env(source_lines::VARIABLE, "1");
+        }
         // Only a program reads the terminal. The others would get Ctrl-C twice if they were in its foreground.
         let is_program = command == "run";
         if !is_program {

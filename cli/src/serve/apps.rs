@@ -62,7 +62,9 @@ impl<'a> Apps<'a> {
         let config = settings.read_config()?;
         let plan = Plan::new(settings, config.as_ref(), options)?;
         let runtime = settings.runtime_for(config, &options.stages, POOLED_INSTANCES).await?;
-        Debugger::start(&runtime, debugging::Options { explain: options.explain, is_server: true, ..Default::default() })?;
+        if options.explain {
+            Debugger::start(&runtime, debugging::Options::for_server())?;
+        }
         let started = Self::load(settings, options, runtime, plan).await?;
         reload_metrics::start();
         Ok(started)

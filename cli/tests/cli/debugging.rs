@@ -86,6 +86,7 @@ fn refusal_names_its_setting_and_its_place() {
     let cases = [
         (&*tickets, "", "the cache \"prices\" was refused: to allow it, add it to `caches` under [guest] "),
         ("shop", &named, "the lock \"Hamlet\" was refused: to allow it, add it to `locks` under [guests.shop] "),
+        ("a.b", &named.replace("guests.shop", "guests.'a.b'"), "under [guests.\"a.b\"] "),
     ];
     for (guest, text, note) in cases {
         let ended = run(&["call", guest, sell, sell, "--config", path(&config(text))]);
@@ -141,4 +142,5 @@ fn profile_with_a_wrong_path_is_refused_before_the_call() {
     assert_says(&plugin("memory:", &["calls()", "--profile", path(&own)]).failed(2), &["give --profile another file"]);
     assert_eq!(fs::read_to_string(&own).unwrap(), "version = 1\n");
     assert_says(&plugin("memory:", &["calls()", "--profile", "missing/a.json"]).failed(2), &["there is no folder missing"]);
+    assert_says(&plugin("memory:", &["calls()", "--profile", "missing/"]).failed(2), &["name a file"]);
 }

@@ -86,7 +86,7 @@ pub(super) async fn keep_guard(
     wait: Wait,
 ) -> Result<Option<Resource<GuardEntry>>, Failure> {
     let reserved = prepare_guard(&mut guest, &mut call)?;
-    let _observed = guest.observe_lock_wait(&call.native);
+    let _observed = if matches!(wait, Wait::None) { None } else { guest.observe_lock_wait(&call.native) };
     let guard = call.perform_waiting(&mut guest, move |lock| async move { lock.acquire(wait.into()).await }).await?;
     guard.map(|guard| guest.with(|mut view| view.insert(guard, reserved))).transpose()
 }

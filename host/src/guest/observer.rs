@@ -57,8 +57,8 @@ pub enum Awaited {
     Lock {
         /// A multi-lock has several names.
         names: Vec<String>,
-        /// Whether the instance has a guard for one of the names.
-        is_held: bool,
+        /// One of the names, if the instance has a guard or a permit for it.
+        held: Option<String>,
     },
     /// Entries that another caller computes or updates.
     Entries {
@@ -74,8 +74,8 @@ impl Caller<'_> {
         self.observe_wait(|view| {
             let guards = view.table.iter_mut().filter_map(|resource| resource.downcast_ref::<Entry<AnyGuard>>());
             let mut held = guards.map(Entry::native).filter(|guard| guard.loss().is_none()).flat_map(AnyGuard::names);
-            let is_held = held.any(|held| lock.names().any(|name| name == held));
-            Awaited::Lock { names: lock.names().map(str::to_owned).collect(), is_held }
+            let held = held.find(|held| lock.names().any(|name| name == *held)).map(str::to_owned);
+            Awaited::Lock { names: lock.names().map(str::to_owned).collect(), held }
         })
     }
 

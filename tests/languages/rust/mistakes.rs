@@ -10,7 +10,7 @@ fn make(mistake: &str) -> Result<String> {
     let mut hoard = Vec::new();
     match mistake {
         "exception" => panic!("no total"), // here: exception
-        "loop" => spin(),                  // here: loop
+        "loop" => spin(),
         "own-lock" => {
             let lock = Lock::open("stock", LockOptions::default())?;
             let _guards = (lock.acquire()?, lock.acquire()?); // here: own-lock
@@ -26,7 +26,7 @@ fn make(mistake: &str) -> Result<String> {
 }
 
 fn spin() {
-    while black_box(true) {}
+    while black_box(true) {} // here: loop
 }
 
 struct Plugin;

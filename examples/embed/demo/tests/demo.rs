@@ -4,14 +4,15 @@
 
 use std::process::Command;
 
-use bellwether_tests::{Cluster, component};
+use bellwether_tests::{Cluster, component, without_proc};
 
 #[test]
 fn demo_shows_one_computation_rising_fences_and_a_smaller_entry() {
     let cluster = Cluster::start().unwrap();
-    for store in ["memory:", &cluster.url()] {
+    let ordinary = ["memory:".to_owned(), cluster.url()].map(|store| (Command::new("env"), store));
+    for (mut command, store) in ordinary.into_iter().chain(without_proc().map(|command| (command, "memory:".to_owned()))) {
         let components = ["example-crowd", "example-lz4"].map(|package| component(package).unwrap());
-        let output = Command::new(env!("CARGO_BIN_EXE_example-demo")).arg(store).args(components).output().unwrap();
+        let output = command.arg(env!("CARGO_BIN_EXE_example-demo")).arg(store).args(components).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let table = String::from_utf8(output.stdout).unwrap();
         let cell = |label| table.lines().find_map(|line| line.trim().strip_prefix(label)).unwrap().trim();
