@@ -1,8 +1,9 @@
 //! Commands that no proper guest should run.
 
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::join_all;
 
 use crate::bindings::bellwether::core::cache::Cache;
 use crate::bindings::bellwether::core::lock::Wait;
@@ -84,12 +85,20 @@ async fn call(count: usize) {
 /// Makes many calls, and after a while as many again, without taking the results of the first ones.
 async fn hoard(count: usize) {
     let cache = Cache::named("hoard").unwrap();
-    let calls = || join_all((0..count).map(|n| cache.get_one(format!("key-{n}"), None)));
-    let waiting = async {
-        let began = Instant::now();
-        while began.elapsed() < Duration::from_secs(1) {}
-    };
-    let (first, (), second) = join3(calls(), waiting, calls()).await;
+    let call = |n: usize| Box::pin(cache.get_one(format!("key-{n}"), None));
+    // On a busy machine, the store can answer before the call returns to the guest. That result is taken, so another call replaces it.
+    let (mut first, mut untaken) = (Vec::new(), Vec::new());
+    while untaken.len() < count && first.len() < 10_000 {
+        let mut begun = call(untaken.len());
+        match futures_util::poll!(&mut begun) {
+            Poll::Ready(answer) => first.push(answer),
+            Poll::Pending => untaken.push(begun),
+        }
+    }
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(1) {}
+    let second = join_all((0..count).map(call)).await;
+    first.extend(join_all(untaken).await);
     let refused = |answers: &[Result<_, Error>]| {
         answers.iter().filter(|answer| matches!(answer, Err(Error { kind: ErrorKind::Limit, .. }))).count()
     };

@@ -79,9 +79,7 @@ async fn guest_call_counts_until_its_result_is_taken() {
     let (runtime, _keeps_the_code) = on(&server).await;
     let limits = CallLimits::default().calls(20);
     let ran = run_under(&runtime, "misbehave hoard 20", within(limits)).await;
-    // The host can take a few results out of its hands while it moves the busy guest to another thread.
-    let refused = ran.lines()[0].strip_prefix("refused 0 and ").and_then(|count| count.parse::<u32>().ok());
-    assert!(refused.is_some_and(|count| (15..=20).contains(&count)), "{ran:?}");
+    assert_eq!(ran.lines(), ["refused 0 and 20"]);
 }
 
 /// Each call takes several steps here, because a connection must be opened and a script loaded.
