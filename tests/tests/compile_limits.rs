@@ -37,12 +37,15 @@ fn main() -> ExitCode {
     let (names, skipped) = filters(&args);
     let wanted = |name: &str| {
         let matches = |filter: &&str| if has("--exact") { name == *filter } else { name.contains(*filter) };
-        // None of them is ignored.
-        !has("--ignored") && (names.is_empty() || names.iter().any(matches)) && !skipped.iter().any(matches)
+        (!has("--ignored") || why_ignored(name).is_some())
+            && (names.is_empty() || names.iter().any(matches))
+            && !skipped.iter().any(matches)
     };
     for (name, test) in TESTS.into_iter().filter(|(name, _)| wanted(name)) {
         if has("--list") {
             println!("{name}: test");
+        } else if let Some(why) = why_ignored(name) {
+            println!("test {name} ... ignored, {why}");
         } else {
             // A panic ends the program with a failure.
             test();
@@ -50,6 +53,11 @@ fn main() -> ExitCode {
         }
     }
     ExitCode::SUCCESS
+}
+
+/// Such a test does not even run with `--ignored`, because it would take all memory.
+fn why_ignored(name: &str) -> Option<&'static str> {
+    (!cfg!(target_os = "linux") && name.contains("too_much_memory")).then_some("only Linux limits the compiler's memory")
 }
 
 /// The names to run and the names to skip, from the arguments of the standard harness.

@@ -12,7 +12,7 @@ use crate::support::{Ended, bellwether, finish};
 
 /// Copies the component that the file `source` names. It counts its runs, and writes into the project as real builds do.
 const BUILD: &str = r#"set -e
-mkdir -p build && echo >>build/runs && date +%N >Cargo.lock
+mkdir -p build && echo >>build/runs && echo $$ >Cargo.lock
 [ "$(cat source)" != slow ] || { echo $$ >build/pid; echo "building slowly"; exec sleep 600; }
 cp "$(cat source)" build/app.wasm
 mv build/app.wasm app.wasm
@@ -132,7 +132,7 @@ fn dev_watches_what_git_would_commit() {
     }
     repository.write(".gitignore", "dist/\n");
     repository.write("app/.gitignore", "");
-    repository.write("app/build.sh", "date +%N >dist/out; [ ! -e types/loop ] || date +%N >stamp; exit 3");
+    repository.write("app/build.sh", "echo $$ >dist/out; [ ! -e types/loop ] || echo $$ >stamp; exit 3");
     let output = fs::File::create(repository.0.path().join("output")).unwrap();
     let _dev = Dev(bellwether(&["dev"]).current_dir(repository.0.path().join("app")).stderr(output).spawn().unwrap());
     repository.shows("waiting for an edit", 1);
@@ -146,7 +146,7 @@ fn dev_watches_what_git_would_commit() {
 fn dev_watches_path_dependencies() {
     let team = Project(crate::worlds::folder(&[
         ("Cargo.toml", b"[workspace.dependencies]\ninherited.path = 'inherited'\nunused.path = 'unused'"),
-        ("app/build.sh", b"date +%N | tee ../pip/build/out ../direct/target/out >../unused/code; exit 3"),
+        ("app/build.sh", b"echo $$ | tee ../pip/build/out ../direct/target/out >../unused/code; exit 3"),
         ("app/Cargo.toml", b"[dependencies]\ndirect.path = '../direct'"),
         ("app/requirements.txt", b"-e ../pip[all] # not ../unused"),
         ("direct/Cargo.toml", b"[target.'cfg(unix)'.dependencies]\ninherited.workspace = true"),

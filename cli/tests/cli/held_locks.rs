@@ -188,8 +188,11 @@ fn break_leaves_a_lock_that_changed_hands_during_the_question() {
 pub(crate) fn answered(redis: &Server, answer: &str, meanwhile: impl Fn()) -> (String, i32) {
     let program = format!("{} locks break job", env!("CARGO_BIN_EXE_bellwether"));
     let mut command = std::process::Command::new("script");
-    command.args(["-qec", &program, "/dev/null"]).env("BELLWETHER_STORE", redis.url());
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux is there");
+    // util-linux and BSD take the command in different ways.
+    let args: &[&str] =
+        if cfg!(target_os = "linux") { &["-qec", &program, "/dev/null"] } else { &["-q", "/dev/null", "sh", "-c", &program] };
+    command.args(args).env("BELLWETHER_STORE", redis.url());
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script is installed");
     let mut screen = child.stdout.take().expect("it is piped");
     let mut question = Vec::new();
     while !question.ends_with(b"[y/N] ") {

@@ -1,6 +1,5 @@
 //! Signals that `lock` and its command receive, and signals that were ignored at their start.
 
-use std::fs;
 use std::io::Read;
 use std::process::{Child, Command, Stdio};
 
@@ -30,8 +29,8 @@ fn ignored_signals_stay_ignored_by_program_and_command() {
 }
 
 /// Sandboxes start programs this way. The system then reports their session and their process group as 0.
-#[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has PID namespaces")]
 fn background_job_runs_in_a_pid_namespace_without_its_session_leader() {
     use std::io::Write as _;
 
@@ -53,10 +52,17 @@ fn background_job_runs_in_a_pid_namespace_without_its_session_leader() {
     assert_eq!(finish(job).ok(), "done\n");
 }
 
+/// The id of each process, with one column of `ps`.
+fn processes(column: &str) -> Vec<(String, String)> {
+    let listed = Command::new("ps").args(["-A", "-o", "pid=", "-o", &format!("{column}=")]).output().unwrap();
+    assert!(listed.status.success(), "{listed:?}");
+    let lines = String::from_utf8(listed.stdout).unwrap();
+    lines.lines().filter_map(|line| line.trim().split_once(' ')).map(|(id, it)| (id.to_owned(), it.trim().to_owned())).collect()
+}
+
 /// The child processes of a process.
 fn children(of: u32) -> Vec<String> {
-    let children = fs::read_to_string(format!("/proc/{of}/task/{of}/children")).unwrap_or_default();
-    children.split_whitespace().map(str::to_owned).collect()
+    processes("ppid").into_iter().filter(|(_, parent)| parent.parse() == Ok(of)).map(|(id, _)| id).collect()
 }
 
 #[test]
@@ -94,13 +100,14 @@ fn killed_program_leaves_only_its_command() {
     signal(&holder, "KILL");
     drop(holder.stdin.take());
     holder.wait().unwrap();
-    until("all have ended", || left.iter().all(|id| !fs::exists(format!("/proc/{id}")).unwrap_or(true)));
+    until("all have ended", || processes("ppid").iter().all(|(id, _)| !left.contains(id)));
     assert!(has(&redis, "job"), "its lease ends it");
     assert!(!lock(&["job"], "true").is_empty());
 }
 
 fn has_state(id: impl std::fmt::Display, state: char) -> bool {
-    fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|status| status.contains(&format!("State:\t{state}")))
+    let id = id.to_string();
+    processes("state").iter().any(|(listed, letters)| *listed == id && letters.starts_with(state))
 }
 
 /// A command whose work is done by a second process, which ignores all the signals that it can.

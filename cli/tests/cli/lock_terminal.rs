@@ -7,17 +7,17 @@ use crate::support::{PROGRAM, redis};
 /// A shell at a terminal. Each pair of arguments is a text to wait for and the input to type then. Empty input waits until the command has
 /// stopped too. A command that reads and has not stopped yet would get the next input instead of the shell.
 const TERMINAL: &str = r#"
-import os, pty, select, sys, time
+import os, pty, select, subprocess, sys, time
 pid, fd = pty.fork()
 if pid == 0:
     os.environ["PS1"] = "$> "
     os.execvp("bash", ["bash", "--norc", "--noprofile", "-i"])
 def reads():
-    for process in filter(str.isdigit, os.listdir("/proc")):
-        try: name, rest = open(f"/proc/{process}/stat").read().split("(", 1)[1].rsplit(") ", 1)
+    for line in subprocess.check_output("ps -A -o pid= -o state= -o ucomm=".split(), errors="replace").splitlines():
+        process, state, *name = line.split()
+        try: session = os.getsid(int(process))
         except OSError: continue
-        state, _, _, session = rest.split()[:4]
-        if name == "bash" and int(session) == pid != int(process) and state != "T": return True
+        if name == ["bash"] and session == pid != int(process) and state[0] != "T": return True
 steps, seen, at, end = sys.argv[1:], b"", 0, time.time() + 60
 while time.time() < end:
     if steps and (found := seen.find(steps[0].encode(), at)) >= 0:
@@ -128,8 +128,8 @@ fn background_command_that_reads_continues_in_the_foreground() {
     assert!(shown.contains("hello"), "{shown}");
 }
 
-#[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has PID namespaces")]
 fn pid_1_ends_a_command_that_is_stopped_at_the_terminal_and_releases_the_lock() {
     use std::io::Write as _;
 

@@ -48,6 +48,7 @@ fn sha256(file: &Path) -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn pushed_guest_runs_by_its_reference_and_by_digest_without_the_registry() {
     let (mut registry, user, guest) = (OciRegistry::start().unwrap(), User::new(), guest("i32.const 0"));
     let (tag, digest) = (registry.reference("shop/app:1"), sha256(guest.path()));
@@ -71,6 +72,7 @@ fn pushed_guest_runs_by_its_reference_and_by_digest_without_the_registry() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn configuration_with_references_is_compiled_and_then_needs_no_registry() {
     let (mut registry, user, guest) = (OciRegistry::start().unwrap(), User::new(), guest("i32.const 0"));
     let (stage, tag) = (component("example-tenant").unwrap(), registry.reference("names:1"));
@@ -92,6 +94,7 @@ fn configuration_with_references_is_compiled_and_then_needs_no_registry() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn private_registry_gets_the_credentials_of_docker_or_of_the_configuration() {
     let (registry, user, guest) = (OciRegistry::start_private().unwrap(), User::new(), guest("i32.const 0"));
     let (host, tag) = (registry.host(), registry.reference("app:1"));
@@ -117,6 +120,7 @@ fn private_registry_gets_the_credentials_of_docker_or_of_the_configuration() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn registry_with_tls_cannot_refer_to_plain_http() {
     let tokens = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let registry = OciRegistry::start_with_tokens_from(&format!("http://{}/token", tokens.local_addr().unwrap())).unwrap();
@@ -130,6 +134,7 @@ fn registry_with_tls_cannot_refer_to_plain_http() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn registry_on_loopback_is_reached_without_the_proxy() {
     let (registry, user, guest) = (OciRegistry::start().unwrap(), User::new(), guest("i32.const 0"));
     // It accepts nothing, so a push through it would fail.

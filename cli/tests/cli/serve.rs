@@ -218,6 +218,7 @@ fn serve_loads_a_changed_component_again() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn serve_follows_a_tag_in_a_registry() {
     let (registry, next) = (OciRegistry::start().unwrap(), second_build());
     let (first, tag) = (component("test-http"), registry.reference("app:live"));

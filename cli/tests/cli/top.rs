@@ -30,8 +30,10 @@ impl Terminal {
         tmux.env_clear().envs([("PATH", std::env::var("PATH").unwrap().as_str()), ("LANG", "C.UTF-8")]).current_dir(&folder);
         let tmux = Process::spawn(tmux.args(["-u", "-D", "-f", "/dev/null", "-S", "socket"]).stdin(Stdio::null())).unwrap();
         let terminal = Self { folder, _tmux: tmux };
-        let shell =
-            ["new-session", "-d", "-x", "140", "-y", "40", "env", "--default-signal", "PS1=$ ", "bash", "--norc", "--noediting"];
+        let mut shell = vec!["new-session", "-d", "-x", "140", "-y", "40", "env"];
+        // Only the env of GNU can undo that signals were ignored at the start of the tests.
+        shell.extend(cfg!(target_os = "linux").then_some("--default-signal"));
+        shell.extend(["PS1=$ ", "BASH_SILENCE_DEPRECATION_WARNING=1", "bash", "--norc", "--noediting"]);
         until("tmux has a window", || terminal.client(&shell).output().unwrap().status.success());
         terminal
     }

@@ -117,6 +117,7 @@ fn ask(plugin: &Plugin<wit::Asker>) -> JoinHandle<Result<u32, GuestError>> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
 fn burst_of_calls_leaves_room_for_the_service_and_for_other_tenants() {
     // The address space is the limit on a system that allows more mappings than Linux does by default.
     alone("-v 40000000000", async |metrics| {
@@ -138,6 +139,7 @@ fn burst_of_calls_leaves_room_for_the_service_and_for_other_tenants() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
 fn call_waits_for_room_within_its_deadline_and_idle_instances_give_way() {
     alone("-v 100000000", async |metrics| {
         let platform = Platform::new(Runtime::builder().pooled_instances(0)).await;
@@ -174,11 +176,13 @@ async fn fill_the_budget_and_call_inside(metrics: Metrics) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
 fn inner_calls_have_room_in_a_small_budget() {
     alone("-v 33554432", fill_the_budget_and_call_inside);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
 fn inner_calls_can_wait_although_their_queue_is_long() {
     alone("-v 10000000000", fill_the_budget_and_call_inside);
 }
@@ -266,13 +270,17 @@ fn component_without_images_has_its_data_and_the_offsets_of_its_file() {
             assert_eq!(call!(plugin, call_run(false)).await, Ok(7));
             let trap = call!(plugin, call_run(true)).await.unwrap_err();
             assert!(trap.backtrace().contains(&format!("{offset:#x} - ")), "{offset:#x}: {trap:?}");
-            let mut files = std::fs::read_dir("/proc/self/fd").unwrap().flat_map(|file| std::fs::read_link(file?.path()));
-            assert!(!files.any(|file| file.to_string_lossy().contains("wasm-memory-image")));
+            // Other systems have no such images.
+            if cfg!(target_os = "linux") {
+                let mut files = std::fs::read_dir("/proc/self/fd").unwrap().flat_map(|file| std::fs::read_link(file?.path()));
+                assert!(!files.any(|file| file.to_string_lossy().contains("wasm-memory-image")));
+            }
         }
     });
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems do not limit the address space")]
 fn pool_takes_nothing_of_a_small_address_space() {
     alone("-v 134217728", async |_| {
         let platform = Platform::new(Runtime::builder()).await;
@@ -282,6 +290,7 @@ fn pool_takes_nothing_of_a_small_address_space() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn pool_has_no_huge_pages_for_its_tables() {
     alone("-c 0", async |_| {
         let _runtimes = [runtime().await, runtime().await];

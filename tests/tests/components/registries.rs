@@ -44,6 +44,7 @@ async fn fault(tenant: &Tenant, source: impl Into<ComponentSource>) -> RegistryF
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 async fn registry_gives_guests_and_stages_by_tag_and_by_digest() {
     let registry = OciRegistry::start().unwrap();
     let (first, own) = (push(&registry, "shop/app:1", program(1)).await, push(&registry, "own", stage(1, "")).await);
@@ -64,6 +65,7 @@ async fn registry_gives_guests_and_stages_by_tag_and_by_digest() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 async fn pinned_component_starts_while_its_registry_is_down() {
     let (mut registry, directory) = (OciRegistry::start().unwrap(), tempfile::tempdir().unwrap());
     let (by_digest, by_tag) = (push(&registry, "app:1", program(1)).await, registry.reference("app:1"));
@@ -82,6 +84,7 @@ async fn pinned_component_starts_while_its_registry_is_down() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 async fn pulled_files_are_checked_and_stay_within_the_size_of_the_cache() {
     let (registry, directory) = (OciRegistry::start().unwrap(), tempfile::tempdir().unwrap());
     let builder = cached(&registry, directory.path()).compile_limits(CompileLimits::default().cache_size(4 * 4096));
@@ -102,6 +105,7 @@ async fn pulled_files_are_checked_and_stay_within_the_size_of_the_cache() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 async fn pull_refuses_other_bytes_than_the_digest_names_and_too_many() {
     let registry = OciRegistry::start().unwrap();
     let (reference, size) = (push(&registry, "app", program(1)).await, program(1).len() as u64);

@@ -122,6 +122,7 @@ impl Drop for Gated {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn registry_gets_the_login_that_each_request_is_asked_for() {
     let gated = Gated::start();
     for (repository, config) in [ACCEPTED, ALSO_ACCEPTED].concat() {
@@ -132,6 +133,7 @@ fn registry_gets_the_login_that_each_request_is_asked_for() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn registry_error_names_its_cause_and_no_secret() {
     let gated = Gated::start();
     for (repository, config, cause) in REFUSED {
@@ -141,6 +143,7 @@ fn registry_error_names_its_cause_and_no_secret() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn registry_that_lacks_a_tag_is_not_blamed_on_the_login_unless_that_is_unreadable() {
     let gated = Gated::start();
     let pull = |repository, config| gated.run(gated.user.command(&["inspect", &gated.reference(repository)]), config);
@@ -149,6 +152,7 @@ fn registry_that_lacks_a_tag_is_not_blamed_on_the_login_unless_that_is_unreadabl
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn registry_credentials_go_to_no_other_host() {
     let gated = Gated::start();
     for (repository, config, cause) in [

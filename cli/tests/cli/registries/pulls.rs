@@ -13,6 +13,7 @@ fn requests(gated: &Gated, start: &str) -> usize {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn watch_spends_no_pulls_and_respects_a_pause() {
     let gated = Gated::start();
     let tag = gated.reference("public:1");
@@ -27,6 +28,7 @@ fn watch_spends_no_pulls_and_respects_a_pause() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn pull_waits_as_long_as_the_registry_asks_or_fails_at_once() {
     let gated = Gated::start();
     gated.push("public", "{}").ok();
@@ -45,6 +47,7 @@ fn pull_waits_as_long_as_the_registry_asks_or_fails_at_once() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn pull_follows_an_index_and_then_needs_no_registry() {
     const INDEX: &str = "application/vnd.oci.image.index.v1+json";
     let (mut registry, user) = (OciRegistry::start().unwrap(), User::new());

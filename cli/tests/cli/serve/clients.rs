@@ -100,7 +100,7 @@ fn serve_believes_forwarded_headers_of_trusted_proxies_only() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads the length of the queue from /proc")]
 fn burst_of_connections_waits_in_the_queue_of_the_system() {
     let most: usize = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap().trim().parse().unwrap();
     let serving = Serving::start(&[]);

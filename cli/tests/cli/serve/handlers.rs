@@ -73,7 +73,6 @@ fn compiler_is_heard_in_a_program_that_ignores_its_children() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "elsewhere the limit is elapsed time")]
 fn compiler_is_limited_by_its_processor_time() {
     let folder = tempfile::tempdir().unwrap();
     let compile = |time: &str, wasm: &std::path::Path| {

@@ -11,9 +11,9 @@ use bellwether_tests::{Proxy, Server, ServerOptions, until};
 use tokio::time::{Instant, sleep, timeout};
 
 mod moves;
+// These tests replace the resolver of glibc, and listen on further addresses of the loopback.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod names;
-#[cfg(target_os = "linux")]
 mod proxies;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod resolver;

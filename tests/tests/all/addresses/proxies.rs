@@ -10,6 +10,7 @@ fn two_servers() -> [Server; 2] {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Envoy's build for Linux")]
 async fn held_lock_behind_another_route_is_refused_to_a_busy_process() {
     let [main, billing] = two_servers();
     let envoy = Envoy::start(&[&main], &[("billing:", &billing)]).unwrap();
@@ -23,6 +24,7 @@ async fn held_lock_behind_another_route_is_refused_to_a_busy_process() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Envoy's build for Linux")]
 async fn names_of_one_lock_have_to_lead_to_one_server() {
     let [main, billing] = two_servers();
     let envoy = Envoy::start(&[&main], &[("billing:", &billing)]).unwrap();
@@ -35,6 +37,7 @@ async fn names_of_one_lock_have_to_lead_to_one_server() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Envoy's build for Linux")]
 async fn scripts_reach_every_shard() {
     let [one, other] = two_servers();
     let envoy = Envoy::start(&[&one, &other], &[]).unwrap();
@@ -49,6 +52,7 @@ async fn scripts_reach_every_shard() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Envoy's build for Linux")]
 async fn scan_is_complete_or_refused() {
     let [one, other] = two_servers();
     let routed = Envoy::start(&[&one], &[("cache:routed:", &other)]).unwrap();
@@ -67,6 +71,7 @@ async fn scan_is_complete_or_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Envoy's build for Linux")]
 async fn loss_of_the_server_behind_the_proxy_passes() {
     let mut server = Server::start().unwrap();
     let envoy = Envoy::start(&[&server], &[]).unwrap();

@@ -108,6 +108,7 @@ async fn certificates_that_are_replaced_are_read_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems have no 127.0.0.2")]
 async fn cluster_that_announces_an_address_without_a_certificate_names_the_remedy() {
     let bus = bellwether_tests::process::free_port().unwrap().to_string();
     let mut options = ServerOptions { tls: true, ..ServerOptions::default() };

@@ -1,7 +1,5 @@
 //! The memory of the host that guests can use. Each guest runs in a process of its own, whose peak is measured.
 
-#![cfg(target_os = "linux")]
-
 use std::process::Command;
 use std::time::Instant;
 
@@ -88,6 +86,7 @@ async fn server() -> Server {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads the peak of the memory from /proc")]
 async fn thousand_large_results_use_little_memory_and_do_not_delay_the_deadline() {
     // Compiles the guest, so that this is not measured.
     drop(probe().await);

@@ -65,6 +65,7 @@ fn missing_directory_fails_only_its_guest_and_replaces_no_working_one() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 fn reload_pulls_guests_and_stages_from_a_new_registry() {
     let (registry, listed) = (OciRegistry::start().unwrap(), "[registries.'127.0.0.1:1']\n".to_owned() + &guest("a", ""));
     let (server, [app, stage]) = (Reloading::start(&listed, &[]), ["app", "stage"].map(|name| registry.reference(name)));
@@ -118,6 +119,7 @@ fn service_manager_is_told_of_readiness_reloads_and_the_end() {
     assert!(next().starts_with("STOPPING=1\n"));
 }
 
+/// Only Linux has such sockets.
 #[test]
 #[cfg(target_os = "linux")]
 fn service_manager_can_have_an_abstract_socket() {
@@ -132,7 +134,8 @@ fn service_manager_can_have_an_abstract_socket() {
 }
 
 fn sha256(file: &std::path::Path) -> String {
-    String::from_utf8(Command::new("sha256sum").arg(file).output().unwrap().stdout[..64].to_vec()).unwrap()
+    let (program, args): (_, &[&str]) = if cfg!(target_os = "macos") { ("shasum", &["-a", "256"]) } else { ("sha256sum", &[]) };
+    String::from_utf8(Command::new(program).args(args).arg(file).output().unwrap().stdout[..64].to_vec()).unwrap()
 }
 
 #[test]
