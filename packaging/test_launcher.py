@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 # The alarm ends a stand-in that waits in vain.
-STAND_IN = f"#!{sys.executable}\nimport os, sys\nfrom signal import *\nalarm(60)\nexec(sys.argv[1])\n"
-PLATFORMS = ["bellwether-cli-linux-x64", "bellwether-cli-linux-arm64"]
+STAND_IN = f"#!{sys.executable}\nimport os, sys, time\nfrom signal import *\nalarm(60)\nexec(sys.argv[1])\n"
+PLATFORMS = ["bellwether-cli-linux-x64", "bellwether-cli-linux-arm64", "bellwether-cli-darwin-arm64"]
 
 
 @pytest.fixture(scope="session")
@@ -63,7 +63,8 @@ def test_node_options_reach_only_the_program(launcher: Path) -> None:
 
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGWINCH", "SIGTSTP"])
 def test_signal_reaches_the_program(launcher: Path, name: str) -> None:
-    code = f"pthread_sigmask(SIG_BLOCK, [{name}]); print(flush=True); sigwait([{name}]); sys.exit(7)"
+    # Without a handler, macOS discards SIGWINCH even while it is blocked.
+    code = f"signal({name}, print); pthread_sigmask(SIG_BLOCK, [{name}]); print(flush=True); sigwait([{name}]); sys.exit(7)"
     with subprocess.Popen([launcher, code], stdout=subprocess.PIPE) as process:
         assert process.stdout and process.stdout.readline()
         process.send_signal(signal.Signals[name])
@@ -80,7 +81,8 @@ def test_sigkill_leaves_no_program_behind(launcher: Path) -> None:
         assert process.stdout
         program = int(process.stdout.readline())
         process.kill()
-    assert not Path(f"/proc/{program}").exists()
+    with pytest.raises(ProcessLookupError):
+        os.kill(program, 0)
 
 
 def test_nohup_holds_for_the_program(launcher: Path) -> None:
@@ -88,13 +90,15 @@ def test_nohup_holds_for_the_program(launcher: Path) -> None:
 
 
 def test_ctrl_c_at_a_terminal_arrives_once(launcher: Path) -> None:
-    code = "pthread_sigmask(SIG_BLOCK, [SIGINT]); print(); sigwait([SIGINT]); sys.exit(12 if sigtimedwait([SIGINT], 0.5) else 11)"
+    code = "pthread_sigmask(SIG_BLOCK, [SIGINT]); print(); sigwait([SIGINT]); time.sleep(0.5); sys.exit(12 if SIGINT in sigpending() else 11)"
     process, terminal = pty.fork()
     if process == 0:
         os.execv(launcher, (launcher, code))
     with open(terminal, "r+b", buffering=0) as screen:
         screen.readline()
         screen.write(b"\x03")
+        # On macOS, a process does not end before its terminal's output is read. This is the echo.
+        screen.read(2)
         assert os.waitstatus_to_exitcode(os.waitpid(process, 0)[1]) == 11
 
 
@@ -111,7 +115,17 @@ def test_package_of_another_version_is_refused(modules: Path, launcher: Path) ->
     assert status == 127 and "install the same version" in error
 
 
-def test_other_platform_is_explained(modules: Path) -> None:
-    on_macos = "data:text/javascript,Object.defineProperty(process, 'platform', { value: 'darwin' })"
-    status, _, error = run("node", "--import", on_macos, modules / "bellwether-cli/locate.mjs")
-    assert status == 127 and "no package for darwin" in error and "Cargo" in error
+def locate_on(modules: Path, system: str, processor: str) -> tuple[int, str, str]:
+    properties = json.dumps({"platform": {"value": system}, "arch": {"value": processor}})
+    return run("node", "--import", f"data:text/javascript,Object.defineProperties(process, {properties})", modules / "bellwether-cli/locate.mjs")
+
+
+@pytest.mark.parametrize("name", PLATFORMS)
+def test_each_platform_gets_its_own_program(modules: Path, launcher: Path, name: str) -> None:
+    assert locate_on(modules, *name.split("-")[-2:]) == (0, str(modules / name / "bellwether"), "")
+
+
+@pytest.mark.parametrize(("system", "remedy"), [("darwin", "Cargo"), ("win32", "WSL 2")])
+def test_other_platform_is_explained(modules: Path, system: str, remedy: str) -> None:
+    status, _, error = locate_on(modules, system, "x64")
+    assert status == 127 and f"no package for {system}-x64" in error and remedy in error

@@ -21,7 +21,7 @@ jobs:
   ci:
     name: .ci/run --strict
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 210
     steps:
       - uses: actions/checkout@v5
         with:
@@ -53,4 +53,38 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: logs
+          path: target/logs
+
+  other-systems:
+    name: Test and pack on ${{ matrix.runner }}
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - name: Install the toolchain of rust-toolchain.toml
+        run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+      - run: cargo xtask test --strict
+      - name: Pack the program of the tests, and build guests in Python and TypeScript with it
+        if: ${{ !cancelled() }}
+        run: cargo xtask package --program target/debug/bellwether
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.runner }}
           path: target/logs

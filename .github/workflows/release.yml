@@ -21,10 +21,11 @@ jobs:
   binaries:
     strategy:
       matrix:
-        # The binaries need a C library at least as new as that of these systems.
+        # The binaries for Linux need a C library at least as new as that of these systems.
         include:
           - { runner: ubuntu-22.04, target: x86_64-unknown-linux-gnu }
           - { runner: ubuntu-22.04-arm, target: aarch64-unknown-linux-gnu }
+          - { runner: macos-15, target: aarch64-apple-darwin }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
@@ -36,6 +37,11 @@ jobs:
       - name: Check that the tag names this version
         if: github.ref_type == 'tag'
         run: test "$(target/dist/bellwether --version | cut -d ' ' -f 1,2)" = "bellwether ${GITHUB_REF_NAME#v}"
+      - name: Use GNU tar, whose options .ci/archive has
+        if: runner.os == 'macOS'
+        run: |
+          brew install gnu-tar
+          echo "$(brew --prefix gnu-tar)/libexec/gnubin" >> "$GITHUB_PATH"
       - run: .ci/archive target/dist/bellwether ${{ matrix.target }} target/archives
       - uses: actions/setup-python@v6
         with:
@@ -46,7 +52,7 @@ jobs:
       - name: Pack the same program for pip and npm, and try it without Rust
         run: |
           cargo xtask package --program target/dist/bellwether
-          cp target/package/program/{*.whl,bellwether-cli-linux-*.tgz} target/archives
+          cp target/package/program/{*.whl,bellwether-cli-[a-z]*.tgz} target/archives
       - name: Add the launcher for npm, which is the same for all platforms
         if: strategy.job-index == 0
         run: cp target/package/program/bellwether-cli-[0-9]*.tgz target/archives

@@ -32,7 +32,11 @@ function installedVersion() {
   }
 }
 
-if (!(wanted in optionalDependencies)) fail(`there is no package for ${platform}: use Linux on x64 or arm64, or ${BUILD}`);
+if (!(wanted in optionalDependencies)) {
+  // The program does not compile for Windows.
+  const remedy = process.platform === "win32" ? "install it in WSL 2" : `use Linux on x64 or arm64, macOS on arm64, or ${BUILD}`;
+  fail(`there is no package for ${platform}: ${remedy}`);
+}
 const found = installedVersion();
 if (found !== version) fail(`${wanted} has version ${found}, but ${name} has ${version}: install the same version of both`);
 process.stdout.write(require.resolve(`${wanted}/bellwether`));

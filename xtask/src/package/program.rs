@@ -15,14 +15,42 @@ use crate::templates::{PYTHON, TYPESCRIPT};
 
 const NAME: &str = "bellwether-cli";
 
-/// The processors that the workflow `Release` builds for, as Rust and Node.js name them.
-const PROCESSORS: [(&str, &str); 2] = [("x86_64", "x64"), ("aarch64", "arm64")];
+/// The platforms that the workflow `Release` builds for.
+const PLATFORMS: [Platform; 3] = [
+    Platform { rust: ("linux", "x86_64"), os: "linux", cpu: "x64", libc: Some("glibc") },
+    Platform { rust: ("linux", "aarch64"), os: "linux", cpu: "arm64", libc: Some("glibc") },
+    Platform { rust: ("macos", "aarch64"), os: "darwin", cpu: "arm64", libc: None },
+];
+
+/// A system and a processor, as Rust and npm name them.
+struct Platform {
+    rust: (&'static str, &'static str),
+    os: &'static str,
+    cpu: &'static str,
+    /// Outside Linux, npm refuses a package that names a C library.
+    libc: Option<&'static str>,
+}
+
+impl Platform {
+    fn package_name(&self) -> String {
+        format!("{NAME}-{}-{}", self.os, self.cpu)
+    }
+
+    fn manifest(&self) -> Value {
+        let Self { os, cpu, .. } = self;
+        let mut manifest = json!({ "description": format!("The program of {NAME} for {os} on {cpu}"), "os": [os], "cpu": [cpu] });
+        if let Some(libc) = self.libc {
+            manifest["libc"] = json!([libc]);
+        }
+        manifest
+    }
+}
 
 /// Packs the program into the folder `to`, and tries the packed files.
 pub(super) fn pack_and_try(steps: &Steps, program: &Path, to: &Path) -> Result<()> {
     const TITLE: &str = "packing the program";
-    let Some((_, processor)) = PROCESSORS.iter().find(|(name, _)| OS == "linux" && *name == ARCH) else {
-        steps.skip(TITLE, "there are no packages for this platform: use Linux on x86-64 or AArch64");
+    let Some(platform) = PLATFORMS.iter().find(|platform| platform.rust == (OS, ARCH)) else {
+        steps.skip(TITLE, "there are no packages for this platform: use Linux on x86-64 or AArch64, or macOS on Apple silicon");
         return Ok(());
     };
     if !PYTHON.has_tools(steps, TITLE) || !TYPESCRIPT.has_tools(steps, TITLE) {
@@ -34,7 +62,7 @@ pub(super) fn pack_and_try(steps: &Steps, program: &Path, to: &Path) -> Result<(
         steps.shell().create_dir(to)?;
         let tools = install_tools(steps)?;
         let wheel = pack_wheel(steps, &tools, program, to)?;
-        let (launcher, platform) = (pack_launcher(steps, to)?, pack_platform(steps, program, processor, to)?);
+        let (launcher, platform) = (pack_launcher(steps, to)?, pack_platform(steps, program, platform, to)?);
         for file in [&wheel, &launcher, &platform] {
             Steps::note(&format!("{}: {} kB", file.display(), file.metadata()?.len() / 1000));
         }
@@ -85,13 +113,9 @@ fn pack_wheel(steps: &Steps, tools: &PythonTools, program: &Path, to: &Path) -> 
     Ok(wheel)
 }
 
-fn platform_name(processor: &str) -> String {
-    format!("{NAME}-linux-{processor}")
-}
-
 fn pack_launcher(steps: &Steps, to: &Path) -> Result<PathBuf> {
     let folder = package_folder(steps, &steps.shell().read_dir("packaging/npm")?)?;
-    let platforms = Map::from_iter(PROCESSORS.map(|(_, processor)| (platform_name(processor), VERSION.into())));
+    let platforms = Map::from_iter(PLATFORMS.map(|platform| (platform.package_name(), VERSION.into())));
     let manifest = json!({
         "description": "The program bellwether: distributed locks and caches for WebAssembly components and the shell",
         "bin": { "bellwether": "bellwether.bin" },
@@ -101,16 +125,10 @@ fn pack_launcher(steps: &Steps, to: &Path) -> Result<PathBuf> {
     pack_for_npm(steps, NAME, manifest, folder.path(), to)
 }
 
-fn pack_platform(steps: &Steps, program: &Path, processor: &str, to: &Path) -> Result<PathBuf> {
+fn pack_platform(steps: &Steps, program: &Path, platform: &Platform, to: &Path) -> Result<PathBuf> {
     let folder = package_folder(steps, &[])?;
     steps.shell().copy_file(program, folder.path().join("bellwether"))?;
-    let manifest = json!({
-        "description": format!("The program of {NAME} for Linux on {processor}"),
-        "os": ["linux"],
-        "cpu": [processor],
-        "libc": ["glibc"],
-    });
-    pack_for_npm(steps, &platform_name(processor), manifest, folder.path(), to)
+    pack_for_npm(steps, &platform.package_name(), platform.manifest(), folder.path(), to)
 }
 
 fn pack_for_npm(steps: &Steps, name: &str, mut manifest: Value, folder: &Path, to: &Path) -> Result<PathBuf> {
@@ -131,4 +149,19 @@ fn test_launcher(steps: &Steps, tools: &PythonTools, launcher: &Path) -> Result<
     let pytest = cmd!(steps.shell(), "{python} -B -m pytest --quiet -p no:cacheprovider {tests}");
     pytest.env("LAUNCHER", launcher).run()?;
     tools.lint(steps, tests)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn platforms_are_those_of_the_release_and_of_the_launchers_tests() {
+        let built = include_str!("../../../.github/workflows/release.yml").matches("- { runner: ").count();
+        assert_eq!(built, PLATFORMS.len());
+        for platform in PLATFORMS {
+            assert!(include_str!("../../../packaging/test_launcher.py").contains(&platform.package_name()));
+            assert_eq!(platform.manifest().get("libc").is_some(), platform.os == "linux");
+        }
+    }
 }
