@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 
+use crate::os;
 use crate::steps::{Steps, all};
 
 /// How many lines of its output the error of a command repeats.
@@ -22,9 +23,7 @@ pub(crate) fn run_beside(steps: &Steps, jobs: Vec<Job>, compile: impl FnOnce(&St
     let (ours, theirs) = (steps.overlapping(), steps.overlapping());
     std::thread::scope(|scope| {
         let compiling = scope.spawn(move || {
-            // Only on Linux is this the priority of one thread and its children. A refusal only makes the tests slower.
-            #[cfg(target_os = "linux")]
-            let _ = rustix::process::nice(19);
+            os::lower_thread_priority();
             compile(&theirs)
         });
         let tested = all(jobs.into_iter().map(|job| job.run(&ours)));

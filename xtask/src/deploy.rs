@@ -8,6 +8,7 @@ use xshell::cmd;
 use crate::background::Job;
 use crate::steps::{Steps, all};
 use crate::system_packages::{PROMETHEUS, PROMTOOL, Unpacked};
+use crate::systems::types::RUSTC_WRAPPER;
 use crate::{conda, test_programs};
 
 /// The versions that are installed if a tool is missing.
@@ -86,7 +87,8 @@ fn workflows(steps: &Steps) -> Result<()> {
         let shell = steps.shell();
         let (workflows, scripts) = (shell.read_dir(".github/workflows")?, shell.read_dir(".ci")?);
         cmd!(shell, "{actionlint} -shellcheck {shellcheck} {workflows...}").run()?;
-        Ok(cmd!(shell, "{shellcheck} {scripts...} packaging/npm/bellwether.bin packaging/wheel/linker.sh").run()?)
+        Ok(cmd!(shell, "{shellcheck} {scripts...} packaging/npm/bellwether.bin packaging/wheel/linker.sh {RUSTC_WRAPPER}")
+            .run()?)
     })
 }
 

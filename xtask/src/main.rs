@@ -18,6 +18,7 @@ mod fuzz;
 mod languages;
 mod linked_workspace;
 mod lint;
+mod os;
 mod package;
 mod plan;
 mod python_tools;
@@ -73,7 +74,10 @@ enum Chore {
     /// Checks that programs which were written for a release still compile, and that its applications run with the present SDKs.
     Compatibility,
     ReleasedTests(compatibility::released_tests::Options),
-    Systems(systems::Options),
+    /// Checks types and lints: of the whole workspace for macOS, and of the library and the SDK for Windows.
+    ///
+    /// Nothing is linked or run, and the C code of dependencies is not compiled.
+    Systems,
     Quick(quick::Options),
     Redis(redis::Options),
     Bench(bench::Options),
@@ -97,6 +101,12 @@ fn main() -> anyhow::Result<()> {
     without_cargos_variables()?;
     let args = Args::parse();
     let steps = steps::Steps::new()?;
+    // The demo gets the limits that a user's own program would have.
+    if !matches!(args.chore, Chore::Demo(_))
+        && let Err(why) = os::raise_descriptor_limit()
+    {
+        steps::Steps::note(&format!("cannot raise the limit of open files ({why}): if tests run out of them, raise `ulimit -n`"));
+    }
     match args.chore {
         Chore::Demo(options) => demo::run(&steps, &options),
         Chore::Test(options) => test::run(&steps, &options),
@@ -104,7 +114,7 @@ fn main() -> anyhow::Result<()> {
         Chore::ReleaseCheck(options) => release_check::run(&steps, &options),
         Chore::Compatibility => steps.finish(compatibility::run(&steps), false),
         Chore::ReleasedTests(options) => steps.finish(compatibility::released_tests::run(&steps, &options), false),
-        Chore::Systems(options) => steps.finish(systems::run(&steps, &options), false),
+        Chore::Systems => steps.finish(systems::types::check(&steps), false),
         Chore::Quick(options) => quick::run(&steps, &options),
         Chore::Bench(options) => bench::run(&steps, &options),
         Chore::Search(options) => chaos::search(&steps, &options),

@@ -60,8 +60,10 @@ pub(crate) enum Check {
     PackedPackages,
     /// The lints of the bench with its peers.
     BenchPeers,
-    /// The types for macOS and Windows.
+    /// Types and lints of the workspace for macOS, and of the library for Windows.
     OtherSystems,
+    /// The program for Linux on 64-bit Arm runs the README's plugin on Redis, under qemu-user.
+    Aarch64,
 }
 
 /// The checks that every change gets.
@@ -94,6 +96,8 @@ const BY_PATH: &[(&[&str], &[Check])] = {
         (&["tests/soak/", "tests/chaos/", "tests/guests/soak/", "examples/stages/msgpack/"], &[Soak]),
         (&["tests/src/"], &[Soak, OtherServers, SplitComponents, Oras, Dashboard, BenchPeers]),
         (&["host/src/store/", "host/src/lock/", "host/src/cache/", "tests/chaos/"], &[FullSearch]),
+        (&["cli/src/", "cli/tests/", "cli/build.rs", "examples/", "stages/", "tests/"], &[OtherSystems]),
+        (&["host/src/engine/", "host/src/runtime/", "cli/src/call/", "examples/plugins/tickets/"], &[Aarch64]),
         (&["tests/bench/"], &[BenchPeers]),
         (&["host/src/oci/", "host/src/runtime/load/source.rs", "cli/src/", "cli/tests/"], &[Oras]),
         (&["deploy/"], &[DeployFiles, Dashboard]),

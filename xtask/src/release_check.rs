@@ -6,6 +6,7 @@ use xshell::cmd;
 
 use crate::background::Job;
 use crate::compatibility::released_tests;
+use crate::os::IS_LINUX;
 use crate::plan::{Check, Plan};
 use crate::steps::{Steps, all};
 use crate::toolchain::WASM;
@@ -106,7 +107,7 @@ fn work_of(check: Check) -> Work {
         Check::Dependencies => Work::Beside(dependencies::check),
         Check::Rustdoc => Work::Beside(rustdoc),
         Check::BenchPeers => Work::Beside(bench_with_peers),
-        Check::OtherSystems => Work::Beside(|steps| systems::run(steps, &systems::Options::default())),
+        Check::OtherSystems => Work::Beside(systems::types::check),
         Check::Python
         | Check::Typescript
         | Check::PythonComponents
@@ -118,6 +119,7 @@ fn work_of(check: Check) -> Work {
         Check::ReleasedTests => Work::Alone(|steps| released_tests::run(steps, &released_tests::Options::default())),
         Check::Search => Work::Alone(|steps| chaos::check_search(steps, "the short search", &["--short", "--pairs", "2"])),
         Check::FullSearch => Work::Alone(|steps| chaos::check_search(steps, "the full search", &[])),
+        Check::Aarch64 => Work::Alone(systems::aarch64::check),
         Check::Soak => Work::Alone(soak::check),
         Check::PackedPackages => Work::Alone(package::check),
     }
@@ -174,6 +176,10 @@ fn split_components(steps: &Steps) -> Result<Job> {
 /// Another client has to read what `bellwether push` writes, and the other way round.
 fn exchange_with_oras(steps: &Steps) -> Result<Option<Job>> {
     const TITLE: &str = "an exchange with oras";
+    if !IS_LINUX {
+        steps.skip(TITLE, "the tests have a registry only on Linux");
+        return Ok(None);
+    }
     let oras = if steps.works("oras", &["version"]) { Ok("oras".into()) } else { conda::program(steps, "oras", "1.2.3", "oras") };
     let Ok(oras) = oras.inspect_err(|why| steps.skip(TITLE, &format!("oras is missing: {why}"))) else { return Ok(None) };
     let mut commands: Vec<_> = test_programs::build(steps, &["--test", "cli"])?.iter().map(|it| it.command(steps)).collect();

@@ -3,11 +3,12 @@
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, bail};
 use xshell::{Shell, cmd};
 
+use crate::os::processor_time;
 use crate::report::{Outcome, Report, Time, in_words};
 
 /// Runs the steps of one chore. Clones share the report.
@@ -132,21 +133,6 @@ pub(crate) fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("\n\n")) }
 }
 
-/// The processor time of the programs that this one has started and waited for, and of theirs.
-#[cfg(target_os = "linux")]
-fn processor_time() -> Option<Duration> {
-    let status = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The fields `cutime` and `cstime` of proc_pid_stat(5). The program's name before them can contain spaces.
-    let fields = status.rsplit_once(')')?.1.split_whitespace().skip(13).take(2);
-    let ticks = fields.map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>()?;
-    Some(Duration::from_millis(ticks * 1000 / rustix::param::clock_ticks_per_second()))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn processor_time() -> Option<Duration> {
-    None
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -177,15 +163,5 @@ mod tests {
         assert_eq!(format!("{:#}", first.unwrap_err()), "failed: first: hello first");
         assert_eq!(second.unwrap(), "hello second");
         assert_eq!(steps.report().verdict(false).unwrap_err().to_string(), "failed: first");
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn processor_time_includes_programs_that_have_ended() {
-        let before = processor_time().unwrap();
-        // The system ends this loop after a second of processor time.
-        let status = std::process::Command::new("sh").args(["-c", "ulimit -t 1; while :; do :; done"]).status().unwrap();
-        assert!(!status.success());
-        assert!(processor_time().unwrap() >= before + Duration::from_millis(500));
     }
 }

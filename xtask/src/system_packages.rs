@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use xshell::cmd;
 
+use crate::os::IS_LINUX;
 use crate::steps::Steps;
 
 /// A program, and what its package is called by each package manager.
@@ -52,7 +53,6 @@ const FAKETIME: Program = Program {
         ("apt-get", "faketime"),
         ("dnf", "libfaketime"),
         ("apk", "libfaketime"),
-        ("brew", "libfaketime"),
         ("pacman", "libfaketime"),
         ("zypper", "libfaketime"),
     ],
@@ -78,6 +78,35 @@ const CURL: Program = Program {
     probe: &["curl", "--version"],
     why: "the tutorial calls its service with it",
     packages: &[("apt-get", "curl"), ("dnf", "curl"), ("apk", "curl"), ("brew", "curl"), ("pacman", "curl"), ("zypper", "curl")],
+};
+
+const QEMU: Program = Program {
+    name: "qemu-aarch64",
+    probe: &["qemu-aarch64", "--version"],
+    why: "it runs the program for AArch64",
+    packages: &[("apt-get", "qemu-user")],
+};
+
+const CROSS_COMPILER: Program = Program {
+    name: "aarch64-linux-gnu-gcc",
+    probe: &["aarch64-linux-gnu-gcc", "--version"],
+    why: "it links the program for AArch64",
+    packages: &[("apt-get", "gcc-aarch64-linux-gnu")],
+};
+
+const CROSS_LIBRARY: Program = Program {
+    name: "the C library for AArch64",
+    probe: &["aarch64-linux-gnu-gcc", "-E", "-include", "gnu/stubs-lp64.h", "-xc", "/dev/null"],
+    why: "the program for AArch64 is linked with it",
+    packages: &[("apt-get", "libc6-dev-arm64-cross")],
+};
+
+/// These package managers start no service. For Debian there is [`NGINX`].
+const INSTALLED_NGINX: Program = Program {
+    name: "nginx",
+    probe: &["nginx", "-v"],
+    why: "rolling restarts are tested behind it",
+    packages: &[("dnf", "nginx"), ("apk", "nginx"), ("brew", "nginx"), ("pacman", "nginx"), ("zypper", "nginx")],
 };
 
 /// A program whose package would start a service that listens on all addresses. So Debian's package is only unpacked, in the folder of
@@ -116,17 +145,26 @@ pub(crate) fn ensure_redis(steps: &Steps) -> Result<()> {
 
 /// Installs what the tests of stores need and what is missing.
 pub(crate) fn ensure_for_stores(steps: &Steps) -> Result<()> {
-    [REDIS, VENV, FAKETIME].iter().try_for_each(|program| program.ensure(steps))
+    [REDIS, VENV].iter().chain(IS_LINUX.then_some(&FAKETIME)).try_for_each(|program| program.ensure(steps))
+}
+
+/// Installs what builds and emulates a program for Linux on 64-bit Arm, if it is missing.
+pub(crate) fn ensure_for_aarch64(steps: &Steps) -> Result<()> {
+    ensure!(IS_LINUX, "qemu-user needs Linux");
+    [QEMU, CROSS_COMPILER, CROSS_LIBRARY].iter().try_for_each(|program| program.ensure(steps))
 }
 
 /// Installs or unpacks everything that the tests need and that is missing.
 pub(crate) fn ensure_all(steps: &Steps) -> Result<()> {
     ensure_for_stores(steps)?;
     [TMUX, WRK, CURL].iter().try_for_each(|program| program.ensure(steps))?;
-    for program in [REGISTRY, NGINX] {
-        if program.get(steps)?.is_none() {
-            Steps::note(&format!("the tests that need {} will fail: put it on the PATH", program.name));
-        }
+    if NGINX.get(steps)?.is_none()
+        && let Err(why) = INSTALLED_NGINX.ensure(steps)
+    {
+        Steps::note(&format!("some tests will fail: {why}"));
+    }
+    if IS_LINUX && REGISTRY.get(steps)?.is_none() {
+        Steps::note(&format!("the tests that need {} will fail: put it on the PATH", REGISTRY.name));
     }
     Ok(())
 }

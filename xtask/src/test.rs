@@ -18,7 +18,7 @@ const SUITES: [(&str, &str); 3] =
 ///
 /// What is missing is added first: the wasm target by rustup; redis-server, python3's venv, libfaketime, tmux, wrk and curl by
 /// the system's package manager, if this user is root or sudo asks for no password. If not, the one command to run is printed.
-/// Debian's docker-registry and nginx are unpacked below `target/`, so that no service starts.
+/// Debian's docker-registry and nginx are unpacked below `target/`, so that no service starts. Other systems install nginx.
 ///
 /// With a name, only the tests that have it in theirs run, and none of the other steps. All tests are built for that.
 ///

@@ -7,6 +7,7 @@ use clap::Args;
 use xshell::cmd;
 
 use crate::background::Job;
+use crate::os::IS_LINUX;
 use crate::steps::{Steps, all};
 use crate::{components, system_packages, toolchain};
 
@@ -74,6 +75,10 @@ pub(crate) fn run(steps: &Steps, options: &Options) -> Result<()> {
 
 /// The runs of `release-check`. Their clients pause between requests, so the topologies can share the machine.
 pub(crate) fn check(steps: &Steps) -> Result<()> {
+    if !IS_LINUX {
+        steps.skip("the soak", "it reads the resources of its hosts from /proc, which needs Linux");
+        return Ok(());
+    }
     let program = steps.step("building the soak", || build(steps))?;
     all(steps.side_by_side(TOPOLOGIES, |steps, topology| {
         let command = cmd!(steps.shell(), "{program} run {CHECK...} --topology {topology}");
