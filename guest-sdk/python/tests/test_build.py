@@ -83,6 +83,15 @@ def test_second_build_skips_pip_only_if_nothing_can_have_changed(tmp_path, line,
     assert b"".join(subprocess.check_output(["sh", tmp_path / "build.sh"]) for _ in range(2)) == b"pip\n" * installs
 
 
+def test_copied_project_does_not_use_the_pip_of_its_original(tmp_path):
+    script = (Path(__file__).parents[3] / "cli/templates/python/common/build.sh").read_text()
+    tools = {".venv/bin/pip": "#!/bin/sh\nexit 1", ".venv/bin/python": '#!/bin/sh\necho "$@"'}
+    write(tmp_path, {"build.sh": script, "requirements.txt": "", ".venv/bin/activate": "VIRTUAL_ENV=/original/.venv", **tools})
+    for tool in tools:
+        os.chmod(tmp_path / tool, 0o755)
+    assert b"-m pip install" in subprocess.check_output(["sh", tmp_path / "build.sh"])
+
+
 def test_new_project_packs_modules_and_listed_data(tmp_path, capsys):
     kept = ["app.py", "more.csv", "rates.csv", "shop/a.py", "shop/templates/a.html"]
     others = ["README.md", "token.txt", "shop/rates.csv", "templates/.env", "local.py"]

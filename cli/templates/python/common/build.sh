@@ -23,7 +23,10 @@ fi
 wanted=$(find requirements*.txt vendor -type f ! -name '*.pyc' -exec cksum {} + 2>/dev/null | sort)
 if [ "$wanted" != "$(cat .venv/installed 2>/dev/null)" ] || grep -v '^\./vendor/' requirements.txt | grep -Eq '^ *[-.]|^[^#]*/'; then
     rm -f .venv/installed
-    .venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement requirements.txt
+    pip=.venv/bin/pip
+    # After a move or a copy of the project, that script belongs to the former folder.
+    if [ ! -x $pip ] || [ -n "$(grep -LFs "$(pwd -P)/.venv" .venv/bin/activate)" ]; then pip='.venv/bin/python -m pip'; fi
+    $pip install --quiet --disable-pip-version-check --requirement requirements.txt
     echo "$wanted" >.venv/installed
 fi
 # The component gets the modules, and the folders and files after --data.
