@@ -1,8 +1,12 @@
 """A plugin that makes the mistake that its argument names. `test_mistakes.py` finds each line by its comment."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from bellwether_guest import Cache, exports, lock
+
+if TYPE_CHECKING:
+    # This is no mistake: the Python of a component evaluates annotations only on demand.
+    Name = str
 
 
 def make(mistake: str) -> Any:
@@ -10,6 +14,8 @@ def make(mistake: str) -> Any:
     hoard = []
     if mistake == "exception":
         return order["total"]  # here: exception
+    if mistake == "long":
+        raise ValueError("ö" * 10_000)  # here: long
     while mistake == "loop":
         pass
     if mistake == "own-lock":
@@ -29,5 +35,5 @@ class WitWorld:  # here: export
     def greet(self, name: str) -> Any:
         return make(name)
 
-    def count(self, name: str) -> Any:  # here: range
+    def count(self, name: Name) -> Any:  # here: range
         return make(name)

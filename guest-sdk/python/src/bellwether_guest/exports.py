@@ -12,6 +12,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from ._arguments import describe
 from ._bindings import IN_COMPONENT, Err
+from ._errors import Error
 from ._report import print_exception
 from ._values import decode_plain, encode
 
@@ -38,8 +39,8 @@ def fallible(function: Callable[P, T]) -> Callable[P, T]:
         except Err:
             raise
         except Exception as error:  # noqa: BLE001 - the caller of the export gets it
-            print_exception(error)
             why = describe(error)
+            print_exception(error, brief=True)
         raise Err(why)
 
     return export
@@ -112,7 +113,7 @@ def _succeeds(main: Callable[[], object]) -> bool:
             print(end.code, file=sys.stderr)
         return end.code in (None, 0)
     except Exception as error:  # noqa: BLE001 - it is printed
-        print_exception(error)
+        print_exception(error, brief=isinstance(error, Error))
     finally:
         # The interpreter of a component never shuts down, which is when Python would do this.
         sys.stdout.flush()

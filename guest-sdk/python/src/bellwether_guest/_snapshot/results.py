@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
+import inspect
 import operator
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
-from types import NoneType, UnionType
+from types import FunctionType, MemberDescriptorType, NoneType, UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 # Returns the path within the value and its problem, such as "[2].total has the type str: give int". It is empty if the value fits.
@@ -18,20 +21,27 @@ Check = Callable[[Any], str]
 # A function or a field of the WIT, and its type without the `result`, `option` and `list` around it.
 _DECLARATION = re.compile(r"([\w-]+)\s*:\s*(func\s*\([^)]*\)\s*->\s*)?(?:(?:result|option|list)\s*<\s*)*%?([\w-]+)")
 
+# Checking is slower than the bindings are, so a long list would cost a call its deadline.
+_CHECKED_ITEMS = 256
+
 
 class ResultChecks:
     def __init__(self, wit: str) -> None:
         self._made: dict[object, Check] = {}
         # The bindings call every integer `int`, so only the WIT has its range.
         self._declared: dict[tuple[str, bool], set[str]] = defaultdict(set)
-        for file in filter(Path.is_file, Path(wit).rglob("*.wit")):
-            for name, function, kind in _DECLARATION.findall(re.sub(r"//.*", "", file.read_text("utf-8", "replace"))):
-                self._declared[name.lower().replace("-", "_"), bool(function)].add(kind)
+        for file in Path(wit).rglob("*.wit"):
+            with suppress(OSError):
+                for name, function, kind in _DECLARATION.findall(re.sub(r"//.*", "", file.read_text("utf-8", "replace"))):
+                    self._declared[name.lower().replace("-", "_"), bool(function)].add(kind)
 
     def of_function(self, declared: Callable[..., Any]) -> Check:
         # componentize-py makes an object with all functions for each of them.
         if declared not in self._made:
-            self._made[declared] = self._of(_hints(declared).get("return"), self._wit_type(declared.__name__, is_function=True))
+            self._made[declared] = self._of(None)
+            # A type of the world can hide one that the annotations mean, such as `List`.
+            with suppress(Exception):
+                self._made[declared] = self._of(_hints(declared).get("return"), self._wit_type(declared.__name__, is_function=True))
         return self._made[declared]
 
     def _wit_type(self, name: str, *, is_function: bool) -> str:
@@ -101,7 +111,9 @@ def _list(item: Check) -> Check:
     def check(value: Any) -> str:
         if not isinstance(value, list):
             return _wrong(value, "list")
-        return _first(map(item, value)) if any(map(item, value)) else ""
+        # As the bindings do, this passes by the methods of a subclass.
+        items = list.__getitem__(value, slice(_CHECKED_ITEMS))
+        return _first(map(item, items)) if any(map(item, items)) else ""
 
     return check
 
@@ -119,11 +131,20 @@ def _first(problems: Iterable[str]) -> str:
     return next((f"[{index}]{problem}" for index, problem in enumerate(problems) if problem), "")
 
 
+@functools.lru_cache(1024)
+def _is_computed(kind: type, name: str) -> bool:
+    attribute = inspect.getattr_static(kind, name, None)
+    return hasattr(attribute, "__get__") and not isinstance(attribute, MemberDescriptorType)
+
+
 def _record(wanted: str, fields: dict[str, Check]) -> Check:
     def check(value: Any) -> str:
-        # The bindings take any object with these attributes. A property is left to them, because reading it can have effects.
+        # The bindings take any object with these attributes. A computed one is left to them, because reading it can have effects.
+        kind: Any = type(value)
+        if hasattr(kind, "__getattr__") or isinstance(kind.__getattribute__, FunctionType):
+            return ""
         for name, field in fields.items():
-            if isinstance(getattr(type(value), name, None), property):
+            if _is_computed(kind, name):
                 continue
             if not hasattr(value, name):
                 return _wrong(value, wanted)
