@@ -116,6 +116,19 @@ def test_returned_error_has_only_the_text(built: Path) -> None:
     assert run(built, "call", "mistakes.wasm", 'greet("exception")').stdout == returned[LANGUAGE]
 
 
+@pytest.mark.skipif(LANGUAGE == "rust", reason="it prints no returned error")
+def test_long_error_is_returned_whole_within_a_small_output(built: Path, tmp_path: Path) -> None:
+    (tmp_path / "small.toml").write_text(f'{CONFIGURATION}output = "4KiB"\n')
+    ended = run(built, "call", "mistakes.wasm", 'greet("long")', "--config", str(tmp_path / "small.toml"))
+    assert ended.stdout == f'err("{"ö" * 10_000}")\n', ended.stderr
+    assert_shows(ended.stderr, ["Error: ö", "@long"])
+
+
+@pytest.mark.skipif(LANGUAGE != "typescript", reason="it is for another language")
+def test_unprintable_error_is_still_returned(built: Path) -> None:
+    assert run(built, "call", "mistakes.wasm", 'greet("unprintable")').stdout == 'err("no total")\n'
+
+
 @pytest.mark.parametrize(("code", "problem"), BUILDS[LANGUAGE])
 def test_failed_build_shows_its_place(code: str, problem: str) -> None:
     source = f"{SOURCE}{code} {'#' if LANGUAGE == 'python' else '//'} here: build\n"

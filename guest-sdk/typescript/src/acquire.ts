@@ -7,6 +7,7 @@ import { BusyError, LimitError, UnavailableError } from "./errors";
 import { Guard } from "./guard";
 import type * as wit from "./host";
 import { type Holding, SLICE, Signal, holdsAnything, instance, pause } from "./instance";
+import { shortened } from "./text";
 
 /** How often a waiter asks for a lock that this instance holds. Its lease can end, and others can release a permit. */
 const POLL = 25;
@@ -90,7 +91,10 @@ function watchOwnLock(target: Target): (() => void) | undefined {
   return () => {
     if (hasWarned || host.now() - began < SUSPICIOUS || !instance.holdings.has(holding)) return;
     hasWarned = true;
-    const problem = `the guest is waiting for the ${target.ids.join(", ")}, which it holds itself`;
-    console.warn(`${problem}: unless another promise holds it, release it first\n${new BusyError().stack?.trimEnd()}`);
+    const held = target.ids.filter((id) => holding.ids.includes(id)).join(", ");
+    const share = held.startsWith("semaphore") ? "of which it holds a permit" : "which it holds";
+    const problem = `the guest is waiting for the ${held}, ${share} itself, unless it has lost it`;
+    const remedy = "If this code waits for its own guard, release that first. A wait for another promise or guest is no mistake.";
+    console.warn(shortened(`${problem}. ${remedy}\n${new BusyError().stack?.trimEnd()}`));
   };
 }

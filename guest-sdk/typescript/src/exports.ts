@@ -2,7 +2,7 @@
 
 import { beginWork, finishWork } from "./background";
 import { IS_DEFAULT_ENGINE } from "./engine/kind";
-import { reportOf, textOf } from "./text";
+import { reportOf, shortened, textOf } from "./text";
 
 /**
  * Makes a function fit for an export that returns `result<_, string>`: the host gets the text of what it throws. jco passes on a string,
@@ -36,8 +36,12 @@ export function main(program: () => unknown): { run(): Promise<void> } {
 }
 
 function fail(thrown: unknown): never {
-  // Tests under Node.js expect their errors, and a stage under QuickJS traps if it prints.
-  if (IS_DEFAULT_ENGINE && typeof thrown !== "string") console.error(reportOf(thrown));
+  try {
+    // Tests under Node.js expect their errors, and a stage under QuickJS traps if it prints.
+    if (IS_DEFAULT_ENGINE && typeof thrown !== "string") console.error(shortened(reportOf(thrown)));
+  } catch {
+    // The caller has to get the error even if it cannot be printed, as with a cause that has no text.
+  }
   return throwText(thrown);
 }
 

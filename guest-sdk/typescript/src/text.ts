@@ -15,6 +15,15 @@ export function reportOf(thrown: unknown, causes = 4): string {
   return cause === undefined || causes === 0 ? report : `${report}\ncaused by ${reportOf(cause, causes - 1)}`;
 }
 
+/** Shortens a report to under 4 KiB, because the host stops a guest that prints more than its `output`. */
+export function shortened(report: string): string {
+  // Each line is shortened first, so that a long message leaves room for the stack.
+  const lines = report.split("\n").map((line) => (line.length > 500 ? `${line.slice(0, 500)} [...]` : line));
+  const bytes = new TextEncoder().encode(lines.join("\n"));
+  const parts = bytes.length > 4000 ? [bytes.subarray(0, 2000), bytes.subarray(-2000)] : [bytes];
+  return parts.map((part) => new TextDecoder().decode(part)).join(" [...] ");
+}
+
 /** Whether UTF-8 can hold the text. Encoders give all halves of surrogate pairs the same bytes. */
 export function isWellFormed(text: string): boolean {
   // Projects check this file against the types of ES2022.

@@ -5,6 +5,8 @@ import { Cache, withErrorText, withLock } from "bellwether-guest";
 async function make<T>(mistake: string): Promise<T> {
   const hoard = [];
   if (mistake === "exception") throw new RangeError("no total"); // here: exception
+  if (mistake === "long") throw new Error("ö".repeat(10_000)); // here: long
+  if (mistake === "unprintable") throw new Error("no total", { cause: Object.create(null) });
   while (mistake === "loop");
   if (mistake === "own-lock") await withLock("stock", () => withLock("stock", () => 0)); // here: own-lock
   if (mistake === "cache-grant") await new Cache("secrets").getOrCompute("key", () => 1); // here: cache-grant

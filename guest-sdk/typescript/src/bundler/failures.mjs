@@ -30,13 +30,19 @@ function $describe(thrown, causes = 4) {
   const cause = thrown.cause === undefined || causes === 0 ? "" : "\ncaused by " + $describe(thrown.cause, causes - 1);
   return (thrown + "\n" + thrown.stack).trimEnd() + cause;
 }
-function $report(thrown) {
-  // Without a line of the sources, the error is from the conversion of the result.
-  const what = $isError(thrown) && thrown.stack === "" ? " has a result that does not fit the world: " : " has thrown ";
-  contentGlobal.console.error($subject + what + $describe(thrown));
+function $report(thrown, most = Infinity) {
+  try {
+    // Without a line of the sources, the error is from the conversion of the result.
+    const what = $isError(thrown) && thrown.stack === "" ? " has a result that does not fit the world: " : " has thrown ";
+    const text = $subject + what + $describe(thrown);
+    contentGlobal.console.error(text.length > most ? text.slice(0, most / 2) + " [...] " + text.slice(-most / 2) : text);
+  } catch {
+    // The result of the call must not depend on its report.
+  }
 }
 function $printed(thrown) {
-  if ($isError(thrown) || thrown === $NO_MEMORY) $report(thrown);
+  // An error can fit a record of the world. The call then goes on, so this stays under 4 KiB, at 3 bytes for a character.
+  if ($isError(thrown) || thrown === $NO_MEMORY) $report(thrown, 1300);
   return thrown;
 }
 function $trap(thrown) {
@@ -67,7 +73,7 @@ export function withFailureReports(bindings) {
     .replace(END_OF_BUILD, `${END_OF_BUILD} $isBuilt = true;`);
   return [
     changed,
-    `const $sourceLines = ${JSON.stringify(sourceLines)};`,
+    `const $sourceLines = ${JSON.stringify({ ...sourceLines, splitRows: undefined })};`,
     `const $withSourceLines = ${withSourceLines.toString()};`,
     REPORTS,
     ...exported.map((name) => `export_${name} = $reporting(export_${name}, ${JSON.stringify(subjectOf(name))});`),

@@ -13,6 +13,7 @@ import { format } from "node:util";
  * @property {string[]} files
  * @property {string} rows A row for each line of the bundle, with `COLUMN,FILE,LINE` wherever another line of a source begins. It is one
  *   text, because each instance has it in its memory, and few read it.
+ * @property {string[]} [splitRows] The same as a list, from the first use on. Some libraries read the stack of every error.
  * @property {Record<string, string>} exports The place in the bundle where each export is defined.
  */
 /** @typedef {{ type: string, code: string, exports: string[], map: import("node:module").SourceMapPayload | null }} Output */
@@ -29,9 +30,9 @@ export const sourceLines = { bundle: "", entry: "", files: [], rows: "", exports
  * @param {SourceLines} lines
  */
 export function withSourceLines(text, lines) {
-  const rows = lines.rows.split("\n");
   return text.replace(/([^\s@("]+):(\d+):(\d+)/g, (place, name, line, column) => {
     if (name !== lines.bundle) return place;
+    const rows = (lines.splitRows ??= lines.rows.split("\n"));
     const starts = (rows[Number(line) - 1] ?? "").split(" ").map((start) => start.split(",").map(Number));
     const [, file, found] = starts.filter(([start = 0], index) => index === 0 || start < Number(column)).pop() ?? [];
     return file === undefined ? `build/${place}` : `${lines.files[file]}:${found}`;
@@ -41,26 +42,32 @@ export function withSourceLines(text, lines) {
 /** A plugin of the bundler that fills `sourceLines`. */
 export function recordSourceLines() {
   const project = cwd();
+  let writesFiles = false;
   /** @type {(source: string, map: string) => string} */
   const sourcemapPathTransform = (source, map) => relative(project, resolve(dirname(map), source));
   return {
     name: "bellwether-source-lines",
-    /** @type {(options: { input: string }) => void} */
+    /** @type {(options: { input?: unknown }) => void} */
     options({ input }) {
+      if (typeof input !== "string") return;
       // jco can bundle a second time, with an entry of its own around the first.
       sourceLines.entry ||= relative(project, input);
       sourceLines.bundle ||= basename(input).replace(/\.([cm]?ts|tsx)$/, ".js");
     },
-    /** @type {(options: object) => object} */
-    outputOptions: (options) => ({ ...options, dir: project, sourcemap: "hidden", sourcemapPathTransform }),
+    /** @type {(options: { dir?: string, file?: string }) => object} */
+    outputOptions(options) {
+      // jco takes the bundle from memory. A project that runs the bundler itself keeps its own files and maps.
+      writesFiles = options.dir !== undefined || options.file !== undefined;
+      return writesFiles ? options : { ...options, dir: project, sourcemap: "hidden", sourcemapPathTransform };
+    },
     // A plugin that returns no map costs only the lines of the files that it has changed.
     /** @type {(level: string, log: { code?: string }) => boolean} */
     onLog: (_, { code }) => code !== "SOURCEMAP_BROKEN",
     /** @type {(options: unknown, bundle: Record<string, Output>) => void} */
     generateBundle(_, bundle) {
       for (const [name, { type, code, exports, map }] of Object.entries(bundle)) {
-        if (type !== "chunk" || map === null) continue;
-        Object.assign(sourceLines, { files: map.sources, rows: rowsOf(code, map), exports: definitionsOf(exports, code) });
+        if (writesFiles || type !== "chunk" || map === null) continue;
+        Object.assign(sourceLines, { files: map.sources, rows: rowsOf(code, map), splitRows: undefined, exports: definitionsOf(exports, code) });
         // jco refuses every file beside the bundle.
         Reflect.deleteProperty(bundle, `${name}.map`);
       }
