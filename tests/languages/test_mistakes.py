@@ -35,6 +35,7 @@ CALLS = {
     'count("range")': {"all": ["@range", "-1", "from 0 to 4294967295"], "python": [], "typescript": []},
     'greet("cache-grant")': {"all": ["@cache-grant", '"secrets"', "[guest]"], "rust": [], "python": ["DeniedError"], "typescript": ["DeniedError"]},
     'greet("lock-grant")': {"all": ["@lock-grant", '"secrets"', "[guest]"], "rust": [], "python": ["DeniedError"], "typescript": ["DeniedError"]},
+    'greet("socket-grant")': {"all": ["@socket-grant"], "python": ["Permission denied"]},
     'greet("memory")': {"all": ["`memory`"], "rust": ["@memory"], "python": ["@memory", "MemoryError"], "typescript": ["out of memory", HIDDEN]},
 }
 

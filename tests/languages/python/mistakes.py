@@ -1,5 +1,7 @@
 """A plugin that makes the mistake that its argument names. `test_mistakes.py` finds each line by its comment."""
 
+import socket
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from bellwether_guest import Cache, exports, lock
@@ -7,6 +9,10 @@ from bellwether_guest import Cache, exports, lock
 if TYPE_CHECKING:
     # This is no mistake: the Python of a component evaluates annotations only on demand.
     Name = str
+
+# `import requests` does the like. It must not break the sockets of a call.
+with suppress(OSError), socket.socket() as probe:
+    probe.bind(("127.0.0.1", 0))
 
 
 def make(mistake: str) -> Any:
@@ -25,6 +31,8 @@ def make(mistake: str) -> Any:
         Cache("secrets").get_or_compute("key", lambda: 1)  # here: cache-grant
     if mistake == "lock-grant":
         lock("secrets")  # here: lock-grant
+    if mistake == "socket-grant":
+        socket.socket().bind(("127.0.0.1", 0))  # here: socket-grant
     while mistake == "memory":
         hoard.append(bytearray(1 << 20))  # here: memory
     return {"type": None, "range": -1}.get(mistake, "fine")

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import importlib
 import io
 import os
 import pickle
+import socket
 import sys
 import tempfile
 import traceback
@@ -37,7 +39,7 @@ def load_app(packed: str, warnings: str) -> CheckedApp:
     environment.watch()
     # componentize-py prints through this hook what an export raises.
     sys.excepthook = lambda _kind, error, _stack: print_exception(error)
-    with _noting_host_calls():
+    with _noting_host_calls(), _refusing_bind():
         app = CheckedApp(importlib.import_module("app"))
     with open(warnings, "w", encoding="utf-8") as file:
         file.writelines(f"warning: {difference}\n" for difference in app.differences())
@@ -67,6 +69,22 @@ def _noting_host_calls() -> Iterator[None]:
         yield
     finally:
         runtime.call_import = call_import
+
+
+@contextmanager
+def _refusing_bind() -> Iterator[None]:
+    """urllib3 tries IPv6 when it is imported. libc would keep the build's handle of the network, and each later connection would trap."""
+
+    def refuse(*_: object) -> None:
+        raise PermissionError(errno.EACCES, "a component has no network while it is built: move the call into a function")
+
+    kind: Any = socket.socket
+    kind.bind = refuse
+    try:
+        yield
+    finally:
+        if kind.bind is refuse:
+            del kind.bind
 
 
 def _load(path: str) -> Any:
