@@ -103,6 +103,7 @@ mod affinity {
 }
 
 #[cfg(not(target_os = "linux"))]
+#[allow(clippy::unnecessary_wraps, reason = "the same signatures as on Linux")]
 mod affinity {
     pub(super) fn pin(_server: i32) -> anyhow::Result<Option<()>> {
         Ok(None)
