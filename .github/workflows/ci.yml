@@ -48,6 +48,8 @@ jobs:
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends clang lld wasi-libc libclang-rt-dev-wasm32
           cargo install --locked cargo-semver-checks
+      - name: Allow the namespaces in which tests run without /proc
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run --strict
       - if: failure()
         uses: actions/upload-artifact@v4

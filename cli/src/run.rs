@@ -91,20 +91,20 @@ pub(crate) async fn run(settings: &Settings, options: &Options) -> Result<u8, Fa
     let env = options.rights.env()?;
     let prepare = async {
         let runtime = settings.runtime(&options.stages).await?;
+        let wanted = debugging::Options::for_guest(settings, &options.component, options.explain, options.profile.as_deref())?;
+        let debugger = Debugger::start(&runtime, wanted)?;
         let guest = load(settings, &runtime, options).await?;
         let stdin = if options.repeat.get() > 1 && !io::stdin().is_terminal() {
             Input::Bytes(entry::read_stdin().await?.into())
         } else {
             Input::Inherit
         };
-        Ok::<_, Failure>((runtime, guest, stdin))
+        Ok::<_, Failure>((runtime, debugger, guest, stdin))
     };
-    let (runtime, guest, stdin) = tokio::select! {
+    let (runtime, debugger, guest, stdin) = tokio::select! {
         prepared = prepare => prepared?,
         signal = signals.next() => return Ok(signals::exit_status(signal.as_raw())),
     };
-    let wanted = debugging::Options::for_guest(settings, &options.component, options.explain, options.profile.as_deref())?;
-    let debugger = Debugger::start(&runtime, wanted)?;
     let (stdout, stderr) = (Capture::stdout(), Capture::stderr());
     let run = GuestRun { args: options.args.clone(), env, ..GuestRun::default() }
         .stdin(stdin)

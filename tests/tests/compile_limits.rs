@@ -57,7 +57,8 @@ fn main() -> ExitCode {
 
 /// Such a test does not even run with `--ignored`, because it would take all memory.
 fn why_ignored(name: &str) -> Option<&'static str> {
-    (!cfg!(target_os = "linux") && name.contains("too_much_memory")).then_some("only Linux limits the compiler's memory")
+    (!cfg!(any(target_os = "linux", target_os = "macos")) && name.contains("too_much_memory"))
+        .then_some("only Linux and macOS limit the compiler's memory")
 }
 
 /// The names to run and the names to skip, from the arguments of the standard harness.

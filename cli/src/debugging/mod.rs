@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bellwether::guest::observer::{ObservedCode, Observer, Observers};
 use bellwether::runtime::Host;
 use bellwether::{Error, Runtime};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use wasmtime::{Store, WasmBacktrace};
 
 use self::instance::Instance;
@@ -85,6 +86,8 @@ pub(crate) struct Debugger {
     options: Options,
     profile: Option<Profile>,
     refusals: Mutex<Vec<Note>>,
+    /// When a server last forgot its refusals.
+    forgotten_at: Mutex<Instant>,
     stops: Mutex<Vec<Note>>,
 }
 
@@ -96,7 +99,13 @@ impl Debugger {
     pub(crate) fn start(runtime: &Runtime, options: Options) -> Result<Arc<Self>, Failure> {
         let profile = options.profile.as_deref().map(Profile::new).transpose()?;
         options.component.iter().for_each(|file| source_lines::come_from(file));
-        let debugger = Arc::new(Self { options, profile, refusals: Mutex::default(), stops: Mutex::default() });
+        let debugger = Arc::new(Self {
+            options,
+            profile,
+            refusals: Mutex::default(),
+            forgotten_at: Instant::now().into(),
+            stops: Mutex::default(),
+        });
         runtime.observe(debugger.clone());
         Ok(debugger)
     }
@@ -123,11 +132,21 @@ impl Debugger {
     /// Explains an error, if it is a refusal and there is room for another one.
     fn refusal(&self, error: &Error) -> Option<String> {
         let Error::Denied(denied) = error else { return None };
-        texts::refusal(denied, &self.options.table).filter(|_| self.refusals.lock().len() < MAX_NOTES)
+        texts::refusal(denied, &self.options.table).filter(|_| self.recent_refusals().len() < MAX_NOTES)
+    }
+
+    /// A server explains a refusal again after a while, because `dev` keeps it running through many edits.
+    fn recent_refusals(&self) -> MutexGuard<'_, Vec<Note>> {
+        let (mut refusals, mut forgotten_at) = (self.refusals.lock(), self.forgotten_at.lock());
+        if self.options.is_server() && forgotten_at.elapsed() > Duration::from_secs(2) {
+            refusals.clear();
+            *forgotten_at = Instant::now();
+        }
+        refusals
     }
 
     fn note_refusal(&self, note: &Note) {
-        if add_new(&self.refusals, note) && self.options.is_server() {
+        if add_new(&mut self.recent_refusals(), note) && self.options.is_server() {
             output::note(&note.with_lines());
         }
     }
@@ -136,13 +155,12 @@ impl Debugger {
         if self.options.is_server() {
             output::note(&format!("a deadline, the client or a shutdown has ended a request: {}", note.with_lines()));
         } else {
-            add_new(&self.stops, note);
+            add_new(&mut self.stops.lock(), note);
         }
     }
 }
 
-fn add_new(notes: &Mutex<Vec<Note>>, note: &Note) -> bool {
-    let mut notes = notes.lock();
+fn add_new(notes: &mut Vec<Note>, note: &Note) -> bool {
     let is_added = notes.len() < MAX_NOTES && !notes.iter().any(|known| known == note);
     notes.extend(is_added.then(|| note.clone()));
     is_added

@@ -1,5 +1,6 @@
 //! `--profile`: the guest's stack at the end of each epoch, in the format of the Firefox Profiler.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -60,6 +61,17 @@ impl Profile {
     }
 
     pub(super) fn sample(&self, store: StoreContext<'_, Host>) {
+        thread_local! {
+            /// The processor time of this thread at its last sample.
+            static SAMPLED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+        }
+        // Epochs also end during waits. The code after each wait would get a sample, however short it is.
+        if let Some(now) = bellwether::system::processor::thread_time() {
+            if now.saturating_sub(SAMPLED.get()) < INTERVAL * 3 / 4 {
+                return;
+            }
+            SAMPLED.set(now);
+        }
         if let Some(Ok(Recording { profiler, samples })) = &mut *self.recording.lock() {
             profiler.sample(store, INTERVAL);
             *samples += 1;
@@ -77,7 +89,10 @@ impl Profile {
         own_files::write(&self.file, &json, OLD_PROFILE).map_err(|why| unwritten(&why))?;
         let advice =
             if samples < ENOUGH_SAMPLES { "give the guest more work" } else { "open it at https://profiler.firefox.com" };
-        output::note(&format!("{} has {samples} samples, one for each {INTERVAL:?} of computing: {advice}", self.file.display()));
+        output::note(&format!(
+            "{} has {samples} samples, about one for each {INTERVAL:?} of computing: {advice}",
+            self.file.display()
+        ));
         Ok(())
     }
 }

@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use std::time::SystemTime;
 
 use bellwether::runtime::ComponentInfo;
+use parking_lot::Mutex;
 
 use super::line_table::{LineTable, SourceLine};
 
@@ -40,6 +41,14 @@ pub(crate) fn are_wanted(component: &Path) -> bool {
 ///
 /// `was_computing` says that the guest was stopped in its own code, and has neither trapped nor called the host.
 pub(crate) fn add_to(backtrace: &str, was_computing: bool) -> String {
+    /// Parallel callers mostly fail at one place, and their deadlines run while the file is read.
+    static LAST: Mutex<Option<(String, String)>> = Mutex::new(None);
+    let mut last = LAST.lock();
+    last.take_if(|(known, _)| known != backtrace);
+    last.get_or_insert_with(|| (backtrace.to_owned(), look_up(backtrace, was_computing))).1.clone()
+}
+
+fn look_up(backtrace: &str, was_computing: bool) -> String {
     // After another build, the lines would be wrong.
     let guest =
         GUEST.get().filter(|(file, changed)| !backtrace.is_empty() && last_change(file) == Some(*changed) && are_wanted(file));
@@ -76,10 +85,14 @@ fn number_and_offset(frame: &str) -> Option<(usize, usize)> {
 /// The files of a standard library are not at the paths where it was built.
 fn own_line(backtrace: &str, exists: impl Fn(&Path) -> bool) -> Option<&str> {
     const LIBRARIES: [&str; 6] = ["/registry/src/", "/git/checkouts/", "/rustlib/", "/vendor/", "/guest-sdk/", "/bindings/"];
+    // The project itself can be below a folder with such a name.
+    let here = std::env::current_dir().unwrap_or_default().to_string_lossy().into_owned();
     let places = backtrace.lines().filter_map(|line| line.trim_start().strip_prefix("at "));
     places.map(|place| place.rsplit_once(" in ").map_or(place, |(place, _)| place)).find(|place| {
         let file = place.trim_end_matches(|letter: char| letter == ':' || letter.is_ascii_digit());
-        file != *place && !LIBRARIES.iter().any(|folder| file.contains(folder)) && exists(Path::new(file))
+        file != *place
+            && !LIBRARIES.iter().any(|folder| file.strip_prefix(&here).unwrap_or(file).contains(folder))
+            && exists(Path::new(file))
     })
 }
 

@@ -29,8 +29,9 @@ const DELIVERY_SPREAD: Duration = Duration::from_millis(300);
 /// whether to end takes it for a yes. Busy machines may need long to end the witness.
 const TERMINAL_DELIVERY_SPREAD: Duration = Duration::from_secs(1);
 
-/// A witness that neither answers nor ends within this time is replaced. A debugger may have stopped it.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// A witness that neither answers nor ends within this time is replaced, and the signal is passed on. A debugger may have
+/// stopped it. The time is long, because a second signal does more harm than a late one.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Signals on their way to a command.
 pub(crate) struct SignalRelay {

@@ -61,7 +61,7 @@ fn processes(column: &str) -> Vec<(String, String)> {
 }
 
 /// The child processes of a process.
-fn children(of: u32) -> Vec<String> {
+pub(crate) fn children(of: u32) -> Vec<String> {
     processes("ppid").into_iter().filter(|(_, parent)| parent.parse() == Ok(of)).map(|(id, _)| id).collect()
 }
 

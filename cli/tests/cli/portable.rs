@@ -9,8 +9,9 @@ use tempfile::tempdir;
 
 use crate::call::built;
 use crate::lock::{begun, signal};
+use crate::lock_signals::children;
 use crate::serve::{get, terminate};
-use crate::support::{PROGRAM, bellwether, finish, redis};
+use crate::support::{PROGRAM, bellwether, finish, has, redis, until};
 
 /// The program under those conditions, after a wrapper such as `nohup`.
 fn restricted(wrapper: &[&str], args: &[&str]) -> Option<Command> {
@@ -73,5 +74,17 @@ fn lock_keeps_a_hangup_ignored_and_passes_a_signal_on_without_proc() {
     signal(&holder, "TERM");
     assert_eq!(read_to_string(printed).unwrap(), "told\n");
     finish(holder);
-    assert!(!crate::support::has(&redis, "job"));
+    assert!(!has(&redis, "job"));
+}
+
+#[test]
+fn lock_does_not_repeat_a_signal_that_was_sent_to_all_without_proc() {
+    let redis = redis();
+    let script = "trap 'echo told' TERM; echo ready; for n in $(seq 20); do sleep 0.1 & wait $!; done";
+    let Some(mut lock) = restricted(&[], &["lock", "job", "--store", &redis.url(), "--", "sh", "-c", script]) else { return };
+    let mut holder = lock.spawn().unwrap();
+    let printed = begun(&mut holder);
+    until("the witness is there", || children(holder.id()).len() == 2);
+    assert!(Command::new("kill").args(children(holder.id())).arg(holder.id().to_string()).status().unwrap().success());
+    assert_eq!((read_to_string(printed).unwrap().as_str(), finish(holder).status), ("told\n", 0));
 }

@@ -38,7 +38,7 @@ pub trait Observer: fmt::Debug + Send + Sync {
     /// The instance has ended, and its last call was refused memory. An interpreter turns that into an exception, and does not trap.
     fn memory_refused(&self, setting: &str);
 
-    /// The guest has computed to the end of an epoch.
+    /// An epoch has ended while the guest computed, or while it waited before that.
     fn epoch(&self, _store: StoreContext<'_, Host>) {}
 
     /// A call begins that can wait for another holder. The result is dropped when that call ends.

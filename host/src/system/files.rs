@@ -26,7 +26,10 @@ pub(crate) fn create_private(path: &Path) -> io::Result<File> {
     use windows_sys::Win32::Storage::FileSystem::{CREATE_NEW, CreateFileW, FILE_ATTRIBUTE_NORMAL, FILE_SHARE_DELETE};
 
     // This fails for a path with a NUL.
-    let name: Vec<u16> = std::path::absolute(path)?.as_os_str().encode_wide().chain([0]).collect();
+    let path = std::path::absolute(path)?;
+    let (folder, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidFilename)?;
+    // The canonical form can have more than 260 characters.
+    let name: Vec<u16> = folder.canonicalize()?.join(name).as_os_str().encode_wide().chain([0]).collect();
     // It inherits nothing (P), and allows (A) full access (FA) to the owner (OW).
     let rights = windows_sys::w!("D:P(A;;FA;;;OW)");
     let size = size_of::<SECURITY_ATTRIBUTES>().try_into().map_err(io::Error::other)?;

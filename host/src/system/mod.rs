@@ -9,7 +9,7 @@ pub(crate) mod huge_pages;
 pub mod limits;
 #[cfg(feature = "component")]
 pub(crate) mod priority;
-pub(crate) mod processor;
+pub mod processor;
 #[cfg(feature = "component")]
 pub mod program;
 #[cfg(feature = "redis")]

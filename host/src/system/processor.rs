@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 /// How long this thread has had a processor.
-pub(crate) fn thread_time() -> Option<Duration> {
+#[must_use]
+pub fn thread_time() -> Option<Duration> {
     cfg_select! {
         all(any(target_os = "linux", target_os = "macos"), feature = "component") => {
             rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().ok()

@@ -208,12 +208,8 @@ fn observe(store: &mut Store<Host>, observers: Arc<dyn Observers>, code: &GuestC
     let observer = observers.attach(store, &ObservedCode { component, shared_modules: &|| component.modules(), is_interpreted });
     store.data_mut().bellwether().ctx.observer = Some(Arc::clone(&observer));
     store.epoch_deadline_callback(move |store| {
-        let next = next_epoch();
-        // Otherwise the epoch has passed while the guest waited.
-        if matches!(next, wasmtime::UpdateDeadline::Yield(_)) {
-            observer.epoch(store.as_context());
-        }
-        Ok(next)
+        observer.epoch(store.as_context());
+        Ok(next_epoch())
     });
 }
 
