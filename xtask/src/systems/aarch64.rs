@@ -21,8 +21,11 @@ const LIBRARIES: &str = "/usr/aarch64-linux-gnu";
 /// The cheapest build: it has neither optimisation nor debug information.
 const PROFILE: &str = "demo";
 
-/// The defaults are meant for an optimised program on a real processor.
-const CONFIG: &str = "version = 1\ncode = { directory = 'code', compile_time = '20m' }\n";
+/// The emulated compiler needs minutes, which is more than its default limit.
+const CONFIG: &str = "version = 1
+code = { directory = 'code', compile_time = '20m' }
+guest = { locks = ['*'], caches = ['*'] }
+";
 
 /// Runs the check.
 pub(crate) fn check(steps: &Steps) -> Result<()> {
