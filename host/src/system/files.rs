@@ -86,9 +86,7 @@ pub(crate) fn user_cache_directory() -> Option<std::path::PathBuf> {
     let in_home = |folder| std::env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(folder));
     if cfg!(windows) {
         variable("LOCALAPPDATA")
-    } else if cfg!(target_os = "macos") {
-        in_home("Library/Caches")
     } else {
-        variable("XDG_CACHE_HOME").or_else(|| in_home(".cache"))
+        variable("XDG_CACHE_HOME").or_else(|| in_home(if cfg!(target_os = "macos") { "Library/Caches" } else { ".cache" }))
     }
 }

@@ -112,6 +112,7 @@ async fn author_whose_rule_cannot_be_loaded_can_try_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Debian's docker-registry")]
 async fn author_is_pulled_updated_and_given_more_calls_under_load_without_a_failed_call() {
     const CUSTOMERS: usize = 4;
     const PATIENCE: Duration = Duration::from_mins(10);

@@ -72,6 +72,7 @@ pub(super) async fn unix(path: &str) -> io::Result<Stream> {
 
 /// Connects to a Unix socket.
 #[cfg(not(unix))]
+#[allow(clippy::unused_async, reason = "callers are the same on all systems")]
 pub(super) async fn unix(_path: &str) -> io::Result<Stream> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "there are no Unix sockets here: use redis://"))
 }
