@@ -30,6 +30,9 @@ struct State {
     stack: Option<WasmBacktrace>,
     /// A refusal that the guest is about to get.
     refusal: Option<String>,
+    /// The same for each call into the guest that has not returned. The host calls the guest's allocator to pass an error, and that
+    /// can call the host again, as at the end of an epoch.
+    outer_refusals: Vec<Option<String>>,
     /// By their number. A wait of an asynchronous guest has the stack with which it began.
     waits: BTreeMap<u64, (Awaited, Option<WasmBacktrace>)>,
     last_wait: u64,
@@ -42,13 +45,25 @@ impl Instance {
         store.call_hook(move |store, hook| {
             match hook {
                 CallHook::ReturningFromHost => hooked.returning(&store.as_context()),
-                CallHook::CallingWasm | CallHook::ReturningFromWasm => {}
+                CallHook::CallingWasm => hooked.enter_guest(),
+                CallHook::ReturningFromWasm => hooked.leave_guest(),
                 // The refusal came while an asynchronous guest waited, so its next stack says nothing about it.
                 CallHook::CallingHost => hooked.report_refusal(|| None),
             }
             Ok(())
         });
         instance
+    }
+
+    fn enter_guest(&self) {
+        let state = &mut *self.state.lock();
+        state.outer_refusals.push(state.refusal.take());
+    }
+
+    fn leave_guest(&self) {
+        self.report_refusal(|| None);
+        let state = &mut *self.state.lock();
+        state.refusal = state.outer_refusals.pop().flatten();
     }
 
     fn returning(&self, store: &StoreContext<'_, Host>) {

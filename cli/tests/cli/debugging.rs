@@ -94,6 +94,9 @@ fn refusal_names_its_setting_and_its_place() {
         assert_eq!(ended.stderr.matches(note).count(), 1, "{ended:?}");
         assert_says(&ended.stderr, &["example_tickets::sell"]);
     }
+    // An epoch ends in some of these calls while the host passes the error.
+    let said = run(&["call", &tickets, sell, "--parallel", "500", "--config", path(&config(""))]).stderr;
+    assert_eq!(said.matches("was refused").count(), 1, "{said}");
     let short = config("[guest]\nlocks = ['*']\nmax_lease = '1s'");
     assert_says(&plugin("memory:", &[r#"misbehave("hold a")"#, "--config", path(&short)]).stderr, &["raise `max_lease`"]);
 }
