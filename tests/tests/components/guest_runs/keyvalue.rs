@@ -101,14 +101,30 @@ async fn keyvalue_buckets_do_not_mix() {
 async fn keyvalue_lists_large_buckets_by_scans_over_the_same_connection() {
     let server = Server::start().unwrap();
     let (_runtime, guest) = load_on(&server.url()).await;
-    assert_eq!(run(&guest, "open many").await.lines(), ["Ok(())"]);
+    // This log has the sender of each command. A count of new connections would include the check of the address every 8 s.
+    for (setting, value) in [("slowlog-log-slower-than", "0"), ("slowlog-max-len", "20000")] {
+        server.command::<()>(&["CONFIG", "SET", setting, value]).unwrap();
+    }
+    let senders = || {
+        let log: Vec<::redis::Value> = server.command(&["SLOWLOG", "GET", "20000"]).unwrap();
+        let sender = |entry: &::redis::Value| {
+            let fields = entry.as_sequence().unwrap();
+            let command: Vec<Vec<u8>> = ::redis::from_redis_value_ref(&fields[3]).unwrap();
+            matches!(&*command[0], b"SET" | b"SCAN").then(|| ::redis::from_redis_value_ref::<String>(&fields[4]).unwrap())
+        };
+        log.iter().filter_map(sender).collect::<std::collections::HashSet<_>>().len()
+    };
+    assert_eq!(run(&guest, "set other a b").await.lines(), ["Ok(())"]);
     let mut counting = Counting::on(&server).unwrap();
     let ran = run(&guest, "list many 15000").await;
     assert_eq!(ran.lines()[0], "15000 keys, 15000 different, 2 pages, Some(\"key:0\")");
     assert!(ran.lines()[1].starts_with("Err(Error::Other(\"invalid: the cursor does not come from a list of keys"), "{ran:?}");
     let commands = counting.so_far().unwrap();
     assert!(commands.of("scan") > 0 && commands.of("keys") == 0, "{commands}");
-    assert_eq!(commands.of("hello"), 0, "all runs share the connection: {commands}");
+    assert_eq!(senders(), 1, "all runs share the connection");
+    let (_other_runtime, other) = load_on(&server.url()).await;
+    assert_eq!(run(&other, "set other a b").await.lines(), ["Ok(())"]);
+    assert_eq!(senders(), 2, "another connection would have shown");
 }
 
 #[tokio::test]
