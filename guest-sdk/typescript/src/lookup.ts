@@ -18,7 +18,7 @@ const MAX_TEXT = 1024;
 
 /** What a computation can decide about the entries that it computes. */
 export interface ComputedEntry {
-  /** Their lifetime in milliseconds; `undefined` for that of the cache. */
+  /** Their lifetime in milliseconds; `undefined` for that of the cache. With an unusable one, the values are returned but not stored. */
   expire: number | undefined;
   /** Further tags, which became known during the computation. */
   readonly tags: string[];
@@ -55,6 +55,15 @@ interface Fill<T> {
   written?: Written<T>;
   /** Why it cannot be stored. */
   refusal?: string;
+  /** Whether that is the fault of a stage. */
+  isStageError?: boolean;
+}
+
+/** The expiry and the tags that a computation has chosen. */
+interface Terms {
+  readonly options: wit.FillOptions;
+  /** Why they are unusable. */
+  readonly refusal?: string;
 }
 
 export async function getOrCompute<T>(request: Request<T>, keys: readonly string[], compute: Compute<T>): Promise<T[]> {
@@ -225,12 +234,19 @@ async function computeBatch<T>(
 }
 
 /** Stores the values that have a vacancy, and returns all in the form that a hit will have. */
-function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[], { expire, tags }: ComputedEntry): T[] {
-  const options = { expire: optionalMilliseconds(expire, "expire"), tags: checkTexts(tags, "tag") };
+function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[], entry: ComputedEntry): T[] {
+  const terms = termsOf(entry);
   const fills = flights.map((flight, at): Fill<T> => ({ flight, computed: computed[at] as T }));
-  const unfit = fill(fills, (value) => request.values.writeComputed(value), options);
+  const unfit = fill(fills, (value) => request.values.writeComputed(value), terms);
   // The host does not know what a serializer of the platform's own can store, and 0.2.1 tells nothing of any.
-  fill(unfit.filter(({ written }) => written?.isExact), (value) => request.values.writePlain(value), options);
+  const exact = unfit.filter(({ written }) => written?.isExact);
+  const plain = exact.map((first) => ({ ...first, first }));
+  fill(plain, (value) => request.values.writePlain(value), terms);
+  for (const { first, written, refusal, flight } of plain) {
+    // An expiry that the host refuses fails both forms. The waiters then get the exact one.
+    if (refusal === undefined || first.isStageError) [first.written, first.refusal] = [written, refusal];
+    else flight.shared = first.written?.cbor;
+  }
   const refusal = fills.find(({ refusal }) => refusal !== undefined)?.refusal;
   if (refusal !== undefined) console.warn(`the cache ${JSON.stringify(request.cache)} cannot store a value, so each call computes it: ${refusal}`);
   return fills.map(({ flight, computed, written, refusal }) => {
@@ -244,11 +260,19 @@ function store<T>(request: Request<T>, flights: Flight[], computed: readonly T[]
   });
 }
 
+function termsOf({ expire, tags }: ComputedEntry): Terms {
+  try {
+    return { options: { expire: optionalMilliseconds(expire, "expire"), tags: checkTexts(tags, "tag") } };
+  } catch (error) {
+    return { options: { expire: undefined, tags: [] }, refusal: textOf(error) };
+  }
+}
+
 /** Returns those whose form the serializer has refused. Their vacancies can be filled again. */
-function fill<T>(fills: Fill<T>[], write: (value: T) => Written<T>, options: wit.FillOptions): Fill<T>[] {
+function fill<T>(fills: Fill<T>[], write: (value: T) => Written<T>, { options, refusal }: Terms): Fill<T>[] {
   for (const fill of fills) {
     try {
-      [fill.written, fill.refusal] = [write(fill.computed), undefined];
+      [fill.written, fill.refusal] = [write(fill.computed), refusal];
     } catch (error) {
       [fill.written, fill.refusal] = [undefined, textOf(error)];
     }
@@ -257,7 +281,8 @@ function fill<T>(fills: Fill<T>[], write: (value: T) => Written<T>, options: wit
   const claimed = fills.flatMap((fill) => (fill.flight.vacancy === undefined ? [] : [{ fill, vacancy: fill.flight.vacancy }]));
   if (claimed.length === 0) return [];
   // The host counts what it cannot store. That includes no bytes, for a value that was refused here.
-  const pairs = claimed.map(({ fill, vacancy }): [wit.Vacancy, Uint8Array] => [vacancy, fill.written?.cbor ?? new Uint8Array()]);
+  const bytesOf = ({ written }: Fill<T>) => (written !== undefined && refusal === undefined ? written.cbor : new Uint8Array());
+  const pairs = claimed.map(({ fill, vacancy }): [wit.Vacancy, Uint8Array] => [vacancy, bytesOf(fill)]);
   const outcome = attempt(() => host.Vacancy.fill(pairs, options));
   return claimed.flatMap(({ fill }, at) => {
     const result = outcome.tag === "ok" ? outcome.val[at] : outcome;
@@ -265,7 +290,8 @@ function fill<T>(fills: Fill<T>[], write: (value: T) => Written<T>, options: wit
     if (result?.val === "outdated") fill.flight.shared = undefined;
     if (result?.tag !== "err" || result.val.transient) return [];
     fill.refusal ??= result.val.message;
-    return result.val.kind === "stage" || result.val.kind === "invalid" ? [fill] : [];
+    fill.isStageError = result.val.kind === "stage";
+    return refusal === undefined && (fill.isStageError || result.val.kind === "invalid") ? [fill] : [];
   });
 }
 

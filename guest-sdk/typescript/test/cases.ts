@@ -18,7 +18,7 @@ function text(value: unknown): string {
   return value;
 }
 
-async function warningsOf(work: () => Promise<void>): Promise<string[]> {
+export async function warningsOf(work: () => Promise<void>): Promise<string[]> {
   const [{ warn }, warnings] = [console, [] as string[]];
   console.warn = (warning: string) => warnings.push(warning);
   await work().finally(() => (console.warn = warn));
@@ -232,6 +232,24 @@ export const CASES: Record<string, Case> = {
     await cache.getOrCompute("key", (entry) => (entry.expire = 50), { expire: 60_000 });
     await pass(100);
     equal(await cache.exists("key"), false);
+  },
+
+  async "computation with an unusable expiry or tag reaches its callers, and leaves no entry or claim"(name, pass) {
+    const cache = new Cache(name, { expire: 60_000, herd: { herdTimeout: 60_000, extendTimeout: 60_000 } });
+    const mistakes = [...[-1, NaN, 0, Infinity, null, "1"].map((expire) => ({ expire })), { tags: [undefined] }];
+    await cache.setMany(mistakes.map((_, at) => [`stale ${at}`, "old"]), { expire: 10 });
+    await pass(30);
+    for (const [at, mistake] of mistakes.entries()) {
+      const [key, stale, token] = [`key ${at}`, `stale ${at}`, { until: new Date(at) }];
+      const compute = (entry: object) => sleep(1).then(() => (Object.assign(entry, mistake), token));
+      const warnings = await warningsOf(async () => {
+        equal(await Promise.all([cache.getOrCompute(key, compute), cache.getOrCompute(key, unexpected)]), [token, token]);
+        equal(await cache.getOrComputeMany([key, stale], (keys, entry) => times(keys.length, () => compute(entry))), [token, token]);
+      });
+      equal(warnings.map((warning) => /cannot store.*(expir|tag)/.test(warning)), [true, true]);
+      equal(await cache.getOrCompute(key, () => "next"), "next");
+      equal(typeof (await cache.getOrCompute(stale, () => "next")), "string");
+    }
   },
 
   async "computation that fails passes to one waiter, and then fails the rest"(name) {
