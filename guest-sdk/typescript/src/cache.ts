@@ -62,6 +62,8 @@ export interface ComputeOptions extends WriteOptions {
 export interface UpdateOptions extends WriteOptions {
   /** A lock that is asked between the read and the write. If it is lost, the call throws `NotHeldError` and writes nothing. */
   guard?: Guard;
+  /** Stores the result whole, without the fields that `parse` has ignored or any stored form. Expiry and tags stay. */
+  replace?: boolean;
 }
 
 /** The remaining lifetime of an entry in milliseconds: `Infinity` without an expiry, `undefined` without an entry. */
@@ -136,11 +138,12 @@ export class Cache<T = unknown> {
   /**
    * Changes a value without losing the update of another caller, and returns what `compute` returned last. `compute` gets the value or
    * `undefined`, and returns the new value, `KEEP` or `DELETE`. It runs again if the entry has changed meanwhile, and cannot be async.
-   * The entry keeps its expiry and tags, unless the options have others. What `compute` does not change keeps its stored form. A result
-   * that cannot be read back is an `EncodeError`, and one whose data `parse` changes is returned with that change.
+   * The entry keeps its expiry and tags, unless the options have others. This cache then reads the value as after a `set`. Fields that
+   * `parse` ignores stay, and unchanged data keeps its stored form. A result that cannot be read back is an `EncodeError`, and one whose
+   * data `parse` changes is returned with that change.
    */
   async update<R extends Change<T>>(key: string, compute: (value: T | undefined) => R, options: UpdateOptions = {}): Promise<R> {
-    return update(this.#target(key, options), this.#values, compute, options.guard);
+    return update(this.#target(key, options), this.#values, compute, options.guard, options.replace);
   }
 
   /**

@@ -22,6 +22,31 @@ export function isSame(given: unknown, read: unknown, old?: unknown, seen = new 
   return [...keys].every((key) => isSame(Reflect.get(a, key), Reflect.get(b, key), Reflect.get(was, key), seen));
 }
 
+/** Whether two results of `parse` are the same, apart from what it makes anew in each run, such as the time. `again` repeats the first run. */
+export function isSameReading(first: unknown, other: unknown, again: () => unknown): boolean {
+  const seen = new Set<object>();
+  const agrees = (a: unknown, b: unknown, repeated: unknown): boolean => {
+    if (isSame(a, b)) return true;
+    if (isSame(a, repeated)) return false;
+    const [one, two, three] = [dataOf(a), dataOf(b), dataOf(repeated)];
+    if (!isObject(a) || !isObject(one) || !isObject(two) || !isObject(three) || one instanceof Uint8Array) return typeof a === typeof b;
+    if (seen.has(a)) return true;
+    seen.add(a);
+    if (Object.getPrototypeOf(a) !== Object.getPrototypeOf(b)) return false;
+    return Object.keys({ ...one, ...two }).every((key) => agrees(Reflect.get(one, key), Reflect.get(two, key), Reflect.get(three, key)));
+  };
+  return isSame(first, other) || agrees(first, other, again());
+}
+
+/** Whether two decoded values have the same data, whatever their types. */
+export function isSameData(first: unknown, second: unknown): boolean {
+  const [a, b] = [dataOf(first), dataOf(second)];
+  if (!isObject(a) || !isObject(b) || a instanceof Uint8Array) return isSameLeaf(a, b);
+  const keys = Object.keys(a);
+  if (Array.isArray(a) !== Array.isArray(b) || keys.length !== Object.keys(b).length) return false;
+  return keys.every((key) => Object.hasOwn(b, key) && isSameData(Reflect.get(a, key), Reflect.get(b, key)));
+}
+
 /**
  * The first thing in which `read` contradicts `given`: other data, or one class of the program for another. A type that has become its plain
  * form is no conflict. Nor is a property that only one of them has, because `parse` decides that.

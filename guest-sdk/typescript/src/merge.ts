@@ -1,7 +1,9 @@
-// Applies the difference between two encodings of a value to its stored bytes. All SDKs have this rule.
+// Writes the result of an update, with the ignored fields and the unchanged bytes of the stored value.
 
-import { TAG } from "./cbor";
+import { TAG, decode } from "./cbor";
 import { type Item, MAJOR, headOf, isSameBytes, joinBytes, splitItem } from "./cbor-items";
+import { indicesOf } from "./migration/data";
+import type { Edits } from "./migration/edits";
 
 /** An item that is written whole, and the stored one whose place it takes. */
 export interface Replacement {
@@ -14,10 +16,10 @@ type Fields = Map<string, { key: Item; value: Item }>;
 /** Engines limit the number of arguments in a call. */
 const MAX_ARGUMENTS = 4096;
 
-/** `before` encodes what was read from `stored`, and `after` what has become of that. */
-export function merge(stored: Uint8Array, before: Uint8Array, after: Uint8Array): { cbor: Uint8Array; replacements: Replacement[] } {
+/** `before` encodes what was read from `stored`, `edits` is how the two differ, and `after` encodes the result. */
+export function merge(stored: Uint8Array, before: Uint8Array, after: Uint8Array, edits?: Edits): { cbor: Uint8Array; replacements: Replacement[] } {
   const merger = new Merger();
-  merger.item(splitItem(stored), splitItem(before), splitItem(after));
+  merger.item(splitItem(stored), splitItem(before), splitItem(after), edits);
   return { cbor: joinBytes(merger.chunks), replacements: merger.replacements };
 }
 
@@ -25,74 +27,61 @@ class Merger {
   readonly chunks: Uint8Array[] = [];
   readonly replacements: Replacement[] = [];
 
-  /** Returns whether `after` differs from `before`. Maps learn that from their fields, so no byte is compared at each level. */
-  item(stored: Item | undefined, before: Item | undefined, after: Item): boolean {
+  item(stored: Item | undefined, before: Item | undefined, after: Item, edits: Edits | undefined): void {
     if (stored === undefined || before === undefined) return this.#replace(after, stored);
-    const start = this.chunks.length;
-    if (this.#changed(stored, before, after)) return true;
-    this.chunks.length = start;
-    this.chunks.push(stored.bytes);
-    return false;
-  }
-
-  #changed(stored: Item, before: Item, after: Item): boolean {
+    if (isUnchanged(before, after, edits)) return void this.chunks.push(stored.bytes);
+    if ([stored, before, after].every(({ major }) => major === MAJOR.list)) return this.#list(stored.parts, before.parts, after.parts, edits);
     const [kept, old, fields] = [fieldsOf(stored), fieldsOf(before), fieldsOf(after)];
-    if (kept && old && fields && !hasConvertedKey(kept, old)) {
-      const hasOtherType = before.major !== after.major;
-      if ((hasOtherType ? after : stored).major === MAJOR.tag) this.chunks.push(headOf(MAJOR.tag, TAG.map));
-      return this.#map(kept, old, fields) || hasOtherType;
-    }
-    if (isSameBytes(before.bytes, after.bytes)) return false;
-    const areLists = [stored, before, after].every(({ major }) => major === MAJOR.list);
-    return areLists && stored.parts.length === before.parts.length ? this.#list(stored, before, after) : this.#replace(after, stored);
+    if (!kept || !old || !fields || (edits && !edits.dropped) || hasConvertedKey(kept, old)) return this.#replace(after, stored);
+    if ((before.major === after.major ? stored : after).major === MAJOR.tag) this.chunks.push(headOf(MAJOR.tag, TAG.map));
+    this.#map(kept, old, fields, edits);
   }
 
-  #map(stored: Fields, before: Fields, after: Fields): boolean {
+  #map(stored: Fields, before: Fields, after: Fields, edits: Edits | undefined): void {
     const ids = [...after.keys()];
     const isReordered = [...before.keys()].filter((id) => after.has(id)).some((id, at) => id !== ids[at]);
-    const head = this.chunks.push(new Uint8Array()) - 1;
-    let [size, isChanged] = [0, isReordered || before.size !== after.size];
-    for (const [id, { key, value }] of new Map(isReordered ? [...after, ...stored] : [...stored, ...after])) {
-      const [kept, old, field] = [stored.get(id)?.value, before.get(id)?.value, after.get(id)?.value];
-      // The function has removed the field, or has left alone a default that was never stored.
-      if (old && (!field || (!kept && isSameBytes(old.bytes, field.bytes)))) continue;
-      size++;
+    const written = [...new Map(isReordered ? [...after, ...stored] : [...stored, ...after])].filter(([id, { key, value }]) =>
+      after.has(id) ? stored.has(id) || !isUnchanged(before.get(id)?.value, value, edits) : !before.has(id) && !edits?.dropped?.has(decode(key.bytes)),
+    );
+    this.chunks.push(headOf(MAJOR.map, written.length));
+    for (const [id, { key, value }] of written) {
+      const field = after.get(id)?.value;
       this.chunks.push(key.bytes);
       if (field === undefined) this.chunks.push(value.bytes);
-      else isChanged = this.item(kept, old, field) || isChanged;
+      else this.item(stored.get(id)?.value, before.get(id)?.value, field, edits?.parts?.get(decode(key.bytes)));
     }
-    this.chunks[head] = headOf(MAJOR.map, size);
-    return isChanged;
   }
 
-  #list(stored: Item, before: Item, after: Item): true {
-    const known = new Map<string, { items: (Item | undefined)[]; used: number }>();
-    for (const [at, id] of before.parts.map(idOf).entries()) {
-      const equals = known.get(id) ?? { items: [], used: 0 };
-      equals.items.push(stored.parts[at]);
-      known.set(id, equals);
+  #list(stored: Item[], before: Item[], after: Item[], edits: Edits | undefined): void {
+    const sources = edits?.origins?.map((from) => stored[from ?? -1]) ?? (stored.length === before.length ? stored : []);
+    const [known, places] = [placesOf(before), new Map<number, number | undefined>()];
+    for (const [id, now] of placesOf(after)) {
+      const old = known.get(id) ?? [];
+      // Of items that look the same to the reader, nothing tells which one the function has removed.
+      const isUnclear = now.length < old.length && placesOf(old.flatMap((at) => sources[at] ?? [])).size > 1;
+      if (!isUnclear) now.forEach((at, rank) => places.set(at, old[rank]));
     }
-    // Of items that look the same to the reader, nothing tells which one the function has removed.
-    const counts = new Map<string, number>();
-    for (const id of after.parts.map(idOf)) counts.set(id, (counts.get(id) ?? 0) + 1);
-    for (const [id, { items }] of known) {
-      if ((counts.get(id) ?? 0) < items.length && new Set(items.map((item) => item && idOf(item))).size > 1) known.delete(id);
+    this.chunks.push(headOf(MAJOR.list, after.length));
+    for (const [at, item] of after.entries()) {
+      const place = places.get(at) ?? -1;
+      this.item(sources[place], before[place], item, edits?.parts?.get(place));
     }
-    this.chunks.push(headOf(MAJOR.list, after.parts.length));
-    for (const item of after.parts) {
-      const equals = known.get(idOf(item));
-      const kept = equals?.items[equals.used++];
-      if (kept === undefined) this.#replace(item, undefined);
-      else this.chunks.push(kept.bytes);
-    }
-    return true;
   }
 
-  #replace(item: Item, old: Item | undefined): true {
+  #replace(item: Item, old: Item | undefined): void {
     this.chunks.push(item.bytes);
     this.replacements.push({ item, old });
-    return true;
   }
+}
+
+/** Whether neither `parse` nor the function has changed it. */
+function isUnchanged(before: Item | undefined, after: Item, edits: Edits | undefined): boolean {
+  return edits === undefined && before !== undefined && isSameBytes(before.bytes, after.bytes);
+}
+
+/** The indices of equal items. */
+function placesOf(items: Item[]): Map<string, number[]> {
+  return indicesOf(items.map(idOf));
 }
 
 /** `undefined` if it is no map, or has a key twice. */

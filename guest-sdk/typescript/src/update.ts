@@ -36,14 +36,14 @@ export interface Step {
   options?: wit.FillOptions;
 }
 
-export function update<T, R>(target: Target, values: Values<T>, compute: (value: T | undefined) => R, guard: Guard | undefined): R {
+export function update<T, R>(target: Target, values: Values<T>, compute: (value: T | undefined) => R, guard: Guard | undefined, replace = false): R {
   if (typeof compute !== "function") throw invalid("`update` got no function: give one that returns the new value");
   if (guard !== undefined && !(guard instanceof Guard)) throw invalid("`guard` is no guard: give that of `withLock`, or await `acquire`");
   /** The value that the host is given, while it has not asked for another. */
   let sent: Written<T> | undefined;
   const decide = (stored: Uint8Array | undefined): Step & { result: R; stored?: Uint8Array } => {
     sent = undefined;
-    const old = new StoredValue(values, stored);
+    const old = new StoredValue(values, stored, replace);
     const result = compute(old.value);
     checkResult(result, stored);
     const written = result === KEEP || result === DELETE ? undefined : old.replace(result);
@@ -62,7 +62,10 @@ export function update<T, R>(target: Target, values: Values<T>, compute: (value:
     values = values.withoutExactForm();
     last = commit(target, decide);
   }
-  if (sent !== undefined) values.warnOf(sent, last.stored);
+  if (sent !== undefined) {
+    values.warnOf(sent, replace ? undefined : last.stored);
+    values.warnOfForm(last.result, sent);
+  }
   return last.result;
 }
 

@@ -16,7 +16,7 @@ export interface Written<T> extends Encoded {
 }
 
 /** The names of the caches that have warned, for each kind of change, so that a harmless one does not hide the others. */
-const warned = { change: new Set<string>(), numbers: new Set<string>(), python: new Set<string>() };
+const warned = { change: new Set<string>(), numbers: new Set<string>(), python: new Set<string>(), form: new Set<string>() };
 
 const PYTHON_TYPES_LOST =
   "has updated a value of Python without its types, so a Decimal or a naive datetime is now a text, and a tuple a list: " +
@@ -37,9 +37,18 @@ export class Values<T> {
     this.#takesAny = takesAny;
   }
 
+  get hasParse(): boolean {
+    return this.#parse !== undefined;
+  }
+
   /** Throws if the value has another type. */
   read(cbor: Uint8Array, dates?: DateTexts): T {
-    const [value, parse] = [decode(cbor, dates), this.#parse];
+    return this.parse(decode(cbor, dates));
+  }
+
+  /** The same for a decoded value. */
+  parse(value: unknown): T {
+    const parse = this.#parse;
     try {
       return parse === undefined ? (value as T) : parse(value);
     } catch (cause) {
@@ -112,6 +121,19 @@ export class Values<T> {
   warnOf({ cbor, change, lostNumbers }: Encoded, replaced?: Uint8Array): void {
     if (change !== undefined) this.#warnOnce(change === lostNumbers ? "numbers" : "change", `stores a value that comes back changed: ${change}`);
     if (replaced !== undefined && hasPythonForm(replaced) && !hasPythonForm(cbor) && !this.isAlwaysPlain) this.#warnOnce("python", PYTHON_TYPES_LOST);
+  }
+
+  /** Tells the author of an update that has stored the exact form, if `set` would have stored a plain one that the cache can read. */
+  warnOfForm(given: unknown, { isExact }: Written<T>): void {
+    if (!isExact || warned.form.has(this.#cache)) return;
+    const change = orUndefined(() => encodeValue(given, "plain"))?.change;
+    // Without a change, the exact form is there for a date or a set, or for a field that `parse` ignores.
+    if (change === undefined) return;
+    const bySet = orUndefined(() => this.#readable(this.writeGiven(given)));
+    if (bySet === undefined || bySet.isExact || (keepsTypes(given, bySet.value) && conflictOf(given, bySet.value) === undefined)) return;
+    const remedy = `For the form of \`set\`, use \`new Cache(${JSON.stringify(this.#cache)}, { plain: true })\``;
+    const loss = change.slice(0, change.lastIndexOf(": "));
+    this.#warnOnce("form", `keeps the exact types of a value in \`update\`, unlike in \`set\`, where ${loss}. ${remedy}`);
   }
 
   #warnOnce(kind: keyof typeof warned, text: string): void {

@@ -129,6 +129,18 @@ test("update stores what it returns, beside what it keeps", () =>
     }),
   ));
 
+test("update under `plain` is read as a `set` is, whatever form the entry had", () =>
+  fc.assert(
+    fc.asyncProperty(valuesOf(leaf), valuesOf(leaf), async (kept, field) => {
+      reset();
+      const cache = new Cache<object>("values", { plain: true });
+      await new Cache("values").getOrCompute("key", () => ({ kept }));
+      await cache.set("other", { ...(await cache.get("key")), field });
+      await cache.update("key", (old) => ({ ...old, field }));
+      assert.deepEqual(await cache.get("key"), await cache.get("other"));
+    }),
+  ));
+
 test("update refuses what has no form or loses data, and stores the rest as `set` does", async (t) => {
   t.mock.method(console, "warn", () => undefined);
   const cache = new Cache("values");

@@ -3,7 +3,7 @@
 import * as sdk from "../src/index";
 import { Cache, DELETE, InvalidError, KEEP, Lock, RateLimiter, withLock } from "../src/index";
 import { equal, rejects } from "./assert";
-import type { Case } from "./cases";
+import { type Case, warningsOf } from "./cases";
 
 const [MINUTE, HOUR] = [60_000, 3_600_000];
 const minutesLeft = async (cache: Cache, key: string) => Math.ceil(((await cache.ttl(key)) ?? NaN) / MINUTE);
@@ -38,6 +38,42 @@ export const UPDATE_CASES: Record<string, Case> = {
     equal(await older.update("key", (old) => ({ cents: (old?.cents ?? 0n) - 30n })), { cents: 70n });
     await rejects(older.update("key", () => ({ cents: -1n })), sdk.EncodeError, /refused/);
     equal(await newer.get("key"), { cents: 70n, cart: new Map([["tea", ascii("a")]]) });
+  },
+
+  async "update stores defaults, folds a former field once, and keeps an ignored one"(name) {
+    let day = 1;
+    const migrate = (read: unknown) => {
+      const { points, bonus = 0, began = day } = read as { points: number; bonus?: number; began?: number };
+      return { points: points + bonus, began };
+    };
+    for (const parse of [migrate, (read: unknown) => migrate(structuredClone(read))]) {
+      await new Cache(name).set("key", { points: 100, bonus: 10, admin: true });
+      for (day = 1; day < 4; day++) await new Cache(name, { parse }).update("key", (old) => old ?? KEEP);
+      equal(await new Cache(name).get("key"), { points: 110, admin: true, began: 1 });
+    }
+  },
+
+  async "update with `replace` keeps only the expiry and the tags"(name) {
+    const [cache, users] = [new Cache(name), new Cache(name, { parse: (read) => ({ id: (read as { id: number }).id }) })];
+    await cache.set("key", { id: 1, admin: true }, { expire: 2 * MINUTE, tags: ["users"] });
+    await users.update("key", (old) => ({ id: (old?.id ?? 0) + 1 }), { replace: true });
+    equal([await cache.get("key"), await minutesLeft(cache, "key")], [{ id: 2 }, 2]);
+    await cache.invalidateTag("users");
+    equal(await cache.exists("key"), false);
+  },
+
+  async "update warns once of a form that `set` does not store, and `plain` gives that of `set`"(name) {
+    const [cache, cart] = [new Cache(name), new Map([["tea", 1n]])];
+    const none = await warningsOf(async () => {
+      await cache.update("date", () => new Date(0));
+      await new Cache(name, { parse: (read) => (read instanceof Map ? read : refuse()) }).update("key", () => cart);
+      await new Cache(name, { plain: true }).update("key", () => cart);
+    });
+    equal([none, await cache.get("key")], [[], { tea: 1 }]);
+    const warnings = await warningsOf(async () => {
+      for (const key of ["key", "other"]) await cache.update(key, () => cart);
+    });
+    equal([warnings.map((warning) => /`update`.*a Map.*plain: true/.test(warning)), await cache.get("other")], [[true], cart]);
   },
 
   async "update computes again after a write in between"(name) {

@@ -42,7 +42,7 @@ const MERGES = {
   "keeps unknown fields under `plain`": [{ x: ONE, n: 1 }, count, { x: ONE, n: 2 }, { ...strip, plain: true }],
   "removes and adds fields": [{ a: 1, f: ONE }, ({ f }) => ({ f, b: 2 }), { f: ONE, b: 2 }],
   "follows a new order of keys": [{ a: 1, f: ONE }, ({ a, f }) => ({ f, a }), { f: ONE, a: 1 }],
-  "stores no default": [{ n: 1 }, count, { n: 2 }, { parse: (read) => ({ role: "guest", ...read }) }],
+  "stores a default": [{ n: 1 }, count, { n: 2, role: "guest" }, { parse: (read) => ({ role: "guest", ...read }) }],
   "keeps the text of a date": [{ n: 1, due }, count, { n: 2, due }, coerce],
   "keeps the text of a date under json": [{ n: 1, due }, count, { n: 2, due }, { ...coerce, serializer: "json" }],
   "moves items": [[{ n: 1, x: 1 }, { n: 1, x: 2 }, { n: 2, x: 3 }], ([a, b, c]) => [count(c), a, b, b], [{ n: 3 }, { n: 1, x: 1 }, { n: 1, x: 2 }, { n: 1 }], rows],

@@ -1,0 +1,60 @@
+// What `parse` has changed in a stored value. A `set` would store that, so an update does too.
+
+import { isSameData } from "../comparison";
+import { type Copy, type Parse, fieldsOf, itemsOf, meaningOf } from "./data";
+import { type Field, ignoredAmong } from "./ignored";
+import { originsOf } from "./origins";
+import { replacedVariants } from "./variants";
+
+/** A part has no edits if `parse` has only ignored fields in it, or given its data another type. Edits without details replace the part. */
+export interface Edits {
+  /** By the key or the index in the parsed value. */
+  parts?: Map<unknown, Edits>;
+  /** Of a map: the stored fields that have to go. */
+  dropped?: Set<unknown>;
+  /** Of a list: for each parsed item, the index of the stored one. */
+  origins?: (number | undefined)[];
+}
+
+/** Decides about a stored field that the parsed map lacks. */
+type Keeps = (field: Field, parsedOwner: unknown) => boolean;
+
+/** `before` is what `parse` has made of `stored`, and `after` what the function has made of that. */
+export function editsOf(parse: Parse, stored: Copy, before: Copy, after: Copy): Edits | undefined {
+  const [old, parsed] = [stored(), before()];
+  const missing = new Map<Field, unknown>();
+  const edits = compare(old, parsed, (field, parsedOwner) => (missing.set(field, parsedOwner), true));
+  if (missing.size === 0) return edits;
+  const replaced = replacedVariants(parse, parsed, before, after);
+  const kept = ignoredAmong([...missing.keys()], parse, old, stored).filter((field) => !replaced.has(missing.get(field)));
+  if (kept.length === missing.size) return edits;
+  const keys = new Map<object, Set<unknown>>();
+  for (const { owner, key } of kept) keys.set(owner, (keys.get(owner) ?? new Set()).add(key));
+  return compare(old, parsed, ({ owner, key }) => keys.get(owner)?.has(key) === true);
+}
+
+function compare(stored: unknown, parsed: unknown, keeps: Keeps): Edits | undefined {
+  if (Object.is(stored, parsed)) return undefined;
+  const parts = new Map<unknown, Edits>();
+  const note = (key: unknown, edits: Edits | undefined) => edits && parts.set(key, edits);
+  const [oldFields, fields] = [fieldsOf(stored), fieldsOf(parsed)];
+  if (oldFields && fields) {
+    for (const [key, part] of fields) note(key, oldFields.has(key) ? compare(oldFields.get(key), part, keeps) : {});
+    const dropped = new Set([...oldFields.keys()].filter((key) => !fields.has(key) && !keeps({ owner: stored as object, key }, parsed)));
+    return parts.size + dropped.size === 0 ? undefined : { parts, dropped };
+  }
+  if (isSameData(stored, parsed)) return undefined;
+  const [oldItems, items] = [itemsOf(stored), itemsOf(parsed)];
+  if (!oldItems || !items) return isRespelled(stored, parsed) ? undefined : {};
+  const origins = originsOf(oldItems, items);
+  origins.forEach((from, at) => note(at, from === undefined ? {} : compare(oldItems[from], items[at], keeps)));
+  return parts.size === 0 && oldItems.length === items.length && origins.every((from, at) => from === at) ? undefined : { parts, origins };
+}
+
+/** Whether only the type differs. Any other conversion, such as of "today" to a date, may have another result tomorrow. */
+function isRespelled(stored: unknown, parsed: unknown): boolean {
+  if (typeof stored === "string" && typeof parsed === "string") return false;
+  const [old, meaning] = [meaningOf(stored), meaningOf(parsed)];
+  const isInSeconds = parsed instanceof Date && Math.abs(Number(old) * 1000 - parsed.getTime()) < 1;
+  return old !== "" && (old === meaning || isInSeconds);
+}
